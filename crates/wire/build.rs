@@ -53,6 +53,7 @@ fn main() {
         .package("skep")
         .method(method("order", "Order", "VolumeOrder", "VolumeReport").build())
         .method(method("pass", "Pass", "PassPart", "PassAnswer").client_streaming().build())
+        .method(method("call", "Call", "VolumeCall", "VolumeAnswer").build())
         .build();
     Builder::new().build_transport(false).compile(&[ca, raft, control, dispatcher, gossip, images, volumes]);
 }

@@ -20,6 +20,7 @@ mod single;
 mod skep;
 mod stack;
 mod table;
+mod volumes;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -61,12 +62,16 @@ pub(crate) const USAGE: &str = "\
                          --smoke     a debug build, a few services
   bench plan [--smoke]   the planner alone, up to a million tasks on 10,000 nodes
                          --smoke     a debug build, a hundredth of all
+  bench volumes [--smoke]
+                         PostgreSQL with 10 GB under load: move, standby, failover, backup; needs root, postgresql and 50 GB of disk
+                         --smoke     a debug build, 140 MB
 ";
 pub(crate) use self::control::run as run_control;
 pub(crate) use self::net::run as run_net;
 pub(crate) use self::overload::run as run_overload;
 pub(crate) use self::page::run as run_page;
 pub(crate) use self::plan::run as run_plan;
+pub(crate) use self::volumes::run as run_volumes;
 
 /// Image of the benchmark's services on all contestants.
 const IMAGE: &str = "skep/whoami:latest";

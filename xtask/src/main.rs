@@ -38,6 +38,7 @@ fn main() -> ExitCode {
         ["bench", "overload", options @ ..] => bench::run_overload(options),
         ["bench", "page", options @ ..] => bench::run_page(options),
         ["bench", "plan", options @ ..] => bench::run_plan(options),
+        ["bench", "volumes", options @ ..] => bench::run_volumes(options),
         ["commands"] => commands::run(),
         ["fuzz", words @ ..] => fuzz::run(words),
         ["mutants", words @ ..] => mutants::run(words),

@@ -18,6 +18,7 @@ const NEEDS: &[Need] = &[
     Need { programs: &[], packages: &["busybox-static"], why: "a small image" },
     Need { programs: &[], packages: &["nginx-light"], why: "an image of a web server" },
     Need { programs: &["redis-server"], packages: &["redis-server"], why: "an image of a data store" },
+    Need { programs: &[], packages: &["postgresql"], why: "a database whose files move" },
     Need { programs: &["docker-registry"], packages: &["docker-registry"], why: "a registry to pull from" },
     Need { programs: &["ip"], packages: &["iproute2"], why: "inspecting networks" },
     Need { programs: &["nft"], packages: &["nftables"], why: "inspecting firewall rules" },

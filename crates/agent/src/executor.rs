@@ -13,6 +13,7 @@ use skep_types::load::TaskLoad;
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
 use skep_types::object::{ContainerStatus, NodeDescription};
 use skep_types::spec::PortConfig;
+use skep_types::volume_call::{VolumeAnswer, VolumeCall};
 use skep_types::{NodeId, ServiceId, TaskId};
 use tokio::sync::{mpsc, watch};
 
@@ -110,6 +111,12 @@ pub trait MovingVolumes: Send + Sync + 'static {
         header: PassHeader,
         bytes: mpsc::Receiver<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, ControlError>;
+    /// Answers a call for a standby or a backup, if a manager has ordered it.
+    async fn call(&self, from: NodeId, call: VolumeCall) -> Result<VolumeAnswer, ControlError>;
+    /// True if this host has a part in a standby.
+    fn has_standbys(&self) -> bool;
+    /// Ends all standbys, because this host has left its swarm.
+    async fn leave(&self);
 }
 
 /// Runs containers. All calls are idempotent: they can be repeated after success, and repeated after the future was

@@ -85,6 +85,7 @@ mod shell;
 mod skep;
 mod spec_read;
 mod spec_write;
+mod standby_json;
 mod swarm;
 mod swarm_events;
 mod swarm_images;

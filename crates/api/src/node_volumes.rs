@@ -9,6 +9,7 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use skep_types::Time;
 use skep_types::container::{ContainerInfo, VolumeInfo};
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::volume::is_on_disk;
@@ -20,7 +21,7 @@ use crate::containers::no_content;
 use crate::error::Handled;
 use crate::query::QueryFields;
 use crate::schema::VOLUME_USE;
-use crate::volumes::{ListQuery, find};
+use crate::volumes::{find, select};
 use crate::{ApiState, admission, nodes};
 
 /// Time for measuring the sizes of all volumes. A volume with a million files takes longer, and the client waits.
@@ -28,7 +29,15 @@ const MEASURING: Duration = Duration::from_secs(2);
 /// Label of a task's container with the name of its service.
 const SERVICE: &str = "com.docker.swarm.service.name";
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+/// Query of `GET /skep/v1/volumes`.
+#[derive(Deserialize)]
+pub(crate) struct NodeVolumesQuery {
+    filters: Option<String>,
+    /// With any value, the copies that this host keeps as a standby are listed, too.
+    standbys: Option<String>,
+}
+
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<NodeVolumesQuery>) -> Handled {
     let (volumes, _) = find(&app, query.filters.as_deref()).await?;
     let containers = admission::containers(&app).await?;
     let deadline = Instant::now() + MEASURING;
@@ -41,6 +50,18 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
             false => None,
         };
         rows.push(row(volume, &containers, size));
+    }
+    if query.standbys.is_some() {
+        let copies = app.volumes.standbys(deadline.saturating_duration_since(Instant::now())).await;
+        for (copy, size) in copies {
+            let volume = VolumeInfo { name: copy.name, ..VolumeInfo::default() };
+            if select(&app, vec![volume.clone()], query.filters.as_deref()).await?.is_empty() {
+                continue;
+            }
+            let mut row = row(&volume, &[], size);
+            (row["Services"], row["Standby"]) = (json!([copy.service]), json!({"Time": copy.time.map(Time::rfc3339)}));
+            rows.push(row);
+        }
     }
     Ok(Json(rows).into_response())
 }
@@ -66,8 +87,10 @@ pub(crate) async fn remove_preview(State(app): State<ApiState>, QueryFields(quer
 
 /// Lets the task that uses a volume run on another node, with the files there.
 pub(crate) async fn choose(State(app): State<ApiState>, Path(volume): Path<String>, body: JsonBody) -> Handled {
-    let node = nodes::own(&app, body.fields(&VOLUME_USE)?.get("Node")?).await;
-    match app.cluster.call(ControlRequest::UseVolume { volume, node }).await? {
+    let mut fields = body.fields(&VOLUME_USE)?;
+    let node = nodes::own(&app, fields.get("Node")?).await;
+    let accept_age = Some(Duration::from_nanos(fields.get("AcceptAge")?)).filter(|age| !age.is_zero());
+    match app.cluster.call(ControlRequest::UseVolume { volume, node, accept_age }).await? {
         ControlResponse::Done => Ok(no_content()),
         other => Err(unexpected(&other)),
     }

@@ -22,7 +22,7 @@ use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
 use crate::query::QueryFields;
 use crate::schema::SERVICE_SPEC;
-use crate::{ApiState, auth, backup_json, scale_json, schedule_json, spec_read, spec_write, volume_moves};
+use crate::{ApiState, auth, backup_json, scale_json, schedule_json, spec_read, spec_write, standby_json, volume_moves};
 
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 
@@ -117,6 +117,12 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
     }
     if let Some(state) = s.volume_move.as_deref().filter(|state| state.step != MoveStep::Done) {
         out["VolumeMove"] = volume_moves::shown(state);
+    }
+    if !s.standbys.is_empty() {
+        out["Standbys"] = s.standbys.iter().map(standby_json::standby).collect();
+    }
+    if !s.failovers.is_empty() {
+        out["Failovers"] = s.failovers.iter().map(standby_json::failover).collect();
     }
     if let Some(state) = &s.backup {
         out["Backup"] = backup_json::shown(state);

@@ -227,6 +227,7 @@ implement!(Volumes {}
     fn create(NewVolume) -> ApiResult<VolumeInfo>;
     fn remove(&str, bool) -> ApiResult<()>;
     fn size(&str) -> ApiResult<u64>;
+    fn standbys(Duration) -> Vec<(skep_types::standby::StandbyVolume, Option<u64>)>;
     fn back_up(&str, BackupTarget, &str) -> ApiResult<mpsc::Receiver<Progress>>;
     fn backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;
     fn restore(RestoreOrder) -> ApiResult<mpsc::Receiver<Progress>>;

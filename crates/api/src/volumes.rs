@@ -40,9 +40,14 @@ pub(crate) struct ListQuery {
 
 /// Returns the volumes that match a filter, and warnings for drivers that did not respond.
 pub(crate) async fn find(app: &ApiState, filters: Option<&str>) -> Handled<(Vec<VolumeInfo>, Vec<String>)> {
+    let (volumes, warnings) = app.volumes.list().await;
+    Ok((select(app, volumes, filters).await?, warnings))
+}
+
+/// Returns those of some volumes that match a filter.
+pub(crate) async fn select(app: &ApiState, mut volumes: Vec<VolumeInfo>, filters: Option<&str>) -> Handled<Vec<VolumeInfo>> {
     let filters = Filters::parse(filters, &["dangling", "driver", "label", "name"])?;
     let (names, dangling) = (filters.patterns("name"), filters.flag("dangling")?);
-    let (mut volumes, warnings) = app.volumes.list().await;
     // Only this filter needs the containers.
     let containers = if dangling.is_some() { admission::containers(app).await? } else { Vec::new() };
     let matches = |v: &&VolumeInfo| {
@@ -52,7 +57,7 @@ pub(crate) async fn find(app: &ApiState, filters: Option<&str>) -> Handled<(Vec<
             && dangling.is_none_or(|dangling| dangling == (users(&containers, v) == 0))
     };
     volumes.retain(|volume| matches(&volume));
-    Ok((volumes, warnings))
+    Ok(volumes)
 }
 
 pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {

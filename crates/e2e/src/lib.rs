@@ -6,6 +6,7 @@
 
 pub mod chaos;
 pub mod client;
+pub mod database;
 pub mod disks;
 pub mod images;
 pub mod live;

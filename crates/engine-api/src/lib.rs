@@ -57,7 +57,7 @@ pub use execs::Execs;
 pub use host::{Host, HostInfo};
 pub use images::{ContainerImages, Distribution, ImageStep, Images, ImportParameters, NewImage, Transfer};
 pub use networks::Networks;
-pub use nodes::{SwarmImages, SwarmVolumes};
+pub use nodes::{SwarmImages, SwarmVolumes, VolumeLink};
 pub use settings::{merge_with_container, merge_with_image};
 pub use steps::{BuildEngine, StepEnd, StepProgram};
 pub use tasks::{Phase, TaskEngine, TaskImages};

@@ -2,11 +2,13 @@
 
 use std::fmt::Debug;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use skep_types::NodeId;
 use skep_types::image::{ImageDocuments, ImageHolder, LayerRequest};
 use skep_types::moving::PassHeader;
+use skep_types::volume_call::{VolumeAnswer, VolumeCall};
 use tokio::sync::mpsc;
 
 use crate::{Archive, Result};
@@ -27,9 +29,19 @@ pub trait SwarmImages: Debug + Send + Sync + 'static {
 }
 
 /// Volumes on other nodes of the swarm.
-#[async_trait]
 pub trait SwarmVolumes: Debug + Send + Sync + 'static {
-    /// Sends a pass over a volume to another node. Returns the digest of its copy, or `None` if it needs all files again.
-    async fn send(&self, to: (NodeId, Ipv4Addr), header: PassHeader, bytes: mpsc::Receiver<Vec<u8>>)
-    -> Result<Option<Vec<u8>>>;
+    /// Returns the connection to a node. It is opened by its first call, and again after a failure.
+    ///
+    /// # Errors
+    /// 503 if this host is in no swarm.
+    fn link(&self, to: (NodeId, Ipv4Addr)) -> Result<Arc<dyn VolumeLink>>;
+}
+
+/// The connection to the volumes of another node.
+#[async_trait]
+pub trait VolumeLink: Send + Sync + 'static {
+    /// Sends a pass over a volume. Returns the digest of the node's copy, or `None` if the pass is based on other files.
+    async fn send(&self, header: PassHeader, bytes: mpsc::Receiver<Vec<u8>>) -> Result<Option<Vec<u8>>>;
+    /// Sends a call for a standby or a backup.
+    async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer>;
 }

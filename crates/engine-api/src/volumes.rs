@@ -1,11 +1,13 @@
 //! Calls on volumes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
 use skep_types::spec::Labels;
+use skep_types::standby::StandbyVolume;
 use skep_types::{Secret, Time};
 use tokio::sync::mpsc;
 
@@ -24,6 +26,8 @@ pub trait Volumes: Send + Sync + 'static {
     async fn remove(&self, name: &str, force: bool) -> Result<()>;
     /// Returns the size of a volume's files in bytes.
     async fn size(&self, name: &str) -> Result<u64>;
+    /// Returns the copies that this host keeps as a standby. Each has its size in bytes, unless measuring takes longer than `time`.
+    async fn standbys(&self, time: Duration) -> Vec<(StandbyVolume, Option<u64>)>;
     /// Makes a backup, and deletes old ones if `keep` is not empty. Dropping the receiver cancels the backup. The last progress is
     /// `done`, with the sent bytes and the size of the volume, or an error.
     async fn back_up(&self, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>>;

@@ -34,6 +34,7 @@ pub mod plugin;
 mod plugin_networks;
 mod registry;
 mod shim_client;
+pub mod standby;
 mod task_load;
 pub mod volumes;
 
@@ -45,6 +46,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use skep_archive::pass::TreeSender;
 use skep_engine_api::{ContainerImages, OverlayAttachments};
 use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::OciRuntime;
@@ -100,6 +102,8 @@ pub struct Engine {
     pub net: Arc<NetworkManager>,
     /// Volumes of this host.
     pub volumes: Arc<VolumeStore>,
+    /// The volumes whose containers need a lease of their standby.
+    pub(crate) leases: standby::Leases,
     /// Plugins that were found on this host.
     pub plugins: Arc<Plugins>,
     /// Events of this host, for `docker events`.
@@ -182,6 +186,17 @@ impl Engine {
         more: impl IntoIterator<Item = (String, String)>,
     ) {
         self.events.publish(container.event(action, more));
+    }
+
+    /// Lets the passes of a sender read only written blocks, if the disk with the directory permits that. Blocks.
+    pub(crate) fn watch_writes(&self, sender: TreeSender, dir: &std::path::Path) -> TreeSender {
+        match self.runtime.watch_writes(dir) {
+            Ok(disk) => sender.watching(disk),
+            Err(error) => {
+                tracing::info!(dir = %dir.display(), %error, "volumes: changed files are read completely, because their disk cannot be watched");
+                sender
+            }
+        }
     }
 
     /// Returns the IDs of the containers that use a volume.

@@ -177,6 +177,7 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     }
     out.extend(volumes::moving(service, names, now));
     out.extend(waiting_tasks(service, &active, swarm, names));
+    out.extend(crate::standby::lines(service, &running_tasks, swarm.nodes, names, now));
     out.extend(volumes::other_files(&running_tasks, swarm.nodes, names, now));
     out.extend(backups::lines(service, now));
     // Tasks that failed before they were started keep their slot until the restart delay is over.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::{Names, text};
+use crate::{Names, standby, text};
 
 /// Managers that tolerate the loss of one.
 const SAFE_MANAGERS: usize = 3;
@@ -51,7 +51,7 @@ pub fn failures(nodes: &[Value], services: &[Value], forecasts: &BTreeMap<String
         let hostname = text(node, "/Description/Hostname");
         let mut problems: Vec<LossProblem> = quorum(node, nodes).into_iter().collect();
         problems.extend(lost_data(forecast, hostname, &names));
-        problems.extend(waiting(forecast, hostname, services, &names));
+        problems.extend(waiting(forecast, (id, hostname), services, &names));
         Some(NodeLoss { node: id.to_owned(), hostname: hostname.to_owned(), problems })
     };
     nodes.iter().filter_map(loss).collect()
@@ -102,11 +102,17 @@ fn lost_data(forecast: &Value, hostname: &str, names: &Names) -> Vec<LossProblem
 }
 
 /// Returns the services of which tasks would wait for a node.
-fn waiting(forecast: &Value, hostname: &str, services: &[Value], names: &Names) -> Vec<LossProblem> {
+fn waiting(forecast: &Value, (node, hostname): (&str, &str), services: &[Value], names: &Names) -> Vec<LossProblem> {
     let mut waiting: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
     for row in forecast["Waits"].as_array().into_iter().flatten() {
         waiting.entry(text(row, "/Service")).or_insert((0, text(row, "/Reason"))).0 += 1;
     }
+    // A standby takes over a few seconds later.
+    waiting.retain(|id, (count, _)| {
+        let service = services.iter().find(|service| text(service, "/ID") == *id);
+        *count = count.saturating_sub(service.map_or(0, |service| standby::protected(service, node)));
+        *count > 0
+    });
     let problem = |(id, (count, reason)): (&&str, &(usize, &str))| {
         let service = services.iter().find(|service| text(service, "/ID") == *id);
         let replicas = service.and_then(|service| service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64());

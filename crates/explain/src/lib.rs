@@ -11,6 +11,7 @@ mod names;
 mod problems;
 mod scale;
 mod schedule;
+mod standby;
 mod volumes;
 
 use serde_json::{Value, json};

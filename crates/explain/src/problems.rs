@@ -4,7 +4,7 @@ use serde_json::Value;
 use skep_units::date::{Moment, parse};
 
 use crate::describe::unavailable_nodes;
-use crate::{Explanation, Names, Swarm, backups, is_active, notices, schedule, service, text};
+use crate::{Explanation, Names, Swarm, backups, is_active, notices, schedule, service, standby, text};
 
 /// Time for which a task may start without being a problem, in nanoseconds.
 const PATIENCE: Moment = 3_000_000_000;
@@ -30,6 +30,7 @@ fn has_problem(service: &Value, tasks: &[Value], now: Moment) -> bool {
         || tasks.iter().filter(failed).count() > 1
         || schedule::has_failed(service)
         || backups::has_failed(service)
+        || standby::has_failed(service)
 }
 
 /// Explains all problems of a swarm, each with its latest error only. `swarm` needs all tasks.

@@ -1,8 +1,10 @@
 //! The [`Runtime`] trait: the system calls that the engine needs from the `linux` crate.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use async_trait::async_trait;
+use skep_archive::pass::DiskWrites;
 use skep_types::file::Bytes;
 use skep_types::metrics::ResourceCounters;
 use skep_types::resources::LimitSupport;
@@ -116,6 +118,15 @@ pub trait Runtime: Send + Sync {
 
     /// True if a cgroup is frozen.
     fn is_frozen(&self, cgroup: &str) -> bool;
+
+    /// Returns the time since the host has booted, which never jumps. Shims use the same clock.
+    fn uptime(&self) -> Duration;
+
+    /// Begins to record the writes to the disk with a directory.
+    ///
+    /// # Errors
+    /// When the file system or the kernel does not support it.
+    fn watch_writes(&self, dir: &Path) -> std::io::Result<Box<dyn DiskWrites>>;
 
     /// Changes the limits of a running container's cgroup from `before` to `after`.
     ///

@@ -6,6 +6,7 @@
 //! length-prefixed, and the protocol has a version, because shims keep running when the daemon is upgraded.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skep_types::volume::Filesystem;
@@ -299,6 +300,19 @@ pub enum ShimRequest {
         exec: String,
         /// Signal number.
         signal: i32,
+    },
+    /// Freeze the container when its lease ends, unless it is extended before. Shims of earlier releases reject this request and the
+    /// next one.
+    Lease {
+        /// End of the lease; see [`crate::runtime::Runtime::uptime`]. `None` if the container needs none from now on.
+        until: Option<Duration>,
+        /// True if the daemon has paused the container. A new lease then does not resume it.
+        is_paused: bool,
+    },
+    /// Freeze the container for a short time, or end this time. Fails if the container was not frozen for all of it.
+    Freeze {
+        /// Time at which the shim resumes the container at the latest. `None` resumes it now.
+        until: Option<Duration>,
     },
 }
 

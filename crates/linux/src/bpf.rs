@@ -1,4 +1,4 @@
-//! Device filter of cgroup v2: loads an eBPF program and attaches it to a control group. The group keeps the program
+//! Loads eBPF programs, and attaches the device filter of cgroup v2 to a control group. The group keeps the program
 //! for its own lifetime, so the filter survives the end of the daemon and of the shim.
 
 use std::fs::File;
@@ -9,8 +9,12 @@ use std::path::Path;
 use crate::device_filter::{Insn, assemble};
 
 /// Constants from linux/bpf.h.
+const MAP_CREATE: libc::c_long = 0;
 const PROG_LOAD: libc::c_long = 5;
 const PROG_ATTACH: libc::c_long = 8;
+const MAP_ARRAY: u32 = 2;
+const MAP_MMAPABLE: u32 = 1 << 10;
+pub(crate) const TYPE_TRACEPOINT: u32 = 5;
 const TYPE_CGROUP_DEVICE: u32 = 15;
 const ATTACH_CGROUP_DEVICE: u32 = 6;
 /// Nested groups, such as those of a systemd in the container, may have programs of their own. These can only deny
@@ -43,20 +47,34 @@ struct Attach {
 /// Calls bpf(2).
 #[allow(unsafe_code)]
 fn bpf<T>(command: libc::c_long, attributes: &T) -> io::Result<libc::c_long> {
-    // SAFETY: the kernel reads `size_of::<T>()` bytes, which exist and contain no padding, because the fields of both
+    // SAFETY: the kernel reads `size_of::<T>()` bytes, which exist and contain no padding, because the fields of all
     // structures are naturally aligned. It writes nothing, since no log is requested.
     let result = unsafe { libc::syscall(libc::SYS_bpf, command, std::ptr::from_ref(attributes), size_of::<T>()) };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
 }
 
+/// Calls bpf(2) with a command that creates an object.
 #[allow(unsafe_code)]
-fn load(program: &[Insn]) -> io::Result<OwnedFd> {
+fn create<T>(command: libc::c_long, attributes: &T) -> io::Result<OwnedFd> {
+    let fd = i32::try_from(bpf(command, attributes)?).map_err(io::Error::other)?;
+    // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
+/// Creates memory that a program and this process can share: a map with a single value of this size in bytes.
+pub(crate) fn create_memory(size: usize) -> io::Result<OwnedFd> {
+    // Type, size of a key, size of a value, number of values, flags.
+    create(MAP_CREATE, &[MAP_ARRAY, 4, u32::try_from(size).map_err(io::Error::other)?, 1, MAP_MMAPABLE])
+}
+
+/// Loads a program of a type.
+pub(crate) fn load(kind: u32, program: &[Insn]) -> io::Result<OwnedFd> {
     // The required license depends on the kernel functions that the program calls. It calls none.
     let license = c"Apache-2.0";
-    let fd = bpf(
+    create(
         PROG_LOAD,
         &ProgramLoad {
-            kind: TYPE_CGROUP_DEVICE,
+            kind,
             count: u32::try_from(program.len()).map_err(io::Error::other)?,
             instructions: program.as_ptr().addr() as u64,
             license: license.as_ptr().addr() as u64,
@@ -66,10 +84,7 @@ fn load(program: &[Insn]) -> io::Result<OwnedFd> {
             kernel_version: 0,
             flags: 0,
         },
-    )?;
-    let fd = i32::try_from(fd).map_err(io::Error::other)?;
-    // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+    )
 }
 
 /// Checks whether device filters can be used. They need `CONFIG_CGROUP_BPF`, and most containers may not load them.
@@ -77,7 +92,7 @@ fn load(program: &[Insn]) -> io::Result<OwnedFd> {
 /// # Errors
 /// The kernel's reason.
 pub(crate) fn probe() -> io::Result<()> {
-    load(&assemble(&[])).map(drop)
+    load(TYPE_CGROUP_DEVICE, &assemble(&[])).map(drop)
 }
 
 /// Attaches a program to a group. It takes effect at once, also for processes that are already in the group.
@@ -85,7 +100,7 @@ pub(crate) fn probe() -> io::Result<()> {
 /// # Errors
 /// The kernel rejects the program or the group.
 pub(crate) fn attach(program: &[Insn], group: &Path) -> io::Result<()> {
-    let (program, group) = (load(program)?, File::open(group)?);
+    let (program, group) = (load(TYPE_CGROUP_DEVICE, program)?, File::open(group)?);
     let number = |fd: &dyn AsFd| u32::try_from(fd.as_fd().as_raw_fd()).map_err(io::Error::other);
     let attributes =
         Attach { target: number(&group)?, program: number(&program)?, kind: ATTACH_CGROUP_DEVICE, flags: ALLOW_MULTI };

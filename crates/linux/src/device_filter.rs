@@ -51,7 +51,7 @@ pub(crate) struct Insn {
     value: u32,
 }
 
-fn insn(code: u8, register: u8, offset: i16, value: u32) -> Insn {
+pub(crate) fn insn(code: u8, register: u8, offset: i16, value: u32) -> Insn {
     Insn { code, registers: register, offset, value }
 }
 

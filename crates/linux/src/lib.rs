@@ -5,8 +5,10 @@
 
 mod bpf;
 pub mod cgroup;
+mod clock;
 mod counters;
 mod device_filter;
+mod disk_writes;
 pub mod environment;
 pub mod host;
 pub mod leftovers;

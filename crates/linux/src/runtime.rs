@@ -8,6 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use skep_archive::pass::DiskWrites;
 use skep_host_api::resources::CgroupLimits;
 use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::Launch;
@@ -17,7 +18,8 @@ use skep_types::usage::{LoadCounters, Process, TcpCounters, Usage};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::ChildStdin;
 
-use crate::{bpf, cgroup, counters, limits, processes, seccomp, usage};
+use crate::disk_writes::WatchedDisk;
+use crate::{bpf, cgroup, clock, counters, limits, processes, seccomp, usage};
 
 /// Max length in bytes of the line in which a shim reports its start.
 const MAX_LAUNCH: u64 = 64 << 10;
@@ -219,6 +221,14 @@ impl Runtime for LinuxRuntime {
 
     fn freeze(&self, cgroup: &str, frozen: bool) -> std::io::Result<()> {
         usage::freeze(cgroup, frozen)
+    }
+
+    fn uptime(&self) -> Duration {
+        clock::uptime()
+    }
+
+    fn watch_writes(&self, dir: &Path) -> std::io::Result<Box<dyn DiskWrites>> {
+        Ok(Box::new(WatchedDisk::open(dir)?))
     }
 
     fn is_frozen(&self, cgroup: &str) -> bool {

@@ -247,6 +247,15 @@ pub(crate) fn freeze(path: &str, frozen: bool) -> io::Result<()> {
     write(path, "freezer", "freezer.state", if frozen { "FROZEN" } else { "THAWED" })
 }
 
+/// True if all processes of a group have stopped.
+pub(crate) fn has_frozen(path: &str) -> bool {
+    if is_v2() {
+        read(path, "", "cgroup.events").lines().any(|line| line == "frozen 1")
+    } else {
+        read(path, "freezer", "freezer.state").trim() == "FROZEN"
+    }
+}
+
 /// True if a group is frozen or about to be.
 pub(crate) fn is_frozen(path: &str) -> bool {
     if is_v2() {

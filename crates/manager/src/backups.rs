@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_plan::backups::{BackupResult, Settings, advance, attempts, finish, pending, sources};
 use skep_state::Store;
-use skep_types::backup::{BackupAttempt, BackupOrder, DumpOrder, FORMAT};
+use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand, FORMAT, NODE, NODE_FORMAT};
 use skep_types::control::{Code, ControlError};
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::object::{NodeState, Service};
@@ -17,7 +17,7 @@ use skep_types::{MoveId, NodeId, ServiceId, Time};
 use skep_wire::VolumeClient;
 use tokio::time::Instant;
 
-use crate::control::backup_access;
+use crate::control::{backup_access, backup_keeper};
 use crate::moving::{client, send};
 use crate::shared::Shared;
 
@@ -84,6 +84,10 @@ struct Connection {
 }
 
 impl Connection {
+    fn new(node: NodeId) -> Self {
+        Self { node, client: None, answered: Instant::now() }
+    }
+
     async fn send(&mut self, shared: &Shared, order: VolumeOrder) -> Result<VolumeReport, ControlError> {
         let client = match &self.client {
             Some(client) => client.clone(),
@@ -101,9 +105,9 @@ impl Connection {
 /// Follows an attempt until its result is stored. Returns its id.
 async fn follow(shared: &Arc<Shared>, service: ServiceId, name: String, attempt: BackupAttempt) -> MoveId {
     let id = attempt.id;
-    let mut connection = Connection { node: attempt.node, client: None, answered: Instant::now() };
+    let (mut connection, mut keeper) = (Connection::new(attempt.node), None);
     while is_open(&shared.store(), id) {
-        let Some(result) = ask(shared, service, &name, attempt, &mut connection).await else {
+        let Some(result) = ask(shared, service, &name, attempt, (&mut connection, &mut keeper)).await else {
             tokio::time::sleep(POLL).await;
             continue;
         };
@@ -120,7 +124,9 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, name: String, attempt:
     }
     // Without this order, the node forgets the backup later. If its service was removed, the backup ends.
     let release = VolumeOrder { id, volumes: vec![name], action: VolumeAction::Release };
-    let _ = connection.send(shared, release).await;
+    for mut connection in std::iter::once(connection).chain(keeper) {
+        let _ = connection.send(shared, release.clone()).await;
+    }
     id
 }
 
@@ -130,17 +136,29 @@ async fn ask(
     service: ServiceId,
     name: &str,
     attempt: BackupAttempt,
-    connection: &mut Connection,
+    (connection, keeper): (&mut Connection, &mut Option<Connection>),
 ) -> Option<BackupResult> {
     let store = shared.store();
-    let order = match order(&store, store.service(service)?, name, attempt.node) {
-        Ok(order) => {
-            VolumeOrder { id: attempt.id, volumes: vec![name.to_owned()], action: VolumeAction::BackUp(Box::new(order)) }
-        }
+    let service = Arc::clone(store.service(service)?);
+    let backup = match order(&store, &service, name, attempt.node) {
+        Ok(backup) => backup,
         Err(result) => return Some(result),
     };
-    let host = store.node(attempt.node).map(|node| node.description.hostname.clone()).unwrap_or_default();
     drop(store);
+    let order = |action| VolumeOrder { id: attempt.id, volumes: vec![name.to_owned()], action };
+    if let Some((node, _)) = backup.node {
+        let keep = order(VolumeAction::KeepBackup { from: attempt.node, service: service.spec.name.clone() });
+        match send_order(shared, keeper.get_or_insert_with(|| Connection::new(node)), keep).await {
+            Some(BackupResult::Complete { .. }) => {}
+            other => return other,
+        }
+    }
+    send_order(shared, connection, order(VolumeAction::BackUp(Box::new(backup)))).await
+}
+
+/// Sends an order to a node. Returns `None` as long as there is no result.
+async fn send_order(shared: &Shared, connection: &mut Connection, order: VolumeOrder) -> Option<BackupResult> {
+    let host = shared.store().node(connection.node).map(|node| node.description.hostname.clone()).unwrap_or_default();
     match connection.send(shared, order).await {
         Ok(VolumeReport { state, size, sent, .. }) => match state {
             OrderState::Working => None,
@@ -170,19 +188,33 @@ fn order(store: &Store, service: &Service, name: &str, node: NodeId) -> Result<B
     let Some(node) = store.node(node).filter(|node| !matches!(node.state, NodeState::Down | NodeState::Disconnected)) else {
         return Err(BackupResult::Failed("its node was lost during the backup".to_owned()));
     };
-    if node.description.form < FORMAT {
-        let host = &node.description.hostname;
-        let text = format!("{host} runs a release of Skep without scheduled backups: update it");
-        return Err(BackupResult::Impossible(text));
-    }
+    let host = &node.description.hostname;
     // The labels were valid when they were written.
     let settings = Settings::read(&service.spec).ok().flatten();
     let settings = settings.ok_or_else(|| BackupResult::Impossible("the service has no scheduled backups".to_owned()))?;
+    let is_recent = settings.lock.is_some() || settings.to.starts_with(NODE);
+    if node.description.form < if is_recent { NODE_FORMAT } else { FORMAT } {
+        let text = format!("{host} runs a release of Skep without such scheduled backups: update it");
+        return Err(BackupResult::Impossible(text));
+    }
     let access = backup_access(store, &settings).map_err(BackupResult::Impossible)?;
+    let keeper = match backup_keeper(store, &settings).map_err(BackupResult::Impossible)? {
+        None => None,
+        Some(keeper) if keeper.id == node.id => {
+            return Err(BackupResult::Impossible(format!(
+                "the files are on {host}, too: choose another node for their backups"
+            )));
+        }
+        Some(keeper) => {
+            let addr = keeper.addr.filter(|_| !matches!(keeper.state, NodeState::Down | NodeState::Disconnected));
+            Some((keeper.id, addr.ok_or_else(|| BackupResult::Failed(format!("{} is down", keeper.description.hostname)))?))
+        }
+    };
     let container = || {
         let source = sources(store, service, &settings).remove(name).filter(|source| source.node == Some(node.id));
         source.map(|source| source.task.container_name()).unwrap_or_default()
     };
-    let dump = settings.dump.clone().map(|command| DumpOrder { container: container(), command });
-    Ok(BackupOrder { to: settings.to, keep: settings.keep, access, dump })
+    let [dump, lock] = [&settings.dump, &settings.lock]
+        .map(|command| command.clone().map(|command| ContainerCommand { container: container(), command }));
+    Ok(BackupOrder { to: settings.to, node: keeper, keep: settings.keep, access, dump, lock })
 }

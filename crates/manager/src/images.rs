@@ -163,7 +163,7 @@ fn holder(node: &Node, image: HeldImage) -> ImageHolder {
 }
 
 /// True if a task of the node needs the image, which is given by its ID or by the digest in the task's spec. Tasks that are being stopped
-/// no longer need it. A task that moves to the node with its volumes needs it before it is there.
+/// no longer need it. A task that moves to the node with its volumes, or has its standby there, needs it in advance.
 fn needs(store: &Store, node: NodeId, image: &str) -> bool {
     let has_image =
         |spec: &TaskSpec| spec.image_pin.as_ref().is_some_and(|pin| pin.id == image) || sources::refers_to(spec, image);
@@ -172,9 +172,11 @@ fn needs(store: &Store, node: NodeId, image: &str) -> bool {
     let mut tasks =
         store.tasks_of_node(node).filter(|task| task.desired <= TaskState::Complete && !task.status.state.is_terminal());
     tasks.any(|task| store.revision(task.service, task.revision).is_some_and(|spec| has_image(spec)))
-        || store.moving().any(|service| {
-            moves_here(service) && store.revision(service.id, service.revision).is_some_and(|spec| has_image(spec))
-        })
+        || store
+            .moving()
+            .filter(|service| moves_here(service))
+            .chain(store.with_standbys().filter(|service| service.standbys.iter().any(|standby| standby.node == node)))
+            .any(|service| store.revision(service.id, service.revision).is_some_and(|spec| has_image(spec)))
 }
 
 impl Shared {

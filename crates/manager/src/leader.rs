@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::shared::Shared;
 use crate::{
-    alerts, backups, certificates, expiry, ingress, liveness, moving, numbers, planner, records, roles, rotation, zones,
+    alerts, backups, certificates, expiry, ingress, liveness, moving, numbers, planner, records, roles, rotation, standby,
+    zones,
 };
 
 /// First and maximum delay after a failed barrier. For about a millisecond after an election, the new leader does not
@@ -60,6 +61,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                 records::run(&shared),
                 moving::run(&shared),
                 backups::run(&shared),
+                standby::run(&shared),
                 expiry::run(&shared)
             );
         };

@@ -41,6 +41,7 @@ mod repair;
 mod roles;
 mod rotation;
 mod shared;
+mod standby;
 mod status;
 mod statuses;
 mod tables;

@@ -166,6 +166,7 @@ impl Manager {
             alerting: Default::default(),
             certifying: Default::default(),
             moves: Default::default(),
+            standbys: Default::default(),
             group: watch::channel(ManagerGroup::default()).0,
             stop: watch::channel(false).0,
         });

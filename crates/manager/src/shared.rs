@@ -24,6 +24,7 @@ use crate::manager::ManagerConfig;
 use crate::moving::Moves;
 use crate::presence::LastHeard;
 use crate::records::LoadRecords;
+use crate::standby::ReportedStandbys;
 use crate::statuses::Batch;
 use crate::tables::{AppliedEntry, Tables};
 
@@ -91,6 +92,8 @@ pub(crate) struct Shared {
     pub(crate) certifying: tokio::sync::Mutex<()>,
     /// On the leader: volumes that move to other nodes.
     pub(crate) moves: Moves,
+    /// On the leader: the state of the standbys on their nodes.
+    pub(crate) standbys: ReportedStandbys,
     /// State of the managers, for clients that follow the swarm.
     pub(crate) group: watch::Sender<ManagerGroup>,
     pub(crate) stop: watch::Sender<bool>,

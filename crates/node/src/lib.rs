@@ -33,3 +33,4 @@ pub use node::{ManagerExtensions, SwarmNode};
 pub use skep_manager::{
     AlertSender, AuthorityError, CertificateAuthority, Misdirected, NumberSources, PlacedOrder, SecretDrivers,
 };
+pub use volumes::NodeVolumeLink;

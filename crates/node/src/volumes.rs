@@ -3,7 +3,7 @@
 //! ```text
 //!   leader ────── order ──► VolumeServer ──► volumes of this host: is the caller still a manager?
 //!   other node ── pass ───► VolumeServer ──► volumes of this host: has a manager ordered it?
-//!   volumes of this host ──► SwarmNode::send_pass ──► other node
+//!   volumes of this host ──► NodeVolumeLink ──► other node
 //! ```
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,6 +15,7 @@ use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::gossip::PORT;
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
+use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use skep_wire::{Identity, PassStream, VolumeClient, VolumeHandler, WireError};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -66,9 +67,17 @@ impl VolumeHandler for VolumeServer {
                 }
             }
             drop(sender);
+            std::future::pending().await
         };
-        let received = volumes.receive(caller.node, header, receiver);
-        tokio::join!(forward, received).1
+        // A pass that is rejected or replaced ends at once, even if its sender is silent.
+        tokio::select! {
+            received = volumes.receive(caller.node, header, receiver) => received,
+            never = forward => never,
+        }
+    }
+
+    async fn call(&self, caller: Identity, call: VolumeCall) -> Result<VolumeAnswer, ControlError> {
+        self.volumes()?.call(caller.node, call).await
     }
 }
 
@@ -79,24 +88,51 @@ impl SwarmNode {
         Arc::new(VolumeServer(Arc::downgrade(&self.shared)))
     }
 
-    /// Sends a pass over a volume to another node. Returns the digest of its copy, or `None` if it needs all files again.
+    /// Returns the connections to the volumes of another node. They are opened by their first call.
+    ///
+    /// # Errors
+    /// [`Code::Unavailable`] if this host is in no swarm.
+    pub fn volume_link(&self, (node, ip): (NodeId, Ipv4Addr)) -> Result<NodeVolumeLink, ControlError> {
+        let tls = self.shared.view().tls.ok_or_else(|| unavailable("this host is in no swarm"))?;
+        let addr = SocketAddr::from((ip, PORT)).to_string();
+        let files = VolumeClient::new(&addr, node, &tls).map_err(|e| explain(ip, e))?;
+        let heartbeats = VolumeClient::for_heartbeats(&addr, node, &tls).map_err(|e| explain(ip, e))?;
+        Ok(NodeVolumeLink { ip, files, heartbeats })
+    }
+}
+
+fn explain(ip: Ipv4Addr, error: WireError) -> ControlError {
+    match error {
+        WireError::Denied { message, .. } | WireError::Failed { message, .. } => {
+            ControlError::new(Code::FailedPrecondition, message)
+        }
+        other => unavailable(format!("TCP port {PORT} of {ip}: {other}")),
+    }
+}
+
+/// The connections to the volumes of another node. Heartbeats have their own, so that they do not queue behind files.
+#[derive(Debug)]
+pub struct NodeVolumeLink {
+    ip: Ipv4Addr,
+    files: VolumeClient,
+    heartbeats: VolumeClient,
+}
+
+impl NodeVolumeLink {
+    /// Sends a pass over a volume. Returns the digest of the node's copy, or `None` if the pass is based on other files.
     ///
     /// # Errors
     /// [`Code::Unavailable`] if the connection is lost, [`Code::FailedPrecondition`] if the node rejects the pass.
-    pub async fn send_pass(
-        &self,
-        to: (NodeId, Ipv4Addr),
-        header: PassHeader,
-        bytes: mpsc::Receiver<Vec<u8>>,
-    ) -> Result<Option<Vec<u8>>, ControlError> {
-        let tls = self.shared.view().tls.ok_or_else(|| unavailable("this host is in no swarm"))?;
-        let explain = |error| match error {
-            WireError::Denied { message, .. } | WireError::Failed { message, .. } => {
-                ControlError::new(Code::FailedPrecondition, message)
-            }
-            other => unavailable(format!("TCP port {PORT} of {}: {other}", to.1)),
-        };
-        let client = VolumeClient::new(&SocketAddr::from((to.1, PORT)).to_string(), to.0, &tls).map_err(explain)?;
-        client.pass(header, bytes).await.map_err(explain)
+    pub async fn send(&self, header: PassHeader, bytes: mpsc::Receiver<Vec<u8>>) -> Result<Option<Vec<u8>>, ControlError> {
+        self.files.pass(header, bytes).await.map_err(|e| explain(self.ip, e))
+    }
+
+    /// Sends a call for a standby or a backup.
+    ///
+    /// # Errors
+    /// Those of [`send`](Self::send).
+    pub async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer, ControlError> {
+        let client = if call.request == VolumeRequest::Heartbeat { &self.heartbeats } else { &self.files };
+        client.call(call).await.map_err(|e| explain(self.ip, e))
     }
 }

@@ -45,6 +45,7 @@ mod rolling_update;
 pub mod runs;
 mod schedule;
 mod slot;
+pub mod standby;
 pub mod transfers;
 mod volume;
 mod weight;

@@ -73,9 +73,7 @@ pub fn source_order(store: &Store, state: &VolumeMove, reports: &Reports) -> Opt
 #[must_use]
 pub fn target_order(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports) -> Option<VolumeAction> {
     let receive = || {
-        let spec = store.revision(service.id, service.revision)?;
-        let (image, pin, registry_auth) = (spec.container.image.clone(), spec.image_pin.clone(), spec.registry_auth.clone());
-        let image = Box::new(ImageOrder { image, pin, registry_auth });
+        let image = Box::new(image_order(store, service)?);
         Some(VolumeAction::Receive { from: state.from, max_bytes: state.free, image })
     };
     match state.step {
@@ -88,17 +86,25 @@ pub fn target_order(store: &Store, service: &Service, state: &VolumeMove, report
     }
 }
 
+/// Returns the image that the next task of a service needs.
+pub(crate) fn image_order(store: &Store, service: &Service) -> Option<ImageOrder> {
+    let spec = store.revision(service.id, service.revision)?;
+    let (image, pin, registry_auth) = (spec.container.image.clone(), spec.image_pin.clone(), spec.registry_auth.clone());
+    Some(ImageOrder { image, pin, registry_auth })
+}
+
 fn is_complete(report: Option<&VolumeReport>) -> bool {
     report.is_some_and(|report| report.state == OrderState::Complete)
 }
 
-fn name(store: &Store, node: NodeId) -> String {
+pub(crate) fn name(store: &Store, node: NodeId) -> String {
     store.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
 }
 
-/// Returns the task that should be running in the slot of the volumes.
-fn task<'a>(store: &'a Store, service: &Service, state: &VolumeMove) -> Option<&'a Arc<Task>> {
-    let tasks = store.tasks_of_slot(service.id, SlotKey::number(state.slot)).filter(|task| task.is_desired());
+/// Returns the task that should be running in a slot.
+#[must_use]
+pub fn desired_task<'a>(store: &'a Store, service: &Service, slot: u64) -> Option<&'a Arc<Task>> {
+    let tasks = store.tasks_of_slot(service.id, SlotKey::number(slot)).filter(|task| task.is_desired());
     tasks.max_by_key(|task| (task.meta.created_at, task.id))
 }
 
@@ -121,7 +127,7 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     if store.node(state.from).is_none_or(|node: &Arc<Node>| node.state == NodeState::Down) {
         return Some(format!("{from} is down"));
     }
-    let Some(task) = task(store, service, state) else {
+    let Some(task) = desired_task(store, service, state.slot) else {
         return Some(format!("{}.{} was removed", service.spec.name, state.slot));
     };
     let place = task.node.or(task.home.as_ref().map(|home| home.node));
@@ -147,7 +153,7 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
         MoveStep::Switched => {
             // Until then, an operator can return to the files of the source.
             let runs = |task: &Arc<Task>| task.node == Some(state.to) && task.running_since.is_some();
-            let has_run = task(store, service, state).is_some_and(runs);
+            let has_run = desired_task(store, service, state.slot).is_some_and(runs);
             return if has_run { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
         }
         _ => {}
@@ -171,7 +177,7 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
         },
         MoveStep::Stopping if has_stopped(store, service, state) => Verdict::Enter(MoveStep::LastPass),
         MoveStep::LastPass => {
-            let next = task(store, service, state);
+            let next = desired_task(store, service, state.slot);
             let is_there = next.is_some_and(|task| task.node == Some(state.to) && !task.status.state.is_terminal());
             match (both, is_there) {
                 (true, true) => Verdict::Enter(MoveStep::Switched),
@@ -257,7 +263,7 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
             _ => None,
         });
     }
-    if let Some((task, home)) = task(store, &service, state).and_then(|task| Some((task, edit(task)?))) {
+    if let Some((task, home)) = desired_task(store, &service, state.slot).and_then(|task| Some((task, edit(task)?))) {
         reads.push((ObjectKey::Task(task.id), task.meta.version));
         ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
     }

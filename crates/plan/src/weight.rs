@@ -6,6 +6,7 @@ use skep_types::backup::BackupSchedule;
 use skep_types::moving::VolumeMove;
 use skep_types::object::{Service, Task};
 use skep_types::spec::{Labels, PortConfig, ServiceSpec, TaskSpec};
+use skep_types::standby::Standby;
 
 /// The version of an object that the transaction depends on.
 pub(crate) const READ: usize = 80;
@@ -48,7 +49,9 @@ fn service(s: &Service) -> usize {
     let previous = s.previous_spec.as_ref().map_or(0, |p| spec(p));
     let scale = s.scale.as_ref().map_or(0, |scale| (3 + scale.changes.len()) * PART);
     let moved = |m: &VolumeMove| 8 * PART + texts(&m.volumes) + m.error.as_ref().map_or(0, String::len);
-    let volumes = s.volume_nodes.len() * PART + s.volume_move.as_deref().map_or(0, moved);
+    let copied = |c: &Standby| 3 * PART + texts(&c.volumes) + c.error.as_ref().map_or(0, String::len);
+    let standbys = s.standbys.iter().map(copied).sum::<usize>() + s.failovers.len() * 3 * PART;
+    let volumes = s.volume_nodes.len() * PART + s.volume_move.as_deref().map_or(0, moved) + standbys;
     let backups = s.backup.as_deref().map_or(0, backups);
     OBJECT + volumes + backups + spec(&s.spec) + previous + ports(&s.ports) + s.vips.len() * PART + message + scale
 }

@@ -308,6 +308,7 @@ impl Executor for TaskRunner {
             ipv6: self.engine.has_ipv6().then(|| (self.addresses6)(MOST_ADDRESSES)),
             form: OBJECT_FORMAT,
             has_full_disk: self.has_full_disk().await,
+            has_standbys: self.volumes.get().is_some_and(|volumes| volumes.has_standbys()),
             entry_error: match self.entry.get() {
                 Some(entry) => entry.error().await,
                 None => String::new(),
@@ -320,6 +321,9 @@ impl Executor for TaskRunner {
         if plane == DataPlane::default() {
             // The host has left the swarm.
             self.networks.send_replace(BTreeSet::new());
+            if let Some(volumes) = self.volumes.get() {
+                volumes.leave().await;
+            }
             // It also ends if it needs more time.
             let _ = tokio::time::timeout(ENTRY_STOP, self.set_entry(None)).await;
             return self.engine.leave_networks().await.map_err(retried);

@@ -35,11 +35,12 @@ pub fn event_of(c: &Change, time: Time) -> Option<Event> {
                     || old.scale != new.scale
                     || old.rebalance != new.rebalance
                     || old.volume_move != new.volume_move
+                    || old.standbys != new.standbys
                     || old.backup != new.backup)
                 && (&old.spec, &old.update_status) == (&new.spec, &new.update_status)
             {
-                // A run of a job has started or ended, autoscaling has evaluated the load, or tasks or volumes are moved or
-                // backed up. The service itself is the same.
+                // A run of a job has started or ended, autoscaling has evaluated the load, or tasks or volumes are moved,
+                // copied or backed up. The service itself is the same.
                 return None;
             }
             let known = |s: &Service| (s.meta, s.spec.name.clone());

@@ -56,6 +56,8 @@ pub(crate) struct Indexes {
     pub(crate) rebalanced: OrdSet<ServiceId>,
     /// Services whose volumes move to another node.
     pub(crate) moving: OrdSet<ServiceId>,
+    /// Services that have or need standbys.
+    pub(crate) with_standbys: OrdSet<ServiceId>,
     pub(crate) by_slot: KeyTable<(ServiceId, SlotKey, TaskId)>,
     /// Number of tasks of each revision.
     pub(crate) of_revision: OrdMap<(ServiceId, u64), u64>,
@@ -195,6 +197,9 @@ impl Indexes {
         if service.volume_move.as_ref().is_some_and(|volumes| !volumes.is_confirmed) {
             self.moving.insert(service.id);
         }
+        if skep_types::standby::is_requested(&service.spec.labels) || !service.standbys.is_empty() {
+            self.with_standbys.insert(service.id);
+        }
         for port in published(service) {
             self.ports.insert(port, service.id);
         }
@@ -212,6 +217,7 @@ impl Indexes {
         self.followers.remove(&service.id);
         self.rebalanced.remove(&service.id);
         self.moving.remove(&service.id);
+        self.with_standbys.remove(&service.id);
         for port in published(service) {
             self.ports.remove(&port);
         }

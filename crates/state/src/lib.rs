@@ -23,6 +23,7 @@ mod backup_events;
 mod codec;
 mod dump;
 mod events;
+mod failover_events;
 mod index;
 mod store;
 mod table;

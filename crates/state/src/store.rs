@@ -402,6 +402,11 @@ impl Store {
         self.index.moving.iter().filter_map(|id| self.services.get(id))
     }
 
+    /// Services that have or need standbys.
+    pub fn with_standbys(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.index.with_standbys.iter().filter_map(|id| self.services.get(id))
+    }
+
     /// Ids of up to `max` services that have tasks, starting at `from`. Includes deleted services.
     #[must_use]
     pub fn services_with_tasks(&self, from: ServiceId, max: usize) -> Vec<ServiceId> {

@@ -12,6 +12,7 @@ use skep_types::object::{Node, Task, TaskState};
 
 use crate::backup_events::backup_events;
 use crate::events::event_of;
+use crate::failover_events::failover_events;
 use crate::{Change, Store, Transaction};
 
 /// Max changes that are kept: several weeks of a busy swarm. An event takes about 250 bytes.
@@ -124,7 +125,8 @@ impl Store {
             self.timeline.add(Arc::new(RecordedEvent { index, number, failed, event }));
             number += 1;
         }
-        for (service, event) in changes.iter().flat_map(|change| backup_events(change, transaction.time)) {
+        let of_volumes = |change| [backup_events(change, transaction.time), failover_events(change, transaction.time)].concat();
+        for (service, event) in changes.iter().flat_map(of_volumes) {
             self.timeline.add(Arc::new(RecordedEvent { index, number, failed: Some(service), event }));
             number += 1;
         }

@@ -29,6 +29,8 @@
 
 #![deny(unsafe_code)]
 
+pub mod lease;
+
 use serde::{Deserialize, Serialize};
 use skep_types::Time;
 use skep_types::object::{ContainerStatus, Task, TaskState, TaskStatus};

@@ -14,7 +14,7 @@ pub const FORMAT: u32 = 9;
 
 /// Service option: times at which the volumes are backed up, such as `0 3 * * *`.
 pub const BACKUP: &str = "skep.backup";
-/// Service option: directory or object store for the backups.
+/// Service option: directory, object store or node for the backups.
 pub const TO: &str = "skep.backup.to";
 /// Service option: secret with the key of the backups and the access keys.
 pub const SECRET: &str = "skep.backup.secret";
@@ -22,8 +22,15 @@ pub const SECRET: &str = "skep.backup.secret";
 pub const KEEP: &str = "skep.backup.keep";
 /// Service option: command whose output is stored instead of the files.
 pub const DUMP: &str = "skep.backup.dump";
+/// Service option: command that locks a database during the last pass.
+pub const LOCK: &str = "skep.backup.lock";
 /// Service option: time zone of the schedule.
 pub const ZONE: &str = "skep.backup.zone";
+
+/// Start of a value of [`TO`] that names a node.
+pub const NODE: &str = "node:";
+/// Object format of nodes that know [`NODE`] and [`LOCK`].
+pub const NODE_FORMAT: u32 = 10;
 
 /// Min length of a key in characters, as in the crate `backup`.
 const MIN_KEY: usize = 32;
@@ -125,8 +132,11 @@ pub struct BackupFailure {
 /// An order to make a backup. The name of the backup is that of the order's only volume.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct BackupOrder {
-    /// Absolute path of a directory, or `s3://BUCKET/PREFIX`.
+    /// Absolute path of a directory, `s3://BUCKET/PREFIX` or `node:NAME`.
     pub to: String,
+    /// The node that `to` names, with its address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<(NodeId, std::net::Ipv4Addr)>,
     /// Numbers of backups to keep. Empty to keep all.
     #[serde(default)]
     pub keep: String,
@@ -134,12 +144,15 @@ pub struct BackupOrder {
     pub access: BackupAccess,
     /// Store the output of a command instead of the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub dump: Option<DumpOrder>,
+    pub dump: Option<ContainerCommand>,
+    /// The command that locks the database during the last pass.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<ContainerCommand>,
 }
 
-/// A command whose output is stored.
+/// A command for a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct DumpOrder {
+pub struct ContainerCommand {
     /// Name of the container.
     pub container: String,
     /// The command for the container's shell.

@@ -558,6 +558,12 @@ pub struct VolumeInfo {
 }
 
 impl VolumeInfo {
+    /// True if the files are in a directory of Skep.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.driver() == "local" && self.options.is_empty()
+    }
+
     /// Name of the driver, with `local` as the default.
     #[must_use]
     pub fn driver(&self) -> &str {

@@ -198,6 +198,9 @@ pub enum ControlRequest {
         volume: String,
         /// Node with the files to use.
         node: String,
+        /// Use the copy of a standby on this node, if it is not older.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        accept_age: Option<std::time::Duration>,
     },
     /// Move a volume with its task to another node, or get or cancel such a move.
     MoveVolume(MoveRequest),

@@ -193,7 +193,7 @@ id! {
     FileId
 }
 id! {
-    /// Id of a move of volumes to another node.
+    /// Id of work on volumes: a move to another node, a backup or a standby.
     #[derive(PartialOrd, Ord)]
     MoveId
 }

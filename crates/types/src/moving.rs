@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backup::BackupOrder;
 use crate::image::ImagePin;
+use crate::standby::{StandbyOrders, StandbyReport};
 use crate::{MoveId, NodeId, ServiceId, Time};
 
 /// Object format of nodes that can move volumes; see [`crate::object::OBJECT_FORMAT`].
@@ -142,6 +143,15 @@ pub enum VolumeAction {
     Release,
     /// Make a backup.
     BackUp(Box<BackupOrder>),
+    /// Accept the objects of a backup from another node.
+    KeepBackup {
+        /// The node that makes the backup.
+        from: NodeId,
+        /// Name of the service.
+        service: String,
+    },
+    /// Follow the orders for all standbys of the node. They name their own ids and volumes.
+    Standbys(Box<StandbyOrders>),
 }
 
 /// Which passes the source has to make. Each goal includes the previous ones.
@@ -199,6 +209,9 @@ pub struct VolumeReport {
     /// The requested volumes that exist. Only for [`VolumeAction::Inspect`].
     #[serde(default)]
     pub volumes: Vec<FoundVolume>,
+    /// The standbys in which the node has a part. Only for [`VolumeAction::Standbys`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<StandbyReport>,
 }
 
 /// A volume of a node.
@@ -218,7 +231,7 @@ pub struct FoundVolume {
 /// Header of a pass from one node to another.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PassHeader {
-    /// The move.
+    /// The move or standby.
     pub id: MoveId,
     /// Name of the volume.
     pub volume: String,

@@ -5,21 +5,16 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::service::{JobStatus, Service, UpdateState, UpdateStatus, VirtualIp};
 pub use crate::task::{Attachment, ContainerStatus, SlotKey, Task, TaskState, TaskStatus, VolumeHome};
 
 use crate::attach::HeldAddresses;
-use crate::backup::BackupSchedule;
-use crate::moving::VolumeMove;
 use crate::net::{Pairing, V6Range};
 use crate::page::PageAccess;
-use crate::scale::ScaleStatus;
-use crate::schedule::JobSchedule;
-use crate::spec::{
-    Availability, ClusterSpec, GenericResource, NetworkSpec, NodeSpec, PortConfig, Role, ServiceMode, ServiceSpec,
-};
+use crate::spec::{Availability, ClusterSpec, GenericResource, NetworkSpec, NodeSpec, Role};
 use crate::token::LimitedToken;
 use crate::wireguard::PublicKey;
-use crate::{ClusterId, IpNet, Ipv4Net, Ipv6Net, NetworkId, NodeId, Secret, ServiceId, Time};
+use crate::{ClusterId, IpNet, Ipv4Net, Ipv6Net, NetworkId, NodeId, Secret, Time};
 
 /// Raft log index of the last write of an object. An update must name the version that it is based on; otherwise it
 /// fails with `update out of sequence`.
@@ -193,6 +188,9 @@ pub struct NodeDescription {
     /// Problems of the entry for host names, such as `port 443 is in use by nginx (pid 812)`. Empty if there are none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub entry_error: String,
+    /// The node has a part in a standby, which may have ended while the node was away.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_standbys: bool,
 }
 
 /// Newest object format that this release can read. It is raised for each change that older releases would misread.
@@ -219,7 +217,8 @@ pub struct NodeDescription {
 ///   that make changes, images that no registry has ([`crate::spec::TaskSpec::image_pin`]), host names of services with their
 ///   certificates ([`crate::hosts`], [`crate::site`]), logs of their requests ([`crate::logs::LogTarget::Requests`]), and moves of
 ///   volumes ([`Service::volume_move`]), which the two nodes must support, too
-pub const OBJECT_FORMAT: u32 = 9;
+/// - 10: standbys of volumes ([`Service::standbys`]) and backups on other nodes ([`crate::backup::NODE`]), which their two nodes must support, too
+pub const OBJECT_FORMAT: u32 = 10;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -424,172 +423,5 @@ impl Network {
     pub fn with_v6(&self, addr: Ipv4Net) -> Vec<IpNet> {
         let six = self.pairing().and_then(|p| Some(Ipv6Net::new(p.to_v6(addr.addr)?, p.v6.subnet.prefix)));
         [IpNet::from(addr)].into_iter().chain(six.map(IpNet::from)).collect()
-    }
-}
-
-/// State of a service update, named as in Docker's API.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum UpdateState {
-    /// `updating`
-    Updating,
-    /// `paused`
-    Paused,
-    /// `completed`
-    Completed,
-    /// `rollback_started`
-    RollbackStarted,
-    /// `rollback_paused`
-    RollbackPaused,
-    /// `rollback_completed`
-    RollbackCompleted,
-}
-
-impl UpdateState {
-    /// Returns true while tasks are being replaced.
-    #[must_use]
-    pub fn is_under_way(self) -> bool {
-        matches!(self, Self::Updating | Self::RollbackStarted)
-    }
-
-    /// Name in Docker's API.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Updating => "updating",
-            Self::Paused => "paused",
-            Self::Completed => "completed",
-            Self::RollbackStarted => "rollback_started",
-            Self::RollbackPaused => "rollback_paused",
-            Self::RollbackCompleted => "rollback_completed",
-        }
-    }
-}
-
-/// Progress of the last service update.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpdateStatus {
-    /// Current state.
-    pub state: UpdateState,
-    /// Start time.
-    pub started_at: Time,
-    /// End time. `None` while the update is in progress.
-    #[serde(default)]
-    pub completed_at: Option<Time>,
-    /// Description for users.
-    pub message: String,
-    /// Number of slots that had to be replaced when the update started. The failure ratio is relative to this number. 0
-    /// if unknown.
-    #[serde(default)]
-    pub slots: u64,
-}
-
-/// Progress of a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct JobStatus {
-    /// Number of earlier runs: every update starts a new iteration. Tasks of other iterations do not count towards
-    /// completion.
-    pub iteration: u64,
-    /// Start time of the current iteration.
-    pub last_execution: Time,
-}
-
-/// A virtual IP address of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VirtualIp {
-    /// Network of the address.
-    pub network: NetworkId,
-    /// The address with the prefix length of the network's subnet.
-    pub addr: Ipv4Net,
-}
-
-/// A service with its allocated resources and current state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Service {
-    /// Id of the service.
-    pub id: ServiceId,
-    /// Version and timestamps.
-    pub meta: Meta,
-    /// Spec from the operator.
-    pub spec: ServiceSpec,
-    /// Revision of the parts of the spec that tasks depend on (`spec.task` and `spec.endpoint`). It is raised only if
-    /// tasks must be replaced.
-    pub revision: u64,
-    /// Spec before the last update, for a rollback.
-    #[serde(default)]
-    pub previous_spec: Option<Box<ServiceSpec>>,
-    /// Published ports. Port numbers that the spec left open are filled in.
-    #[serde(default)]
-    pub ports: Vec<PortConfig>,
-    /// Virtual IP addresses, one per network. Empty in `dnsrr` mode.
-    #[serde(default)]
-    pub vips: Vec<VirtualIp>,
-    /// Progress of the last update.
-    #[serde(default)]
-    pub update_status: Option<UpdateStatus>,
-    /// Job state. `None` for services that are not jobs.
-    #[serde(default)]
-    pub job: Option<JobStatus>,
-    /// Schedule of a job. `None` if the job runs at each update.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub schedule: Option<Box<JobSchedule>>,
-    /// State of autoscaling. `None` if a user sets the number of tasks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scale: Option<Box<ScaleStatus>>,
-    /// New tasks return to the nodes with the files of their volumes. False for services that were created by an earlier release
-    /// and have not been updated since.
-    #[serde(default)]
-    pub returns_to_volumes: bool,
-    /// Nodes with the volumes of slots that have no task, because the number of tasks was reduced. The number of entries is limited.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub volume_nodes: Vec<(u64, NodeId)>,
-    /// Time at which a user requested that the tasks are spread over the nodes again. `None` when that is done.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rebalance: Option<Time>,
-    /// The latest move of volumes to another node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub volume_move: Option<Box<VolumeMove>>,
-    /// State of the scheduled backups. `None` if the service has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<Box<BackupSchedule>>,
-}
-
-impl Service {
-    /// Creates a service without allocated resources. The first iteration of a job starts at `now`.
-    #[must_use]
-    pub fn new(id: ServiceId, spec: ServiceSpec, now: Time) -> Self {
-        let job = spec.mode.is_job().then_some(JobStatus { iteration: 0, last_execution: now });
-        Self {
-            id,
-            meta: Meta::default(),
-            spec,
-            revision: 1,
-            previous_spec: None,
-            ports: vec![],
-            vips: vec![],
-            update_status: None,
-            job,
-            schedule: None,
-            scale: None,
-            returns_to_volumes: true,
-            volume_nodes: Vec::new(),
-            rebalance: None,
-            volume_move: None,
-            backup: None,
-        }
-    }
-
-    /// Returns the current iteration of a job. `None` for services that are not jobs.
-    #[must_use]
-    pub fn iteration(&self) -> Option<u64> {
-        self.job.as_ref().map(|j| j.iteration)
-    }
-
-    /// Returns the desired state of active tasks: `running`, or `complete` for jobs.
-    #[must_use]
-    pub fn desired_state(&self) -> TaskState {
-        match self.spec.mode {
-            ServiceMode::Replicated { .. } | ServiceMode::Global => TaskState::Running,
-            ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => TaskState::Complete,
-        }
     }
 }

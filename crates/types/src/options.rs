@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::hosts::{self, HostOptions};
 use crate::spec::Labels;
-use crate::{Time, backup};
+use crate::{Time, backup, standby};
 
 /// Prefix of all options.
 const PREFIX: &str = "skep.";
@@ -116,6 +116,8 @@ pub fn volume_wait(service: &Labels) -> Option<Duration> {
     match service.get(VOLUME_WAIT).map(String::as_str) {
         Some("forever") => None,
         Some(text) => Some(skep_units::duration::parse_positive(text).unwrap_or(DEFAULT_VOLUME_WAIT)),
+        // A start with empty volumes would replace the copy on the standby, too.
+        None if standby::is_requested(service) => None,
         None => Some(DEFAULT_VOLUME_WAIT),
     }
 }
@@ -151,6 +153,7 @@ pub fn check_service(labels: &Labels) -> Result<(), String> {
         backup::BACKUP,
         backup::DUMP,
         backup::KEEP,
+        backup::LOCK,
         backup::SECRET,
         backup::TO,
         backup::ZONE,
@@ -190,6 +193,10 @@ pub fn check_service(labels: &Labels) -> Result<(), String> {
         SCHEDULE_ZONE,
         DEADLINE,
         VOLUME_BEFORE,
+        standby::COPIES,
+        standby::FREEZE,
+        standby::INTERVAL,
+        standby::MAX_AGE,
         VOLUME_WAIT,
     ];
     HostOptions::read(labels)?;
@@ -199,6 +206,7 @@ pub fn check_service(labels: &Labels) -> Result<(), String> {
         VOLUME_WAIT if v == "forever" || skep_units::duration::parse_positive(v).is_ok() => Ok(()),
         VOLUME_WAIT => Err("a duration such as 10m, 0 or forever"),
         VOLUME_BEFORE => (!v.trim().is_empty()).then_some(()).ok_or("a command such as psql -c CHECKPOINT"),
+        standby::COPIES => matches!(v.trim(), "1" | "2").then_some(()).ok_or("2 for a standby, or 1"),
         REBALANCE => matches!(v, "on" | "off").then_some(()).ok_or("on or off"),
         _ if [SCHEDULE, SCALE, hosts::HOST, backup::BACKUP].into_iter().any(|start| key.starts_with(start)) => Ok(()),
         _ => duration(v).map(drop).ok_or("a duration above zero, such as 90s or 1h30m"),
@@ -280,7 +288,10 @@ mod tests {
         }
         for (unknown, supported) in [
             ("skep.restart", "supported is skep.restart.backoff"),
-            ("skep.volume", "supported are skep.volume.before, skep.volume.wait"),
+            (
+                "skep.volume",
+                "supported are skep.volume.before, skep.volume.copies, skep.volume.freeze, skep.volume.interval, skep.volume.max-age, skep.volume.wait",
+            ),
         ] {
             let refused = check_service(&one(unknown, "1")).expect_err(unknown);
             assert_eq!(refused, format!("unknown service label {unknown}: {supported}"));

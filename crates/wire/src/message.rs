@@ -19,6 +19,7 @@ use skep_types::object::NodeDescription;
 pub use skep_types::session::{AgentMessage, ManagerMessage};
 pub use skep_types::tunnel::TunnelMessage;
 use skep_types::tunnel::TunnelRequest;
+pub use skep_types::volume_call::{VolumeAnswer, VolumeCall};
 use skep_types::{NodeId, Time};
 
 /// An empty message.

@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::client::{failure, in_time};
 use crate::connect::{TlsSource, channel};
 use crate::images::refused;
-use crate::message::{PassAnswer, PassPart, Payload, VolumeOrder, VolumeReport};
+use crate::message::{PassAnswer, PassPart, Payload, VolumeAnswer, VolumeCall, VolumeOrder, VolumeReport};
 use crate::server::rpc::volumes_client::VolumesClient;
 use crate::server::rpc::volumes_server::{Volumes, VolumesServer};
 use crate::server::{manager, node};
@@ -37,6 +37,8 @@ pub trait VolumeHandler: Send + Sync + 'static {
     /// Receives a pass of another node. The caller's rights have not been checked. Returns the digest of the copy, or `None` if
     /// the source has to send all files again.
     async fn pass(&self, caller: Identity, header: PassHeader, bytes: PassStream) -> Result<Option<Vec<u8>>, ControlError>;
+    /// Answers a call for a standby or a backup. The caller's rights have not been checked.
+    async fn call(&self, caller: Identity, call: VolumeCall) -> Result<VolumeAnswer, ControlError>;
 }
 
 struct VolumeService(Arc<dyn VolumeHandler>);
@@ -63,6 +65,10 @@ impl Volumes for VolumeService {
         let digest = self.0.pass(caller, header, bytes).await.map_err(refused)?;
         Ok(Response::new(PassAnswer(digest.map(Payload))))
     }
+
+    async fn call(&self, request: Request<VolumeCall>) -> Result<Response<VolumeAnswer>, Status> {
+        self.0.call(node(&request)?, request.into_inner()).await.map(Response::new).map_err(refused)
+    }
 }
 
 /// A client for the volumes of one node.
@@ -80,6 +86,24 @@ impl VolumeClient {
     pub fn new(addr: &str, node: NodeId, tls: &Tls) -> Result<Self, WireError> {
         // Answers to pings queue behind the data of a pass.
         Ok(Self { addr: addr.to_owned(), channel: channel(addr, &node.to_string(), TlsSource::Patient(tls.clone()))? })
+    }
+
+    /// Creates a client for heartbeats. Its connection carries no files, and is replaced soon after a failure.
+    ///
+    /// # Errors
+    /// Those of [`new`](Self::new).
+    pub fn for_heartbeats(addr: &str, node: NodeId, tls: &Tls) -> Result<Self, WireError> {
+        Ok(Self { addr: addr.to_owned(), channel: channel(addr, &node.to_string(), TlsSource::Node(tls.clone()))? })
+    }
+
+    /// Sends a call for a standby or a backup. The node may have to read all of its files first, so there is no time limit.
+    ///
+    /// # Errors
+    /// Returns [`WireError`] if the connection is lost, or the node rejects the call.
+    #[boxed]
+    pub async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer, WireError> {
+        let answer = VolumesClient::new(self.channel.clone()).call(call).await;
+        answer.map(Response::into_inner).map_err(|status| failure(&self.addr, &status))
     }
 
     /// Sends an order of this manager, or queries its state.

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 
-use super::list::{Digest, Entry, Kind};
+use super::list::{Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, count};
 
 /// Max length of a path and of a symlink's target, as in the kernel.
 const MAX_PATH: u64 = 4096;
@@ -11,7 +11,7 @@ pub(super) const MAX_VALUE: usize = 64 << 10;
 /// Max number of extended attributes of a file: the kernel limits the length of the list of their names.
 const MAX_ATTRIBUTES: u64 = 16 << 10;
 /// Max size of a block: that of a tree with 64 TiB.
-const MAX_BLOCK: u64 = 16 << 20;
+pub(super) const MAX_BLOCK: u64 = 16 << 20;
 
 /// A part of a pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -149,6 +149,49 @@ impl Entry {
             attributes.push((bytes(input, MAX_PATH)?, bytes(input, MAX_VALUE as u64)?));
         }
         Ok(Self { kind, mode, owner, time, attributes })
+    }
+}
+
+impl FileList {
+    /// Writes the list with all hashes.
+    ///
+    /// # Errors
+    /// Those of the stream.
+    pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        out.put(Frame::Begin { base: NOTHING, block: self.block })?;
+        for (path, entry) in &self.entries {
+            let mut text = Vec::new();
+            put_bytes(&mut text, path);
+            entry.encode(&mut text);
+            out.write_all(&text)?;
+            if let Kind::File { blocks, .. } = &entry.kind {
+                out.write_all(blocks.as_flattened())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a list that [`write`](Self::write) has written.
+    ///
+    /// # Errors
+    /// The list is incomplete, malformed or too long.
+    pub fn read(input: &mut &[u8]) -> io::Result<Self> {
+        let Frame::Begin { block, .. } = Frame::read(input)? else { return Err(invalid("the list has no beginning")) };
+        let (mut list, mut all) = (Self::new(block), 0);
+        while !input.is_empty() {
+            let (path, mut entry) = (path(input)?, Entry::decode(input)?);
+            if let Kind::File { size, blocks } = &mut entry.kind {
+                let count = count(*size, block)?;
+                let hashes = input.split_off(..count * HOLE.len()).ok_or_else(|| invalid("the list is incomplete"))?;
+                *blocks = hashes.as_chunks().0.to_vec();
+                all += count as u64;
+            }
+            list.entries.insert(path, entry);
+            if all > MAX_BLOCKS || list.entries.len() > MAX_FILES {
+                return Err(invalid("the list is too long"));
+            }
+        }
+        Ok(list)
     }
 }
 

@@ -13,6 +13,7 @@ mod list;
 mod receive;
 mod scan;
 mod send;
+mod written;
 
 pub use frame::{Frame, FrameOutput, NOTHING};
 pub use list::{
@@ -20,6 +21,7 @@ pub use list::{
 };
 pub use receive::TreeReceiver;
 pub use send::TreeSender;
+pub use written::{DiskWrites, Extent, GRAIN, SETTLING, WORDS, Written};
 
 #[cfg(test)]
 mod tests;

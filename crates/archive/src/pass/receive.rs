@@ -15,9 +15,10 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::frame::{Frame, NOTHING};
+use super::frame::{Frame, MAX_BLOCK, NOTHING};
 use super::list::{Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, count, hash};
 use super::scan::{attributes, named, scan};
+use super::send::TreeSender;
 use crate::remove::remove_tree;
 use crate::root::{names, open_below, open_root, os, reopen};
 use crate::unpack::clear;
@@ -48,6 +49,31 @@ impl TreeReceiver {
     #[must_use]
     pub fn into_empty(dir: PathBuf) -> Self {
         Self { is_fixed: true, ..Self::new(dir) }
+    }
+
+    /// Creates a receiver for whatever a directory contains, or creates the directory. Reads all files.
+    ///
+    /// # Errors
+    /// The size of the blocks is not supported, or a file cannot be read.
+    pub fn reopen(dir: PathBuf, block: u64) -> io::Result<Self> {
+        if !(1..=MAX_BLOCK).contains(&block) {
+            return Err(invalid("unsupported size of blocks"));
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        let found = TreeSender::new(block).pass(&dir, &mut io::sink())?;
+        Ok(Self { dir, list: found.files().clone(), digest: Some(found.digest()), is_fixed: false })
+    }
+
+    /// Returns the received files.
+    #[must_use]
+    pub fn files(&self) -> &FileList {
+        &self.list
+    }
+
+    /// Returns the digest of the received files. `None` if the last pass was interrupted.
+    #[must_use]
+    pub fn digest(&self) -> Option<Digest> {
+        self.digest
     }
 
     /// True if the next pass can continue with the received files.
@@ -89,6 +115,22 @@ impl TreeReceiver {
         } else if self.digest != Some(base) || self.list.block != block {
             return Ok(None);
         }
+        self.write(input, max).map(Some)
+    }
+
+    /// Applies a pass of which the files may contain a part already, because it was interrupted. Returns the digest of the files.
+    ///
+    /// # Errors
+    /// Those of [`apply`](Self::apply). The copy differs from the original if the pass was based on other files.
+    pub fn apply_again(&mut self, input: &mut impl Read) -> io::Result<Digest> {
+        match Frame::read(input)? {
+            Frame::Begin { block, .. } if block == self.list.block => self.write(input, u64::MAX),
+            _ => Err(invalid("it has another beginning")),
+        }
+    }
+
+    /// Applies the parts of a pass after its beginning.
+    fn write(&mut self, input: &mut impl Read, max: u64) -> io::Result<Digest> {
         self.digest = None;
         let root = open_root(&self.dir)?;
         let blocks = self.list.blocks();
@@ -108,7 +150,7 @@ impl TreeReceiver {
             return Err(invalid("its content differs from the original"));
         }
         self.digest = Some(digest);
-        Ok(Some(digest))
+        Ok(digest)
     }
 
     /// Compares the files on the disk with the list. A file system may not support everything that the original has.
@@ -237,7 +279,8 @@ impl ReceivedPass<'_> {
 
     fn put(&mut self, path: &[u8], mut entry: Entry) -> io::Result<()> {
         let old = self.list.entries.get(path);
-        let is_new = !old.is_some_and(|old| entry.continues(old));
+        // If a pass is applied again, an existing link may refer to a file that has been replaced.
+        let is_new = !old.is_some_and(|old| entry.continues(old)) || matches!(entry.kind, Kind::Link(_));
         if is_new && old.is_some() {
             self.remove(path)?;
         }
@@ -317,7 +360,10 @@ impl ReceivedPass<'_> {
         if bytes.len() as u64 != length {
             return Err(invalid("a block has the wrong length"));
         }
-        self.left = self.left.checked_sub(length).ok_or_else(|| io::Error::other("it is larger than its node announced"))?;
+        self.left = self
+            .left
+            .checked_sub(length)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::QuotaExceeded, "it is larger than its node announced"))?;
         file.write_all_at(bytes, start).map_err(fail)?;
         blocks[at] = hash(bytes);
         Ok(())

@@ -6,7 +6,8 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{FileType, OFlags, SeekFrom, Stat, fstat, seek, syncfs};
 use rustix::io::Errno;
@@ -14,11 +15,44 @@ use rustix::io::Errno;
 use super::frame::{Frame, FrameOutput, NOTHING};
 use super::list::{BlockHash, Digest, Entry, FileList, HOLE, Kind, count, hash, is_changed, removed};
 use super::scan::{describe, named, scan};
+use super::written::{DiskWrites, Extent, WriteLog, Written, position};
 use crate::pack::is;
 use crate::root::{open_below, open_root, os, reopen};
 
 /// The kernel rounds the times of files down, at most by 10 ms.
 const ROUNDING: Duration = Duration::from_millis(20);
+
+/// Min size of a file in bytes whose position on the disk is remembered. Reading a smaller one takes hardly longer.
+const LARGE: u64 = 256 << 10;
+/// Each pass reads one of this many megabytes of changed files although no write was reported there. This corrects a copy within a
+/// day if the kernel has missed a write.
+const CHECKED: u64 = 4096;
+
+/// The reports about the disk with a tree.
+#[derive(Debug, Clone)]
+struct Watch {
+    log: Arc<WriteLog>,
+    /// Number of the first report that the next pass needs.
+    first: u64,
+    /// Number of passes so far.
+    passes: u64,
+}
+
+/// The position of a file on the disk when it was read.
+#[derive(Debug)]
+struct Layout {
+    inode: u64,
+    size: u64,
+    extents: Vec<Extent>,
+}
+
+/// The circumstances of the current pass.
+struct Reading<'a> {
+    began: SystemTime,
+    is_over: &'a dyn Fn() -> bool,
+    /// The parts of the disk that were written since the files were read.
+    written: Option<Written>,
+}
 
 /// Identifies the content of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,13 +78,33 @@ pub struct TreeSender {
     digest: Digest,
     /// Files that need not be read again as long as their stamp stays the same.
     stamps: BTreeMap<Vec<u8>, Stamp>,
+    watch: Option<Watch>,
+    /// The large files, if their disk is watched.
+    layouts: BTreeMap<Vec<u8>, Arc<Layout>>,
 }
 
 impl TreeSender {
     /// Creates a sender for a receiver without files. [`block_size`](super::block_size) returns a suitable size for the blocks.
     #[must_use]
     pub fn new(block: u64) -> Self {
-        Self { list: FileList::new(block), digest: NOTHING, stamps: BTreeMap::new() }
+        Self { list: FileList::new(block), digest: NOTHING, stamps: BTreeMap::new(), watch: None, layouts: BTreeMap::new() }
+    }
+
+    /// Creates a sender for a receiver with these files. The first pass reads everything, and sends the differences.
+    #[must_use]
+    pub fn resume(list: FileList) -> Self {
+        let empty = Self::new(list.block);
+        Self { digest: list.digest(), list, ..empty }
+    }
+
+    /// Lets the passes after the next one read only the parts of changed files that were written.
+    #[must_use]
+    pub fn watching(self, disk: Box<dyn DiskWrites>) -> Self {
+        Self {
+            watch: Some(Watch { log: Arc::new(WriteLog::new(disk)), first: 0, passes: 0 }),
+            layouts: BTreeMap::new(),
+            ..self
+        }
     }
 
     /// Returns the files that the receiver has.
@@ -90,6 +144,13 @@ impl TreeSender {
         let began = SystemTime::now();
         // Only the first write to a mapped page after a sync changes the time of its file.
         syncfs(reopen(&root)?)?;
+        // After the sync, all changes so far have been reported.
+        let read = |watch: &Watch| {
+            let (written, first) = watch.log.read(watch.first, Instant::now());
+            (written, Watch { log: Arc::clone(&watch.log), first, passes: watch.passes + 1 })
+        };
+        let (written, watch) = self.watch.as_ref().map(read).unzip();
+        let reading = Reading { began, is_over, written };
         let still_valid = |path: &[u8], stat: &Stat| match (self.stamps.get(path), self.list.entries.get(path)) {
             (Some(stamp), Some(Entry { kind: Kind::File { blocks, .. }, .. })) if *stamp == Stamp::of(stat) => {
                 Some(blocks.clone())
@@ -101,7 +162,7 @@ impl TreeSender {
         for path in removed(&self.list, &found) {
             out.put(Frame::Remove(path.to_vec()))?;
         }
-        let mut next = Self::new(self.list.block);
+        let mut next = Self { watch, ..Self::new(self.list.block) };
         for (path, entry) in found.entries {
             if is_over() {
                 next.keep(self, path, &entry);
@@ -110,13 +171,14 @@ impl TreeSender {
             let is_unread = matches!(&entry.kind, Kind::File { size, blocks } if *size > 0 && blocks.is_empty());
             let is_lost = matches!(&entry.kind, Kind::Link(first) if !next.list.entries.contains_key(first));
             let entry = if is_unread {
-                self.file(&root, &path, (began, is_over), &mut next, out)?
+                self.file(&root, &path, &reading, &mut next, out)?
             } else {
                 if !is_lost && is_changed(&self.list, &path, &entry) {
                     out.put(Frame::Put(path.clone(), entry.clone()))?;
                 }
                 if let Some(stamp) = self.stamps.get(&path).filter(|_| matches!(entry.kind, Kind::File { .. })) {
                     next.stamps.insert(path.clone(), *stamp);
+                    next.layouts.extend(self.layouts.get(&path).map(|layout| (path.clone(), Arc::clone(layout))));
                 }
                 Some(entry).filter(|_| !is_lost)
             };
@@ -145,7 +207,7 @@ impl TreeSender {
         &self,
         root: &OwnedFd,
         path: &[u8],
-        (began, is_over): (SystemTime, &dyn Fn() -> bool),
+        reading: &Reading<'_>,
         next: &mut Self,
         out: &mut impl FrameOutput,
     ) -> io::Result<Option<Entry>> {
@@ -166,16 +228,30 @@ impl TreeSender {
             Some(Entry { kind: Kind::File { blocks, .. }, .. }) => blocks.as_slice(),
             _ => &[],
         };
+        let mut layout = None;
         if let Kind::File { size, blocks } = &mut entry.kind {
-            let content = Content { file: &file, size: *size, data: (0, 0), is_over };
+            let watch = self.watch.as_ref().filter(|_| *size >= LARGE);
+            layout = watch.map(|watch| Layout { inode: stat.st_ino, size: *size, extents: watch.log.disk.extents(&file) });
+            let known = self.layouts.get(path).filter(|known| known.inode == stat.st_ino);
+            let is_unchanged = |start: u64, length: u64| {
+                let (Some(watch), Some(old), Some(new), Some(written)) = (watch, known, &layout, &reading.written) else {
+                    return false;
+                };
+                let is_checked = (start >> 20).wrapping_add(stat.st_ino.wrapping_mul(1021)) % CHECKED == watch.passes % CHECKED;
+                let at = position(&new.extents, start, length).filter(|at| position(&old.extents, start, length) == Some(*at));
+                !is_checked && start + length <= old.size.min(new.size) && at.is_some_and(|at| !written.contains(at, length))
+            };
+            let content =
+                Content { file: &file, size: *size, data: (0, 0), is_over: reading.is_over, is_unchanged: &is_unchanged };
             *blocks = content.send(path, self.list.block, old, out)?;
         }
-        if is_over() {
+        if (reading.is_over)() {
             // The next pass reads it again, because the rest may be missing.
             return Ok(Some(entry));
         }
+        next.layouts.extend(layout.map(|layout| (path.to_vec(), Arc::new(layout))));
         // A page that was written after the sync can change again without another sign of it.
-        let synced = began.duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(ROUNDING).as_nanos();
+        let synced = reading.began.duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(ROUNDING).as_nanos();
         let stamp = Stamp::of(&stat);
         if i128::from(stamp.changed) < i128::try_from(synced).unwrap_or(0) {
             next.stamps.insert(path.to_vec(), stamp);
@@ -192,6 +268,8 @@ struct Content<'a> {
     data: (u64, u64),
     /// True if the remaining blocks must not be sent.
     is_over: &'a dyn Fn() -> bool,
+    /// True if the block with this start and length is known to be the same as in the last pass.
+    is_unchanged: &'a dyn Fn(u64, u64) -> bool,
 }
 
 impl Content<'_> {
@@ -201,6 +279,10 @@ impl Content<'_> {
         let mut blocks = Vec::with_capacity(count);
         let mut buffer = vec![0; usize::try_from(block).unwrap_or(usize::MAX)];
         for index in 0..count as u64 {
+            if let Some(old) = old.get(blocks.len()).filter(|_| (self.is_unchanged)(index * block, block)) {
+                blocks.push(*old);
+                continue;
+            }
             if (self.is_over)() {
                 // The receiver keeps its blocks. New ones are holes there.
                 blocks.extend(old.iter().copied().chain(std::iter::repeat(HOLE)).skip(blocks.len()).take(count - blocks.len()));

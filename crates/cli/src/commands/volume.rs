@@ -37,6 +37,7 @@ const LS: &str = "
     -q --quiet bool Only display volume names
     --swarm bool List the volumes of all nodes with their sizes and services";
 const RM: &str = "-f --force bool Force the removal of one or more volumes";
+const USE: &str = "--accept-age string Use the copy of a standby if it is not older than this, such as 2h";
 const MOVE: &str = "
     --cancel bool Cancel the move of the volume
     -d --detach bool Do not wait until the volume has moved
@@ -82,13 +83,13 @@ pub const GROUP: Command = Command::group(
         .alias(&["remove"]),
         Command::new(
             "use",
-            "VOLUME NODE",
+            "[OPTIONS] VOLUME NODE",
             "Run the task that uses a volume on another node, with the files there",
             Arity::Exactly(2),
-            &[],
+            &[USE],
             |a, m| Box::pin(swarm::choose(a, m)),
         )
-        .with_examples(&["volume use shop_pgdata node1"]),
+        .with_examples(&["volume use shop_pgdata node1", "volume use shop_pgdata node3 --accept-age 2h"]),
         Command::new(
             "move",
             "[OPTIONS] VOLUME [NODE]",

@@ -56,6 +56,7 @@ mod shells;
 mod shown;
 mod specs;
 mod stacks;
+mod standby;
 mod tasks;
 mod third_party;
 mod traefik;

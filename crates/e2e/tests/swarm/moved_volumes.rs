@@ -1,11 +1,18 @@
-//! Volumes that move before their node is drained, with a service that is bound to the node, and again after a cancelled move.
+//! Volumes that move before their node is drained, with a service that is bound to the node, again after a cancelled move, and
+//! despite failures.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::SystemTime;
 
-use skep_e2e::testbed::Testbed;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use skep_e2e::testbed::{LONG, Testbed};
 use skep_e2e::{Run, that, wait};
 use skep_testkit::{images, skip};
+use skep_types::moving::PassHeader;
+use skep_types::volume_call::{StorageRequest, VolumeCall, VolumeRequest};
+use skep_wire::{Credentials, Tls, VolumeClient};
 
 use crate::needs;
 
@@ -85,4 +92,78 @@ fn next_move_uses_the_files_of_a_cancelled_one() {
     let _ = skep(&bed, &format!("volume move pg {other}")).ok();
     assert_eq!(created(volumes.join("pg/_data")), first, "the file was sent again");
     assert_eq!(hash(&bed, other), file);
+}
+
+#[test]
+fn move_to_a_full_disk_never_stops_the_service() {
+    needs!();
+    let Some((bed, [home, other])) = hosts(&[]) else { return skip("needs the static busybox") };
+    let before = bed.await_running("manager", "db", 1);
+    // The mount is removed with the hosts.
+    let received = bed.host(other).data_root(&bed.playground.place).join("volumes/.moving");
+    std::fs::create_dir(&received).expect("created");
+    let _ = Run::of(Command::new("mount").args(["-t", "tmpfs", "-o", "size=5m", "tmpfs"]).arg(&received)).ok();
+    skep(&bed, &format!("volume move pg {other}")).fails("No space left on device");
+    assert_eq!(bed.await_running("manager", "db", 1)[0].id, before[0].id);
+    assert_eq!(before[0].node, bed.node_id(home));
+}
+
+#[test]
+fn move_survives_the_end_of_each_daemon() {
+    needs!();
+    // Each step then lasts long enough to be seen.
+    let Some((bed, mut nodes)) = hosts(&["skep.volume.before=sleep 1"]) else { return skip("needs the static busybox") };
+    let file = hash(&bed, nodes[0]);
+    let step = || bed.api("manager", "GET", "/skep/v1/volumes/pg/move", None).unwrap_or_default()["Step"].clone();
+    for (round, earlier) in [&[][..], &["copying"], &["copying", "preparing"]].into_iter().enumerate() {
+        for victim in 0..3 {
+            wait("the next move", || {
+                let run = skep(&bed, &format!("volume move --detach --replace pg {}", nodes[1]));
+                that(run.code == 0, run.err)
+            });
+            wait("the step", || that(earlier.iter().all(|earlier| step() != *earlier), round));
+            let victim = ["manager", nodes[0], nodes[1]][victim];
+            bed.kill_daemon(victim);
+            bed.start_daemon(victim);
+            let end = wait("the end of the move", || {
+                Some(step()).filter(|step| *step == "done" || *step == "cancelled").ok_or_else(|| step().to_string())
+            });
+            if end == "done" {
+                nodes.reverse();
+            }
+            assert_eq!(hash(&bed, nodes[0]), file, "{victim} was killed in round {round}");
+        }
+    }
+}
+
+#[test]
+fn files_without_an_order_are_rejected() {
+    needs!();
+    let bed = Testbed::swarm(2, 1);
+    let read =
+        |name: &str| std::fs::read_to_string(bed.swarm_dir("worker1").join("certificates").join(name)).expect("readable");
+    let file: serde_json::Value = serde_json::from_str(&read("swarm-node.key")).expect("JSON");
+    let key = STANDARD.decode(file["key"].as_str().unwrap_or_default()).expect("base64");
+    let (root, chain, key) = (read("swarm-root-ca.crt"), read("swarm-node.crt"), String::from_utf8(key).expect("text"));
+    let tls = Tls::new(&Credentials { root, chain, key }).expect("valid");
+    let (addr, node) = (format!("{}:7946", bed.address("manager")), bed.node_id("manager").parse().expect("an id"));
+    let errors = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let client = VolumeClient::new(&addr, node, &tls).expect("a client");
+        let header = PassHeader { volume: "pg".to_owned(), ..PassHeader::default() };
+        let call = async |request| client.call(VolumeCall { id: header.id, request }).await.err();
+        let list = VolumeRequest::List { volume: "pg".to_owned(), block: 8192, offset: 0 };
+        // The stream stays open.
+        let (_silent, bytes) = tokio::sync::mpsc::channel(1);
+        let pass = tokio::time::timeout(LONG, client.pass(header.clone(), bytes)).await.expect("an answer").err();
+        [
+            pass,
+            call(VolumeRequest::Heartbeat).await,
+            call(list).await,
+            call(VolumeRequest::Storage(StorageRequest::List("pg".into()))).await,
+        ]
+    });
+    for error in errors.map(|error| format!("{error:?}")) {
+        assert!(error.contains("no manager has ordered this node"), "{error}");
+    }
+    assert!(bed.log("manager").contains("rejected files that no manager has ordered"));
 }

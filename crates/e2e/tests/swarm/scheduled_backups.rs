@@ -128,3 +128,57 @@ fn new_leader_neither_repeats_nor_forgets_a_backup() {
     let _ = target.skep(&bed, host, &format!("volume restore db.dump --to {}", files.display())).ok();
     assert_eq!(read(&files.join("dump")), "rows\n");
 }
+
+#[test]
+fn backups_are_kept_on_another_node() {
+    needs!();
+    let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm(2, 1);
+    bed.load(images::archive(&busybox, "busybox:latest"));
+    let directory = bed.host("manager").data_root(&bed.playground.place).join("backups/db");
+    let target = Target { directory, ..Target::new(&bed) };
+    let fill = "head -c 3000000 /dev/urandom > /data/new; mv /data/new /data/file; sleep 100000";
+    let program = ["--constraint", "node.role==worker", "--mount", "src=pg,dst=/data", "busybox", "sh", "-c", fill];
+    let [schedule, _, secret] = target.labels();
+    let labels = |node: &str| [schedule.clone(), format!("skep.backup.to=node:{node}"), secret.clone()];
+    create(&bed, &labels("none"), &program).fails("label skep.backup.to=node:none: this is not the name of one node");
+    let _ = create(&bed, &labels("manager"), &program).ok();
+    wait("a backup of the file", || {
+        let state = state(&bed, "manager", "pg");
+        that(state["Last"]["Size"].as_u64() >= Some(3_000_000), state)
+    });
+    let original = std::fs::read(bed.host("worker1").data_root(&bed.playground.place).join("volumes/pg/_data/file"));
+    bed.power_off("worker1");
+    let by_name = ["volume", "backups", "--from", "node:manager", "--key", &target.key.display().to_string()];
+    bed.skep("manager", &by_name).fails("run the command on manager with the directory backups/SERVICE");
+    let files = bed.scratch().join("files");
+    let _ = target.skep(&bed, "manager", &format!("volume restore pg --to {}", files.display())).ok();
+    assert!(std::fs::read(files.join("file")).expect("restored") == original.expect("written"));
+}
+
+#[test]
+fn database_is_locked_for_the_last_pass() {
+    needs!();
+    let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm(1, 1);
+    bed.load(images::archive(&busybox, "busybox:latest"));
+    let target = Target::new(&bed);
+    std::fs::create_dir(&target.directory).expect("created");
+    let stuck = "skep.backup.lock=echo waiting for a query >&2; exec sleep 99999".to_owned();
+    let program = ["--mount", "src=pg,dst=/data", "busybox", "sleep", "100000"];
+    let _ = create(&bed, &[&target.labels()[..], &[stuck]].concat(), &program).ok();
+    let container = bed.await_running("manager", "db", 1).remove(0).container;
+    wait("the end of the command", || {
+        let error = state(&bed, "manager", "pg")["Failure"]["Error"].to_string();
+        that(error.contains("skep.backup.lock printed no line within 30 s: waiting for a query"), error)?;
+        let processes = bed.docker("manager", &["top", &container]).ok();
+        that(!processes.contains("99999"), processes)
+    });
+    let lock = "skep.backup.lock=touch /data/locked; echo; cat; rm /data/locked; touch /unlocked";
+    let _ = bed.docker("manager", &["service", "update", "-d", "--label-add", lock, "db"]).ok();
+    wait("a backup", || that(state(&bed, "manager", "pg")["Last"].is_object(), state(&bed, "manager", "pg")));
+    let files = bed.scratch().join("files");
+    let _ = target.skep(&bed, "manager", &format!("volume restore pg --to {}", files.display())).ok();
+    assert!(files.join("locked").exists());
+    let _ = bed.docker("manager", &["exec", &container, "test", "-e", "/unlocked"]).ok();
+}

@@ -1,13 +1,17 @@
 //! Volumes of this host.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use skep_engine_api::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, Result, Volumes};
 use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
+use skep_types::standby::StandbyVolume;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::LocalObjects;
-use crate::{backups, volumes};
+use crate::{backups, standby, volumes};
 
 #[async_trait]
 impl Volumes for LocalObjects {
@@ -33,6 +37,15 @@ impl Volumes for LocalObjects {
 
     async fn size(&self, name: &str) -> Result<u64> {
         self.0.volume_size(name).await
+    }
+
+    async fn standbys(&self, time: Duration) -> Vec<(StandbyVolume, Option<u64>)> {
+        let (mut all, deadline) = (Vec::new(), Instant::now() + time);
+        for copy in standby::copies(&self.0.volumes) {
+            let size = volumes::size_until(copy.path.clone(), deadline).await;
+            all.push((copy, size));
+        }
+        all
     }
 
     async fn back_up(&self, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>> {

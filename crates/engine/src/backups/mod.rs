@@ -1,7 +1,10 @@
 //! Backups of this host's volumes. `skep_backup` defines their format.
 
+mod command;
 mod dump;
 mod frozen;
+mod locked;
+mod node;
 mod ordered;
 mod restore;
 mod s3;
@@ -18,6 +21,7 @@ use skep_archive::pass::TreeSender;
 use skep_backup::{BackupWriter, Counters, DirectoryStorage, Keep, Repository, Storage, Writer};
 use skep_engine_api::{BackupInfo, BackupTarget};
 use skep_types::Time;
+use skep_types::backup::ContainerCommand;
 use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
 use tokio::runtime::Handle;
@@ -25,17 +29,16 @@ use tokio::sync::mpsc;
 
 use crate::Engine;
 use crate::error::{EngineError, Result, conflict, internal, invalid, not_found};
+use crate::moving::{MAX_PASSES, SHORT};
 use frozen::Frozen;
+use locked::Locked;
+pub(crate) use node::HostedBackups;
 pub(crate) use ordered::OrderedBackups;
 pub(crate) use restore::restore;
 use s3::S3Storage;
 
 /// Interval at which clients get the progress.
 const INTERVAL: Duration = Duration::from_millis(300);
-/// Changes in bytes after which containers are frozen: reading them takes less than a second.
-const SHORT: u64 = 16 << 20;
-/// Max passes while the containers run. If they write faster than the target, passes never get shorter.
-const MAX_PASSES: u32 = 10;
 
 /// Converts an error of a backup. `operation` names the volume and the target.
 fn failure(operation: &str, error: &io::Error) -> EngineError {
@@ -53,6 +56,13 @@ fn open(target: &BackupTarget, runtime: Handle) -> io::Result<Arc<dyn Storage>> 
     let at = &target.location;
     if at.starts_with("s3://") {
         return Ok(Arc::new(S3Storage::open(at, &target.s3, runtime)?));
+    }
+    if let Some(node) = at.strip_prefix(skep_types::backup::NODE) {
+        let text = format!(
+            "only scheduled backups are written to nodes. To read them, run the command on {node} with the directory backups/SERVICE of its \
+             data root, by default below /var/lib/skep"
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
     if !at.starts_with('/') {
         let text = format!("unsupported target {at:?}: use the absolute path of a directory, or s3://BUCKET/PREFIX");
@@ -73,7 +83,7 @@ fn writer(engine: &Engine) -> Result<Writer> {
 /// Returns a volume whose files are in its own directory.
 fn find(engine: &Engine, name: &str) -> Result<VolumeInfo> {
     let info = engine.volumes.get(name)?;
-    if info.driver() == "local" && info.options.is_empty() {
+    if info.is_plain() {
         return Ok(info);
     }
     Err(invalid(format!(
@@ -126,9 +136,22 @@ fn run(
 /// # Errors
 /// 404 if there is no such volume, 400 if its files are elsewhere or `keep` is malformed.
 pub(crate) fn back_up(engine: &Arc<Engine>, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>> {
+    back_up_volume(engine, name, BackupWay { target, node: None, lock: None }, keep)
+}
+
+/// Where and how a backup is made.
+struct BackupWay {
+    target: BackupTarget,
+    /// The command that locks the database during the last pass.
+    lock: Option<ContainerCommand>,
+    /// The storage, if the target is another node.
+    node: Option<Arc<dyn Storage>>,
+}
+
+fn back_up_volume(engine: &Arc<Engine>, name: &str, way: BackupWay, keep: &str) -> Result<mpsc::Receiver<Progress>> {
     let at = PathBuf::from(find(engine, name)?.mountpoint);
-    let operation = format!("back up volume {name} to {}", target.location);
-    back_up_files(engine, operation, (name, &at), target, keep)
+    let operation = format!("back up volume {name} to {}", way.target.location);
+    back_up_files(engine, operation, (name, &at), way, keep)
 }
 
 /// Begins a backup of a directory. `operation` describes it in errors. The containers that use the volume with this name are frozen for the last changes.
@@ -136,7 +159,7 @@ fn back_up_files(
     engine: &Arc<Engine>,
     operation: String,
     (name, at): (&str, &Path),
-    target: BackupTarget,
+    BackupWay { target, node, lock }: BackupWay,
     keep: &str,
 ) -> Result<mpsc::Receiver<Progress>> {
     let keep = if keep.is_empty() { None } else { Some(keep.parse::<Keep>().map_err(|e| invalid(e.to_string()))?) };
@@ -146,6 +169,8 @@ fn back_up_files(
         name: name.to_owned(),
         at: at.to_owned(),
         target,
+        node,
+        lock,
         keep,
         writer: writer(engine)?,
         counters: Arc::clone(&counters),
@@ -162,6 +187,8 @@ struct Work {
     /// Directory with the files.
     at: PathBuf,
     target: BackupTarget,
+    node: Option<Arc<dyn Storage>>,
+    lock: Option<ContainerCommand>,
     keep: Option<Keep>,
     writer: Writer,
     counters: Arc<Counters>,
@@ -174,11 +201,11 @@ impl Work {
         if Path::new(&self.target.location).canonicalize().is_ok_and(|target| target.starts_with(&self.at)) {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the target is inside the volume"));
         }
-        let storage = open(&self.target, self.runtime.clone())?;
+        let storage = self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)?;
         let size = skep_archive::size(&self.at)?;
         let _ = self.total.set(size);
         let mut writer = BackupWriter::begin(&storage, &self.name, &self.target.key, &self.writer, Arc::clone(&self.counters))?;
-        let mut sender = TreeSender::new(writer.block_size(size));
+        let mut sender = self.engine.watch_writes(TreeSender::new(writer.block_size(size)), &self.at);
         let mut last = u64::MAX;
         for _ in 0..MAX_PASSES {
             let before = self.counters.read.load(Ordering::Relaxed);
@@ -202,10 +229,18 @@ impl Work {
     /// Copies the last changes while the containers are frozen. Nothing is sent meanwhile.
     fn last_pass(&self, sender: &TreeSender, writer: &mut BackupWriter<'_>) -> io::Result<(TreeSender, Time)> {
         writer.hold(self.engine.volumes.scratch()?);
+        let failed = |error: EngineError| io::Error::other(error.message);
+        let locked = self
+            .lock
+            .as_ref()
+            .map(|lock| self.runtime.block_on(Locked::take(&self.engine, lock)))
+            .transpose()
+            .map_err(failed)?;
         let frozen = Frozen::freeze(&self.engine, &self.name, &self.counters, &self.runtime)?;
         let time = crate::now();
         let result = sender.pass(&self.at, writer);
         frozen.thaw()?;
+        locked.map_or(Ok(()), |locked| self.runtime.block_on(locked.release())).map_err(failed)?;
         Ok((result?, time))
     }
 }

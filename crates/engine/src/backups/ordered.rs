@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use skep_engine_api::{BackupTarget, S3Access};
+use skep_engine_api::{BackupTarget, S3Access, SwarmVolumes};
 use skep_types::MoveId;
 use skep_types::backup::{BackupAccess, BackupOrder};
 use skep_types::host::Progress;
@@ -13,7 +13,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::BackupWay;
 use super::dump::Dump;
+use super::node::NodeStorage;
 use crate::Engine;
 use crate::error::{Code, EngineError, Result};
 
@@ -45,7 +47,14 @@ impl OrderedBackups {
     ///
     /// # Errors
     /// 503 if there are too many.
-    pub(crate) fn order(&self, engine: &Arc<Engine>, id: MoveId, name: &str, order: BackupOrder) -> Result<VolumeReport> {
+    pub(crate) fn order(
+        &self,
+        engine: &Arc<Engine>,
+        swarm: &dyn SwarmVolumes,
+        id: MoveId,
+        name: &str,
+        order: BackupOrder,
+    ) -> Result<VolumeReport> {
         let mut all = crate::lock(&self.0);
         if let Some(known) = all.get_mut(&id) {
             known.asked = Instant::now();
@@ -62,10 +71,12 @@ impl OrderedBackups {
             let text = format!("{MAX_BACKUPS} backups are in progress on this node");
             return Err(EngineError::new(Code::Unavailable, text));
         }
+        let node = order.node.map(|node| swarm.link(node)).transpose()?.map(|link| Arc::new(NodeStorage::new(link, id)) as _);
+        let way = BackupWay { target: target(&order), node, lock: order.lock.clone() };
         let report = Arc::new(Mutex::new(VolumeReport::default()));
         let (result, engine, name) = (Arc::clone(&report), Arc::clone(engine), name.to_owned());
         let work = tokio::spawn(async move {
-            let ended = make(&engine, &name, order).await;
+            let ended = make(&engine, &name, order, way).await;
             *crate::lock(&result) = ended;
         });
         all.insert(id, Ordered { report, work, asked: Instant::now() });
@@ -85,15 +96,14 @@ fn ended(state: OrderState) -> VolumeReport {
 }
 
 /// Makes a backup. Dropping the future cancels it.
-async fn make(engine: &Arc<Engine>, name: &str, order: BackupOrder) -> VolumeReport {
-    let target = target(&order);
+async fn make(engine: &Arc<Engine>, name: &str, order: BackupOrder, way: BackupWay) -> VolumeReport {
     // The files of a dump are deleted at the end.
     let (begun, _dump) = match &order.dump {
-        None => (super::back_up(engine, name, target, &order.keep), None),
+        None => (super::back_up_volume(engine, name, way, &order.keep), None),
         Some(dump) => match Dump::run(engine, dump).await {
             Ok(dump) => {
-                let operation = format!("back up {name} to {}", target.location);
-                (super::back_up_files(engine, operation, (name, dump.path()), target, &order.keep), Some(dump))
+                let operation = format!("back up {name} to {}", order.to);
+                (super::back_up_files(engine, operation, (name, dump.path()), way, &order.keep), Some(dump))
             }
             Err(error) => return ended(OrderState::Failed(error.message)),
         },

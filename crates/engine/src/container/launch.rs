@@ -152,6 +152,7 @@ impl Engine {
             // The next daemon adopts only containers that are recorded as running.
             container.write_ahead(change)?;
         }
+        let leased = self.lease_for_start(container, &mut connection).await?;
         match tokio::time::timeout(START_LIMIT, connection.call(&ShimRequest::Start)).await {
             Ok(Ok(Response::Started { .. })) => {}
             Ok(Ok(Response::Failed { message, reason })) => return Err(StartError::of_container(&message, reason)),
@@ -164,6 +165,7 @@ impl Engine {
         if let Some(change) = change {
             let _ = container.note(change);
         }
+        drop(leased);
         self.update_links_to(container);
         // Clients may have attached since the container was created.
         container.attach_pending().await;

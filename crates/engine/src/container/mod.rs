@@ -207,6 +207,31 @@ impl Container {
         crate::lock(&self.record).info.config.labels.get(key).is_some_and(|v| v == value)
     }
 
+    /// True if the container mounts one of these volumes.
+    pub(crate) fn uses_any(&self, volumes: &[String]) -> bool {
+        crate::lock(&self.record).info.mounts.iter().any(|mount| mount.kind == "volume" && volumes.contains(&mount.name))
+    }
+
+    /// True if the container mounts a volume.
+    pub(crate) fn has_volumes(&self) -> bool {
+        crate::lock(&self.record).info.mounts.iter().any(|mount| mount.kind == "volume")
+    }
+
+    /// True if the record says that the container runs. Clients learn that a moment later.
+    pub(crate) fn has_started(&self) -> bool {
+        crate::lock(&self.record).info.state == ContainerState::Running
+    }
+
+    /// True if a user or a backup has paused the container.
+    pub(crate) fn is_paused(&self) -> bool {
+        crate::lock(&self.record).info.paused
+    }
+
+    /// True if the shim has recorded the end of the last run.
+    pub(crate) fn has_exit_file(&self) -> bool {
+        self.dir.join(skep_host_api::shim::EXIT_FILE).exists()
+    }
+
     /// True if requests to the swarm's published ports may reach the container.
     pub(crate) fn has_ingress_address(&self) -> bool {
         crate::lock(&self.record).ingress_address.is_some()

@@ -64,9 +64,11 @@ impl Engine {
 
     fn freeze(&self, container: &Container, frozen: bool) -> Result<()> {
         let word = if frozen { "pause" } else { "unpause" };
-        self.runtime
-            .freeze(&self.cgroup(container), frozen)
-            .map_err(|e| internal(&format!("{word} container {}", container.id), e))?;
+        // Without a lease, the container stays frozen until its shim gets the next one.
+        if frozen || !self.is_fenced(container) {
+            let changed = self.runtime.freeze(&self.cgroup(container), frozen);
+            changed.map_err(|e| internal(&format!("{word} container {}", container.id), e))?;
+        }
         container.update(false, |r| {
             r.info.paused = frozen;
             r.paused_to_read &= frozen;
@@ -96,7 +98,8 @@ impl Engine {
             }
         }
         let paused = self.runtime.is_frozen(&self.cgroup(container));
-        if paused != container.info().paused {
+        // The shim freezes containers with a lease, too.
+        if paused != container.info().paused && !(paused && crate::standby::is_primary_of(&self.volumes, container)) {
             // If writing fails, the next change writes the record again.
             let _ = container.update(false, |r| r.info.paused = paused);
         }

@@ -1,23 +1,54 @@
 //! Connects readers and writers that block with the connection to another node.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use skep_archive::pass::TreeSender;
+use skep_engine_api::VolumeLink;
+use skep_types::moving::PassHeader;
 use tokio::sync::mpsc;
 
+use crate::error::{Result, internal};
+
 /// Max size of the pieces in bytes.
-pub(super) const PIECE: usize = 256 << 10;
+const PIECE: usize = 256 << 10;
+/// Max pieces that wait for the connection: 1 MiB.
+const WAITING: usize = 4;
+
+/// Sends the pass that `write` produces, and adds its bytes to `sent`. Returns the sender for the next pass, or `None` if the other node
+/// does not have the files on which this one is based.
+pub(crate) async fn send_pass(
+    link: &dyn VolumeLink,
+    header: PassHeader,
+    sent: Arc<AtomicU64>,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<TreeSender> + Send + 'static,
+) -> Result<Option<TreeSender>> {
+    let (name, (pieces, receiver)) = (header.volume.clone(), mpsc::channel(WAITING));
+    let work = tokio::task::spawn_blocking(move || {
+        let mut out = BufWriter::with_capacity(PIECE, PieceWriter { pieces, sent });
+        write(&mut out).and_then(|next| out.flush().map(|()| next))
+    });
+    let read = async { work.await.unwrap_or_else(|panic| Err(io::Error::other(panic))) };
+    match tokio::join!(read, link.send(header, receiver)) {
+        // Otherwise the other node has ended the connection, and its reason is better.
+        (Err(e), _) if e.kind() != ErrorKind::BrokenPipe => Err(internal(&format!("read volume {name}"), e)),
+        (_, Err(e)) => Err(e),
+        (Ok(next), Ok(Some(digest))) if digest == next.digest() => Ok(Some(next)),
+        (_, Ok(Some(_))) => Err(internal(&format!("copy volume {name}"), "the copy differs from the original")),
+        (_, Ok(None)) => Ok(None),
+    }
+}
 
 /// Reads the pieces that arrive from another node.
-pub(super) struct PieceReader {
+pub(crate) struct PieceReader {
     pieces: mpsc::Receiver<Vec<u8>>,
     piece: Vec<u8>,
     at: usize,
 }
 
 impl PieceReader {
-    pub(super) fn new(pieces: mpsc::Receiver<Vec<u8>>) -> Self {
+    pub(crate) fn new(pieces: mpsc::Receiver<Vec<u8>>) -> Self {
         Self { pieces, piece: Vec::new(), at: 0 }
     }
 }
@@ -37,9 +68,9 @@ impl Read for PieceReader {
 }
 
 /// Sends pieces to another node, and counts their bytes.
-pub(super) struct PieceWriter {
-    pub(super) pieces: mpsc::Sender<Vec<u8>>,
-    pub(super) sent: Arc<AtomicU64>,
+struct PieceWriter {
+    pieces: mpsc::Sender<Vec<u8>>,
+    sent: Arc<AtomicU64>,
 }
 
 impl Write for PieceWriter {

@@ -4,6 +4,7 @@
 
 mod cancelled;
 mod channel;
+mod image;
 mod receive;
 mod send;
 
@@ -14,14 +15,19 @@ use std::time::Duration;
 
 use skep_engine_api::{SwarmVolumes, TaskImages};
 use skep_types::moving::{FoundVolume, OrderState, PassHeader, VolumeAction, VolumeOrder, VolumeReport};
+use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use skep_types::{MoveId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::Engine;
-use crate::backups::OrderedBackups;
+use crate::backups::{HostedBackups, OrderedBackups};
 use crate::error::{Code, EngineError, Result, internal, invalid};
+use crate::standby::Standbys;
+use crate::volumes::size_until;
 use cancelled::CancelledMoves;
+pub(crate) use channel::{PieceReader, send_pass};
+pub(crate) use image::ImageFetch;
 use receive::Incoming;
 use send::Outgoing;
 
@@ -33,6 +39,14 @@ const MEASURING: Duration = Duration::from_secs(4);
 const ABANDONED: Duration = Duration::from_secs(3600);
 /// Interval for deleting replaced files.
 const EXPIRY: Duration = Duration::from_secs(10 * 60);
+
+/// A pass with fewer bytes is short enough for stopping or freezing containers next: it takes less than a second.
+pub(crate) const SHORT: u64 = 16 << 20;
+/// Max passes while the containers run. If they write faster than the target, passes never get shorter.
+pub(crate) const MAX_PASSES: u32 = 10;
+
+/// Free space in bytes that the files of other nodes leave on the disk, for the tasks and the state of this host.
+pub(crate) const RESERVE: u64 = 4 * skep_types::host::MIN_FREE_SPACE;
 
 /// Returns the free space of the file system with a directory, in bytes.
 pub type FreeSpace = fn(&Path) -> std::io::Result<u64>;
@@ -48,6 +62,9 @@ pub struct VolumeMoves {
     outgoing: Mutex<BTreeMap<MoveId, Arc<Outgoing>>>,
     cancelled: CancelledMoves,
     backups: OrderedBackups,
+    hosted: HostedBackups,
+    /// The standbys in which this host has a part. Their orders and passes arrive here, too.
+    pub standbys: Arc<Standbys>,
 }
 
 impl std::fmt::Debug for VolumeMoves {
@@ -73,21 +90,42 @@ fn entry<T>(all: &Mutex<BTreeMap<MoveId, Arc<T>>>, id: MoveId, new: impl FnOnce(
     Ok(new)
 }
 
+/// Returns the name of the backup in an order.
+fn backup_name(volumes: &[String]) -> Result<&str> {
+    match volumes {
+        [name] => Ok(name),
+        _ => Err(invalid("a backup has one name")),
+    }
+}
+
 /// Runs work that blocks on the disk.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(internal("move a volume", panic)))
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(internal("copy a volume", panic)))
 }
 
 impl VolumeMoves {
     /// Prepares moves of this host's volumes. Received files of an earlier daemon are deleted.
     pub fn new(engine: Arc<Engine>, images: Arc<dyn TaskImages>, free: FreeSpace) -> Arc<Self> {
         let (incoming, outgoing) = (Mutex::default(), Mutex::default());
-        let (cancelled, backups) = (CancelledMoves::default(), OrderedBackups::default());
-        Arc::new(Self { engine, images, free, swarm: OnceLock::new(), incoming, outgoing, cancelled, backups })
+        let (cancelled, backups, hosted) = (CancelledMoves::default(), OrderedBackups::default(), HostedBackups::default());
+        let standbys = Standbys::new(Arc::clone(&engine), Arc::clone(&images), free);
+        Arc::new(Self {
+            engine,
+            images,
+            free,
+            swarm: OnceLock::new(),
+            incoming,
+            outgoing,
+            cancelled,
+            backups,
+            hosted,
+            standbys,
+        })
     }
 
     /// Sets the connection to the other nodes.
     pub fn connect(&self, swarm: Arc<dyn SwarmVolumes>) {
+        self.standbys.connect(Arc::clone(&swarm));
         // Cannot fail: it is set only once.
         let _ = self.swarm.set(swarm);
     }
@@ -134,10 +172,10 @@ impl VolumeMoves {
                 };
                 let Some(incoming) = entry(&self.incoming, id, new)? else { return Ok(VolumeReport::default()) };
                 *crate::lock(&incoming.ordered) = Instant::now();
-                Ok(incoming.fetch(&self.images, *image))
+                Ok(VolumeReport { state: incoming.image.work(&self.images, *image), ..VolumeReport::default() })
             }
             VolumeAction::Send { to, addr, goal } => {
-                let Some(swarm) = self.swarm.get() else { return Err(invalid("this host is in no swarm")) };
+                let swarm = self.swarm()?;
                 let new = || self.cancelled.continue_outgoing(Outgoing::new(id, volumes, (to, addr)));
                 let Some(outgoing) = entry(&self.outgoing, id, new)? else { return Ok(VolumeReport::default()) };
                 *crate::lock(&outgoing.ordered) = Instant::now();
@@ -161,12 +199,17 @@ impl VolumeMoves {
                 }
                 Ok(complete)
             }
-            VolumeAction::BackUp(order) => match &volumes[..] {
-                [name] => self.backups.order(&self.engine, id, name, *order),
-                _ => Err(invalid("a backup has one name")),
-            },
+            VolumeAction::BackUp(order) => {
+                self.backups.order(&self.engine, &**self.swarm()?, id, backup_name(&volumes)?, *order)
+            }
+            VolumeAction::KeepBackup { from, service } => self
+                .hosted
+                .accept(&self.engine.config.data_root, id, (&service, backup_name(&volumes)?), from)
+                .map(|()| complete),
+            VolumeAction::Standbys(orders) => Ok(VolumeReport { standbys: self.standbys.order(*orders).await?, ..complete }),
             VolumeAction::Release => {
                 self.backups.forget(id);
+                self.hosted.forget(id);
                 if let Some(outgoing) = self.stop_sending(id) {
                     self.cancelled.keep_outgoing(id, outgoing);
                 }
@@ -174,6 +217,21 @@ impl VolumeMoves {
                 let store = Arc::clone(&self.engine.volumes);
                 blocking(move || store.forget_received(id)).await.map(|()| complete)
             }
+        }
+    }
+
+    fn swarm(&self) -> Result<&Arc<dyn SwarmVolumes>> {
+        self.swarm.get().ok_or_else(|| invalid("this host is in no swarm"))
+    }
+
+    /// Answers a call of another node for a standby or a backup.
+    ///
+    /// # Errors
+    /// 403 if no manager has ordered to accept it from this node, 500 if the disk reports an error.
+    pub async fn answer(&self, from: NodeId, call: VolumeCall) -> Result<VolumeAnswer> {
+        match call.request {
+            VolumeRequest::Storage(request) => self.hosted.answer(from, call.id, request, self.free).await,
+            _ => self.standbys.answer(from, call).await,
         }
     }
 
@@ -214,6 +272,9 @@ impl VolumeMoves {
     /// # Errors
     /// 403 if no manager has ordered to accept it from this node, 500 if the pass is incomplete or the disk reports an error.
     pub async fn receive(&self, from: NodeId, header: PassHeader, bytes: mpsc::Receiver<Vec<u8>>) -> Result<Option<Vec<u8>>> {
+        if self.standbys.keeps(header.id, from) {
+            return self.standbys.receive(from, header, bytes).await;
+        }
         let incoming = crate::lock(&self.incoming).get(&header.id).filter(|incoming| incoming.from == from).cloned();
         let Some(incoming) = incoming else {
             tracing::warn!(node = %from, volume = header.volume, "volumes: rejected files that no manager has ordered");
@@ -248,10 +309,7 @@ impl VolumeMoves {
         let deadline = Instant::now() + MEASURING;
         for name in names {
             let Ok(info) = self.engine.volumes.get(name) else { continue };
-            let is_plain = info.driver() == "local" && info.options.is_empty();
-            let at = info.mountpoint.clone();
-            let measure = tokio::task::spawn_blocking(move || skep_archive::size(Path::new(&at)));
-            let size = tokio::time::timeout_at(deadline, measure).await.ok().and_then(|size| size.ok()?.ok());
+            let (is_plain, size) = (info.is_plain(), size_until(info.mountpoint.into(), deadline).await);
             volumes.push(FoundVolume { name: name.clone(), size, is_plain, users: self.users(name) });
         }
         Ok(VolumeReport { state: OrderState::Complete, free, volumes, ..VolumeReport::default() })

@@ -6,24 +6,14 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, TryLockError};
 
 use skep_archive::pass::TreeReceiver;
-use skep_engine_api::{TaskImages, decode_auth};
-use skep_types::moving::{ImageOrder, OrderState, PassHeader, VolumeReport};
+use skep_types::moving::PassHeader;
 use skep_types::{MoveId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::channel::PieceReader;
+use super::{ImageFetch, PieceReader};
 use crate::error::{Code, EngineError, Result, internal};
 use crate::volumes::VolumeStore;
-
-/// State of the task's image.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum ImageState {
-    Missing,
-    Loading,
-    Present,
-    Failed(String),
-}
 
 /// A volume that is being received.
 struct Volume {
@@ -43,7 +33,7 @@ pub(super) struct Incoming {
     max_bytes: u64,
     /// Each volume is locked during its pass.
     volumes: BTreeMap<String, Mutex<Volume>>,
-    image: Mutex<ImageState>,
+    pub(super) image: Arc<ImageFetch>,
 }
 
 impl Incoming {
@@ -52,35 +42,8 @@ impl Incoming {
             let files = TreeReceiver::new(store.received(id, name));
             (name.clone(), Mutex::new(Volume { files, is_complete: false }))
         };
-        let (volumes, image) = (names.iter().map(volume).collect(), Mutex::new(ImageState::Missing));
+        let (volumes, image) = (names.iter().map(volume).collect(), Arc::default());
         Self { from, host, ordered: Mutex::new(Instant::now()), max_bytes, volumes, image }
-    }
-
-    /// Gets the image of the task in the background. A failure is reported once, and the next call tries again.
-    pub(super) fn fetch(self: &Arc<Self>, images: &Arc<dyn TaskImages>, order: ImageOrder) -> VolumeReport {
-        let mut state = crate::lock(&self.image);
-        let result = match &*state {
-            ImageState::Present => OrderState::Complete,
-            ImageState::Loading => OrderState::Working,
-            ImageState::Failed(text) => {
-                let text = text.clone();
-                *state = ImageState::Missing;
-                OrderState::Failed(text)
-            }
-            ImageState::Missing => {
-                *state = ImageState::Loading;
-                let (incoming, images) = (Arc::clone(self), Arc::clone(images));
-                tokio::spawn(async move {
-                    let next = match load(&*images, &order).await {
-                        Ok(()) => ImageState::Present,
-                        Err(error) => ImageState::Failed(error.message),
-                    };
-                    *crate::lock(&incoming.image) = next;
-                });
-                OrderState::Working
-            }
-        };
-        VolumeReport { state: result, ..VolumeReport::default() }
     }
 
     /// Applies a pass.
@@ -123,15 +86,6 @@ impl Incoming {
     /// True if the last pass over each volume has arrived.
     pub(super) fn is_complete(&self) -> bool {
         self.volumes.values().all(|volume| volume.try_lock().is_ok_and(|volume| volume.is_complete))
-    }
-}
-
-async fn load(images: &dyn TaskImages, order: &ImageOrder) -> Result<()> {
-    let auth = || order.registry_auth.as_deref().map(decode_auth).unwrap_or_default();
-    match &order.pin {
-        Some(pin) => images.obtain(pin, &order.image, auth()).await,
-        None if images.has(&order.image) => Ok(()),
-        None => images.pull(&order.image, auth()).await,
     }
 }
 

@@ -1,6 +1,6 @@
 //! The source of a move: sends the files of the volumes in passes.
 
-use std::io::{self, BufWriter, ErrorKind};
+use std::io::Write;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,20 +10,11 @@ use skep_archive::pass::{TreeSender, block_size};
 use skep_engine_api::SwarmVolumes;
 use skep_types::moving::{OrderState, PassGoal, PassHeader, VolumeReport};
 use skep_types::{MoveId, NodeId};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::channel::{PIECE, PieceWriter};
-use super::{blocking, users};
+use super::{MAX_PASSES, SHORT, blocking, send_pass, users};
 use crate::Engine;
 use crate::error::{Code, EngineError, Result, conflict, internal};
-
-/// Max pieces that wait for the connection: 1 MiB.
-const WAITING: usize = 4;
-/// A pass with fewer bytes is short enough for stopping the service: it takes less than a second.
-const SHORT: u64 = 16 << 20;
-/// Max passes while the service runs. A service that writes faster than the connection never gets shorter ones.
-const MAX_PASSES: u32 = 10;
 
 /// Part of the kernel's error for a full disk, here that of the target.
 const FULL: &str = "No space left on device";
@@ -129,50 +120,39 @@ impl Outgoing {
     }
 
     /// Sends a pass over a volume. If the target has lost its copy, it gets all files again.
-    async fn pass(&self, engine: &Engine, swarm: &Arc<dyn SwarmVolumes>, index: usize, is_last: bool) -> Result<()> {
+    async fn pass(&self, engine: &Arc<Engine>, swarm: &Arc<dyn SwarmVolumes>, index: usize, is_last: bool) -> Result<()> {
         let name = &self.volumes[index];
         let at = PathBuf::from(engine.volumes.get(name)?.mountpoint);
         let known = crate::lock(&self.progress).senders[index].clone();
         let mut sender = match known {
             Some(known) => known,
-            None => begin(at.clone(), name).await?,
+            None => begin(engine, at.clone(), name).await?,
         };
+        let link = swarm.link(self.to)?;
         for _ in 0..2 {
             let header = PassHeader { id: self.id, volume: name.clone(), is_last };
-            let (pieces, receiver) = mpsc::channel(WAITING);
-            let read = self.read(Arc::clone(&sender), at.clone(), pieces);
-            match tokio::join!(read, swarm.send(self.to, header, receiver)) {
-                // Otherwise the target has ended the connection, and its reason is better.
-                (Err(e), _) if e.kind() != ErrorKind::BrokenPipe => return Err(internal(&format!("read volume {name}"), e)),
-                (_, Err(e)) => return Err(e),
-                (Ok(next), Ok(Some(digest))) if digest == next.digest() => {
-                    crate::lock(&self.progress).senders[index] = Some(Arc::new(next));
-                    return match self.is_stopped.load(Ordering::Relaxed) {
-                        true => Err(conflict("the move has ended")),
-                        false => Ok(()),
-                    };
-                }
-                (_, Ok(Some(_))) => return Err(internal(&format!("copy volume {name}"), "the copy differs from the original")),
-                (_, Ok(None)) => sender = begin(at.clone(), name).await?,
+            let (dir, is_stopped) = (at.clone(), Arc::clone(&self.is_stopped));
+            let write =
+                move |mut out: &mut dyn Write| sender.pass_until(&dir, &|| is_stopped.load(Ordering::Relaxed), &mut out);
+            if let Some(next) = send_pass(&*link, header, Arc::clone(&self.sent), write).await? {
+                crate::lock(&self.progress).senders[index] = Some(Arc::new(next));
+                return match self.is_stopped.load(Ordering::Relaxed) {
+                    true => Err(conflict("the move has ended")),
+                    false => Ok(()),
+                };
             }
+            sender = begin(engine, at.clone(), name).await?;
         }
         Err(EngineError::new(Code::Unavailable, "the other node has lost its copy twice"))
-    }
-
-    /// Reads a pass and forwards it in pieces. Returns the sender for the next one.
-    async fn read(&self, sender: Arc<TreeSender>, at: PathBuf, pieces: mpsc::Sender<Vec<u8>>) -> io::Result<TreeSender> {
-        let (writer, is_stopped) = (PieceWriter { pieces, sent: Arc::clone(&self.sent) }, Arc::clone(&self.is_stopped));
-        let work = move || {
-            let is_over = || is_stopped.load(Ordering::Relaxed);
-            sender.pass_until(&at, &is_over, &mut BufWriter::with_capacity(PIECE, writer))
-        };
-        tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))
     }
 }
 
 /// Returns a sender for a target without files.
-async fn begin(at: PathBuf, name: &str) -> Result<Arc<TreeSender>> {
-    let operation = format!("measure volume {name}");
-    let size = blocking(move || skep_archive::size(&at).map_err(|e| internal(&operation, e))).await?;
-    Ok(Arc::new(TreeSender::new(block_size(size))))
+async fn begin(engine: &Arc<Engine>, at: PathBuf, name: &str) -> Result<Arc<TreeSender>> {
+    let (engine, operation) = (Arc::clone(engine), format!("measure volume {name}"));
+    let begin = move || {
+        let size = skep_archive::size(&at).map_err(|e| internal(&operation, e))?;
+        Ok(Arc::new(engine.watch_writes(TreeSender::new(block_size(size)), &at)))
+    };
+    blocking(begin).await
 }

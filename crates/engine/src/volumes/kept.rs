@@ -17,11 +17,13 @@ use skep_archive::remove_tree;
 use skep_types::MoveId;
 
 use super::{REMOVED, VolumeParameters, VolumeStore};
-use crate::error::{Result, internal};
+use crate::error::{Result, conflict, internal};
 use crate::files::{read_json, write_json};
 
 /// Directory of received files.
 const MOVING: &str = ".moving";
+/// Directory of the standbys; see [`crate::standby`].
+const STANDBY: &str = ".standby";
 /// Directory of replaced files.
 const KEPT: &str = ".kept";
 /// Name of the file with the id of the move that brought a volume's files.
@@ -54,6 +56,41 @@ impl VolumeStore {
     pub(crate) fn forget_received(&self, id: MoveId) -> Result<()> {
         let discarded = self.discard(&self.root.join(MOVING).join(id.to_string()));
         discarded.map_err(|e| internal("delete the received files of a volume", e))
+    }
+
+    /// Returns the directory of a standby.
+    pub(crate) fn standby_dir(&self, id: MoveId) -> PathBuf {
+        self.root.join(STANDBY).join(id.to_string())
+    }
+
+    /// Returns the directories of all standbys.
+    pub(crate) fn standby_dirs(&self) -> Vec<PathBuf> {
+        fs::read_dir(self.root.join(STANDBY)).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+    }
+
+    /// Deletes the directory of a standby.
+    ///
+    /// # Errors
+    /// When the disk reports an error.
+    pub(crate) fn forget_standby(&self, id: MoveId) -> Result<()> {
+        self.discard(&self.standby_dir(id)).map_err(|e| internal("delete the files of a standby", e))
+    }
+
+    /// Keeps the copy of a volume for a day, if it is still there.
+    ///
+    /// # Errors
+    /// When the disk reports an error.
+    pub(crate) fn keep(&self, id: MoveId, name: &str, files: &Path) -> Result<()> {
+        if !files.exists() {
+            return Ok(());
+        }
+        self.put_aside(id, name, files).map_err(|e| internal(&format!("put the copy of volume {name} aside"), e))
+    }
+
+    fn put_aside(&self, id: MoveId, name: &str, files: &Path) -> io::Result<()> {
+        let kept = self.kept(id, name);
+        fs::create_dir_all(&kept)?;
+        fs::rename(files, kept.join("_data"))
     }
 
     /// Moves a directory away at once, and deletes it in the background. There may be many files.
@@ -112,12 +149,23 @@ impl VolumeStore {
     /// # Errors
     /// When the received files are missing, or the disk reports an error.
     pub(crate) fn install(&self, id: MoveId, name: &str) -> Result<()> {
-        self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() })?;
-        self.swap_in(id, name).map_err(|e| internal(&format!("use the received files of volume {name}"), e))
+        self.install_from(id, name, &self.received(id, name))
     }
 
-    fn swap_in(&self, id: MoveId, name: &str) -> io::Result<()> {
-        let (volume, received) = (self.root.join(name), self.received(id, name));
+    /// Like [`install`](Self::install), with the files in another directory.
+    ///
+    /// # Errors
+    /// Those of [`install`](Self::install), and 409 if the volume has its files elsewhere.
+    pub(crate) fn install_from(&self, id: MoveId, name: &str, received: &Path) -> Result<()> {
+        let (info, _) = self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() })?;
+        if !info.is_plain() {
+            return Err(conflict(format!("this node has a volume {name} whose options place its files elsewhere: remove it")));
+        }
+        self.swap_in(id, name, received).map_err(|e| internal(&format!("use the received files of volume {name}"), e))
+    }
+
+    fn swap_in(&self, id: MoveId, name: &str, received: &Path) -> io::Result<()> {
+        let volume = self.root.join(name);
         let (data, moved) = (volume.join("_data"), volume.join(MOVED));
         if self.has_installed(id, name) {
             return Ok(());
@@ -127,13 +175,11 @@ impl VolumeStore {
         }
         // This fails if there are files.
         if fs::remove_dir(&data).is_err() && data.exists() {
-            let kept = self.kept(id, name);
-            fs::create_dir_all(&kept)?;
-            fs::rename(&data, kept.join("_data"))?;
+            self.put_aside(id, name, &data)?;
         }
         // Written first: the move has brought the files if both the record and the directory exist.
         write_json(&moved, &id, true)?;
-        fs::rename(&received, &data)?;
+        fs::rename(received, &data)?;
         sync(&volume)
     }
 

@@ -10,6 +10,7 @@ mod cgroup_mounts;
 mod client;
 mod exec;
 mod external;
+mod fence;
 mod files;
 mod init;
 mod late;

@@ -10,6 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use skep_host_api::shim::{Exit, PROTOCOL, Response, SOCKET_FILE, ShimConfig, ShimRequest};
 
 use super::client::{ClientFrame, ClientRole, ShimClient};
+use super::fence::Fence;
 use super::launch::Created;
 use super::log::ContainerLog;
 use super::output::{blocked, is_over, pump};
@@ -55,6 +56,7 @@ pub(crate) struct ShimServer {
     /// True if the container uses the PID namespace of the host or of another container. The kernel then neither kills its processes when
     /// the first one ends, nor reaps them.
     shares_pids: bool,
+    fence: Fence,
 }
 
 /// Owner of a polled descriptor.
@@ -76,6 +78,7 @@ impl ShimServer {
         let log = config.log.clone().map(ContainerLog::open);
         let namespaces = config.spec["linux"]["namespaces"].as_array().map(Vec::as_slice).unwrap_or_default();
         let shares_pids = !namespaces.iter().any(|ns| ns["type"] == "pid" && ns["path"].is_null());
+        let fence = Fence::new(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default());
         Self {
             bundle: bundle.to_owned(),
             config,
@@ -90,6 +93,7 @@ impl ShimServer {
             kept: Kept::default(),
             strays: false,
             shares_pids,
+            fence,
         }
     }
 
@@ -119,6 +123,9 @@ impl ShimServer {
             self.serve(&ready);
             if self.started && !was_started {
                 started_at = Some(Instant::now());
+            }
+            if self.started {
+                self.fence.enforce();
             }
             self.move_output();
             self.check_processes();
@@ -150,6 +157,7 @@ impl ShimServer {
         if helpers.len() < self.pending.len() {
             at_most(Duration::from_millis(5));
         }
+        self.fence.patience().into_iter().for_each(&mut at_most);
         if self.strays {
             at_most(Duration::from_millis(20));
         }
@@ -216,10 +224,13 @@ impl ShimServer {
         }
         let gone: Vec<ClientRole> = self.clients.extract_if(.., |c| c.is_done()).map(|c| c.role).collect();
         for role in gone {
-            if let ClientRole::Attached { exec: None, stdin: true, .. } = role
-                && self.config.stdin_once
-            {
-                self.init.stdin_ends = true;
+            match role {
+                ClientRole::Attached { exec: None, stdin: true, .. } => self.init.stdin_ends |= self.config.stdin_once,
+                // No other client can attach to an exec. It may hold a lock until its input ends.
+                ClientRole::Attached { exec: Some(id), stdin: true, .. } => {
+                    self.execs.get_mut(&id).into_iter().for_each(|exec| exec.stdin_ends = true);
+                }
+                _ => {}
             }
         }
         self.init.feed();
@@ -271,10 +282,13 @@ impl ShimServer {
         match request {
             ShimRequest::Hello => Some(Response::Hello { version: PROTOCOL, pid: self.init.pid, started: self.started }),
             ShimRequest::Start => Some(self.start()),
-            ShimRequest::Kill { signal } => done(match &self.container {
-                Created::Other(container) if self.started => container.signal(&self.bundle, signal),
-                _ => self.init.signal(signal),
-            }),
+            ShimRequest::Kill { signal } => done(self.signal(signal)),
+            ShimRequest::Lease { until, is_paused } => {
+                self.fence.renew(until, is_paused);
+                Some(Response::Done)
+            }
+            ShimRequest::Freeze { until: Some(until) } => done(self.fence.hold(until)),
+            ShimRequest::Freeze { until: None } => done(self.fence.release()),
             ShimRequest::Wait => {
                 self.set_role(index, ClientRole::Waiting);
                 None
@@ -313,6 +327,16 @@ impl ShimServer {
         }
     }
 
+    fn signal(&mut self, signal: i32) -> std::io::Result<()> {
+        if signal == libc::SIGKILL {
+            self.fence.kill();
+        }
+        match &self.container {
+            Created::Other(container) if self.started => container.signal(&self.bundle, signal),
+            _ => self.init.signal(signal),
+        }
+    }
+
     fn set_role(&mut self, index: usize, role: ClientRole) {
         if let Some(client) = self.clients.get_mut(index) {
             client.role = role;
@@ -321,6 +345,9 @@ impl ShimServer {
 
     fn start(&mut self) -> Response {
         if !self.started {
+            if self.fence.has_expired() {
+                return Response::Failed { message: "the lease of its volumes has ended".to_owned(), reason: None };
+            }
             let result = match &mut self.container {
                 Created::Own(container) => container.start().map_err(|e| ShimStartError::of_library(&e)),
                 Created::Other(container) => container.start(&self.bundle),

@@ -1,14 +1,17 @@
 //! Scheduled backups: checks the labels of a service and its secret, and calculates the next due time.
 
+use std::sync::Arc;
+
 use skep_plan::backups::{self, Settings};
 use skep_state::Store;
 use skep_types::Time;
-use skep_types::backup::{BackupAccess, FORMAT, SECRET, ZONE, first_label};
+use skep_types::backup::{BackupAccess, FORMAT, LOCK, NODE, NODE_FORMAT, SECRET, TO, ZONE, first_label};
 use skep_types::control::ControlError;
 use skep_types::file::FileKind;
-use skep_types::object::Service;
+use skep_types::object::{Node, Service};
 use skep_types::spec::ServiceSpec;
 
+use super::lookup;
 use super::validate::require_managers;
 use crate::error::invalid;
 use crate::zones::{TimeZones, changes_of};
@@ -36,6 +39,20 @@ pub(crate) fn access(store: &Store, settings: &Settings) -> Result<BackupAccess,
     BackupAccess::read(&secret.spec.data.0, &settings.to).map_err(|e| format!("label {SECRET}={name}: {e}"))
 }
 
+/// Returns the node that keeps the backups of a service. `None` if they have another target.
+///
+/// # Errors
+/// Returns a text that names the label and what is wrong with the node.
+pub(crate) fn keeper(store: &Store, settings: &Settings) -> Result<Option<Arc<Node>>, String> {
+    let Some(name) = settings.to.strip_prefix(NODE) else { return Ok(None) };
+    let wrong = |cause: &str| format!("label {TO}={}: {cause}", settings.to);
+    let node = lookup::node(store, name).map_err(|_| wrong("this is not the name of one node: see docker node ls"))?;
+    match node.description.form < NODE_FORMAT {
+        true => Err(wrong("the node runs a release of Skep that cannot keep backups: update it")),
+        false => Ok(Some(node)),
+    }
+}
+
 /// Sets the state of the backups of a service with a new spec. `old` is the service before an update.
 pub(super) fn set(
     store: &Store,
@@ -48,6 +65,15 @@ pub(super) fn set(
         Some(settings) => {
             require_support(store, &service.spec)?;
             access(store, &settings).map_err(invalid)?;
+            if settings.lock.is_some() {
+                require_managers(store, NODE_FORMAT, LOCK)?;
+            }
+            // A service can still be changed after the node with its backups was removed.
+            if old.is_none_or(|old| old.spec.labels.get(TO) != service.spec.labels.get(TO))
+                && keeper(store, &settings).map_err(invalid)?.is_some()
+            {
+                require_managers(store, NODE_FORMAT, "backups on other nodes")?;
+            }
             changes_of(zones, ZONE, settings.zone(), now)?
         }
         None => Vec::new(),

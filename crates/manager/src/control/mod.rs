@@ -15,11 +15,12 @@ mod rebalance;
 mod scale;
 mod schedule;
 mod service;
+mod standby;
 mod traefik;
 mod validate;
 mod volume;
 
-pub(crate) use backup::access as backup_access;
+pub(crate) use backup::{access as backup_access, keeper as backup_keeper};
 pub use cluster::shown;
 pub(crate) use history::{remove as record_removal, require_histories};
 pub(crate) use hosts::{needs_dns_hook, status as entry_status};
@@ -111,7 +112,10 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             let tasks = shared.loads.readings().iter().map(|(task, load)| (task, *load)).collect();
             Ok(ControlResponse::Loads { now: shared.clock.now(), tasks })
         }
-        ControlRequest::UseVolume { volume, node } => volume::choose(shared, &volume, &node).await,
+        ControlRequest::UseVolume { volume, node, accept_age: None } => volume::choose(shared, &volume, &node).await,
+        ControlRequest::UseVolume { volume, node, accept_age: Some(age) } => {
+            standby::take_over(shared, &volume, &node, age).await
+        }
         ControlRequest::MoveVolume(request) => moving::answer(shared, request).await,
         ControlRequest::Alerts(request) => alerts::answer(shared, request).await,
         ControlRequest::Entry(request) => certificates::answer(shared, request).await,
@@ -129,6 +133,7 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
             hosts::require_support(store, spec)?;
             scale::require_support(store, spec)
         }
+        ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
         ControlRequest::UseVolume { .. } => volume::require_choice(store),
         ControlRequest::MoveVolume(_) => moving::require_support(store),
         ControlRequest::RebalanceService { .. } => rebalance::require_support(store),

@@ -10,7 +10,7 @@ use skep_types::object::{JobStatus, Service, UpdateState, UpdateStatus, Version}
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceSpec, TaskSpec};
 use skep_types::{ServiceId, Time, names, options};
 
-use super::{backup, expiry, history, lookup, scale, schedule, traefik, validate, volume};
+use super::{backup, expiry, history, lookup, scale, schedule, standby, traefik, validate, volume};
 use crate::error::{WriteError, rpc};
 use crate::shared::Shared;
 use crate::zones::TimeZones;
@@ -101,6 +101,7 @@ pub(crate) fn add(
     backup::set(store, zones, None, &mut service, now)?;
     scale::set(store, None, &mut service, false)?;
     volume::require_support(store, spec)?;
+    standby::check(store, spec)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
@@ -171,6 +172,7 @@ pub(crate) fn replace_spec(
     validate::service(store, requested, Some(old.id))?;
     expiry::check(store, &requested.labels, Some(&old.spec.labels), now)?;
     volume::require_support(store, requested)?;
+    standby::check(store, requested)?;
     let (mut service, revision) = revise(store, old, requested, rollback, now);
     ops.extend(revision);
     schedule::set(store, zones, Some(old), &mut service, rollback, now)?;

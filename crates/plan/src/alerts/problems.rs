@@ -10,7 +10,7 @@ use skep_types::schedule::RunOutcome;
 use skep_types::spec::ServiceMode;
 use skep_types::{NodeId, Time};
 
-use crate::backups;
+use crate::{backups, standby};
 
 /// Time for which a task may wait for a node, or for its start after a failure. Shorter waits are normal, and are not even stored.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -184,7 +184,7 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
         };
         return Some((Some(task.meta.created_at), format!("{} cannot start: {reason}", of(waiting.len()))));
     }
-    run_problem(service).or_else(|| backups::problem(service))
+    run_problem(service).or_else(|| standby::problem(store, service)).or_else(|| backups::problem(service))
 }
 
 /// Returns the problem of a job whose last run did not succeed.

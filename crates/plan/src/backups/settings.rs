@@ -1,7 +1,7 @@
 //! The labels that give a service scheduled backups.
 
 use skep_types::Time;
-use skep_types::backup::{BACKUP, DUMP, KEEP, SECRET, TO, ZONE, first_label};
+use skep_types::backup::{BACKUP, DUMP, KEEP, LOCK, NODE, SECRET, TO, ZONE, first_label};
 use skep_types::options::SCALE_MAX;
 use skep_types::schedule::{NextRun, OffsetChange};
 use skep_types::spec::{ContainerSpec, Mount, MountKind, ServiceMode, ServiceSpec};
@@ -16,7 +16,7 @@ use crate::calendar::{Calendar, offset_at};
 pub struct Settings {
     calendar: Calendar,
     zone: String,
-    /// Absolute path of a directory, or `s3://BUCKET/PREFIX`.
+    /// Absolute path of a directory, `s3://BUCKET/PREFIX` or `node:NAME`.
     pub to: String,
     /// Name of the secret with the keys.
     pub secret: String,
@@ -24,6 +24,8 @@ pub struct Settings {
     pub keep: String,
     /// Command whose output is stored instead of the files.
     pub dump: Option<String>,
+    /// Command that locks the database during the last pass.
+    pub lock: Option<String>,
 }
 
 /// Returns the names of the volumes that backups contain, which may have placeholders. The files of others are not in a directory of Skep.
@@ -79,16 +81,20 @@ impl Settings {
         let text = needed(BACKUP, "0 3 * * *")?;
         let calendar = Calendar::parse(text, &spec.name).map_err(|e| format!("label {BACKUP}={text}: {e}"))?;
         let to = needed(TO, "/mnt/nas/backups or s3://BUCKET/PREFIX")?.trim_end_matches('/');
-        if !to.strip_prefix("s3://").map_or(to.starts_with('/'), |bucket| !bucket.is_empty() && !bucket.starts_with('/')) {
+        let name = to.strip_prefix("s3://").or(to.strip_prefix(NODE));
+        if !name.map_or(to.starts_with('/'), |name| !name.is_empty() && !name.starts_with('/')) {
             return Err(format!(
-                "label {TO}={to}: the value must be the absolute path of a directory on the node, or s3://BUCKET/PREFIX"
+                "label {TO}={to}: the value must be the absolute path of a directory on the node, s3://BUCKET/PREFIX or node:NAME"
             ));
         }
         let keep = get(KEEP).unwrap_or_default();
         if !keep.is_empty() {
             retention::parse(keep).map_err(|e| format!("label {KEEP}={keep}: {e}"))?;
         }
-        let dump = get(DUMP).map(str::to_owned);
+        let (dump, lock) = (get(DUMP).map(str::to_owned), get(LOCK).map(str::to_owned));
+        if dump.is_some() && lock.is_some() {
+            return Err(format!("label {LOCK} has no effect with {DUMP}: let that command take its own locks"));
+        }
         if dump.is_none() && volumes(&spec.task.container).next().is_none() {
             return Err(format!(
                 "label {BACKUP}: the service has no named volume with files in a directory of Skep. To store the output of a command, \
@@ -104,7 +110,7 @@ impl Settings {
             ));
         }
         let (zone, secret) = (get(ZONE).unwrap_or("UTC").to_owned(), needed(SECRET, "backup-key")?.to_owned());
-        Ok(Some(Self { calendar, zone, to: to.to_owned(), secret, keep: keep.to_owned(), dump }))
+        Ok(Some(Self { calendar, zone, to: to.to_owned(), secret, keep: keep.to_owned(), dump, lock }))
     }
 
     /// Returns the name of the time zone. `None` for UTC.

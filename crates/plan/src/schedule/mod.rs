@@ -130,6 +130,12 @@ fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, messag
     });
 }
 
+/// True if a node has everything that a task like this one needs. The caller checks that it accepts tasks.
+pub(crate) fn can_run(store: &skep_state::Store, task: &Task, node: &Node) -> bool {
+    let group = Group::with_ports(store, task.service, task.revision, &task.host_ports);
+    group.is_some_and(|group| group.first_failing(store, node).is_none())
+}
+
 /// Places a new task on a node that [`next_move`] has chosen.
 pub(crate) fn place_on(draft: &mut Draft<'_>, task: TaskId, node: NodeId) {
     let Some((task, node)) = draft.tables.task(task).cloned().zip(draft.tables.node(node).cloned()) else { return };

@@ -24,6 +24,7 @@ mod random;
 mod rebalance;
 mod runs;
 mod services;
+mod standby;
 mod updates;
 mod volumes;
 

@@ -404,6 +404,8 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     tracing::info!("received {name}: stopping the daemon {outcome}");
     if with_containers || with_host {
         cluster.withdraw().await;
+    } else {
+        moves.standbys.hand_over().await;
     }
     builds.close().await;
     cluster.stop().await;
@@ -413,6 +415,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
             () = engine.shut_down(live.get().shutdown_timeout) => {}
             never = notify::ask_for_time() => match never {},
         }
+        moves.standbys.hand_over().await;
     }
     for path in sockets.iter().chain(&config.pidfile) {
         // The file may already have been removed.

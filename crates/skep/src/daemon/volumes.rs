@@ -8,10 +8,11 @@ use async_trait::async_trait;
 use rustix::fs::statvfs;
 use skep_agent::MovingVolumes;
 use skep_engine::moving::VolumeMoves;
-use skep_engine_api::{Result, SwarmVolumes};
-use skep_node::SwarmNode;
+use skep_engine_api::{Result, SwarmVolumes, VolumeLink};
+use skep_node::{NodeVolumeLink, SwarmNode};
 use skep_types::NodeId;
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
+use skep_types::volume_call::{VolumeAnswer, VolumeCall};
 use tokio::sync::mpsc;
 
 /// The volumes of this host, for the managers and other nodes.
@@ -26,6 +27,18 @@ impl MovingVolumes for HostedVolumes {
     async fn receive(&self, from: NodeId, header: PassHeader, bytes: mpsc::Receiver<Vec<u8>>) -> Result<Option<Vec<u8>>> {
         self.0.receive(from, header, bytes).await
     }
+
+    async fn call(&self, from: NodeId, call: VolumeCall) -> Result<VolumeAnswer> {
+        self.0.answer(from, call).await
+    }
+
+    fn has_standbys(&self) -> bool {
+        !self.0.standbys.is_empty()
+    }
+
+    async fn leave(&self) {
+        self.0.standbys.leave().await;
+    }
 }
 
 /// The volumes of other nodes, for this host.
@@ -37,15 +50,23 @@ impl std::fmt::Debug for NodeVolumes {
     }
 }
 
-#[async_trait]
 impl SwarmVolumes for NodeVolumes {
-    async fn send(
-        &self,
-        to: (NodeId, Ipv4Addr),
-        header: PassHeader,
-        bytes: mpsc::Receiver<Vec<u8>>,
-    ) -> Result<Option<Vec<u8>>> {
-        self.0.send_pass(to, header, bytes).await
+    fn link(&self, to: (NodeId, Ipv4Addr)) -> Result<Arc<dyn VolumeLink>> {
+        Ok(Arc::new(LinkedVolumes(self.0.volume_link(to)?)))
+    }
+}
+
+/// The volumes of one other node.
+struct LinkedVolumes(NodeVolumeLink);
+
+#[async_trait]
+impl VolumeLink for LinkedVolumes {
+    async fn send(&self, header: PassHeader, bytes: mpsc::Receiver<Vec<u8>>) -> Result<Option<Vec<u8>>> {
+        self.0.send(header, bytes).await
+    }
+
+    async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer> {
+        self.0.call(call).await
     }
 }
 

@@ -48,7 +48,8 @@ fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
         if matches.given("endpoint") {
             return Err(Failure::new(format!("--endpoint is for targets such as s3://BUCKET/PREFIX, not for {location}")));
         }
-        body["Target"] = absolute(location)?.into();
+        // The daemon explains where the backups of a node are.
+        body["Target"] = if location.starts_with("node:") { location.to_owned() } else { absolute(location)? }.into();
         return Ok(body);
     }
     let endpoint =

@@ -33,7 +33,7 @@ fn text(value: &Value) -> &str {
 
 pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let nodes = app.client().await?.call("GET", "/nodes", None).await?;
-    let path = query("/skep/v1/volumes", &[("filters", &filters(matches.list("filter"))?)]);
+    let path = query("/skep/v1/volumes", &[("filters", &filters(matches.list("filter"))?), ("standbys", "1")]);
     let ask = async |node: &Value| {
         let name = text(&node["Description"]["Hostname"]).to_owned();
         let found = match text(&node["Status"]["State"]) {
@@ -72,16 +72,42 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
 pub(super) async fn choose(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let (volume, requested) = (matches.arg(0), matches.arg(1));
     let node = node::find(app.client().await?, requested).await?;
-    let found = app.at_node(text(&node["ID"])).unversioned().call("GET", "/skep/v1/volumes", None).await?;
-    if !found.as_array().into_iter().flatten().any(|other| other["Name"] == volume) {
-        return Err(Failure::new(format!(
-            "{requested} has no volume {volume}: skep volume ls --swarm shows where there is one"
-        )));
+    let mut body = json!({"Node": node["ID"]});
+    match matches.text("accept-age") {
+        None => require_files(app, volume, requested, &node).await?,
+        Some(age) => {
+            let nanos = skep_units::duration::parse(age).ok().filter(|nanos| *nanos > 0);
+            let wrong = || Failure::new(format!("invalid --accept-age {age:?}: use a duration such as 30m or 2h"));
+            body["AcceptAge"] = nanos.ok_or_else(wrong)?.into();
+        }
     }
-    let path = format!("/skep/v1/volumes/{}/use", escape(volume));
-    app.unversioned().call("POST", &path, Some(&json!({"Node": node["ID"]}))).await?;
+    app.unversioned().call("POST", &format!("/skep/v1/volumes/{}/use", escape(volume)), Some(&body)).await?;
     print(&format!("{volume}\n"))?;
     Ok(0)
+}
+
+/// Checks that a node has a volume. `name` is the user's name for the node.
+async fn require_files(app: &App, volume: &str, name: &str, node: &Value) -> Result<(), Failure> {
+    let found = app.at_node(text(&node["ID"])).unversioned().call("GET", "/skep/v1/volumes?standbys=1", None).await?;
+    let found: Vec<&Value> = found.as_array().into_iter().flatten().filter(|other| other["Name"] == volume).collect();
+    match found.iter().all(|found| found["Standby"].is_object()) {
+        false => Ok(()),
+        true if found.is_empty() => {
+            Err(Failure::new(format!("{name} has no volume {volume}: skep volume ls --swarm shows where there is one")))
+        }
+        true => Err(Failure::new(format!(
+            "{name} has only a standby of {volume}, which lacks the latest changes: use skep volume move, or add --accept-age if the \
+             other node is lost"
+        ))),
+    }
+}
+
+fn status(volume: &Value) -> String {
+    match volume["Standby"]["Time"].as_str() {
+        Some(time) => format!("standby, from {}", ago_text(time).to_lowercase()),
+        None if volume["Standby"].is_object() => "standby, incomplete".to_owned(),
+        None => if volume["InUse"] == true { "in use" } else { "unused" }.to_owned(),
+    }
 }
 
 fn row(volume: &Value, node: &str) -> Value {
@@ -89,7 +115,7 @@ fn row(volume: &Value, node: &str) -> Value {
     json!({
         "Name": volume["Name"], "Node": node, "Driver": volume["Driver"], "Services": services.join(", "),
         "Size": volume["Size"].as_i64().map_or_else(|| "N/A".to_owned(), size),
-        "Status": if volume["InUse"] == true { "in use" } else { "unused" },
+        "Status": status(volume),
     })
 }
 

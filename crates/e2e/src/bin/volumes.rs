@@ -1,0 +1,116 @@
+//! `volumes MEGABYTES SECONDS`: the part of `cargo xtask bench volumes` that needs a real swarm. Moves PostgreSQL under load, observes its
+//! standby for some seconds, lets it take over, and makes two backups.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use serde_json::Value;
+use skep_e2e::database::{self, NAME, Writer};
+use skep_e2e::testbed::Testbed;
+use skep_e2e::{that, wait};
+
+/// Time for the first copy of the standby.
+const FIRST_COPY: Duration = Duration::from_secs(1800);
+const POLL: Duration = Duration::from_millis(250);
+
+fn skep(bed: &Testbed, host: &str, line: &str) -> String {
+    bed.skep(host, &line.split(' ').collect::<Vec<_>>()).ok()
+}
+
+fn service(bed: &Testbed) -> Value {
+    bed.api("manager", "GET", &format!("/services/{NAME}"), None).unwrap_or_default()
+}
+
+/// Returns the processor time of a host's daemon in seconds.
+fn processor_time(bed: &Testbed, host: &str) -> f64 {
+    let pid = bed.host(host).daemon(&bed.playground.place).unwrap_or_default();
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    stat.split(' ').skip(13).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0
+}
+
+/// Returns the age of the copy on a host in seconds.
+fn age(bed: &Testbed, host: &str) -> Option<f64> {
+    let dir = bed.host(host).data_root(&bed.playground.place).join("volumes/.standby");
+    let record = std::fs::read(std::fs::read_dir(dir).ok()?.next()?.ok()?.path().join("copy.json")).ok()?;
+    let time = Duration::from_nanos(serde_json::from_slice::<Value>(&record).ok()?["time"].as_u64()?);
+    Some(SystemTime::now().duration_since(UNIX_EPOCH + time).ok()?.as_secs_f64())
+}
+
+fn observe_standby(bed: &Testbed, writer: &Writer, [primary, standby]: [&str; 2], time: Duration) {
+    skep(bed, "manager", &format!("service update -d --label-add skep.volume.copies=2 {NAME}"));
+    let began = Instant::now();
+    while service(bed)["Standbys"][0]["State"] != "current" {
+        assert!(began.elapsed() < FIRST_COPY, "{}", skep(bed, "manager", &format!("why {NAME}")));
+        std::thread::sleep(POLL);
+    }
+    println!("| First copy of the standby | {:.0} s |", began.elapsed().as_secs_f64());
+    let (began, before, mut oldest) = (Instant::now(), [primary, standby].map(|host| processor_time(bed, host)), 0f64);
+    while began.elapsed() < time {
+        oldest = oldest.max(age(bed, standby).unwrap_or(f64::INFINITY));
+        std::thread::sleep(POLL);
+    }
+    println!("| Standby: highest age of the data | {oldest:.1} s |");
+    println!("| … longest time without an answer | {:.2} s |", writer.longest_gap(began).as_secs_f64());
+    let share = |host, before| (processor_time(bed, host) - before) / began.elapsed().as_secs_f64() * 100.0;
+    println!(
+        "| … processor time of primary and standby | {:.1} % and {:.1} % of a core |",
+        share(primary, before[0]),
+        share(standby, before[1])
+    );
+}
+
+fn fail_over(bed: &Testbed, writer: &Writer, [primary, standby]: [&str; 2]) {
+    let began = Instant::now();
+    bed.power_off(primary);
+    wait("the task on the standby", || {
+        let tasks = bed.api(standby, "GET", "/containers/json", None)?;
+        that(tasks[0].is_object(), "no container")
+    });
+    println!("| The primary loses power: the container runs elsewhere | {:.1} s |", began.elapsed().as_secs_f64());
+    println!("| … the database answers, after its recovery | {:.1} s |", writer.longest_gap(began).as_secs_f64());
+    let lost = writer.lost().first().map_or(0.0, |first| began.saturating_duration_since(*first).as_secs_f64());
+    let shown = service(bed)["Failovers"][0]["Missing"].as_f64().unwrap_or(f64::NAN) / 1e9;
+    println!("| … time whose rows are lost, and the time that `why` shows | {lost:.1} s and {shown:.1} s |");
+}
+
+fn back_up(bed: &Testbed, host: &str, megabytes: u64) {
+    let (dir, key) = (bed.scratch().join("backups"), bed.scratch().join("key"));
+    std::fs::create_dir_all(&dir)
+        .and_then(|()| std::fs::write(&key, "0123456789abcdef".repeat(4)))
+        .unwrap_or_else(|e| panic!("{e}"));
+    let container = bed.await_running("manager", NAME, 1).remove(0).container;
+    let mut last = String::new();
+    for _ in 0..2 {
+        let _ = bed
+            .d(host, &format!("exec {container} dd if=/dev/urandom of=/data/random conv=notrunc bs=1000000 count={megabytes}"))
+            .ok();
+        last = skep(bed, host, &format!("volume backup {NAME} --to {} --key {}", dir.display(), key.display()));
+    }
+    println!("| Backup after {megabytes} MB of random data have changed | {} |", last.lines().last().unwrap_or_default());
+}
+
+fn main() -> ExitCode {
+    let numbers: Vec<u64> = std::env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
+    let (&[megabytes, seconds], Some(bin), None) = (&numbers[..], database::programs(), skep_e2e::missing()) else {
+        eprintln!("volumes: expected MEGABYTES SECONDS; needs root, the docker CLI and the Debian package postgresql");
+        return ExitCode::FAILURE;
+    };
+    let bed = Testbed::swarm(3, 1);
+    let (addr, accounts) = database::start(&bed, &bin, megabytes);
+    let is_first = bed.await_running("manager", NAME, 1)[0].node == bed.node_id("worker1");
+    let [first, second] = if is_first { ["worker1", "worker2"] } else { ["worker2", "worker1"] };
+    let writer = Writer::start(addr, accounts);
+    let _ = writer.longest_gap(Instant::now());
+    println!("| What | Result |\n|---|---|\n| Size | {} |", skep(&bed, "manager", "volume ls --swarm --format {{.Size}}"));
+    let began = Instant::now();
+    skep(&bed, "manager", &format!("volume move {NAME} {second}"));
+    println!("| Move | {:.0} s |", began.elapsed().as_secs_f64());
+    println!("| … longest time without an answer | {:.2} s |", writer.longest_gap(began).as_secs_f64());
+    let lost = writer.lost().len();
+    println!("| … acknowledged rows lost | {lost} |");
+    observe_standby(&bed, &writer, [second, first], Duration::from_secs(seconds));
+    fail_over(&bed, &writer, [second, first]);
+    drop(writer);
+    back_up(&bed, first, megabytes / 100);
+    ExitCode::from(u8::from(lost > 0))
+}

@@ -1,0 +1,85 @@
+//! A command of a backup that runs in a container.
+
+use std::sync::Arc;
+
+use skep_types::backup::ContainerCommand;
+use skep_types::container::ExecConfig;
+
+use crate::Engine;
+use crate::container::AttachStream;
+use crate::error::{EngineError, Result, conflict};
+
+/// Max bytes of error messages that are reported: the last ones.
+const MAX_ERRORS: usize = 300;
+
+/// A command that was started. Dropping it ends the command, because nothing reads its output any more.
+pub(super) struct RunningCommand {
+    engine: Arc<Engine>,
+    /// The label with the command.
+    label: &'static str,
+    id: String,
+    stream: AttachStream,
+    errors: Vec<u8>,
+    has_ended: bool,
+}
+
+impl RunningCommand {
+    pub(super) async fn start(engine: &Arc<Engine>, label: &'static str, order: &ContainerCommand) -> Result<Self> {
+        let cmd = ["/bin/sh", "-c", &order.command].map(str::to_owned).into();
+        let config = ExecConfig { cmd, attach_stdin: true, attach_stdout: true, attach_stderr: true, ..ExecConfig::default() };
+        let id = engine.exec_create(&order.container, config).await?;
+        let stream = engine.exec_start(&id).await?;
+        Ok(Self { engine: Arc::clone(engine), label, id, stream, errors: Vec::new(), has_ended: false })
+    }
+
+    pub(super) async fn end_input(&self) {
+        // Fails if the command has ended.
+        let _ = self.stream.input.send(None).await;
+    }
+
+    /// Returns the next bytes of the standard output. `None` when the command has ended.
+    pub(super) async fn output(&mut self) -> Option<Vec<u8>> {
+        while let Some((is_error, bytes)) = self.stream.output.recv().await {
+            if !is_error {
+                return Some(bytes);
+            }
+            self.errors.extend_from_slice(&bytes);
+            self.errors.drain(..self.errors.len().saturating_sub(MAX_ERRORS));
+        }
+        self.has_ended = true;
+        None
+    }
+
+    /// Checks the exit code of a command that has ended.
+    pub(super) fn result(&self) -> Result<()> {
+        match self.engine.execs.get(&self.id)?.exit_code {
+            Some(0) => Ok(()),
+            Some(code) => Err(self.failure(&format!("exited with code {code}"))),
+            None => Err(self.failure("ended without an exit code")),
+        }
+    }
+
+    /// Returns an error with the command's own messages.
+    pub(super) fn failure(&self, cause: &str) -> EngineError {
+        let errors = String::from_utf8_lossy(&self.errors);
+        let errors = errors.trim();
+        let separator = if errors.is_empty() { "" } else { ": " };
+        conflict(format!("the command of {} {cause}{separator}{errors}", self.label))
+    }
+}
+
+impl Drop for RunningCommand {
+    fn drop(&mut self) {
+        if self.has_ended {
+            return;
+        }
+        // The signals reach only the shell, but other processes of the command may read the input.
+        let _ = self.stream.input.try_send(None);
+        let (engine, id) = (Arc::clone(&self.engine), self.id.clone());
+        tokio::spawn(async move {
+            if let Err(error) = engine.exec_hang_up(&id).await {
+                tracing::warn!(%error, "backups: a command in a container was not ended");
+            }
+        });
+    }
+}

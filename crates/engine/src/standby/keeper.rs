@@ -1,0 +1,252 @@
+//! The node that keeps a standby: grants the lease, receives copies, and turns the last one into volumes when it takes over.
+
+use std::io::{self, BufReader};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use skep_task::lease::StandbyLease;
+use skep_types::moving::{ImageOrder, OrderState};
+use skep_types::standby::{CopyAge, StandbyDuty, StandbyReport, StandbyStep, StepRequest};
+use skep_types::volume_call::{VolumeAnswer, VolumeRequest};
+use skep_types::{MoveId, NodeId, Time};
+use tokio::sync::{mpsc, watch};
+
+use super::copy::{self, VolumeCopies};
+use super::{StoredDuty, Surroundings};
+use crate::error::{Result, conflict, internal};
+use crate::moving::{ImageFetch, PieceReader, RESERVE, blocking};
+
+/// Interval at which the image is checked, and fetched again after a failure. Unused images are deleted after a day.
+const IMAGE_CHECK: Duration = Duration::from_secs(60);
+
+/// Progress of turning the copy into volumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Installation {
+    Waiting,
+    Working,
+    Complete,
+}
+
+struct State {
+    stored: StoredDuty,
+    lease: StandbyLease,
+    /// Time of the complete copy.
+    time: Option<Time>,
+    installation: Installation,
+    error: Option<String>,
+    /// The image of the task, and the time of the last attempt to get it.
+    image: Option<(ImageOrder, Arc<ImageFetch>, Duration)>,
+    has_ended: bool,
+}
+
+pub(super) struct Keeper {
+    around: Arc<Surroundings>,
+    id: MoveId,
+    /// The only node that may call.
+    pub(super) primary: NodeId,
+    volumes: Vec<String>,
+    /// Never locked while the disk works, because heartbeats need it.
+    state: Mutex<State>,
+    copies: Mutex<VolumeCopies>,
+    /// Changes when a pass that is being received must end. Its sender may have lost its power.
+    turn: watch::Sender<()>,
+}
+
+impl Keeper {
+    pub(super) fn start(around: Arc<Surroundings>, stored: StoredDuty) -> Arc<Self> {
+        let standby = stored.duty.standby.clone();
+        let dir = around.engine.volumes.standby_dir(standby.id);
+        let lease = StandbyLease::new(standby.step, standby.version, around.engine.runtime.uptime());
+        let (time, installation) = (copy::time(&dir), Installation::Waiting);
+        let state = Mutex::new(State { stored, lease, time, installation, error: None, image: None, has_ended: false });
+        let (copies, turn) = (Mutex::new(VolumeCopies::open(dir, &standby.volumes)), watch::Sender::new(()));
+        Arc::new(Self { around, id: standby.id, primary: standby.primary, volumes: standby.volumes, state, copies, turn })
+    }
+
+    fn now(&self) -> Duration {
+        self.around.engine.runtime.uptime()
+    }
+
+    /// Follows an order of the leader.
+    pub(super) fn follow(self: &Arc<Self>, duty: StandbyDuty) {
+        let (step, version) = (duty.standby.step, duty.standby.version);
+        if version > crate::lock(&self.state).stored.duty.standby.version {
+            let stored = StoredDuty { duty, promised: 0 };
+            let written = stored.write(&self.around.engine.volumes);
+            let mut state = crate::lock(&self.state);
+            state.error = written.as_ref().err().map(|error| error.message.clone());
+            if written.is_ok() {
+                state.stored = stored;
+                state.lease.follow(step, version);
+            }
+        }
+        let mut state = crate::lock(&self.state);
+        if state.lease.step().0 == StandbyStep::Installing && state.installation == Installation::Waiting {
+            state.installation = Installation::Working;
+            let keeper = Arc::clone(self);
+            tokio::spawn(async move {
+                let result = keeper.work(|keeper, copies| keeper.install(copies)).await;
+                let mut state = crate::lock(&keeper.state);
+                state.installation = if result.is_ok() { Installation::Complete } else { Installation::Waiting };
+                state.error = result.err().map(|error| error.message);
+            });
+        }
+    }
+
+    /// Gets the image of the task, so that it starts at once after a takeover.
+    pub(super) fn fetch(&self, order: ImageOrder) {
+        let (mut state, now) = (crate::lock(&self.state), self.now());
+        if state
+            .image
+            .as_ref()
+            .is_some_and(|(known, fetch, at)| *known == order && (fetch.is_loading() || now < *at + IMAGE_CHECK))
+        {
+            return;
+        }
+        if let Some(OrderState::Failed(error)) = state.image.as_ref().map(|(_, fetch, _)| fetch.state()) {
+            tracing::warn!(image = order.image, error, "standbys: the image of the task is missing; trying again");
+        }
+        let fetch = Arc::new(ImageFetch::default());
+        fetch.work(&self.around.images, order.clone());
+        state.image = Some((order, fetch, now));
+    }
+
+    pub(super) fn report(&self) -> StandbyReport {
+        let (state, now) = (crate::lock(&self.state), self.now());
+        let copy =
+            state.time.map(|time| crate::now().since(time)).map(|age| CopyAge { age, missing: state.lease.missing(age, now) });
+        let request = match state.installation {
+            Installation::Complete => Some(StepRequest::Switch),
+            _ => state.lease.request(copy.is_some(), now),
+        };
+        StandbyReport { id: self.id, version: state.lease.step().1, request, copy, error: state.error.clone() }
+    }
+
+    /// Works on the copies, after the previous work has ended.
+    async fn work<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self, &mut VolumeCopies) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.turn.send_replace(());
+        self.run(work).await
+    }
+
+    async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self, &mut VolumeCopies) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let keeper = Arc::clone(self);
+        let locked = move || {
+            let mut copies = crate::lock(&keeper.copies);
+            let result = work(&keeper, &mut copies);
+            crate::lock(&keeper.state).time = copies.time();
+            result
+        };
+        blocking(locked).await
+    }
+
+    /// Rejects changes of copies that are about to be used or removed.
+    fn accept_changes(&self) -> Result<()> {
+        let state = crate::lock(&self.state);
+        match state.has_ended || state.lease.step().0 == StandbyStep::Installing {
+            true => Err(conflict("the standby accepts no more copies")),
+            false => Ok(()),
+        }
+    }
+
+    fn failure(&self, operation: &str, error: io::Error) -> crate::error::EngineError {
+        internal(&format!("{operation} on {}", self.around.engine.facts().hostname), error)
+    }
+
+    /// Answers a call of the primary.
+    pub(super) async fn answer(self: &Arc<Self>, request: VolumeRequest) -> Result<VolumeAnswer> {
+        match request {
+            VolumeRequest::Heartbeat => {
+                let mut state = crate::lock(&self.state);
+                Ok(VolumeAnswer::Lease(state.lease.heartbeat(self.now())))
+            }
+            VolumeRequest::Storage(_) => Err(conflict("a standby has no backups")),
+            VolumeRequest::List { volume, block, offset } => {
+                self.accept_changes()?;
+                let list = move |keeper: &Self, copies: &mut VolumeCopies| {
+                    keeper.accept_changes()?;
+                    let piece = copies.list(&volume, block, offset);
+                    piece.map_err(|e| keeper.failure(&format!("read the copy of volume {volume}"), e))
+                };
+                Ok(VolumeAnswer::Piece(self.work(list).await?.into()))
+            }
+            VolumeRequest::Commit { age, digests, is_last_of } => {
+                self.accept_changes()?;
+                let time = Time(crate::now().0.saturating_sub(i64::try_from(age.as_nanos()).unwrap_or(i64::MAX)));
+                let commit = move |keeper: &Self, copies: &mut VolumeCopies| {
+                    keeper.accept_changes()?;
+                    copies.commit(time, &digests).map_err(|e| keeper.failure("store the copy", e))?;
+                    {
+                        // The passes are on disk, so the copy counts from now on.
+                        let mut state = crate::lock(&keeper.state);
+                        state.time = copies.time();
+                        state.lease.copied(is_last_of);
+                    }
+                    copies.apply().map_err(|e| keeper.failure("update the copy", e))
+                };
+                self.work(commit).await.map(|()| VolumeAnswer::Done)
+            }
+        }
+    }
+
+    /// Receives a pass.
+    pub(super) async fn receive(
+        self: &Arc<Self>,
+        volume: String,
+        mut bytes: mpsc::Receiver<Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>> {
+        self.accept_changes()?;
+        self.turn.send_replace(());
+        let (mut turn, (sender, pieces)) = (self.turn.subscribe(), mpsc::channel(1));
+        let forward = async move {
+            let all = async {
+                while let Some(piece) = bytes.recv().await
+                    && sender.send(piece).await.is_ok()
+                {}
+            };
+            tokio::select! {
+                () = all => {}
+                _ = turn.changed() => {}
+            }
+        };
+        let store = move |keeper: &Self, copies: &mut VolumeCopies| {
+            keeper.accept_changes()?;
+            let free = (keeper.around.free)(&keeper.around.engine.config.data_root);
+            let mut input = BufReader::new(PieceReader::new(pieces));
+            let digest = free.and_then(|free| copies.receive(&volume, &mut input, free.saturating_sub(RESERVE)));
+            digest.map_err(|e| keeper.failure(&format!("receive volume {volume}"), e))
+        };
+        Ok(tokio::join!(forward, self.run(store)).1?.map(Vec::from))
+    }
+
+    /// Uses the copies as volumes. Can be repeated.
+    fn install(&self, copies: &mut VolumeCopies) -> Result<()> {
+        let engine = &self.around.engine;
+        if let Some(user) = engine.writers(&self.volumes).first() {
+            return Err(conflict(format!("the container {} uses a volume of the same name: stop it", user.info().name)));
+        }
+        copies.apply().map_err(|e| self.failure("update the copy", e))?;
+        if copies.time().is_none() {
+            return Err(conflict("the copy is not complete"));
+        }
+        self.volumes.iter().try_for_each(|name| engine.volumes.install_from(self.id, name, &copies.files(name)))
+    }
+
+    /// Keeps a complete copy for a day. It may be the last one.
+    pub(super) async fn end(self: &Arc<Self>) {
+        crate::lock(&self.state).has_ended = true;
+        let keep = |keeper: &Self, copies: &mut VolumeCopies| {
+            copies.apply().map_err(|e| keeper.failure("update the copy", e))?;
+            let mut complete = keeper.volumes.iter().filter(|_| copies.time().is_some());
+            complete.try_for_each(|name| keeper.around.engine.volumes.keep(keeper.id, name, &copies.files(name)))
+        };
+        if let Err(error) = self.work(keep).await {
+            tracing::warn!(%error, "standbys: the copy of an ended standby is deleted at once");
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! The node that runs a task with a standby: sends heartbeats, passes the lease on to the containers, and sends copies.
+
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use skep_engine_api::VolumeLink;
+use skep_task::lease::{HEARTBEAT, LAST_COPY, PrimaryLease};
+use skep_types::MoveId;
+use skep_types::standby::{StandbyDuty, StandbyReport};
+use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
+use tokio::sync::{Notify, watch};
+use tokio::task::AbortHandle;
+use tokio::time::MissedTickBehavior;
+
+use super::rounds::Rounds;
+use super::{StoredDuty, Surroundings};
+use crate::error::{Code, EngineError, Result};
+
+/// Time for the standby to answer a heartbeat.
+const ANSWER: Duration = Duration::from_millis(1500);
+/// Delay after the first failed copy. It doubles up to the interval of the copies, because each attempt freezes the containers.
+const RETRY: Duration = Duration::from_secs(2);
+/// Number of failures in a row from which users see the error. A single one is normal while the other daemon restarts.
+const REPORTED_FAILURES: u32 = 2;
+/// A copy is due this long before the end of the interval, in case it takes longer than the previous one.
+const MARGIN: Duration = Duration::from_secs(5);
+
+struct State {
+    stored: StoredDuty,
+    lease: PrimaryLease,
+    /// Each container has a lease.
+    is_enforced: bool,
+    /// The reasons why containers get no lease, and why copies fail.
+    errors: [Option<String>; 2],
+    link: Option<(Ipv4Addr, Arc<dyn VolumeLink>)>,
+    /// Number of copies that were requested outside of the schedule.
+    requested: u64,
+    tasks: Vec<AbortHandle>,
+    has_ended: bool,
+}
+
+pub(super) struct Primary {
+    around: Arc<Surroundings>,
+    id: MoveId,
+    volumes: Vec<String>,
+    state: Mutex<State>,
+    /// Held while the state is written to disk.
+    writing: Mutex<()>,
+    /// Wakes the task that sends the lease to the containers.
+    renewed: Notify,
+    /// The last request for a copy that was carried out, with or without success.
+    served: watch::Sender<u64>,
+}
+
+impl Primary {
+    pub(super) fn start(around: Arc<Surroundings>, stored: StoredDuty) -> Arc<Self> {
+        let (id, volumes) = (stored.duty.standby.id, stored.duty.standby.volumes.clone());
+        let lease = stored.primary_lease(around.engine.runtime.uptime());
+        let (errors, tasks) = ([None, None], Vec::new());
+        let state = State { stored, lease, is_enforced: false, errors, link: None, requested: 0, tasks, has_ended: false };
+        let (state, writing, renewed, served) = (Mutex::new(state), Mutex::default(), Notify::new(), watch::Sender::new(0));
+        let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, served });
+        let tasks = [
+            tokio::spawn(Arc::clone(&primary).send_heartbeats()),
+            tokio::spawn(Arc::clone(&primary).enforce()),
+            tokio::spawn(Arc::clone(&primary).send_copies()),
+        ];
+        primary.change(|state| state.tasks = tasks.map(|task| task.abort_handle()).into());
+        primary
+    }
+
+    fn now(&self) -> Duration {
+        self.around.engine.runtime.uptime()
+    }
+
+    /// Changes the state, and publishes the lease for containers that start.
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        let mut state = crate::lock(&self.state);
+        change(&mut state);
+        let limit = state.lease.limit();
+        state.is_enforced &= limit.is_some();
+        if !state.has_ended {
+            self.around.engine.leases.set(self.id, &self.volumes, limit);
+        }
+        self.renewed.notify_one();
+    }
+
+    /// Changes the stored values, and writes them to disk.
+    fn store(&self, change: impl FnOnce(&mut StoredDuty)) -> Result<()> {
+        let _writing = crate::lock(&self.writing);
+        let stored = {
+            let mut state = crate::lock(&self.state);
+            change(&mut state.stored);
+            (!state.has_ended).then(|| state.stored.clone())
+        };
+        stored.map_or(Ok(()), |stored| stored.write(&self.around.engine.volumes))
+    }
+
+    /// Follows an order of the leader.
+    pub(super) fn follow(&self, duty: StandbyDuty) {
+        let known = crate::lock(&self.state).stored.duty.clone();
+        if duty.standby.version < known.standby.version || duty == known {
+            return;
+        }
+        // Without waiting for the disk: after a restart with the earlier state, containers need a lease as before.
+        self.change(|state| state.lease.follow(duty.standby.step, duty.standby.version));
+        if let Err(error) = self.store(|stored| stored.duty = duty) {
+            tracing::warn!(%error, service = known.service, "standbys: the next daemon needs a manager to continue");
+        }
+    }
+
+    pub(super) fn report(&self) -> StandbyReport {
+        let state = crate::lock(&self.state);
+        let (version, request) = (state.lease.version(), state.lease.request(state.is_enforced, self.now()));
+        StandbyReport { id: self.id, version, request, copy: None, error: state.errors.iter().flatten().next().cloned() }
+    }
+
+    /// Returns the connection to the standby. It stays usable while the daemon ends.
+    fn link(&self) -> Result<Arc<dyn VolumeLink>> {
+        let mut state = crate::lock(&self.state);
+        let missing = |text: &str| EngineError::new(Code::Unavailable, text);
+        let addr = state.stored.duty.addr.ok_or_else(|| missing("the address of the standby is not known"))?;
+        if let Some((_, link)) = state.link.as_ref().filter(|(known, _)| *known == addr) {
+            return Ok(Arc::clone(link));
+        }
+        let swarm = self.around.swarm.get().ok_or_else(|| missing("this host is in no swarm"))?;
+        let link = swarm.link((state.stored.duty.standby.node, addr))?;
+        state.link = Some((addr, Arc::clone(&link)));
+        Ok(link)
+    }
+
+    async fn send_heartbeats(self: Arc<Self>) {
+        let mut ticks = tokio::time::interval(HEARTBEAT);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let sent = self.now();
+            let call = async { self.link()?.call(VolumeCall { id: self.id, request: VolumeRequest::Heartbeat }).await };
+            if let Ok(Ok(VolumeAnswer::Lease(answer))) = tokio::time::timeout(ANSWER, call).await {
+                self.change(|state| state.lease.answer(answer, sent, self.now()));
+            }
+        }
+    }
+
+    /// Sends each change of the lease to the containers.
+    async fn enforce(self: Arc<Self>) {
+        let engine = &self.around.engine;
+        // Whether all containers need a lease, as far as they know.
+        let mut known = None;
+        loop {
+            let mut result = self.promise();
+            let (version, is_bound) = {
+                let lease = &crate::lock(&self.state).lease;
+                (lease.version(), lease.limit().is_some())
+            };
+            if known != Some(is_bound) {
+                known = None;
+                engine.leases.wait_for_starts().await;
+            }
+            if is_bound || known.is_none() {
+                let renewed = engine.renew_leases(&self.volumes).await;
+                known = renewed.is_ok().then_some(is_bound).or(known);
+                result = result.and(renewed);
+            }
+            {
+                let mut state = crate::lock(&self.state);
+                state.is_enforced = known == Some(true) && state.lease.version() == version;
+                state.errors[0] = result.err().map(|error| error.message);
+            }
+            // After an error, this is the next attempt.
+            let _ = tokio::time::timeout(HEARTBEAT, self.renewed.notified()).await;
+        }
+    }
+
+    /// Returns to the lease if the standby can become current.
+    fn promise(&self) -> Result<()> {
+        let Some(version) = crate::lock(&self.state).lease.next_promise(self.now()) else { return Ok(()) };
+        self.store(|stored| stored.promised = version)?;
+        self.change(|state| state.lease.promise(version));
+        Ok(())
+    }
+
+    /// Sends a copy at each interval, and whenever the standby needs one.
+    async fn send_copies(self: Arc<Self>) {
+        let mut rounds = Rounds::new(Arc::clone(&self.around.engine), self.id, &self.volumes);
+        let (mut due, mut failures, mut known) = (Duration::ZERO, 0u32, (false, false, None));
+        loop {
+            tokio::time::sleep(HEARTBEAT / 2).await;
+            let began = self.now();
+            let (times, requested, lease) = {
+                let state = crate::lock(&self.state);
+                (state.stored.duty.times, state.requested, state.lease.clone())
+            };
+            let (is_answered, is_needed, is_last_of) =
+                (lease.is_answered(began), lease.needs_copy(began), lease.last_copy(began));
+            // The standby has returned, has become outdated, or takes over.
+            let is_new =
+                (is_answered && !known.0) || (is_needed && !known.1) || (is_last_of.is_some() && is_last_of != known.2);
+            known = (is_answered, is_needed, is_last_of);
+            // The interval may have become shorter.
+            due = due.min(began + times.interval);
+            if began < due && !is_new && requested <= *self.served.borrow() {
+                continue;
+            }
+            // Without a lease, the containers are frozen anyway.
+            let freeze = if is_last_of.is_some() { LAST_COPY } else { times.freeze };
+            let result = async { rounds.send(self.link()?, freeze, is_last_of).await }.await;
+            self.served.send_replace(requested);
+            let error = match result {
+                Ok(frozen) => {
+                    // The next copy arrives before this one is too old. The first ones take much longer than later ones.
+                    let lead = (self.now() - began + MARGIN).min(times.interval / 3);
+                    (due, failures, known.1) = (frozen + times.interval - lead, 0, false);
+                    self.change(|state| state.lease.copied());
+                    None
+                }
+                Err(error) => {
+                    let error = error.message;
+                    due = self.now() + RETRY.saturating_mul(1 << failures.min(16)).min(times.interval);
+                    failures = failures.saturating_add(1);
+                    if failures.is_power_of_two() {
+                        tracing::warn!(
+                            volumes = self.volumes.join(", "),
+                            error,
+                            failures,
+                            "standbys: a copy failed; trying again"
+                        );
+                    }
+                    (failures >= REPORTED_FAILURES).then_some(error)
+                }
+            };
+            crate::lock(&self.state).errors[1] = error;
+        }
+    }
+
+    /// Sends a copy outside of the schedule, if the standby could take over.
+    pub(super) async fn copy_now(&self) {
+        let number = {
+            let mut state = crate::lock(&self.state);
+            if state.lease.limit().is_none() {
+                return;
+            }
+            state.requested += 1;
+            state.requested
+        };
+        // The sender lives as long as `self`.
+        let _ = self.served.subscribe().wait_for(|served| *served >= number).await;
+    }
+
+    /// Lets the containers run without a lease. If the standby has taken over, they are killed instead.
+    pub(super) async fn end(&self, is_replaced: bool) {
+        let engine = &self.around.engine;
+        self.change(|state| {
+            state.has_ended = true;
+            state.tasks.iter().for_each(AbortHandle::abort);
+        });
+        if is_replaced {
+            engine.leases.wait_for_starts().await;
+        }
+        // Repeated until it succeeds: a container must neither continue with old files nor stay frozen. Each failure needs a shim that
+        // lives and does not answer.
+        loop {
+            let mut result = Ok(());
+            for container in engine.writers(&self.volumes).iter().filter(|_| is_replaced) {
+                tracing::warn!(container = container.id, "standbys: killing a container whose standby has taken over");
+                result = result.and(engine.kill(&container.id, None).await);
+            }
+            if result.is_ok() {
+                engine.leases.set(self.id, &self.volumes, None);
+                engine.leases.wait_for_starts().await;
+                if engine.renew_leases(&self.volumes).await.is_ok() {
+                    return;
+                }
+            }
+            tokio::time::sleep(HEARTBEAT).await;
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Sends one consistent copy of a task's volumes to its standby.
+//!
+//! ```text
+//! passes while containers run ──► standby
+//! freeze ──► last pass ──► file ──► thaw ──► file ──► standby ──► commit
+//! ```
+
+use std::fs::File;
+use std::io::{self, BufWriter, Seek, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use skep_archive::pass::{FileList, SETTLING, TreeSender, block_size};
+use skep_engine_api::VolumeLink;
+use skep_host_api::shim::ShimRequest;
+use skep_types::MoveId;
+use skep_types::moving::PassHeader;
+use skep_types::standby::FREEZE;
+use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
+
+use super::leases::tell;
+use crate::Engine;
+use crate::container::Container;
+use crate::error::{Code, EngineError, Result, conflict, internal};
+use crate::moving::{MAX_PASSES, SHORT, blocking, send_pass};
+
+/// Max size of a list of files in bytes: that of the most files and blocks that a copy can have, with short names.
+const MAX_LIST: usize = 1 << 30;
+
+/// A volume and what its standby has of it.
+struct Tree {
+    name: String,
+    /// `None` until the standby has sent its list.
+    sender: Option<Arc<TreeSender>>,
+}
+
+pub(super) struct Rounds {
+    engine: Arc<Engine>,
+    id: MoveId,
+    trees: Vec<Tree>,
+    /// Bytes of the current pass.
+    sent: Arc<AtomicU64>,
+}
+
+fn unexpected() -> EngineError {
+    internal("call the standby", "it sent an unexpected response")
+}
+
+impl Rounds {
+    pub(super) fn new(engine: Arc<Engine>, id: MoveId, volumes: &[String]) -> Self {
+        let trees = volumes.iter().map(|name| Tree { name: name.clone(), sender: None }).collect();
+        Self { engine, id, trees, sent: Arc::default() }
+    }
+
+    /// Sends a copy. Containers are frozen for at most `freeze`. Returns the time of the copied files.
+    pub(super) async fn send(
+        &mut self,
+        link: Arc<dyn VolumeLink>,
+        freeze: Duration,
+        is_last_of: Option<u64>,
+    ) -> Result<Duration> {
+        let mut last = u64::MAX;
+        for _ in 0..MAX_PASSES {
+            let began = tokio::time::Instant::now();
+            self.sent.store(0, Ordering::Relaxed);
+            for index in 0..self.trees.len() {
+                self.pass(&*link, index).await?;
+            }
+            let sent = self.sent.load(Ordering::Relaxed);
+            if sent < SHORT || sent > last / 2 {
+                break;
+            }
+            last = sent;
+            // Otherwise the last pass would read these blocks again.
+            tokio::time::sleep_until(began + SETTLING + SETTLING / 4).await;
+        }
+        let (time, passes) = self.frozen_passes(freeze).await?;
+        let mut digests = Vec::new();
+        for (index, (next, mut file)) in passes.into_iter().enumerate() {
+            digests.push(next.digest());
+            let forward = move |out: &mut dyn Write| file.rewind().and_then(|()| io::copy(&mut file, out)).map(|_| next);
+            if !self.forward(&*link, index, forward).await? {
+                return Err(EngineError::new(Code::Unavailable, "the standby has lost a pass"));
+            }
+        }
+        let request = VolumeRequest::Commit { age: self.engine.runtime.uptime().saturating_sub(time), digests, is_last_of };
+        link.call(VolumeCall { id: self.id, request }).await.map(|_| time)
+    }
+
+    /// Returns the directory of a volume.
+    fn dir(&self, name: &str) -> Result<PathBuf> {
+        let info = self.engine.volumes.get(name)?;
+        if !info.is_plain() {
+            return Err(conflict(format!(
+                "the driver or options of volume {name} place its files outside of Skep's directory"
+            )));
+        }
+        Ok(info.mountpoint.into())
+    }
+
+    /// Sends a pass over a volume while its containers run.
+    async fn pass(&mut self, link: &dyn VolumeLink, index: usize) -> Result<()> {
+        let name = self.trees[index].name.clone();
+        for _ in 0..2 {
+            let dir = self.dir(&name)?;
+            let sender = match self.trees[index].sender.clone() {
+                Some(sender) => sender,
+                None => self.resume(link, &name, dir.clone()).await?,
+            };
+            if self.forward(link, index, move |mut out| sender.pass(&dir, &mut out)).await? {
+                return Ok(());
+            }
+        }
+        Err(EngineError::new(Code::Unavailable, format!("the standby has lost its copy of {name} twice")))
+    }
+
+    /// Sends the pass that `write` produces. Returns false if the standby has other files than the pass expects.
+    async fn forward(
+        &mut self,
+        link: &dyn VolumeLink,
+        index: usize,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<TreeSender> + Send + 'static,
+    ) -> Result<bool> {
+        let tree = &mut self.trees[index];
+        let header = PassHeader { id: self.id, volume: tree.name.clone(), is_last: false };
+        let result = send_pass(link, header, Arc::clone(&self.sent), write).await;
+        // The list of the standby also gives a volume that has grown larger blocks.
+        let next = result.inspect_err(|error| drop(tree.sender.take_if(|_| error.message.contains("grown too much"))))?;
+        tree.sender = next.map(Arc::new);
+        Ok(tree.sender.is_some())
+    }
+
+    /// Returns a sender for the files that the standby has. After a restart of either daemon, only the differences are sent.
+    async fn resume(&self, link: &dyn VolumeLink, name: &str, dir: PathBuf) -> Result<Arc<TreeSender>> {
+        let (operation, measured) = (format!("measure volume {name}"), dir.clone());
+        let block =
+            blocking(move || skep_archive::size(&measured).map(block_size).map_err(|e| internal(&operation, e))).await?;
+        let mut list = Vec::new();
+        loop {
+            let request = VolumeRequest::List { volume: name.to_owned(), block, offset: list.len() as u64 };
+            let VolumeAnswer::Piece(piece) = link.call(VolumeCall { id: self.id, request }).await? else {
+                return Err(unexpected());
+            };
+            if piece.0.is_empty() {
+                break;
+            }
+            if list.len() > MAX_LIST {
+                return Err(unexpected());
+            }
+            list.extend_from_slice(&piece.0);
+        }
+        let engine = Arc::clone(&self.engine);
+        let read = move || {
+            let list = FileList::read(&mut list.as_slice()).map_err(|e| internal("read the list of the standby's files", e))?;
+            Ok(Arc::new(engine.watch_writes(TreeSender::resume(list), &dir)))
+        };
+        blocking(read).await
+    }
+
+    /// Reads the last changes of all volumes into files while the containers are frozen. Returns the time of this state.
+    async fn frozen_passes(&self, freeze: Duration) -> Result<(Duration, Vec<(TreeSender, File)>)> {
+        let names: Vec<String> = self.trees.iter().map(|tree| tree.name.clone()).collect();
+        let mut work = Vec::new();
+        for tree in &self.trees {
+            let file = self.engine.volumes.scratch().map_err(|e| internal("create a file for the last changes", e))?;
+            work.push((tree.sender.clone().ok_or_else(unexpected)?, self.dir(&tree.name)?, file));
+        }
+        let containers = self.engine.writers(&names);
+        // Keeps users and backups from pausing or resuming them meanwhile.
+        let _operations = join_all(containers.iter().map(|container| container.ops.lock())).await;
+        let running: Vec<&Arc<Container>> = containers.iter().filter(|container| !container.is_paused()).collect();
+        let tell_all = async |until| {
+            let all = running.iter().map(|container| tell(container, ShimRequest::Freeze { until }));
+            join_all(all).await.into_iter().collect::<io::Result<()>>()
+        };
+        let runtime = Arc::clone(&self.engine.runtime);
+        let time = runtime.uptime();
+        let (frozen, has_limit) = (tell_all(Some(time + freeze)).await, !running.is_empty());
+        let read = move || {
+            let is_over = || has_limit && runtime.uptime() > time + freeze;
+            let pass = |(sender, dir, file): (Arc<TreeSender>, PathBuf, File)| {
+                let next = sender.pass_until(&dir, &is_over, &mut BufWriter::new(&file))?;
+                Ok((next, file))
+            };
+            let passes = frozen.and_then(|()| work.into_iter().map(pass).collect::<io::Result<Vec<_>>>());
+            Ok(passes.and_then(|passes| if is_over() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(passes) }))
+        };
+        let passes = blocking(read).await;
+        let thawed = tell_all(None).await;
+        let took = self.engine.runtime.uptime() - time;
+        tracing::debug!(
+            volumes = names.join(", "),
+            milliseconds = took.as_millis(),
+            "standbys: containers were frozen for a copy"
+        );
+        self.engine.leases.wait_for_starts().await;
+        if self.engine.writers(&names).iter().any(|new| containers.iter().all(|known| known.id != new.id)) {
+            return Err(conflict("a container has begun to use the volumes during the copy"));
+        }
+        match passes?.and_then(|passes| thawed.map(|()| passes)) {
+            Ok(passes) => Ok((time, passes)),
+            Err(e) if e.kind() == io::ErrorKind::TimedOut => Err(conflict(format!(
+                "reading the last changes takes longer than {} ms: permit more with the label {FREEZE}",
+                freeze.as_millis()
+            ))),
+            Err(e) => Err(internal("read the last changes while the container is frozen", e)),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The standbys of a service: whether they could take over, and what their last failover has cost.
+
+use serde_json::Value;
+use skep_types::standby::COPIES;
+use skep_units::date::{Moment, parse, split};
+
+use crate::scale::clock;
+use crate::{Names, text};
+
+/// Time for which a failover is described, in nanoseconds: a week.
+const RECENT: Moment = 7 * 86_400_000_000_000;
+
+fn rows<'a>(service: &'a Value, key: &str) -> impl DoubleEndedIterator<Item = &'a Value> {
+    service[key].as_array().into_iter().flatten()
+}
+
+/// Returns the slots that should have a standby.
+fn slots(service: &Value) -> impl Iterator<Item = u64> {
+    let is_requested = service["Spec"]["Labels"][COPIES].as_str().is_some_and(|copies| copies.trim() == "2");
+    1..=if is_requested { service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1) } else { 0 }
+}
+
+/// True if a standby reports an error.
+pub(crate) fn has_failed(service: &Value) -> bool {
+    rows(service, "Standbys").any(|standby| standby["Error"].is_string())
+}
+
+/// Returns the number of a service's tasks that would continue on a standby if a node failed.
+pub(crate) fn protected(service: &Value, node: &str) -> usize {
+    rows(service, "Standbys")
+        .filter(|row| row["Primary"] == node && row["State"] == "current" && row["Error"].is_null())
+        .count()
+}
+
+/// Describes a standby. `is_down` is true if its primary is not ready.
+fn describe(task: &str, standby: &Value, is_down: bool, names: &Names, now: Moment) -> Vec<String> {
+    let (node, error) = (names.node(text(standby, "/Node")), text(standby, "/Error"));
+    let state = match text(standby, "/State") {
+        "current" if error.is_empty() => "is up to date".to_owned(),
+        "current" => "is not being updated".to_owned(),
+        "outdated" => format!("is not up to date since {}, and does not take over", clock(text(standby, "/Since"), now)),
+        _ if error.is_empty() => "is taking over".to_owned(),
+        _ => "does not take over".to_owned(),
+    };
+    let cause = if error.is_empty() { String::new() } else { format!(": {error}") };
+    let mut lines = vec![format!("  {task}: its standby on {node} {state}{cause}")];
+    if is_down && state.ends_with("does not take over") {
+        let volume = text(standby, "/Volumes/0");
+        lines.push(format!(
+            "    To continue with its copy, without the later changes: skep volume use {volume} {node} --accept-age 1h"
+        ));
+    }
+    lines
+}
+
+/// Describes a failover.
+fn failover(task: &str, failover: &Value, names: &Names, now: Moment) -> String {
+    let (from, to) = (names.node(text(failover, "/From")), names.node(text(failover, "/To")));
+    let loss = match failover["Missing"].as_u64().unwrap_or(0).div_ceil(1_000_000_000) {
+        0 => "No changes are missing.".to_owned(),
+        seconds => {
+            let (_, time, _) = split(parse(text(failover, "/CopiedAt")).unwrap_or(now));
+            let time = time.get(..8).unwrap_or(&time);
+            format!("Its data are from {time} UTC: the last {seconds} s before the failure are missing.")
+        }
+    };
+    format!("  {task} moved to its standby {to} at {}, because {from} failed. {loss}", clock(text(failover, "/Time"), now))
+}
+
+/// Returns the lines about the standbys of a service. There are none for other services.
+pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names: &Names, now: Moment) -> Vec<String> {
+    let mut lines = Vec::new();
+    for slot in slots(service) {
+        let task = format!("{}.{slot}", text(service, "/Spec/Name"));
+        let is_recent = |row: &&Value| parse(text(row, "/Time")).is_some_and(|time| now - time < RECENT);
+        let last = rows(service, "Failovers").rfind(|row| row["Slot"] == slot).filter(is_recent);
+        lines.extend(last.map(|last| failover(&task, last, names, now)));
+        match rows(service, "Standbys").find(|row| row["Slot"] == slot) {
+            Some(standby) => {
+                let is_ready = nodes.iter().any(|node| node["ID"] == standby["Primary"] && node["Status"]["State"] == "ready");
+                lines.extend(describe(&task, standby, !is_ready, names, now));
+            }
+            None if running.iter().any(|task| task["Slot"] == slot) => lines.push(format!(
+                "  {task} has no standby: it needs a second node that is ready, runs this release, and has room for the task"
+            )),
+            None => {}
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn standby_and_failover_are_described_with_the_next_step() {
+        let now = parse("2026-12-19T14:05:00Z").expect("valid");
+        let node = |id: &str, state: &str| json!({"ID": id, "Description": {"Hostname": id}, "Status": {"State": state}});
+        let nodes = [node("node1", "down"), node("node3", "ready")];
+        let names = Names::new([], &nodes);
+        let mut service = json!({"Spec": {"Name": "db", "Labels": {COPIES: "2"}, "Mode": {"Replicated": {"Replicas": 1}}}});
+        let of = |service: &Value| lines(service, &[&json!({"Slot": 1})], &nodes, &names, now);
+        assert!(of(&service)[0].starts_with("  db.1 has no standby: "));
+        service["Standbys"] = json!([{"Slot": 1, "Volumes": ["pg"], "Primary": "node1", "Node": "node3", "State": "current"}]);
+        assert_eq!(of(&service), ["  db.1: its standby on node3 is up to date"]);
+        assert_eq!((protected(&service, "node1"), protected(&service, "node3"), has_failed(&service)), (1, 0, false));
+        (service["Standbys"][0]["State"], service["Standbys"][0]["Error"]) = (json!("taking-over"), json!("its copy is old"));
+        let expected = [
+            "  db.1: its standby on node3 does not take over: its copy is old",
+            "    To continue with its copy, without the later changes: skep volume use pg node3 --accept-age 1h",
+        ];
+        assert_eq!(of(&service), expected);
+        service["Failovers"] = json!([{
+            "Slot": 1, "From": "node1", "To": "node3", "Time": "2026-12-19T14:02:21Z", "CopiedAt": "2026-12-19T14:01:38Z",
+            "Missing": 33_500_000_000u64,
+        }]);
+        assert_eq!(
+            of(&service)[0],
+            "  db.1 moved to its standby node3 at 14:02 UTC, because node1 failed. Its data are from 14:01:38 UTC: the last 34 s before \
+             the failure are missing."
+        );
+    }
+}

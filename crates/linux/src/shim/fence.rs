@@ -1,0 +1,94 @@
+//! Freezes the container when its lease ends, and for a short time while the daemon reads its files. The shim does both, so that they
+//! also end or begin in time if the daemon has crashed.
+
+use std::io;
+use std::time::Duration;
+
+use crate::clock::uptime;
+use crate::{cgroup, usage};
+
+/// Interval at which a container without a lease is frozen again, in case another program has resumed it.
+const AGAIN: Duration = Duration::from_millis(200);
+/// Max time until all processes are frozen. One that waits for its disk delays this, and the shim does nothing else meanwhile.
+const FREEZING: Duration = Duration::from_secs(2);
+
+/// The limits of a container's time.
+#[derive(Debug, Default)]
+pub(super) struct Fence {
+    cgroup: String,
+    /// End of the lease. `None` if the container needs none.
+    lease: Option<Duration>,
+    /// End of the time in which the daemon reads the files.
+    hold: Option<Duration>,
+    /// The container is also paused for another reason, so the shim does not resume it.
+    is_paused: bool,
+    has_frozen: bool,
+    /// The processes were killed, and must run to end.
+    is_over: bool,
+}
+
+impl Fence {
+    pub(super) fn new(cgroup: &str) -> Self {
+        Self { cgroup: cgroup.to_owned(), ..Self::default() }
+    }
+
+    /// True if the container needs a lease, and has none.
+    pub(super) fn has_expired(&self) -> bool {
+        self.lease.is_some_and(|until| until <= uptime())
+    }
+
+    /// Returns the time until [`enforce`](Self::enforce) must be called again.
+    pub(super) fn patience(&self) -> Option<Duration> {
+        let left = |until: Duration| until.checked_sub(uptime()).unwrap_or(AGAIN);
+        self.lease.into_iter().chain(self.hold).map(left).min()
+    }
+
+    /// Freezes or resumes the container, according to the time. Must not be called before its program runs.
+    pub(super) fn enforce(&mut self) {
+        self.hold.take_if(|until| *until <= uptime());
+        if !self.is_over && (self.hold.is_some() || self.has_expired()) {
+            self.has_frozen = true;
+            if usage::freeze(&self.cgroup, true).is_err() && self.has_expired() {
+                // Its standby takes over, so it must not continue.
+                self.kill();
+            }
+        } else if self.has_frozen && (self.is_over || !self.is_paused) {
+            self.has_frozen = usage::freeze(&self.cgroup, false).is_err();
+        }
+    }
+
+    /// Extends the lease, or ends the need for one. A daemon that has restarted does not know the current one.
+    pub(super) fn renew(&mut self, until: Option<Duration>, is_paused: bool) {
+        self.lease = until.map(|until| until.max(self.lease.unwrap_or_default()));
+        self.is_paused = is_paused;
+    }
+
+    /// Freezes the container, at most until this time. Returns when all of its processes have stopped.
+    pub(super) fn hold(&mut self, until: Duration) -> io::Result<()> {
+        (self.hold, self.is_paused) = (Some(until), false);
+        self.enforce();
+        let limit = until.min(uptime() + FREEZING);
+        while !usage::has_frozen(&self.cgroup) {
+            if uptime() >= limit {
+                self.hold = None;
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
+    }
+
+    /// Ends the time of [`hold`](Self::hold). Fails if it was over before.
+    pub(super) fn release(&mut self) -> io::Result<()> {
+        self.hold.take().map(drop).ok_or_else(|| io::ErrorKind::TimedOut.into())
+    }
+
+    /// Kills a container that the shim has frozen. With cgroup v1, frozen processes do not end. All get the signal first, so that none
+    /// continues.
+    pub(super) fn kill(&mut self) {
+        if self.has_frozen {
+            crate::host::kill_all(&cgroup::processes(&self.cgroup));
+            self.is_over = true;
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Follows the standbys of all services: sends orders to their nodes, and stores each step. `skep_plan::standby` decides. A new leader
+//! continues from the tables, because nodes can get each order several times.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use skep_plan::standby::{StandbyReports, add_ends, advance, orders};
+use skep_state::{Store, Transaction};
+use skep_types::moving::{VolumeAction, VolumeOrder};
+use skep_types::object::{NodeState, Service};
+use skep_types::standby::{CopyAge, Standby, StandbyOrders, StandbyReport, StandbyStep};
+use skep_types::{MoveId, NodeId};
+use skep_wire::VolumeClient;
+use tokio::time::Instant;
+
+use crate::error::WriteError;
+use crate::moving::{client, send};
+use crate::shared::Shared;
+
+/// Interval without any standby. Nodes may still have the files of earlier ones.
+const IDLE: Duration = Duration::from_secs(2);
+/// Interval between two orders. A primary that loses its standby needs the answer within three seconds.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Interval during a takeover, while the task does not run.
+const URGENT: Duration = Duration::from_millis(200);
+/// A takeover that lasts longer waits for a user.
+pub(crate) const TAKEOVER: Duration = Duration::from_secs(60);
+
+/// The latest reports, in the memory of the leader.
+#[derive(Debug, Default)]
+pub(crate) struct ReportedStandbys(Mutex<StandbyReports>);
+
+impl ReportedStandbys {
+    fn lock(&self) -> MutexGuard<'_, StandbyReports> {
+        // Each change is a single insertion or removal.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the complete copy of a standby. `None` if it has none, or its node does not answer.
+    pub(crate) fn copy(&self, standby: &Standby) -> Option<CopyAge> {
+        self.lock().get(&standby.node)?.iter().find(|report| report.id == standby.id)?.copy
+    }
+}
+
+/// The result of an order: the node, its connection, and its reports. `None` if it did not answer.
+type Answer = (NodeId, Option<(VolumeClient, Vec<StandbyReport>)>);
+
+/// Follows all standbys while this manager is the leader.
+pub(crate) async fn run(shared: &Arc<Shared>) {
+    shared.standbys.lock().clear();
+    let (mut calls, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut clients: BTreeMap<NodeId, VolumeClient> = BTreeMap::new();
+    let mut due = Instant::now();
+    loop {
+        tokio::select! {
+            biased;
+            Some((node, answer)) = calls.next() => {
+                busy.remove(&node);
+                // The other node needs the new step at once.
+                if note(shared, &mut clients, (node, answer)) && decide(shared).await {
+                    due = Instant::now();
+                }
+            }
+            () = tokio::time::sleep_until(due) => {
+                let all = all_orders(shared);
+                clients.retain(|node, _| all.contains_key(node));
+                shared.standbys.lock().retain(|node, _| all.contains_key(node));
+                for (node, orders) in all.into_iter().filter(|(node, _)| busy.insert(*node)) {
+                    calls.push(ask(shared, node, clients.get(&node).cloned(), orders));
+                }
+                due = if decide(shared).await { Instant::now() } else { next_time(shared) };
+            }
+        }
+    }
+}
+
+/// Stores an answer. Returns true if the node requests a step.
+fn note(shared: &Shared, clients: &mut BTreeMap<NodeId, VolumeClient>, (node, answer): Answer) -> bool {
+    let Some((client, reports)) = answer else {
+        clients.remove(&node);
+        shared.standbys.lock().remove(&node);
+        return false;
+    };
+    let has_request = reports.iter().any(|report| report.request.is_some());
+    clients.insert(node, client);
+    shared.standbys.lock().insert(node, reports);
+    has_request
+}
+
+fn next_time(shared: &Shared) -> Instant {
+    let (store, now) = (shared.store(), shared.clock.now());
+    let is_urgent = |standby: &Standby| {
+        matches!(standby.step, StandbyStep::TakingOver | StandbyStep::Installing) && now.since(standby.since) < TAKEOVER
+    };
+    if store.with_standbys().flat_map(|service| &service.standbys).any(is_urgent) {
+        return Instant::now() + URGENT;
+    }
+    shared.next_turn(if store.with_standbys().next().is_some() { INTERVAL } else { IDLE })
+}
+
+/// Returns the orders for all nodes that are not down and have a part in a standby, or had one.
+fn all_orders(shared: &Shared) -> BTreeMap<NodeId, StandbyOrders> {
+    let store = shared.store();
+    let mut all = orders(&store);
+    let reported: Vec<NodeId> =
+        shared.standbys.lock().iter().filter(|(_, all)| !all.is_empty()).map(|(node, _)| *node).collect();
+    for node in store.nodes().filter(|node| node.description.has_standbys).map(|node| node.id).chain(reported) {
+        all.entry(node).or_default();
+    }
+    all.retain(|node, _| store.node(*node).is_some_and(|node| matches!(node.state, NodeState::Ready | NodeState::Unknown)));
+    all
+}
+
+/// Sends the orders of a node.
+async fn ask(shared: &Shared, node: NodeId, known: Option<VolumeClient>, mut orders: StandbyOrders) -> Answer {
+    let reports = shared.standbys.lock().get(&node).cloned().unwrap_or_default();
+    let is_unknown = |report: &StandbyReport| orders.duties.iter().all(|duty| duty.standby.id != report.id);
+    // The write proves that this manager still leads. The tables of a former leader may lack a standby that exists.
+    if reports.iter().any(is_unknown) && shared.write_ops(Vec::new()).await.is_ok() {
+        add_ends(&shared.store(), &reports, &mut orders);
+    }
+    let order = VolumeOrder { id: MoveId(0), volumes: Vec::new(), action: VolumeAction::Standbys(Box::new(orders)) };
+    let answer = async {
+        let client = known.map_or_else(|| client(shared, node), Ok)?;
+        send(&client, order).await.map(|report| (client, report.standbys))
+    };
+    (node, answer.await.inspect_err(|error| tracing::debug!(%node, %error, "standbys: no answer to an order")).ok())
+}
+
+/// Stores the next steps of all standbys. Returns true if one has changed.
+async fn decide(shared: &Shared) -> bool {
+    let mut has_changed = false;
+    let services: Vec<Arc<Service>> = shared.store().with_standbys().cloned().collect();
+    for old in services {
+        let next = |store: &Store| -> Result<_, WriteError> {
+            let (now, reports) = (shared.clock.now(), shared.standbys.lock());
+            let next =
+                store.service(old.id).and_then(|service| advance(store, service, &reports, now, &mut || shared.clock.new_id()));
+            let is_change = next.is_some();
+            Ok((next.unwrap_or_else(|| Transaction::new(now, vec![], vec![])), is_change))
+        };
+        match shared.decide(next).await {
+            Ok(false) => {}
+            Ok(true) => {
+                has_changed = true;
+                shared.store().service(old.id).into_iter().for_each(|new| log(&old, new));
+            }
+            Err(error) => tracing::warn!(%error, service = old.spec.name, "standbys: cannot store the next step; trying again"),
+        }
+    }
+    has_changed
+}
+
+fn log(old: &Service, new: &Service) {
+    let service = &new.spec.name;
+    for standby in new.standbys.iter().filter(|standby| !old.standbys.contains(standby)) {
+        let (slot, node, step, error) = (standby.slot, standby.node, standby.step.as_str(), &standby.error);
+        tracing::info!(service, slot, %node, step, error, "standbys: new state");
+    }
+    for failover in new.failovers.iter().filter(|failover| !old.failovers.contains(failover)) {
+        let (slot, node, missing) = (failover.slot, failover.to, failover.copy.missing.as_secs());
+        tracing::warn!(service, slot, %node, missing_seconds = missing, "standbys: a standby has taken over");
+    }
+}

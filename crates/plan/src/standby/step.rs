@@ -1,0 +1,93 @@
+//! The next step of one standby. `skep_task::lease` has the rules for its two nodes.
+//!
+//! ```text
+//!             the primary has         the managers lose         the last lease        the copy is used
+//!             returned to the lease   the primary               has ended             as the volumes
+//! Outdated ─────────────────► Current ───────────► TakingOver ───────────► Installing ───────────► failover
+//!    ▲                           │  ▲                  │
+//!    └─ the primary gets no lease┘  └─ it has returned ┘
+//! ```
+
+use std::time::Duration;
+
+use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
+
+/// The state of a primary as the managers see it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PrimaryState {
+    /// It has a session with a manager.
+    Ready,
+    /// Its task must run elsewhere.
+    Lost,
+    /// Neither, for example after a change of the leader, or during an announced reboot.
+    Away,
+}
+
+/// Everything on which the next step depends.
+#[derive(Debug, Clone, Copy)]
+pub struct StandbyFacts<'a> {
+    /// State of the primary.
+    pub primary: PrimaryState,
+    /// True if the node with the copy can run the task now.
+    pub can_run: bool,
+    /// The latest report of the primary.
+    pub of_primary: Option<&'a StandbyReport>,
+    /// The latest report of the node with the copy.
+    pub of_standby: Option<&'a StandbyReport>,
+    /// Max age of a copy for a takeover that no user has ordered.
+    pub max_age: Duration,
+}
+
+/// Decision about a standby.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StandbyVerdict {
+    /// Nothing changes.
+    Stay,
+    /// The standby could take over, but its copy is too old.
+    TooOld,
+    /// A step begins, with a new version.
+    Enter(StandbyStep),
+    /// The task runs on the node with the copy from now on.
+    Switch(CopyAge),
+    /// The standby is removed.
+    End,
+}
+
+/// Decides how a standby continues.
+#[must_use]
+pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerdict {
+    if [facts.of_primary, facts.of_standby].into_iter().flatten().any(|report| report.version > standby.version) {
+        // The tables were restored from a backup. The nodes would ignore their versions.
+        return StandbyVerdict::End;
+    }
+    let request = |report: Option<&StandbyReport>| report.filter(|report| report.version == standby.version)?.request;
+    let (of_primary, of_standby) = (request(facts.of_primary), request(facts.of_standby));
+    let copy = facts.of_standby.and_then(|report| report.copy);
+    let is_back = facts.primary == PrimaryState::Ready;
+    match standby.step {
+        StandbyStep::Installing => match copy {
+            Some(copy) if of_standby == Some(StepRequest::Switch) => StandbyVerdict::Switch(copy),
+            // The task has not started there, so the files of the primary are still the newest ones.
+            _ if is_back && facts.of_standby.is_none_or(|report| report.error.is_some()) => StandbyVerdict::End,
+            _ => StandbyVerdict::Stay,
+        },
+        _ if [of_primary, of_standby].contains(&Some(StepRequest::MarkOutdated)) => {
+            StandbyVerdict::Enter(StandbyStep::Outdated)
+        }
+        StandbyStep::Outdated if of_primary == Some(StepRequest::MarkCurrent) => StandbyVerdict::Enter(StandbyStep::Current),
+        StandbyStep::Current if facts.primary == PrimaryState::Lost && facts.can_run => {
+            StandbyVerdict::Enter(StandbyStep::TakingOver)
+        }
+        // If a user has ordered the takeover, the primary may have run without a lease.
+        StandbyStep::TakingOver if is_back && standby.accepted_age.is_some() => StandbyVerdict::Enter(StandbyStep::Outdated),
+        StandbyStep::TakingOver if is_back => StandbyVerdict::Enter(StandbyStep::Current),
+        StandbyStep::TakingOver if of_standby == Some(StepRequest::TakeOver) => {
+            let limit = standby.accepted_age.unwrap_or(facts.max_age);
+            match copy.is_some_and(|copy| copy.age <= limit) {
+                true => StandbyVerdict::Enter(StandbyStep::Installing),
+                false => StandbyVerdict::TooOld,
+            }
+        }
+        _ => StandbyVerdict::Stay,
+    }
+}

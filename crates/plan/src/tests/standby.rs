@@ -1,0 +1,189 @@
+//! Tests that tasks get standbys, and continue there when their node fails.
+
+use std::time::Duration;
+
+use skep_types::standby::{
+    COPIES, CopyAge, FORMAT, FREEZE, INTERVAL, MAX_AGE, Standby, StandbyReport, StandbyStep, StepRequest,
+};
+
+use super::*;
+use crate::standby::{StandbyReports, StandbySettings, add_ends, advance, orders, problem};
+
+fn with_standby(spec: &mut ServiceSpec, volume: &str) {
+    spec.task.container.mounts = vec![Mount { source: volume.into(), target: "/data".into(), ..Mount::default() }];
+    spec.labels.insert(COPIES.into(), "2".into());
+}
+
+impl Testbed {
+    /// A database on one of some nodes, whose standby is current.
+    fn protected(nodes: u128) -> Self {
+        let mut w = Self::new(nodes);
+        (1..=nodes).for_each(|id| w.node(id, |n| (n.addr, n.description.form) = (Some([10, 9, 0, id as u8].into()), FORMAT)));
+        w.service(1, |spec| with_standby(spec, "pg"));
+        w.settle();
+        w.follow(&StandbyReports::new());
+        w.request(w.standby().primary, StepRequest::MarkCurrent, 0);
+        assert_eq!(w.standby().step, StandbyStep::Current);
+        w
+    }
+
+    fn standbys(&self) -> Vec<Standby> {
+        self.store.service(S).unwrap().standbys.clone()
+    }
+
+    fn standby(&self) -> Standby {
+        self.standbys().remove(0)
+    }
+
+    /// Lets the leader decide once, and everything else follow.
+    fn follow(&mut self, reports: &StandbyReports) {
+        self.settle();
+        let (service, mut id) = (self.store.service(S).unwrap().clone(), u128::from(self.index) << 8);
+        let ids = &mut || {
+            id += 1;
+            id
+        };
+        if let Some(transaction) = advance(&self.store, &service, reports, self.now, ids) {
+            self.index += 1;
+            self.apply(&transaction);
+        }
+        self.settle();
+    }
+
+    /// Lets a node request a step, with a copy of this age in seconds.
+    fn request(&mut self, node: NodeId, request: StepRequest, age: u64) -> StandbyReport {
+        let (standby, age) = (self.standby(), Duration::from_secs(age));
+        let copy = Some(CopyAge { age, missing: age });
+        let report = StandbyReport { id: standby.id, version: standby.version, request: Some(request), copy, error: None };
+        self.follow(&[(node, vec![report.clone()])].into());
+        report
+    }
+
+    fn mark(&mut self, node: NodeId, state: NodeState) {
+        let now = self.now;
+        self.node(node.0, |n| (n.state, n.state_since) = (state, now));
+        self.follow(&StandbyReports::new());
+    }
+}
+
+#[test]
+fn task_continues_on_its_standby_and_gets_a_new_one() {
+    let mut w = Testbed::protected(3);
+    let old = w.standby();
+    assert_eq!(orders(&w.store).keys().copied().collect::<BTreeSet<_>>(), [old.primary, old.node].into());
+    w.mark(old.primary, NodeState::Down);
+    w.request(old.node, StepRequest::TakeOver, 40);
+    assert_eq!((w.standby().step, w.running().len()), (StandbyStep::Installing, 0));
+    let report = w.request(old.node, StepRequest::Switch, 40);
+    let task = w.running().remove(0);
+    assert_eq!((task.node, task.left_files().map(|(node, _)| node)), (Some(old.node), Some(old.primary)));
+    w.follow(&StandbyReports::new());
+    assert!(w.standby().primary == old.node && w.standby().node != old.primary && w.standby().id != old.id);
+    let mut ends = Default::default();
+    add_ends(&w.store, &[report, StandbyReport::default()], &mut ends);
+    assert_eq!((ends.replaced, ends.ended.len()), (vec![old.id], 1));
+}
+
+#[test]
+fn task_waits_for_its_node_if_the_copy_is_outdated_or_too_old() {
+    for is_outdated in [false, true] {
+        let mut w = Testbed::protected(3);
+        let old = w.standby();
+        if is_outdated {
+            w.request(old.primary, StepRequest::MarkOutdated, 0);
+        }
+        w.mark(old.primary, NodeState::Down);
+        w.request(old.node, StepRequest::TakeOver, 301);
+        w.pass(3600);
+        assert_eq!(w.running().len(), 0);
+        let (_, text) = problem(&w.store, w.store.service(S).unwrap()).unwrap();
+        assert_eq!(text.ends_with("its copy is older than 5m0s (skep.volume.max-age)"), !is_outdated, "{text}");
+        w.mark(old.primary, NodeState::Ready);
+        let step = if is_outdated { StandbyStep::Outdated } else { StandbyStep::Current };
+        assert_eq!((w.running()[0].node, w.standby().id, w.standby().step), (Some(old.primary), old.id, step));
+    }
+}
+
+#[test]
+fn requests_for_earlier_versions_are_ignored() {
+    let mut w = Testbed::protected(2);
+    let old = w.standby();
+    w.mark(old.primary, NodeState::Down);
+    let late = w.request(old.node, StepRequest::TakeOver, 1000);
+    w.mark(old.primary, NodeState::Ready);
+    w.mark(old.primary, NodeState::Down);
+    w.follow(&[(old.node, vec![StandbyReport { copy: Some(CopyAge::default()), ..late.clone() }])].into());
+    assert_eq!(w.standby().step, StandbyStep::TakingOver);
+    // The tables were restored from a backup.
+    w.follow(&[(old.node, vec![StandbyReport { version: 99, ..late }])].into());
+    assert_eq!(w.standbys(), []);
+}
+
+#[test]
+fn announced_reboot_causes_no_failover() {
+    let mut w = Testbed::protected(2);
+    let old = w.standby();
+    w.node(old.primary.0, |n| {
+        n.spec.availability = Availability::Drain;
+        n.spec.labels.insert(skep_types::options::DRAIN.into(), "return".into());
+    });
+    w.mark(old.primary, NodeState::Down);
+    assert_eq!(w.standby(), old);
+}
+
+#[test]
+fn lost_standby_is_replaced_only_if_another_copy_can_be_made() {
+    for nodes in [2, 3] {
+        let mut w = Testbed::protected(nodes);
+        let old = w.standby();
+        w.mark(old.node, NodeState::Down);
+        assert_eq!(w.standby().id, old.id);
+        w.pass(601);
+        (0..2).for_each(|_| w.follow(&StandbyReports::new()));
+        assert_eq!(w.standby().node == old.node, nodes == 2);
+        w.update(|spec| drop(spec.labels.remove(COPIES)));
+        w.follow(&StandbyReports::new());
+        assert_eq!((w.standbys(), w.store.with_standbys().count()), (vec![], 0));
+    }
+}
+
+#[test]
+fn each_slot_gets_a_standby_on_a_node_of_this_release() {
+    let mut w = Testbed::protected(3);
+    w.update(|spec| {
+        with_standby(spec, "pg{{.Task.Slot}}");
+        spec.mode = ServiceMode::Replicated { replicas: 2 };
+    });
+    w.pass(60);
+    let used: Vec<_> = w.running().iter().map(|task| task.node.unwrap().0).collect();
+    let spare = (1..=3).find(|id| !used.contains(id)).unwrap();
+    w.node(spare, |n| n.description.form = FORMAT - 1);
+    (0..2).for_each(|_| w.follow(&StandbyReports::new()));
+    let mut all: Vec<_> = w.standbys().into_iter().map(|standby| (standby.volumes, standby.node.0)).collect();
+    all.sort();
+    assert_eq!(all, [(vec!["pg1".to_owned()], used[1]), (vec!["pg2".to_owned()], used[0])]);
+}
+
+#[test]
+fn wrong_labels_are_rejected_with_the_correct_setting() {
+    let read = |volume: &str, replicas, label: (&str, &str)| {
+        let mut spec = ServiceSpec { mode: ServiceMode::Replicated { replicas }, ..empty_spec() };
+        with_standby(&mut spec, volume);
+        spec.labels.insert(label.0.into(), label.1.into());
+        StandbySettings::read(&spec)
+    };
+    assert_eq!(read("pg", 1, (INTERVAL, "10m")).unwrap().unwrap().max_age, Duration::from_secs(1200));
+    assert_eq!(read("pg", 3, (COPIES, "1")), Ok(None));
+    for (result, text) in [
+        (read("pg", 3, (COPIES, "2")), "use {{.Task.Slot}} in the volume's name"),
+        (read("pg{{.Node.ID}}", 1, (COPIES, "2")), "differs between nodes or tasks"),
+        (read("pg{{.Task.Slot}}", 17, (COPIES, "2")), "can have 16 tasks, not 17"),
+        (read("", 1, (COPIES, "2")), "no named volume"),
+        (read("pg", 1, (INTERVAL, "10ms")), "must be at least 1s"),
+        (read("pg", 1, ("skep.volume.wait", "0")), "must be at least 1m"),
+        (read("pg", 1, (FREEZE, "1m")), "must be at most 30s"),
+        (read("pg", 1, (MAX_AGE, "30s")), "longer than skep.volume.interval, which is 1m0s"),
+    ] {
+        assert!(result.as_ref().is_err_and(|error| error.contains(text)), "{result:?}");
+    }
+}

@@ -1,0 +1,392 @@
+//! A primary, its standby and the managers, with the real rules of the lease and of the steps. Disks, containers and the network are
+//! models, and the managers are one record that can lose its quorum. This is fast enough for a thousand hours in a test.
+//!
+//! A volume is the time of its last write. Faults: broken links, lost and late messages, loss of power, daemons that crash or stall while
+//! their containers run, and clocks that differ by up to 2 %.
+
+use std::time::Duration;
+
+use skep_plan::standby::{PrimaryState, StandbyFacts, StandbyVerdict, enter, judge_standby};
+use skep_task::lease::{HEARTBEAT, PrimaryLease, StandbyLease};
+use skep_types::standby::{CopyAge, LeaseAnswer, Standby, StandbyReport, StandbyStep, StepRequest};
+use skep_types::{MoveId, NodeId, Time};
+
+use crate::rng::Rng;
+
+const TICK: Duration = Duration::from_millis(100);
+/// Duration of the faults in one simulation, and of the calm time after them.
+const FAULTS: Duration = Duration::from_secs(1680);
+const CALM: Duration = Duration::from_secs(120);
+/// Silence after which the managers declare a node down.
+const DOWN: Duration = Duration::from_secs(3);
+const COPY_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_AGE: Duration = Duration::from_secs(300);
+/// Index of the managers among the senders of messages.
+const MANAGERS: usize = 2;
+
+/// The result of simulations.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LeaseOutcome {
+    /// Simulated time.
+    pub time: Duration,
+    /// Number of failovers.
+    pub failovers: u64,
+    /// Number of failovers without any loss.
+    pub lossless: u64,
+}
+
+#[derive(Debug, Clone)]
+enum Message {
+    Heartbeat {
+        id: MoveId,
+        sent: Duration,
+    },
+    Answer {
+        id: MoveId,
+        sent: Duration,
+        answer: LeaseAnswer,
+    },
+    /// The files, and the real time at which they were read.
+    Copy {
+        id: MoveId,
+        written: Duration,
+        at: Duration,
+        is_last_of: Option<u64>,
+    },
+    Copied(MoveId),
+    Order(Standby),
+    Report(Option<StandbyReport>),
+}
+
+/// The memory of a daemon.
+enum Role {
+    Primary(PrimaryLease),
+    Standby(StandbyLease),
+}
+
+struct Host {
+    /// Speed of its clock in thousandths.
+    rate: u32,
+    has_power: bool,
+    /// Real time until which its daemon does nothing.
+    stalled: Duration,
+    /// `None` while the daemon does not run, or has no duty.
+    role: Option<Role>,
+    has_daemon: bool,
+    /// On disk: the last order and the promise.
+    stored: Option<(Standby, u64)>,
+    /// On disk: the copy, and the real time of its files.
+    copy: Option<(Duration, Duration)>,
+    /// On disk: the volume.
+    written: Duration,
+    /// The container, with the end of the lease that its shim knows.
+    container: Option<Option<Duration>>,
+    next_heartbeat: Duration,
+    next_copy: Duration,
+}
+
+impl Host {
+    fn clock(&self, now: Duration) -> Duration {
+        now * self.rate / 1000
+    }
+
+    fn writes(&self, now: Duration) -> bool {
+        self.container.is_some_and(|lease| lease.is_none_or(|until| self.clock(now) < until))
+    }
+
+    fn start_daemon(&mut self, own: usize, now: Duration) {
+        let clock = self.clock(now);
+        (self.has_power, self.has_daemon) = (true, true);
+        self.role = self.stored.as_ref().map(|(record, promised)| match record.primary == NodeId(own as u128) {
+            true => Role::Primary(PrimaryLease::new(record.step, record.version, *promised, clock)),
+            false => Role::Standby(StandbyLease::new(record.step, record.version, clock)),
+        });
+    }
+
+    fn id(&self) -> Option<MoveId> {
+        self.stored.as_ref().map(|(record, _)| record.id)
+    }
+
+    fn follow(&mut self, own: usize, record: Standby, now: Duration) {
+        match &mut self.stored {
+            Some((known, _)) if (known.id, known.version) >= (record.id, record.version) => {}
+            Some((known, _)) if known.id == record.id => {
+                match &mut self.role {
+                    Some(Role::Primary(lease)) => lease.follow(record.step, record.version),
+                    Some(Role::Standby(lease)) => lease.follow(record.step, record.version),
+                    None => {}
+                }
+                *known = record;
+            }
+            _ => {
+                if record.primary != NodeId(own as u128) {
+                    self.container = None;
+                }
+                let promised = if record.version > 1 { record.version } else { 0 };
+                (self.stored, self.copy) = (Some((record, promised)), None);
+                self.start_daemon(own, now);
+            }
+        }
+    }
+
+    fn report(&self, now: Duration) -> Option<StandbyReport> {
+        let (id, clock) = (self.id()?, self.clock(now));
+        Some(match self.role.as_ref()? {
+            Role::Primary(lease) => {
+                let request = lease.request(self.container.is_none_or(|lease| lease.is_some()), clock);
+                StandbyReport { id, version: lease.version(), request, copy: None, error: None }
+            }
+            Role::Standby(lease) => {
+                let copy = self.copy.map(|(_, at)| CopyAge { age: now - at, missing: lease.missing(now - at, clock) });
+                let (step, version) = lease.step();
+                let is_installed = step == StandbyStep::Installing;
+                let request = if is_installed { Some(StepRequest::Switch) } else { lease.request(copy.is_some(), clock) };
+                StandbyReport { id, version, request, copy, error: None }
+            }
+        })
+    }
+}
+
+struct Model {
+    rng: Rng,
+    now: Duration,
+    hosts: [Host; 2],
+    /// The link without the party of this index works.
+    links: [bool; 3],
+    has_quorum: bool,
+    record: Standby,
+    heard: [Duration; 2],
+    reports: [Option<StandbyReport>; 2],
+    /// Messages with their arrival, sender and receiver.
+    messages: Vec<(Duration, usize, usize, Message)>,
+    outcome: LeaseOutcome,
+}
+
+/// Returns a new standby. Later ones have higher ids.
+fn record(number: u128, primary: usize) -> Standby {
+    let (primary, node) = (NodeId(primary as u128), NodeId(1 - primary as u128));
+    let (id, step, since) = (MoveId(number), StandbyStep::Outdated, Time(0));
+    Standby { id, slot: 1, volumes: Vec::new(), primary, node, version: 1, step, since, error: None, accepted_age: None }
+}
+
+impl Model {
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let zero = Duration::ZERO;
+        let hosts = [(); 2].map(|()| Host {
+            rate: 990 + rng.range(0..21) as u32,
+            has_power: true,
+            stalled: zero,
+            role: None,
+            has_daemon: true,
+            stored: None,
+            copy: None,
+            written: zero,
+            container: None,
+            next_heartbeat: zero,
+            next_copy: zero,
+        });
+        let (links, reports, outcome) = ([true; 3], [None, None], LeaseOutcome::default());
+        Self {
+            rng,
+            now: zero,
+            hosts,
+            links,
+            has_quorum: true,
+            record: record(1, 0),
+            heard: [zero; 2],
+            reports,
+            messages: Vec::new(),
+            outcome,
+        }
+    }
+
+    fn primary(&self) -> usize {
+        self.record.primary.0 as usize
+    }
+
+    fn send(&mut self, from: usize, to: usize, message: Message) {
+        let is_calm = self.now > FAULTS;
+        if self.links[3 - from - to] && (is_calm || !self.rng.chance(20)) {
+            let is_late = !is_calm && self.rng.chance(20);
+            let delay = self.rng.range(0..if is_late { 4000 } else { 100 });
+            self.messages.push((self.now + Duration::from_millis(delay), from, to, message));
+        }
+    }
+
+    fn fault(&mut self) {
+        let (index, now) = (self.rng.below(2), self.now);
+        let host = &mut self.hosts[index];
+        match self.rng.below(12) {
+            0..=3 => self.links[self.rng.below(3)] ^= true,
+            4 => self.has_quorum ^= true,
+            5 => (host.has_power, host.has_daemon, host.role, host.container) = (false, false, None, None),
+            6 => (host.has_daemon, host.role) = (false, None),
+            7 if host.has_power => host.start_daemon(index, now),
+            8 => host.stalled = now + Duration::from_millis(self.rng.range(0..12_000)),
+            _ => self.heal(),
+        }
+    }
+
+    fn heal(&mut self) {
+        (self.links, self.has_quorum) = ([true; 3], true);
+        for (index, host) in self.hosts.iter_mut().enumerate().filter(|(_, host)| !host.has_daemon) {
+            host.start_daemon(index, self.now);
+        }
+    }
+
+    /// Does the work of a primary's daemon.
+    fn work(&mut self, own: usize) {
+        let (now, host) = (self.now, &mut self.hosts[own]);
+        let (clock, is_stalled) = (host.clock(now), host.stalled > now);
+        let (Some(Role::Primary(lease)), Some((record, promised)), false) = (&mut host.role, &mut host.stored, is_stalled)
+        else {
+            return;
+        };
+        if let Some(version) = lease.next_promise(clock) {
+            *promised = version;
+            lease.promise(version);
+        }
+        // The agent starts the task of its last order, also without managers.
+        match (&mut host.container, lease.limit()) {
+            (Some(known), limit) => *known = limit.map(|until| until.max(known.unwrap_or_default())),
+            (container, limit) if limit.is_none_or(|until| until > clock) => *container = Some(limit),
+            _ => {}
+        }
+        if clock < host.next_heartbeat {
+            return;
+        }
+        host.next_heartbeat = clock + HEARTBEAT;
+        let (id, written, is_last_of) = (record.id, host.written, lease.last_copy(clock));
+        if clock >= host.next_copy || is_last_of.is_some() || lease.needs_copy(clock) {
+            host.next_copy = clock + COPY_INTERVAL;
+            self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of });
+        }
+        self.send(own, 1 - own, Message::Heartbeat { id, sent: clock });
+    }
+
+    fn deliver(&mut self, from: usize, to: usize, message: Message) {
+        let now = self.now;
+        if to == MANAGERS {
+            if let (Message::Report(report), true) = (message, self.has_quorum) {
+                (self.heard[from], self.reports[from]) = (now, report);
+            }
+            return;
+        }
+        let host = &mut self.hosts[to];
+        let (clock, own) = (host.clock(now), host.id());
+        let answer = match (message, &mut host.role) {
+            (Message::Order(record), _) if host.has_daemon => {
+                host.follow(to, record, now);
+                Message::Report(host.report(now))
+            }
+            (Message::Heartbeat { id, sent }, Some(Role::Standby(lease))) if own == Some(id) => {
+                Message::Answer { id, sent, answer: lease.heartbeat(clock) }
+            }
+            (Message::Copy { id, written, at, is_last_of }, Some(Role::Standby(lease)))
+                if own == Some(id)
+                    && lease.step().0 != StandbyStep::Installing
+                    && host.copy.is_none_or(|(_, known)| known < at) =>
+            {
+                host.copy = Some((written, at));
+                lease.copied(is_last_of);
+                Message::Copied(id)
+            }
+            (Message::Answer { id, sent, answer }, Some(Role::Primary(lease))) if own == Some(id) => {
+                return lease.answer(answer, sent, clock);
+            }
+            (Message::Copied(id), Some(Role::Primary(lease))) if own == Some(id) => return lease.copied(),
+            _ => return,
+        };
+        self.send(to, from, answer);
+    }
+
+    /// Does the work of the leader.
+    fn decide(&mut self) -> Result<(), String> {
+        let (primary, standby) = (self.primary(), 1 - self.primary());
+        let is_ready = |index: usize| self.now - self.heard[index] <= DOWN;
+        let report =
+            |index: usize| self.reports[index].as_ref().filter(|report| report.id == self.record.id && is_ready(index));
+        let facts = StandbyFacts {
+            primary: if is_ready(primary) { PrimaryState::Ready } else { PrimaryState::Lost },
+            can_run: is_ready(standby),
+            of_primary: report(primary),
+            of_standby: report(standby),
+            max_age: MAX_AGE,
+        };
+        match judge_standby(&self.record, &facts) {
+            StandbyVerdict::Stay | StandbyVerdict::TooOld => {}
+            StandbyVerdict::Enter(step) => enter(&mut self.record, step, Time(0)),
+            StandbyVerdict::End => self.record = record(self.record.id.0 + 1, primary),
+            StandbyVerdict::Switch(shown) => {
+                let (written, at) = self.hosts[standby].copy.ok_or("a standby without a copy has taken over")?;
+                let lost = self.hosts[primary].written.saturating_sub(written.max(at));
+                if lost > shown.age || (shown.missing.is_zero() && !lost.is_zero()) {
+                    return Err(format!("the failover has lost {lost:?}, but it shows {shown:?}"));
+                }
+                self.outcome.failovers += 1;
+                self.outcome.lossless += u64::from(shown.missing.is_zero());
+                // In the worst case, the task starts at once.
+                let host = &mut self.hosts[standby];
+                (host.written, host.container) = (written, host.has_power.then_some(None));
+                self.record = record(self.record.id.0 + 1, standby);
+            }
+        }
+        (0..2).for_each(|index| self.send(MANAGERS, index, Message::Order(self.record.clone())));
+        Ok(())
+    }
+
+    fn tick(&mut self) -> Result<(), String> {
+        self.now += TICK;
+        let now = self.now;
+        (0..2).for_each(|index| self.work(index));
+        while let Some(index) = {
+            let is_due = |at: Duration, to: usize| at <= now && self.hosts.get(to).is_none_or(|host| host.stalled <= now);
+            self.messages.iter().position(|(at, _, to, _)| is_due(*at, *to))
+        } {
+            let (_, from, to, message) = self.messages.swap_remove(index);
+            self.deliver(from, to, message);
+        }
+        if self.has_quorum && now.subsec_millis().is_multiple_of(500) {
+            self.decide()?;
+        }
+        self.hosts.iter_mut().filter(|host| host.writes(now)).for_each(|host| host.written = now);
+        match self.hosts.iter().all(|host| host.writes(now)) {
+            true => Err(format!("two writers: {:?}", self.record)),
+            false => Ok(()),
+        }
+    }
+
+    fn run(&mut self) -> Result<(), String> {
+        let mut next_fault = Duration::from_secs(20);
+        while self.now < FAULTS {
+            if self.now >= next_fault {
+                next_fault = self.now + Duration::from_millis(100 + self.rng.range(0..5000) * self.rng.range(0..5000) / 1000);
+                self.fault();
+            }
+            self.tick()?;
+        }
+        self.heal();
+        while self.now < FAULTS + CALM {
+            self.tick()?;
+        }
+        match self.hosts[self.primary()].writes(self.now) && self.record.step == StandbyStep::Current {
+            true => Ok(()),
+            false => Err(format!("without faults, the task does not run with a current standby: {:?}", self.record)),
+        }
+    }
+}
+
+/// Simulates half an hour for each seed.
+///
+/// # Errors
+/// The first seed with two writers, with a larger loss than users see, or without recovery.
+pub fn standby_under_faults(seeds: std::ops::Range<u64>) -> Result<LeaseOutcome, String> {
+    let mut outcome = LeaseOutcome::default();
+    for seed in seeds {
+        let mut model = Model { outcome, ..Model::new(seed) };
+        model.run().map_err(|e| format!("seed {seed}, at {:?}: {e}", model.now))?;
+        outcome = LeaseOutcome { time: outcome.time + model.now, ..model.outcome };
+    }
+    Ok(outcome)
+}

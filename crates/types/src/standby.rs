@@ -1,0 +1,195 @@
+//! Standbys: copies of a task's volumes on a second node, which takes over when the first one fails. The state in the tables, and
+//! the managers' orders.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::moving::ImageOrder;
+use crate::spec::Labels;
+use crate::{MoveId, NodeId, Time};
+
+/// Object format of nodes that know standbys; see [`crate::object::OBJECT_FORMAT`].
+pub const FORMAT: u32 = 10;
+
+/// Service option: number of nodes with the files of a task's volumes. `2` keeps a standby.
+pub const COPIES: &str = "skep.volume.copies";
+/// Service option: age that the copy on the standby should not exceed.
+pub const INTERVAL: &str = "skep.volume.interval";
+/// Service option: max time for which containers are frozen for a copy.
+pub const FREEZE: &str = "skep.volume.freeze";
+/// Service option: max age of a copy with which a standby takes over automatically.
+pub const MAX_AGE: &str = "skep.volume.max-age";
+
+/// True if the tasks of a service with these labels have standbys.
+#[must_use]
+pub fn is_requested(service: &Labels) -> bool {
+    service.get(COPIES).is_some_and(|copies| copies.trim() == "2")
+}
+
+/// State of a standby.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StandbyStep {
+    /// The primary may run without a lease, so the standby does not take over automatically.
+    Outdated,
+    /// The standby has a complete copy, and the primary runs only with its lease.
+    Current,
+    /// The standby grants no lease, and waits for the end of the last one.
+    TakingOver,
+    /// The standby turns its copy into volumes.
+    Installing,
+}
+
+impl StandbyStep {
+    /// Name in the API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Outdated => "outdated",
+            Self::Current => "current",
+            Self::TakingOver => "taking-over",
+            Self::Installing => "installing",
+        }
+    }
+}
+
+/// The standby of a slot. Its nodes never change: another node gets a standby with another id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standby {
+    /// Identifies the standby in orders and passes.
+    pub id: MoveId,
+    /// Slot of the task.
+    pub slot: u64,
+    /// Names of the volumes, without placeholders.
+    pub volumes: Vec<String>,
+    /// The node that runs the task.
+    pub primary: NodeId,
+    /// The node with the copy.
+    pub node: NodeId,
+    /// Raised with each step. A request of a node counts only for the version that it names.
+    pub version: u64,
+    /// Current step.
+    pub step: StandbyStep,
+    /// Start of the step.
+    pub since: Time,
+    /// The reason why the copy is not updated, or not used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// A user has ordered the takeover, and accepts a copy of this age.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_age: Option<Duration>,
+}
+
+/// A standby that has taken over.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failover {
+    /// Id of the standby.
+    pub id: MoveId,
+    /// Slot of the task.
+    pub slot: u64,
+    /// The former primary.
+    pub from: NodeId,
+    /// The former standby.
+    pub to: NodeId,
+    /// Time of the failover.
+    pub at: Time,
+    /// The copy at this time.
+    pub copy: CopyAge,
+}
+
+/// Age of a complete copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct CopyAge {
+    /// Time since the primary had these files.
+    pub age: Duration,
+    /// Time for which the primary is known to have run after that.
+    pub missing: Duration,
+}
+
+/// The times of a service's copies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyTimes {
+    /// See [`INTERVAL`].
+    pub interval: Duration,
+    /// See [`FREEZE`].
+    pub freeze: Duration,
+}
+
+/// The part of one node in a standby.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyDuty {
+    /// The state in the tables.
+    pub standby: Standby,
+    /// Name of the service.
+    pub service: String,
+    /// True for the primary.
+    pub is_primary: bool,
+    /// Address of the node with the copy.
+    pub addr: Option<Ipv4Addr>,
+    /// The times of the copies.
+    pub times: CopyTimes,
+}
+
+/// The leader's orders for a node. A standby that is missing here does not end: the order may come from a former leader.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StandbyOrders {
+    /// The standbys in which the node has a part.
+    pub duties: Vec<StandbyDuty>,
+    /// The images of the tasks that the node may take over, by the id of the standby.
+    pub images: Vec<(MoveId, ImageOrder)>,
+    /// Standbys that have ended.
+    pub ended: Vec<MoveId>,
+    /// Standbys that have ended because they took over. Containers of their former primaries must not continue.
+    pub replaced: Vec<MoveId>,
+}
+
+/// A change of a standby's step that one of its nodes requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepRequest {
+    /// The primary gets no lease, or the standby has no complete copy.
+    MarkOutdated,
+    /// The primary has sent a copy, and runs only with a lease from now on.
+    MarkCurrent,
+    /// The last lease has ended.
+    TakeOver,
+    /// The copy is used as the volumes.
+    Switch,
+}
+
+/// The state of a standby on one of its nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct StandbyReport {
+    /// Id of the standby.
+    pub id: MoveId,
+    /// The newest version that the node knows.
+    pub version: u64,
+    /// The request for this version.
+    pub request: Option<StepRequest>,
+    /// The complete copy on this node.
+    pub copy: Option<CopyAge>,
+    /// The reason why the node cannot do its work.
+    pub error: Option<String>,
+}
+
+/// Response to a heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseAnswer {
+    /// The primary may run for the duration of a lease, counted from when it sent the heartbeat.
+    Granted,
+    /// The standby takes over, in this version.
+    Refused(u64),
+}
+
+/// The copy of a volume on a standby, for lists.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StandbyVolume {
+    /// Name of the volume.
+    pub name: String,
+    /// Name of the service.
+    pub service: String,
+    /// Directory with the files.
+    pub path: std::path::PathBuf,
+    /// Time of the files. `None` until the first copy is complete.
+    pub time: Option<Time>,
+}

@@ -1,0 +1,101 @@
+//! Calls between two nodes about volumes. A node answers only if a manager has ordered the work, and no call returns files of a volume.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::MoveId;
+use crate::file::Bytes;
+use crate::standby::LeaseAnswer;
+
+/// Max size of a piece in bytes. Messages between nodes have at most 4 MiB.
+pub const MAX_PIECE: usize = 1 << 20;
+
+/// A call for a standby or a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeCall {
+    /// Id of the standby or backup.
+    pub id: MoveId,
+    /// The request.
+    pub request: VolumeRequest,
+}
+
+/// A request of a primary to its standby, or of a node that makes a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeRequest {
+    /// Renew the lease.
+    Heartbeat,
+    /// Return a piece of the list of a copy's files with their hashes. The next pass is based on this list.
+    List {
+        /// Name of the volume.
+        volume: String,
+        /// Min size of the blocks in bytes.
+        block: u64,
+        /// Position of the piece in bytes.
+        offset: u64,
+    },
+    /// Use the passes since the last commit. Together, they give the files of a single moment.
+    Commit {
+        /// Time since this moment.
+        age: Duration,
+        /// Digests of the volumes, in the order of [`crate::standby::Standby::volumes`].
+        digests: Vec<[u8; 32]>,
+        /// The version for which the standby refused the lease, if the lease had ended before this moment.
+        is_last_of: Option<u64>,
+    },
+    /// Access the objects of a backup.
+    Storage(StorageRequest),
+}
+
+/// Response to a call.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeAnswer {
+    /// Response to a heartbeat.
+    Lease(LeaseAnswer),
+    /// A piece of a list or of an object, with at most [`MAX_PIECE`] bytes.
+    Piece(Bytes),
+    /// Names of objects.
+    Names(Vec<String>),
+    /// The request was carried out.
+    Done,
+    /// The object does not exist.
+    Missing,
+    /// The disk has no room for the object.
+    Full,
+}
+
+/// A request about the encrypted objects of a backup. Names are paths that begin with the name of the backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StorageRequest {
+    /// Return a piece of a part of an object.
+    Read {
+        /// Name of the object.
+        name: String,
+        /// Start of the part. `None` for the last bytes.
+        start: Option<u64>,
+        /// Length of the part. `None` for the whole object.
+        length: Option<u64>,
+        /// Position of the piece in the part.
+        offset: u64,
+    },
+    /// Add a piece to the next object.
+    Append {
+        /// Position of the piece.
+        offset: u64,
+        /// Its content.
+        bytes: Bytes,
+    },
+    /// Store the pieces as an object.
+    Write {
+        /// Name of the object.
+        name: String,
+        /// Its length.
+        length: u64,
+    },
+    /// Return the names below a path.
+    List(String),
+    /// Delete an object.
+    Delete(String),
+    /// Delete what interrupted writers have left below a path.
+    Clean(String),
+}

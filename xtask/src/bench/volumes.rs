@@ -1,0 +1,29 @@
+//! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/e2e`, program `volumes`).
+
+use std::process::{Command, ExitCode};
+
+use super::table;
+use crate::packages;
+use crate::test::{BuildProfile, build, build_binary, stripped};
+use crate::turn::Turn;
+use crate::workspace::Workspace;
+
+/// Runs the benchmark. Fails if a move loses a row.
+pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
+    // Size in megabytes, and seconds for which the standby is observed.
+    let (profile, numbers) = match words {
+        [] => (BuildProfile::Release, ["10000", "180"]),
+        ["--smoke"] => (BuildProfile::Debug, ["100", "5"]),
+        other => return Err(format!("bench volumes: unknown words {}: the only option is --smoke", other.join(" "))),
+    };
+    packages::for_tests()?;
+    let workspace = Workspace::read()?;
+    let skep = stripped(build(&workspace, "skep", profile)?);
+    // The program only measures, so a debug build is sufficient.
+    let volumes = build_binary(&workspace, "skep-e2e", "volumes", BuildProfile::Debug)?;
+    let _turn = Turn::take()?;
+    println!("{}\n", table::machine());
+    let status = Command::new(&volumes).args(numbers).env("SKEP_BIN", &skep).status();
+    let status = status.map_err(|e| format!("run {}: {e}", volumes.display()))?;
+    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
