@@ -1,9 +1,11 @@
 //! Developer tasks, run as `cargo xtask TASK`; without a task it prints them all.
 
+mod architecture;
 mod bench;
 mod chaos;
 mod clients;
 mod commands;
+mod cross;
 mod fuzz;
 mod house;
 mod mutants;
@@ -39,6 +41,7 @@ fn main() -> ExitCode {
         ["bench", "page", options @ ..] => bench::run_page(options),
         ["bench", "plan", options @ ..] => bench::run_plan(options),
         ["commands"] => commands::run(),
+        ["cross", options @ ..] => cross::run(options),
         ["fuzz", words @ ..] => fuzz::run(words),
         ["mutants", words @ ..] => mutants::run(words),
         ["package", options @ ..] => package::run(options),
@@ -51,12 +54,13 @@ fn main() -> ExitCode {
         ["bench", "engine", options @ ..] => bench::run(bench::Script::Engine, options),
         ["bench", "images", options @ ..] => bench::run(bench::Script::Images, options),
         _ => Err(format!(
-            "{USAGE}{}{}{}{}{}{}{}{}{}{}",
+            "{USAGE}{}{}{}{}{}{}{}{}{}{}{}",
             ui::USAGE,
             vm::USAGE,
             commands::USAGE,
             tables::USAGE,
             package::USAGE,
+            cross::USAGE,
             fuzz::USAGE,
             sim::USAGE,
             mutants::USAGE,

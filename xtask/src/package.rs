@@ -8,11 +8,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use crate::architecture::Architecture;
 use crate::test::{BuildProfile, build, stripped};
 use crate::workspace::{Workspace, call, cargo};
+use crate::{cross, packages};
 
 /// Part of the usage of `cargo xtask`.
-pub(crate) const USAGE: &str = "  package [--debug]      write packages to target/package; --debug packages the debug build
+pub(crate) const USAGE: &str = "  package [--debug] [--target ARCH]
+                         write packages to target/package; --debug packages the debug build. ARCH is x86_64 or aarch64, by default
+                         that of this machine
   package --binary FILE --output DIR
                          package an existing binary
 ";
@@ -21,8 +25,6 @@ pub(crate) const USAGE: &str = "  package [--debug]      write packages to targe
 const PACKAGE_LIMIT: u64 = 15_000_000;
 /// Max size of the installed files in bytes.
 const INSTALLED_LIMIT: u64 = 40_000_000;
-/// Architecture in the names of Debian and of the kernel.
-const ARCHITECTURE: [&str; 2] = ["amd64", "x86_64"];
 /// Shells with the places of their completions in the Debian package.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "usr/share/bash-completion/completions/skep"),
@@ -41,31 +43,69 @@ enum PackageCompression {
     Small,
 }
 
-/// Builds the binary and writes the packages.
-pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new("."));
-    match options {
-        [] => {
-            let workspace = Workspace::read()?;
-            write(root, &build_static(&workspace)?, &workspace.target.join("package"), PackageCompression::Small)
-        }
-        ["--debug"] => {
-            let workspace = Workspace::read()?;
-            write(root, &debug_binary(&workspace)?, &workspace.target.join("package"), PackageCompression::Fast)
-        }
-        ["--binary", binary, "--output", output] => write(root, Path::new(binary), Path::new(output), PackageCompression::Fast),
-        _ => Err(format!("usage: cargo xtask TASK\n\n{USAGE}")),
+/// A binary to package.
+struct PackagedBinary<'a> {
+    path: &'a Path,
+    architecture: Architecture,
+    version: String,
+}
+
+impl<'a> PackagedBinary<'a> {
+    /// Reads the architecture and the version of a binary.
+    fn read(path: &'a Path) -> Result<Self, String> {
+        let architecture = Architecture::of(path)?;
+        packages::for_programs(architecture)?;
+        let line = call(architecture.command(path).arg("--version"))?;
+        // "skep version 0.1.0, commands …"
+        let version = line.split([' ', ',']).nth(2).ok_or_else(|| format!("{}: unknown version {line:?}", path.display()))?;
+        Ok(Self { path, architecture, version: version.to_owned() })
+    }
+
+    /// Returns a command that runs the binary.
+    fn command(&self) -> Command {
+        self.architecture.command(self.path)
+    }
+
+    /// Returns the end of the name of its Debian package.
+    fn debian_suffix(&self) -> String {
+        format!("_{}.deb", self.architecture.debian())
     }
 }
 
+/// Builds the binary and writes the packages.
+pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new("."));
+    let (profile, architecture) = match options {
+        [] => (BuildProfile::Release, Architecture::HOST),
+        ["--debug"] => (BuildProfile::Debug, Architecture::HOST),
+        ["--target", name] => (BuildProfile::Release, Architecture::parse(name)?),
+        ["--debug", "--target", name] | ["--target", name, "--debug"] => (BuildProfile::Debug, Architecture::parse(name)?),
+        ["--binary", binary, "--output", output] => {
+            return write(root, Path::new(binary), Path::new(output), PackageCompression::Fast);
+        }
+        _ => return Err(format!("usage: cargo xtask TASK\n\n{USAGE}")),
+    };
+    let workspace = Workspace::read()?;
+    let (binary, compression) = match profile {
+        BuildProfile::Debug => (debug_binary(&workspace, architecture)?, PackageCompression::Fast),
+        BuildProfile::Release => (build_static(&workspace, architecture)?, PackageCompression::Small),
+    };
+    write(root, &binary, &workspace.target.join("package"), compression)
+}
+
 /// Builds the debug binary.
-pub(crate) fn debug_binary(workspace: &Workspace) -> Result<PathBuf, String> {
+pub(crate) fn debug_binary(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf, String> {
+    if architecture != Architecture::HOST {
+        return cross::build(workspace, architecture, BuildProfile::Debug);
+    }
     Ok(stripped(build(workspace, "skep", BuildProfile::Debug)?))
 }
 
-/// Writes packages of a binary to a directory, for tests.
-pub(crate) fn write_to(workspace: &Workspace, binary: &Path, output: &Path) -> Result<(), String> {
-    write(&workspace.root, binary, output, PackageCompression::Fast).map(drop)
+/// Writes the Debian package of a binary to a directory, for tests.
+pub(crate) fn write_debian(workspace: &Workspace, binary: &Path, output: &Path) -> Result<(), String> {
+    let work = output.join("work");
+    debian(&workspace.root, &PackagedBinary::read(binary)?, &work, output, PackageCompression::Fast)?;
+    fs::remove_dir_all(&work).map_err(|e| format!("remove {}: {e}", work.display()))
 }
 
 /// Prints the current step. Packing takes long enough to look like a hang.
@@ -74,13 +114,14 @@ fn report(step: &str) {
 }
 
 /// Builds the released binary. Only the last step differs from `cargo build --release`, so dependencies are shared.
-fn build_static(workspace: &Workspace) -> Result<PathBuf, String> {
+fn build_static(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf, String> {
     report("compiling Skep: this takes several minutes the first time");
+    if architecture != Architecture::HOST {
+        return cross::build(workspace, architecture, BuildProfile::Release);
+    }
     let mut command = cargo();
     command.args(["rustc", "-j2", "--release", "--package", "skep", "--bin", "skep", "--"]);
-    command.args(["-C", "target-feature=+crt-static", "-C", "relocation-model=static"]);
-    // Merge identical functions.
-    command.args(["-C", "link-arg=-Wl,--icf=all"]);
+    command.args(cross::link_options(architecture)?);
     let status = command.current_dir(&workspace.root).status().map_err(|e| format!("run cargo rustc: {e}"))?;
     if status.success() {
         return Ok(workspace.target.join("release/skep"));
@@ -108,10 +149,8 @@ fn copy(from: &Path, to: &Path, mode: u32) -> Result<(), String> {
 
 /// Writes both packages to a directory and prints their sizes.
 fn write(root: &Path, binary: &Path, output: &Path, compression: PackageCompression) -> Result<ExitCode, String> {
-    let version = call(Command::new(binary).arg("--version"))?;
-    // "skep version 0.1.0, commands …"
-    let version =
-        version.split([' ', ',']).nth(2).ok_or_else(|| format!("{}: unknown version {version:?}", binary.display()))?;
+    let binary = &PackagedBinary::read(binary)?;
+    let machine = binary.architecture.kernel();
     let work = output.join("work");
     let fail = |e: std::io::Error| format!("prepare {}: {e}", output.display());
     if work.exists() {
@@ -120,17 +159,19 @@ fn write(root: &Path, binary: &Path, output: &Path, compression: PackageCompress
     }
     fs::create_dir_all(&work).map_err(fail)?;
     for entry in fs::read_dir(output).map_err(fail)?.flatten() {
-        // Packages of earlier versions would be installed by mistake.
+        // Packages of earlier versions would be installed by mistake. Those of the other architecture stay.
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with("skep") && (name.ends_with(".deb") || name.ends_with(".tar.xz")) {
+        if name.starts_with("skep")
+            && (name.ends_with(&binary.debian_suffix()) || name.ends_with(&format!("-{machine}.tar.xz")))
+        {
             fs::remove_file(entry.path()).map_err(fail)?;
         }
     }
-    report(&format!("packing skep {version} for Debian and for other distributions"));
+    report(&format!("packing skep {} ({machine}) for Debian and for other distributions", binary.version));
     // Compression keeps one core busy for each package.
     let packages = std::thread::scope(|scope| {
-        let debian = scope.spawn(|| debian(root, binary, &work, output, version, compression));
-        let archive = archive(root, binary, &work, output, version, compression);
+        let debian = scope.spawn(|| debian(root, binary, &work, output, compression));
+        let archive = archive(root, binary, &work, output, compression);
         let debian = debian.join().map_err(|_| "write the Debian package: the thread panicked".to_owned())?;
         Ok::<_, String>([debian?, archive?])
     })?;
@@ -163,22 +204,21 @@ fn size(dir: &Path) -> Result<u64, String> {
 /// Writes the Debian package. Returns its path and the size of what it installs.
 fn debian(
     root: &Path,
-    binary: &Path,
+    binary: &PackagedBinary<'_>,
     work: &Path,
     output: &Path,
-    version: &str,
     compression: PackageCompression,
 ) -> Result<(PathBuf, u64), String> {
-    let tree = work.join("debian");
-    copy(binary, &tree.join("usr/bin/skep"), 0o755)?;
+    let (tree, version) = (work.join("debian"), &binary.version);
+    copy(binary.path, &tree.join("usr/bin/skep"), 0o755)?;
     let unit = root.join("packaging/skep.service");
     let unit = fs::read_to_string(&unit).map_err(|e| format!("read {}: {e}", unit.display()))?;
     put(&tree.join("usr/lib/systemd/system/skep.service"), unit.replace("/usr/local/bin/skep", "/usr/bin/skep"), 0o644)?;
     for (shell, place) in COMPLETIONS {
-        put(&tree.join(place), call(Command::new(binary).args(["completion", shell]))?, 0o644)?;
+        put(&tree.join(place), call(binary.command().args(["completion", shell]))?, 0o644)?;
     }
     let pages = tree.join("usr/share/man/man1");
-    call(Command::new(binary).arg("man").arg(&pages))?;
+    call(binary.command().arg("man").arg(&pages))?;
     call(Command::new("gzip").args(["--best", "--no-name", "--recursive"]).arg(&pages))?;
     copy(&root.join("LICENSE"), &tree.join("usr/share/doc/skep/copyright"), 0o644)?;
     let installed = size(&tree)?;
@@ -186,14 +226,14 @@ fn debian(
         "Package: skep\nVersion: {version}\nArchitecture: {}\nMaintainer: The Skep maintainers\nSection: admin\n\
          Priority: optional\nRecommends: ca-certificates\nInstalled-Size: {}\nDescription: Docker Swarm and its container engine in one binary\n \
          Serves the Docker Engine API. Can be installed next to Docker.\n",
-        ARCHITECTURE[0],
+        binary.architecture.debian(),
         installed.div_ceil(1024)
     );
     put(&tree.join("DEBIAN/control"), control, 0o644)?;
     for script in SCRIPTS {
         copy(&root.join("packaging/debian").join(script), &tree.join("DEBIAN").join(script), 0o755)?;
     }
-    let package = output.join(format!("skep_{version}_{}.deb", ARCHITECTURE[0]));
+    let package = output.join(format!("skep_{version}{}", binary.debian_suffix()));
     let method = if compression == PackageCompression::Small { "-Zxz" } else { "-Znone" };
     call(Command::new("dpkg-deb").args([method, "--root-owner-group", "--build"]).args([&tree, &package]))?;
     Ok((package, installed))
@@ -202,21 +242,20 @@ fn debian(
 /// Writes the archive for other distributions. Returns its path and the size of its files.
 fn archive(
     root: &Path,
-    binary: &Path,
+    binary: &PackagedBinary<'_>,
     work: &Path,
     output: &Path,
-    version: &str,
     compression: PackageCompression,
 ) -> Result<(PathBuf, u64), String> {
-    let name = format!("skep-{version}-linux-{}", ARCHITECTURE[1]);
+    let name = format!("skep-{}-linux-{}", binary.version, binary.architecture.kernel());
     let tree = work.join(&name);
-    copy(binary, &tree.join("skep"), 0o755)?;
+    copy(binary.path, &tree.join("skep"), 0o755)?;
     copy(&root.join("packaging/skep.service"), &tree.join("skep.service"), 0o644)?;
     copy(&root.join("LICENSE"), &tree.join("LICENSE"), 0o644)?;
     for (shell, _) in COMPLETIONS {
-        put(&tree.join("completions").join(shell), call(Command::new(binary).args(["completion", shell]))?, 0o644)?;
+        put(&tree.join("completions").join(shell), call(binary.command().args(["completion", shell]))?, 0o644)?;
     }
-    call(Command::new(binary).arg("man").arg(tree.join("man/man1")))?;
+    call(binary.command().arg("man").arg(tree.join("man/man1")))?;
     let package = output.join(format!("{name}.tar.xz"));
     let level = if compression == PackageCompression::Small { "-6" } else { "-0" };
     let mut tar = Command::new("tar");

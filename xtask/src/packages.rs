@@ -4,6 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::architecture::Architecture;
+
 /// A tool for the tests. It is present if all `programs` are in PATH; otherwise the first available one of `packages`
 /// provides it.
 struct Need {
@@ -57,6 +59,29 @@ const MACHINE_NEEDS: &[Need] = &[
     Need { programs: &["mmdebstrap"], packages: &["mmdebstrap"], why: "a root file system" },
     Need { programs: &["mke2fs"], packages: &["e2fsprogs"], why: "its disk" },
     Need { programs: &["strip"], packages: &["binutils"], why: "smaller test binaries" },
+];
+
+/// Additional tools for `cargo xtask vm --arch arm64`.
+const ARM64_MACHINE_NEEDS: &[Need] = &[
+    Need { programs: &["qemu-system-aarch64"], packages: &["qemu-system-arm"], why: "the emulator of arm64" },
+    Need { programs: &["depmod"], packages: &["kmod"], why: "the index of kernel modules" },
+    Need { programs: &["cpio"], packages: &["cpio"], why: "the initial file system" },
+];
+
+/// Tools for running programs of the other architecture.
+const EMULATOR_NEEDS: &[Need] =
+    &[Need { programs: &["qemu-aarch64", "qemu-x86_64"], packages: &["qemu-user"], why: "programs of another architecture" }];
+
+/// Tools for building for arm64 on x86-64.
+const ARM64_NEEDS: &[Need] = &[
+    Need { programs: &["aarch64-linux-gnu-gcc"], packages: &["gcc-aarch64-linux-gnu"], why: "a C compiler for arm64" },
+    Need { programs: &[], packages: &["libc6-dev-arm64-cross"], why: "the C library of arm64" },
+];
+
+/// Tools for building for x86-64 on arm64.
+const AMD64_NEEDS: &[Need] = &[
+    Need { programs: &["x86_64-linux-gnu-gcc"], packages: &["gcc-x86-64-linux-gnu"], why: "a C compiler for x86-64" },
+    Need { programs: &[], packages: &["libc6-dev-amd64-cross"], why: "the C library of x86-64" },
 ];
 
 /// Debian releases whose clients are tested, oldest first. Older releases have no `docker buildx`.
@@ -117,6 +142,39 @@ pub(crate) fn for_machines() -> Result<(), String> {
     provide(MACHINE_NEEDS)
 }
 
+/// Installs missing tools for `cargo xtask vm --arch arm64`.
+pub(crate) fn for_arm64_machines() -> Result<(), String> {
+    require(ARM64_MACHINE_NEEDS.iter())
+}
+
+/// Installs missing tools for running a program of an architecture.
+pub(crate) fn for_programs(architecture: Architecture) -> Result<(), String> {
+    if architecture == Architecture::HOST { Ok(()) } else { require(EMULATOR_NEEDS.iter()) }
+}
+
+/// Installs missing tools for building and running a program of the other architecture.
+pub(crate) fn for_cross_builds(architecture: Architecture) -> Result<(), String> {
+    let compiler = match architecture {
+        Architecture::Amd64 => AMD64_NEEDS,
+        Architecture::Arm64 => ARM64_NEEDS,
+    };
+    require(compiler.iter().chain(EMULATOR_NEEDS))
+}
+
+/// Installs missing tools. Without root or apt it fails, and names them.
+fn require<'a>(needs: impl Iterator<Item = &'a Need>) -> Result<(), String> {
+    let missing: Vec<&Need> = needs.filter(|n| !satisfied(n)).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<String> = missing.iter().map(|need| format!("{} ({})", need.packages.join(" or "), need.why)).collect();
+    if program("apt-get").is_none() || !is_root() {
+        return Err(format!("tools are missing: install these Debian packages or their equivalents: {}", names.join(", ")));
+    }
+    println!("missing: {}", names.join(", "));
+    install(&missing)
+}
+
 fn provide(needs: &[Need]) -> Result<(), String> {
     let missing: Vec<&Need> = needs.iter().filter(|n| !satisfied(n)).collect();
     if missing.is_empty() {
@@ -133,6 +191,10 @@ fn provide(needs: &[Need]) -> Result<(), String> {
         println!("not root: tests that need these will be skipped; install them, or run this as root");
         return Ok(());
     }
+    install(&missing)
+}
+
+fn install(missing: &[&Need]) -> Result<(), String> {
     let _quiet = NoServices::begin()?;
     apt(&["update", "-qq"])?;
     let mut names = Vec::new();

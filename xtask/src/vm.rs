@@ -2,8 +2,10 @@
 //! This shows differences that the host's own kernel hides. The root file system is created once and kept in the target
 //! folder.
 
+mod arm64;
 mod install;
 mod machine;
+mod unpacked;
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -25,6 +27,9 @@ pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
                          install the package on two Debian machines with systemd, SSH and Docker: migration, reboot, a second
                          node, upgrade and removal. Packages the debug build, or FILE. With --continue, begin with the step at
                          which the last run has failed, with the machines in their state before it
+  vm --arch arm64 [--binary FILE]…
+                         install the package on an arm64 machine, run containers, and join the swarm of an x86-64 machine.
+                         Packages the debug builds, or a FILE for each architecture
 ";
 
 const SUITE: &str = "bookworm";
@@ -75,6 +80,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         ["--install", "--continue"] => return install::run(None, true),
         ["--install", "--binary", binary] => return install::run(Some(Path::new(binary)), false),
         ["--install", "--binary", binary, "--continue"] => return install::run(Some(Path::new(binary)), true),
+        ["--arch", architecture, options @ ..] => return arm64::run(architecture, options),
         _ => {}
     }
     let (suite, filters) = match words {
@@ -123,9 +129,8 @@ fn prepare() -> Result<(), String> {
     packages::for_machines()
 }
 
-/// Creates a root file system from the host's package sources, with the kernel of `suite`.
-fn make_root(dir: &Path, root: &Path, suite: &str, contents: &RootContents) -> Result<(), String> {
-    fs::create_dir_all(dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
+/// Returns the files with the host's package sources. For another `suite`, copies that name it are written to `dir`.
+fn sources(dir: &Path, suite: &str) -> Result<Vec<PathBuf>, String> {
     let mut sources = Vec::new();
     for path in ["/etc/apt/sources.list.d/debian.sources", "/etc/apt/sources.list"].map(PathBuf::from) {
         let Some(text) = path
@@ -143,30 +148,42 @@ fn make_root(dir: &Path, root: &Path, suite: &str, contents: &RootContents) -> R
         }
         sources.push(path);
     }
-    // The host's proxy and other settings that apt needs to download packages.
+    Ok(sources)
+}
+
+/// Writes the host's proxy and other settings that apt needs for downloads to `dir`. Returns the option of mmdebstrap for them.
+fn apt_settings(dir: &Path) -> Result<String, String> {
     let options = Command::new("apt-config").args(["dump", "Acquire"]).output().map_err(|e| format!("run apt-config: {e}"))?;
     let ours = dir.join("apt.conf");
     fs::write(&ours, options.stdout).map_err(|e| format!("write {}: {e}", ours.display()))?;
+    Ok(format!("--aptopt={}", ours.display()))
+}
+
+/// Creates a root file system from the host's package sources, with the kernel of `suite`.
+fn make_root(dir: &Path, root: &Path, suite: &str, contents: &RootContents) -> Result<(), String> {
+    fs::create_dir_all(dir).map_err(|e| format!("create {}: {e}", dir.display()))?;
     let mut command = Command::new("mmdebstrap");
     command.args(["--variant=minbase", "--format=directory", &format!("--include={},{KERNEL}/{suite}", contents.packages)]);
-    command.arg(format!("--aptopt=APT::Default-Release \"{SUITE}\"")).arg(format!("--aptopt={}", ours.display()));
-    command.arg(SUITE).arg(root).args(sources);
-    let made = succeed(&mut command).and_then(|()| {
-        let units = root.join("etc/systemd/system");
-        let wants = units.join("multi-user.target.wants");
-        fs::create_dir_all(&wants).map_err(|e| format!("create {}: {e}", wants.display()))?;
-        let link = |to: &str, at: PathBuf| symlink(to, &at).map_err(|e| format!("link {}: {e}", at.display()));
-        for (name, text) in contents.units {
-            place(&units.join(name), text, 0o644)?;
-            link(&format!("../{name}"), wants.join(name))?;
-        }
-        // A login prompt would hang up the serial line that the tests write to.
-        link("/dev/null", units.join("serial-getty@ttyS0.service"))
-    });
-    made.inspect_err(|_| {
+    command.arg(format!("--aptopt=APT::Default-Release \"{SUITE}\"")).arg(apt_settings(dir)?);
+    command.arg(SUITE).arg(root).args(sources(dir, suite)?);
+    succeed(&mut command).and_then(|()| add_units(root, contents)).inspect_err(|_| {
         // The next run must start from scratch. The first error is the one to report.
         let _ = fs::remove_dir_all(root);
     })
+}
+
+/// Adds the units that start with the machine to a root file system.
+fn add_units(root: &Path, contents: &RootContents) -> Result<(), String> {
+    let units = root.join("etc/systemd/system");
+    let wants = units.join("multi-user.target.wants");
+    fs::create_dir_all(&wants).map_err(|e| format!("create {}: {e}", wants.display()))?;
+    let link = |to: &str, at: PathBuf| symlink(to, &at).map_err(|e| format!("link {}: {e}", at.display()));
+    for (name, text) in contents.units {
+        place(&units.join(name), text, 0o644)?;
+        link(&format!("../{name}"), wants.join(name))?;
+    }
+    // A login prompt would hang up the serial line that the tests write to.
+    link("/dev/null", units.join("serial-getty@ttyS0.service"))
 }
 
 fn strip(program: &Path, to: &Path) -> Result<(), String> {

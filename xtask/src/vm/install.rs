@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
-use super::machine::{CONSOLE, NETWORK, Place, VirtualMachine, save};
+use super::machine::{CONSOLE, NETWORK, Place, VirtualMachine, save, write_files};
 use super::{RootContents, SUITE, make_root, prepare, succeed};
+use crate::architecture::Architecture;
 use crate::workspace::Workspace;
 use crate::{package, packages};
 
@@ -17,9 +18,11 @@ const DEBIAN: RootContents = RootContents {
 };
 /// The second machine has no Docker.
 const PLACES: [Place; 2] = [
-    Place { name: "node1", number: 11, peer: "node2", options: "" },
+    Place { name: "node1", architecture: Architecture::Amd64, system: ".", number: 11, peer: "node2", options: "" },
     Place {
         name: "node2",
+        architecture: Architecture::Amd64,
+        system: ".",
         number: 12,
         peer: "node1",
         options: "systemd.mask=docker.service systemd.mask=docker.socket systemd.mask=containerd.service",
@@ -101,31 +104,22 @@ pub(super) fn run(binary: Option<&Path>, is_saved: bool) -> Result<ExitCode, Str
     }
     let binary = match binary {
         Some(binary) => binary.to_owned(),
-        None => package::debug_binary(&workspace)?,
+        None => package::debug_binary(&workspace, Architecture::Amd64)?,
     };
-    write_files(&workspace, &dir, &binary)?;
+    write_files(&dir, |files| add_files(&workspace, files, &binary))?;
     println!("Starting the machines. The scenario takes more than half an hour.");
     scenario(&dir, is_saved)?;
     println!("The scenario has succeeded.");
     Ok(ExitCode::SUCCESS)
 }
 
-/// Writes the disk with the package and the contents of an image.
-fn write_files(workspace: &Workspace, dir: &Path, binary: &Path) -> Result<(), String> {
-    let files = dir.join("files");
+/// Writes the package and the contents of an image to a directory.
+fn add_files(workspace: &Workspace, files: &Path, binary: &Path) -> Result<(), String> {
     let fail = |e: std::io::Error| format!("write {}: {e}", files.display());
-    if files.exists() {
-        fs::remove_dir_all(&files).map_err(fail)?;
-    }
-    fs::create_dir_all(&files).map_err(fail)?;
-    package::write_to(workspace, binary, &files)?;
+    package::write_debian(workspace, binary, files)?;
     let busybox = packages::program("busybox").ok_or("busybox is missing: `cargo xtask test` installs it")?;
     fs::copy(busybox, files.join("busybox")).map_err(fail)?;
-    fs::copy(binary, files.join("skep")).map_err(fail)?;
-    let disk = dir.join("files.img");
-    // mke2fs asks before it replaces a file system.
-    let _ = fs::remove_file(&disk);
-    succeed(Command::new("mke2fs").args(["-q", "-t", "ext4", "-d"]).arg(&files).arg(&disk).arg("1G"))
+    fs::copy(binary, files.join("skep")).map(drop).map_err(fail)
 }
 
 fn scenario(dir: &Path, is_saved: bool) -> Result<(), String> {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::{TIMER, first, succeed};
+use crate::architecture::Architecture;
 
 /// Name of the serial port that leads to the shell.
 const PORT: &str = "skep";
@@ -55,6 +56,9 @@ const STATE: &str = "skep";
 /// Name, address and options of a machine.
 pub(super) struct Place {
     pub(super) name: &'static str,
+    pub(super) architecture: Architecture,
+    /// Subdirectory with its root file system `root` and the disk `disk.img`.
+    pub(super) system: &'static str,
     /// Last part of its address, 192.0.2.`number`.
     pub(super) number: u8,
     /// Name of the other machine in the network.
@@ -78,7 +82,7 @@ impl VirtualMachine {
     /// Starts a machine with two disks: the system, and files below /mnt. With `is_saved`, it continues in the state of the last
     /// [`save`].
     pub(super) fn start(dir: &Path, place: &Place, is_saved: bool) -> Result<Self, String> {
-        let (name, root) = (place.name, dir.join("root"));
+        let (name, root) = (place.name, dir.join(place.system).join("root"));
         let (kernel, initrd) = (first(&root.join("boot"), "vmlinuz-")?, first(&root.join("boot"), "initrd.img-")?);
         let file = |suffix: &str| dir.join(format!("{name}.{suffix}"));
         let (console, disk) = (file("console"), file("qcow2"));
@@ -89,15 +93,21 @@ impl VirtualMachine {
         if !is_saved {
             // Contains only the changes, so that both machines can share the system.
             let mut create = Command::new("qemu-img");
-            create.args(["create", "-q", "-f", "qcow2", "-F", "raw", "-b", "disk.img"]).arg(&disk);
+            create.args(["create", "-q", "-f", "qcow2", "-F", "raw", "-b", &format!("{}/disk.img", place.system)]).arg(&disk);
             succeed(&mut create)?;
         }
+        let (board, processor, terminal) = match place.architecture {
+            Architecture::Amd64 => ("q35", "max", "ttyS0"),
+            // The processor of a Raspberry Pi 4. Later ones sign pointers, which is slow to emulate.
+            Architecture::Arm64 => ("virt", "cortex-a72", "ttyAMA0"),
+        };
         // Other processes have priority, but do not stop the machine.
         let mut command = Command::new("nice");
-        command.args(["-n", "5", "qemu-system-x86_64", "-machine", "q35,accel=tcg", "-cpu", "max", "-m", "2560", "-smp", "1"]);
+        command.args(["-n", "5", &format!("qemu-system-{}", place.architecture.kernel())]);
+        command.args(["-machine", &format!("{board},accel=tcg"), "-cpu", processor, "-m", "2560", "-smp", "1"]);
         command.args(["-display", "none", "-serial"]).arg(format!("file:{}", dir.join(name).display()));
         command.arg("-append").arg(format!(
-            "root=/dev/vda rw console=ttyS0 {TIMER} net.ifnames=0 systemd.hostname={name} lan=192.0.2.{}/24 {}",
+            "root=/dev/vda rw console={terminal} {TIMER} net.ifnames=0 systemd.hostname={name} lan=192.0.2.{}/24 {}",
             place.number, place.options
         ));
         command.arg("-kernel").arg(kernel).arg("-initrd").arg(initrd);
@@ -110,7 +120,7 @@ impl VirtualMachine {
         ));
         command.arg("-device").arg(format!("virtio-net-pci,netdev=lan,mac=52:54:00:00:00:{:02x}", place.number));
         command.arg("-qmp").arg(format!("unix:{},server=on,wait=off", file("control").display()));
-        command.args(["-device", "virtio-serial", "-chardev"]);
+        command.args(["-device", "virtio-serial-pci", "-chardev"]);
         // A saved shell would end without a connection.
         let wait = if is_saved { "on" } else { "off" };
         command.arg(format!("socket,id=console,path={},server=on,wait={wait}", console.display()));
@@ -256,6 +266,21 @@ impl VirtualMachine {
     pub(super) fn until(&mut self, command: &str) -> Result<String, String> {
         self.ok(&format!("for attempt in $(seq 200); do ! {{ {command}\n}} || break; sleep 1; [ $attempt != 200 ]; done"))
     }
+}
+
+/// Writes the disk that the machines in `dir` mount at /mnt. `fill` writes its files to an empty directory.
+pub(super) fn write_files(dir: &Path, fill: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
+    let files = dir.join("files");
+    let fail = |e: std::io::Error| format!("write {}: {e}", files.display());
+    if files.exists() {
+        fs::remove_dir_all(&files).map_err(fail)?;
+    }
+    fs::create_dir_all(&files).map_err(fail)?;
+    fill(&files)?;
+    let disk = dir.join("files.img");
+    // mke2fs asks before it replaces a file system.
+    let _ = fs::remove_file(&disk);
+    succeed(Command::new("mke2fs").args(["-q", "-t", "ext4", "-d"]).arg(&files).arg(&disk).arg("1G"))
 }
 
 /// Saves the state of the machines at one moment, so that their clocks and connections fit together.

@@ -1,0 +1,154 @@
+//! `cargo xtask cross`: builds Skep for the other architecture, and checks that the binary runs in an emulator.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use crate::architecture::Architecture;
+use crate::packages;
+use crate::test::BuildProfile;
+use crate::workspace::{Workspace, call, cargo};
+
+/// Part of the usage of `cargo xtask`.
+pub(crate) const USAGE: &str =
+    "  cross ARCH             build an unoptimised binary for another architecture, and run `skep version` in an emulator\n";
+
+/// Options for the shortest build. Unlike a profile, they do not apply to macros and build scripts, which therefore remain those of
+/// `cargo build`.
+const UNOPTIMISED: [&str; 4] = ["-Copt-level=0", "-Cdebuginfo=0", "-Cdebug-assertions=off", "-Cstrip=symbols"];
+
+/// Builds the binary and runs it.
+pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
+    let [name] = options else { return Err(format!("usage: cargo xtask TASK\n\n{USAGE}")) };
+    let architecture = Architecture::parse(name)?;
+    if architecture == Architecture::HOST {
+        return Err(format!("cross-compile for {name}: this machine has that architecture: use `cargo build`"));
+    }
+    let workspace = Workspace::read()?;
+    let binary = build(&workspace, architecture, BuildProfile::Debug)?;
+    // The daemon needs a kernel of its architecture. Without a daemon, the command describes the client and then fails.
+    let socket = format!("unix://{}", binary.with_file_name("absent.sock").display());
+    let mut command = architecture.command(&binary);
+    let output = command.args(["--host", &socket, "version"]).output().map_err(|e| format!("run {command:?}: {e}"))?;
+    let (client, error) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    print!("{client}");
+    let platform = format!("linux/{}", architecture.debian());
+    if output.status.code() == Some(1) && client.contains(&platform) && error.contains(&socket) {
+        return Ok(ExitCode::SUCCESS);
+    }
+    Err(format!("{command:?}: expected a client for {platform} and no daemon, but it ended with {}: {error}", output.status))
+}
+
+/// Builds a statically linked binary for an architecture that is not this machine's, and returns its path.
+pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: BuildProfile) -> Result<PathBuf, String> {
+    packages::for_cross_builds(architecture)?;
+    let target = architecture.target();
+    let mut flags: Vec<String> = std::env::var("RUSTFLAGS").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+    if !toolchain()?.join("lib/rustlib").join(target).exists() {
+        flags.push(format!("--sysroot={}", standard_library(workspace, architecture)?.display()));
+    }
+    let mut command = cargo_rustc(architecture);
+    command.args(["--package", "skep", "--bin", "skep"]).current_dir(&workspace.root);
+    let dir = match profile {
+        BuildProfile::Debug => {
+            flags.extend(UNOPTIMISED.map(str::to_owned));
+            "debug"
+        }
+        BuildProfile::Release => {
+            command.arg("--release");
+            "release"
+        }
+    };
+    command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).arg("--").args(link_options(architecture)?);
+    let status = command.status().map_err(|e| format!("run cargo rustc: {e}"))?;
+    if !status.success() {
+        return Err(format!("build skep for {target}: cargo rustc ended with {status}"));
+    }
+    Ok(workspace.target.join(target).join(dir).join("skep"))
+}
+
+/// Returns the options for the last step of a build, which link the C library into the binary and merge identical functions.
+pub(crate) fn link_options(architecture: Architecture) -> Result<Vec<String>, String> {
+    let mut options = ["-Ctarget-feature=+crt-static", "-Crelocation-model=static"].map(str::to_owned).to_vec();
+    // The GNU linker cannot merge functions. The toolchain's own linker is the default only on x86-64.
+    let linker = toolchain()?.join("lib/rustlib").join(Architecture::HOST.target()).join("bin/gcc-ld");
+    options.extend(["-fuse-ld=lld", &format!("-B{}", linker.display()), "-Wl,--icf=all"].map(|a| format!("-Clink-arg={a}")));
+    if architecture == Architecture::Arm64 {
+        // The code of glibc reaches only the first 32 KiB of the global offset table, and the linker truncates larger offsets without an
+        // error: the binary crashes before `main`. Entries are in the order of the libraries, so glibc must come before the crates.
+        options.extend(["-lstatic=c", "-lstatic=m"].map(str::to_owned));
+    }
+    Ok(options)
+}
+
+/// Returns the directory of the Rust toolchain.
+fn toolchain() -> Result<PathBuf, String> {
+    Ok(PathBuf::from(call(Command::new("rustc").args(["--print", "sysroot"]))?.trim()))
+}
+
+/// Returns a `cargo rustc` that compiles and links for an architecture.
+fn cargo_rustc(architecture: Architecture) -> Command {
+    let mut command = cargo();
+    let (target, machine) = (architecture.target(), architecture.kernel());
+    command.args([
+        "rustc",
+        "-j2",
+        "--target",
+        target,
+        "--config",
+        &format!("target.{target}.linker='{machine}-linux-gnu-gcc'"),
+    ]);
+    // Clippy, which CI compiles with, has already seen the code.
+    command.env_remove("RUSTC_WORKSPACE_WRAPPER");
+    command
+}
+
+/// Compiles the standard library for a toolchain that lacks the target, and returns its sysroot. The result is kept in the target
+/// folder. A compiled library would only work if it came from exactly the same build of the compiler.
+fn standard_library(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf, String> {
+    let target = architecture.target();
+    let version = call(Command::new("rustc").arg("--version"))?;
+    // "rustc 1.95.0 (…)"
+    let version = version.split_whitespace().nth(1).ok_or_else(|| format!("rustc: unknown version {version:?}"))?;
+    let sysroot = workspace.target.join(format!("sysroot-{version}"));
+    let libraries = sysroot.join("lib/rustlib").join(target).join("lib");
+    if libraries.exists() {
+        return Ok(sysroot);
+    }
+    let remedy = format!("run `rustup target add {target}`");
+    if packages::program("micromamba").is_none() {
+        return Err(format!("build skep for {target}: the toolchain has no standard library for it: {remedy}"));
+    }
+    eprintln!("==> compiling the standard library for {target}, which the toolchain lacks");
+    let work = sysroot.join("work");
+    let fail = |cause: String| format!("build the standard library for {target}: {cause}; to use a compiled one, {remedy}");
+    let compiled = compile_library(&work, version, architecture).map_err(fail)?;
+    let parent = libraries.parent().unwrap_or(&sysroot);
+    // The directory gets its name when it is complete.
+    let moved = fs::create_dir_all(parent).and_then(|()| fs::rename(compiled, &libraries));
+    moved.and_then(|()| fs::remove_dir_all(&work)).map_err(|e| fail(format!("write {}: {e}", libraries.display())))?;
+    Ok(sysroot)
+}
+
+/// Downloads the source of the standard library from conda-forge and compiles it in `work`. Returns the directory with the libraries.
+fn compile_library(work: &Path, version: &str, architecture: Architecture) -> Result<PathBuf, String> {
+    if work.exists() {
+        // Left by an interrupted run.
+        fs::remove_dir_all(work).map_err(|e| format!("remove {}: {e}", work.display()))?;
+    }
+    let (source, output) = (work.join("source"), work.join("target"));
+    let mut download = Command::new("micromamba");
+    download.args(["create", "--quiet", "--yes", "--no-deps", "--channel", "conda-forge", &format!("rust-src={version}")]);
+    // These variables keep micromamba's cache and its list of environments out of the home directory.
+    call(
+        download.arg("--prefix").arg(&source).env("MAMBA_ROOT_PREFIX", work.join("cache")).env("MAMBA_REGISTER_ENVS", "false"),
+    )?;
+    let mut command = cargo_rustc(architecture);
+    command.args(["--quiet", "--locked", "--release", "--package", "std", "--crate-type", "rlib"]);
+    command.args(["--features", "backtrace,panic-unwind", "--target-dir"]).arg(&output);
+    command.arg("--manifest-path").arg(source.join("lib/rustlib/src/rust/library/Cargo.toml"));
+    // The library uses unstable features. Its dependencies must stay hidden from crates that have their own `libc`.
+    command.env("RUSTC_BOOTSTRAP", "1").env("CARGO_ENCODED_RUSTFLAGS", "-Zforce-unstable-if-unmarked");
+    call(&mut command)?;
+    Ok(output.join(architecture.target()).join("release/deps"))
+}
