@@ -54,7 +54,8 @@ pub(super) fn run(architecture: &str, options: &[&str]) -> Result<ExitCode, Stri
     confine_containers(&mut arm64)?;
     join(&mut amd64)?;
     run_services(&mut amd64, &mut arm64)?;
-    promote(&mut amd64, &mut arm64)?;
+    reject_foreign_image(&mut amd64)?;
+    manage(&mut arm64)?;
     println!("The scenario has succeeded.");
     Ok(ExitCode::SUCCESS)
 }
@@ -97,11 +98,12 @@ fn run_containers(amd64: &mut VirtualMachine, arm64: &mut VirtualMachine) -> Res
 
 /// Checks limits, the filter of system calls, whose numbers differ between architectures, and the filter of devices.
 fn confine_containers(arm64: &mut VirtualMachine) -> Result<(), String> {
-    arm64.ok("skep exec web cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/pids.max | xargs | grep -x '67108864 20'")?;
+    arm64
+        .ok("skep exec web cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/pids.max | paste -s -d ' ' | grep -x '67108864 20'")?;
     arm64.ok("skep exec web unshare --user true 2>&1 | grep 'not permitted'")?;
     arm64.ok("skep run --rm --security-opt seccomp=unconfined busybox:arm64 unshare --user true")?;
     // 1:11 is the log of the kernel. Containers may create its device file, but not open it.
-    arm64.ok("skep exec web sh -c 'mknod /dev/log1 c 1 11 && echo created && : > /dev/log1' 2>&1 | xargs | grep 'created.*not permitted'")?;
+    arm64.ok("skep exec web sh -c 'mknod /dev/log1 c 1 11 && echo created && : > /dev/log1' 2>&1 | paste -s | grep 'created.*not permitted'")?;
     arm64.ok("skep rm --force web").map(drop)
 }
 
@@ -129,9 +131,19 @@ fn run_services(amd64: &mut VirtualMachine, arm64: &mut VirtualMachine) -> Resul
     Ok(())
 }
 
-/// Makes the arm64 machine a manager, which reads the log of the other architecture and changes the swarm.
-fn promote(amd64: &mut VirtualMachine, arm64: &mut VirtualMachine) -> Result<(), String> {
-    amd64.ok("skep node promote arm64")?;
-    arm64.until("skep node update --label-add promoted=yes arm64")?;
-    amd64.until("skep node inspect --format '{{.Spec.Labels.promoted}}' arm64 | grep yes").map(drop)
+/// Checks that an image for x86-64, which no registry describes, gets no task on arm64.
+fn reject_foreign_image(amd64: &mut VirtualMachine) -> Result<(), String> {
+    amd64
+        .ok(&format!("skep service create --detach --name foreign --constraint node.hostname==arm64 busybox:amd64 {SERVER}"))?;
+    amd64.until("skep why foreign | grep 'the image does not support linux/arm64'").map(drop)
+}
+
+/// Makes the arm64 machine the manager of its own swarm, which it reads from disk after a restart. As a second manager, an unoptimised
+/// binary in an emulator does not keep the quorum.
+fn manage(arm64: &mut VirtualMachine) -> Result<(), String> {
+    arm64.ok("skep swarm leave && skep swarm init --advertise-addr 192.0.2.12 --dispatcher-heartbeat 2m")?;
+    arm64.ok(&format!("skep service create --detach --name own --publish 8003:80 busybox:arm64 {SERVER}"))?;
+    arm64.until(&format!("{CURL} http://192.0.2.12:8003 | grep aarch64"))?;
+    arm64.ok("systemctl restart skep")?;
+    arm64.until("skep service ls | grep 'own.* 1/1'").map(drop)
 }
