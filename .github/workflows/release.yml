@@ -1,4 +1,4 @@
-# Builds the packages for each tag and publishes them with their checksums, so that users need no compiler.
+# Builds the packages for x86-64 and arm64 for each tag and publishes them with their checksums, so that users need no compiler.
 #
 # To try it without publishing: `act push --job packages` with an image for `ubuntu-24.04`.
 name: release
@@ -24,10 +24,9 @@ jobs:
       - name: Install the tools that the machine lacks
         run: |
           as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
-          if ! type -P gcc curl xz dpkg-deb; then
-            as_root apt-get update
-            as_root apt-get install --yes --no-install-recommends gcc libc6-dev curl ca-certificates xz-utils dpkg
-          fi
+          as_root apt-get update
+          as_root apt-get install --yes --no-install-recommends gcc libc6-dev curl ca-certificates xz-utils dpkg \
+            gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
           if ! command -v cargo; then
             curl --proto '=https' --tlsv1.2 --silent --show-error --fail https://sh.rustup.rs |
               sh -s -- -y --no-modify-path --profile minimal --default-toolchain none
@@ -42,8 +41,13 @@ jobs:
             exit 1
           fi
 
-      - name: Build the packages
+      - name: Build the packages for x86-64
         run: cargo xtask package
+
+      - name: Build the packages for arm64
+        run: |
+          rustup target add aarch64-unknown-linux-gnu
+          cargo xtask package --target aarch64
 
       - name: Write the checksums
         working-directory: target/package
