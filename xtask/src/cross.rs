@@ -139,10 +139,8 @@ fn compile_library(work: &Path, version: &str, architecture: Architecture) -> Re
     let (source, output) = (work.join("source"), work.join("target"));
     let mut download = Command::new("micromamba");
     download.args(["create", "--quiet", "--yes", "--no-deps", "--channel", "conda-forge", &format!("rust-src={version}")]);
-    // These variables keep micromamba's cache and its list of environments out of the home directory.
-    call(
-        download.arg("--prefix").arg(&source).env("MAMBA_ROOT_PREFIX", work.join("cache")).env("MAMBA_REGISTER_ENVS", "false"),
-    )?;
+    // With the cache below `work`, the downloads are removed with it.
+    call(download.arg("--prefix").arg(&source).env("MAMBA_ROOT_PREFIX", work.join("cache")))?;
     let mut command = cargo_rustc(architecture);
     command.args(["--quiet", "--locked", "--release", "--package", "std", "--crate-type", "rlib"]);
     command.args(["--features", "backtrace,panic-unwind", "--target-dir"]).arg(&output);
