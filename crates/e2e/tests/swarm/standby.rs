@@ -29,7 +29,8 @@ impl std::ops::Deref for Database {
 impl Database {
     fn start(interval: &str) -> Option<Self> {
         let db = Self(Testbed::swarm(3, 1));
-        db.load(images::archive(&images::busybox()?, "busybox:latest"));
+        // The workers get it from there.
+        db.load_on("manager", images::archive(&images::busybox()?, "busybox:latest"));
         // Other tests keep the disk busy.
         let labels = format!("-l skep.volume.copies=2 -l skep.volume.freeze=20s -l skep.volume.interval={interval}");
         let options = "--stop-grace-period 0s --restart-delay 0s --constraint node.role==worker";
@@ -159,6 +160,18 @@ fn primary_without_managers_hands_over_without_loss() {
         wait("the end of the standby", || that(left() == 0, host));
     }
     db.await_lines(second, 140);
+}
+
+#[test]
+fn daemon_sends_a_copy_before_it_stops() {
+    needs!();
+    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    wait("the image on the standby", || that(!db.d(second, "image ls -aq").ok().is_empty(), "it has none"));
+    db.await_lines(first, 20);
+    let written = db.lines(first);
+    db.stop_daemon(first);
+    assert!(db.await_task(second) >= written);
 }
 
 #[test]
