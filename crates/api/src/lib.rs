@@ -47,6 +47,7 @@ mod hijack;
 mod history;
 mod http2;
 mod image_json;
+mod image_uploads;
 mod images;
 mod inspect_json;
 mod json_error;

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use axum::Router;
 use axum::http::{Method, Uri};
 use axum::middleware::{from_fn, map_response};
-use axum::routing::{delete, get, post};
+use axum::routing::{delete, get, patch, post};
 
 use skep_types::control::Code;
 use skep_types::file::FileKind;
@@ -13,9 +13,9 @@ use skep_types::file::FileKind;
 use crate::error::{ApiError, json_rejection};
 use crate::{
     ApiState, admission, alerts, buildkit, builds, cluster, containers, disk_usage, entry, entry_logs, events, exec, failures,
-    files, forecast, history, images, load, netreport, network_create, networks, node_volumes, nodes, page_access, page_logs,
-    prune, reach, scale_json, service_load, service_logs, services, shell, skep, swarm, swarm_events, swarm_images, system,
-    tasks, timeline, url_check, usage, volume_backups, volume_moves, volumes, watch, why,
+    files, forecast, history, image_uploads, images, load, netreport, network_create, networks, node_volumes, nodes,
+    page_access, page_logs, prune, reach, scale_json, service_load, service_logs, services, shell, skep, swarm, swarm_events,
+    swarm_images, system, tasks, timeline, url_check, usage, volume_backups, volume_moves, volumes, watch, why,
 };
 
 pub(crate) fn router(app: ApiState) -> Router {
@@ -112,6 +112,9 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/load/services", get(service_load::services))
         .route("/skep/v1/manifests/{*name}", get(images::manifest))
         .route("/skep/v1/images/{*name}", post(swarm_images::fetch))
+        .route("/skep/v1/uploads/missing", post(image_uploads::missing))
+        .route("/skep/v1/uploads/layers/{digest}", patch(image_uploads::append))
+        .route("/skep/v1/uploads/image", post(image_uploads::complete))
         .route("/skep/v1/load/recorded", get(load::recorded))
         .route("/skep/v1/shell/{target}", get(shell::shell))
         .route("/skep/v1/volumes", get(node_volumes::list))

@@ -39,6 +39,9 @@
 //! | `GET /skep/v1/volumes/{name}/move` | | the same for the latest move |
 //! | `DELETE /skep/v1/volumes/{name}/move` | | the same; the move is cancelled |
 //! | `POST /skep/v1/images/{image}` | | `{ID}`: the daemon has got an image that no registry has from another node |
+//! | `POST /skep/v1/uploads/missing` | the configuration of an image; `name` | the layers that this host lacks: `[{DiffID, Offset}]`. `Offset` is the number of uncompressed bytes that have arrived |
+//! | `PATCH /skep/v1/uploads/layers/{DiffID}` | up to 8 MiB of the uncompressed layer, optionally with `Content-Encoding: gzip`; `offset` | empty |
+//! | `POST /skep/v1/uploads/image` | the configuration; `name` | `{ID}`: the layers are verified, and the image has the name |
 //! | `POST /skep/v1/volumes/{name}/backup` | `{Target, Key, S3: {Endpoint, Region, ID, Secret, Token}, Keep}`: an absolute path or `s3://BUCKET/PREFIX`, the text of the key file, access to the object store, such as `7d 4w` | progress as JSON lines, as for `POST /images/create`. The last line has the status `done`, with the sent bytes and the size, or an error. Disconnecting cancels the backup |
 //! | `POST /skep/v1/backups` | `{Target, Key, S3, Volume}`: all volumes if the name is empty | `[{Volume, Time, Host, Files, Size, Sent}]`, oldest first |
 //! | `POST /skep/v1/backups/restore` | `{Target, Key, S3, Volume, Directory, Until}`: into a directory instead of the volume; the newest backup until a time in seconds since 1970 | progress as for a backup |

@@ -10,8 +10,8 @@ use serde_json::Value;
 use skep_engine_api::{
     AgentConnection, Archive, AttachOptions, BackupInfo, BackupTarget, BuildEvent, BuildKit, BuildMessage, BuildOrder,
     BuildOutput, Builds, CacheFilter, CacheRecord, ContainerCount, Containers, CopyOptions, Distribution, Events, Execs,
-    ExitFuture, Host, HostInfo, ImageStep, Images, ImportParameters, Networks, NewImage, NewVolume, RestoreOrder, Stdio,
-    Transfer, Upload, Volumes, WaitCondition,
+    ExitFuture, Host, HostInfo, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, Networks, NewImage, NewVolume,
+    RestoreOrder, Stdio, Transfer, Upload, Volumes, WaitCondition,
 };
 use skep_types::NodeId;
 use skep_types::container::{ContainerInfo, CreateContainer, Event, ExecConfig, ExecInfo, NetworkJoin, PathStat, VolumeInfo};
@@ -194,6 +194,9 @@ implement!(Images {
     fn login(&str, RegistryAuth) -> ApiResult<String>;
     fn distribution(&str, RegistryAuth) -> ApiResult<Distribution>;
     fn save(Vec<String>, &[String]) -> ApiResult<Archive>;
+    fn missing_layers(Vec<u8>, &str) -> ApiResult<Vec<MissingLayer>>;
+    fn append_layer(LayerPiece) -> ApiResult<()>;
+    fn complete(Vec<u8>, &str) -> ApiResult<String>;
     fn commit(NewImage, Archive) -> ApiResult<String>;
     fn import(Upload, ImportParameters) -> ApiResult<String>;
     fn download(&str) -> ApiResult<Upload>;

@@ -46,6 +46,12 @@ pub trait Images: Send + Sync + 'static {
     /// Returns images as one archive, for some platforms or, without any, for all that a name has. Fails before writing anything if
     /// one of them does not exist.
     async fn save(&self, references: Vec<String>, platforms: &[String]) -> Result<Archive>;
+    /// Returns the layers that this host lacks for an image with this configuration and name.
+    async fn missing_layers(&self, config: Vec<u8>, name: &str) -> Result<Vec<MissingLayer>>;
+    /// Stores a piece of a missing layer.
+    async fn append_layer(&self, piece: LayerPiece) -> Result<()>;
+    /// Creates an image whose missing layers have arrived, and returns its ID.
+    async fn complete(&self, config: Vec<u8>, name: &str) -> Result<String>;
     /// Creates an image from a container and its writable layer, and returns the image's ID.
     async fn commit(&self, image: NewImage, layer: Archive) -> Result<String>;
     /// Creates an image from a root file system and returns its ID.
@@ -73,6 +79,31 @@ pub struct Transfer {
     pub platform: String,
     /// Credentials.
     pub auth: RegistryAuth,
+}
+
+/// Max size of a [`LayerPiece`] in bytes, compressed or not. A piece is kept in memory.
+pub const MAX_LAYER_PIECE: usize = 8 << 20;
+
+/// A layer that a client has to send.
+#[derive(Debug, Clone)]
+pub struct MissingLayer {
+    /// Digest of its uncompressed archive.
+    pub diff_id: String,
+    /// Number of bytes of this archive that have already arrived.
+    pub offset: u64,
+}
+
+/// A part of a layer's uncompressed archive.
+#[derive(Debug, Clone)]
+pub struct LayerPiece {
+    /// Digest of the whole archive.
+    pub diff_id: String,
+    /// Position of the part in the archive.
+    pub offset: u64,
+    /// The part.
+    pub bytes: Vec<u8>,
+    /// True if `bytes` were compressed for the transfer.
+    pub is_compressed: bool,
 }
 
 /// An image to create from a container.

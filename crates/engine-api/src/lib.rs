@@ -55,7 +55,10 @@ pub use containers::{AttachOptions, ContainerCount, Containers, CopyOptions, Exi
 pub use credentials::{decode_auth, decode_auths};
 pub use execs::Execs;
 pub use host::{Host, HostInfo};
-pub use images::{ContainerImages, Distribution, ImageStep, Images, ImportParameters, NewImage, Transfer};
+pub use images::{
+    ContainerImages, Distribution, ImageStep, Images, ImportParameters, LayerPiece, MAX_LAYER_PIECE, MissingLayer, NewImage,
+    Transfer,
+};
 pub use networks::Networks;
 pub use nodes::{SwarmImages, SwarmVolumes};
 pub use settings::{merge_with_container, merge_with_image};

@@ -7,8 +7,8 @@ use std::time::Instant;
 use async_trait::async_trait;
 use skep_dockerfile::Platform;
 use skep_engine_api::{
-    Archive, Containers, Distribution, EventPublisher, ImageStep, Images, ImportParameters, NewImage, Result, Transfer, Upload,
-    merge_with_container,
+    Archive, Containers, Distribution, EventPublisher, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, NewImage,
+    Result, Transfer, Upload, merge_with_container,
 };
 use skep_types::container::ContainerInfo;
 use skep_types::control::{Code, ControlError};
@@ -80,6 +80,16 @@ impl LocalImages {
 
     fn publish(&self, action: &str, id: &str, name: &str) {
         self.store.publish(&*self.events, action, id, name);
+    }
+
+    /// Runs a step of an upload on a thread that may block.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Arc<ImageStore>) -> std::result::Result<T, ImageError> + Send + 'static,
+    ) -> Result<T> {
+        let store = Arc::clone(&self.store);
+        let done = tokio::task::spawn_blocking(move || work(&store)).await;
+        Ok(done.unwrap_or_else(|e| Err(ImageError::io("receive", "an image", std::io::Error::other(e))))?)
     }
 
     /// Runs a transfer in the background and reports its progress and errors to the client. As in Docker, the transfer ends
@@ -254,6 +264,22 @@ impl Images for LocalImages {
             }
         });
         Ok(receiver)
+    }
+
+    async fn missing_layers(&self, config: Vec<u8>, name: &str) -> Result<Vec<MissingLayer>> {
+        let name = name.to_owned();
+        self.blocking(move |store| store.missing_layers(&config, &name)).await
+    }
+
+    async fn append_layer(&self, piece: LayerPiece) -> Result<()> {
+        self.blocking(move |store| store.append_layer(&piece.diff_id, piece.offset, &piece.bytes, piece.is_compressed)).await
+    }
+
+    async fn complete(&self, config: Vec<u8>, name: &str) -> Result<String> {
+        let tag = name.to_owned();
+        let id = self.blocking(move |store| store.complete_image(&config, &tag)).await?;
+        self.publish("load", &id, &familiar(name));
+        Ok(id)
     }
 
     async fn commit(&self, image: NewImage, layer: Archive) -> Result<String> {

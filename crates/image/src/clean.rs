@@ -1,7 +1,7 @@
 //! Removes images that were fetched from other nodes and that nothing needs any more. Images that a user has built, pulled or tagged stay.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use rustix::fs::statvfs;
 use skep_types::Time;
@@ -39,6 +39,7 @@ impl Index {
 impl ImageStore {
     /// Removes the images that were fetched from other nodes and are no longer needed. Returns their IDs.
     pub(crate) fn clean(&self, used: &BTreeSet<String>, now: Time) -> Result<Vec<String>> {
+        self.delete_abandoned_layers(SystemTime::now());
         let is_full = statvfs(&self.root).is_ok_and(|disk| disk.f_bavail < disk.f_blocks / MIN_FREE);
         let patience = if is_full { HURRY } else { PATIENCE };
         let removed = self.change(|index| {

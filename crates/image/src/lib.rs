@@ -8,6 +8,7 @@
 
 mod api;
 mod archive;
+mod arrival;
 mod blobs;
 mod builder;
 mod cache;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::SystemTime;
 
 use skep_dockerfile::Platform;
 use skep_engine_api::SwarmImages;
@@ -53,6 +54,8 @@ pub struct ImageStore {
     changing: Mutex<()>,
     /// Held while an image is compressed for other nodes.
     pub(crate) packing: Mutex<()>,
+    /// Held while the file of an incomplete layer changes.
+    pub(crate) arriving: Mutex<()>,
     /// The images of `index` that no registry has.
     held: watch::Sender<Arc<Vec<HeldImage>>>,
     /// The other nodes of the swarm. Set after the store has been opened.
@@ -69,6 +72,21 @@ pub struct ImageStore {
 /// Returns the size of an image's files in bytes.
 fn files_of(image: &StoredImage, layers: &LayerStore) -> u64 {
     image.layers.iter().map(|layer| layers.size(&layer.diff_id)).sum()
+}
+
+/// Parses a name that an image is to get.
+pub(crate) fn tag_of(name: &str) -> Result<Reference> {
+    if let Some((repository, _)) = name.split_once(':')
+        && DIGEST_ALGORITHMS.contains(&repository)
+    {
+        let why = "refusing to create an ambiguous tag using digest algorithm as name";
+        return Err(ImageError::Rejected(why.to_owned()));
+    }
+    let name = Reference::parse(name)?;
+    if name.digest.is_some() {
+        return Err(ImageError::Rejected("refusing to create a tag with a digest reference".to_owned()));
+    }
+    Ok(name)
 }
 
 impl ImageStore {
@@ -104,6 +122,7 @@ impl ImageStore {
             index_file,
             changing: Mutex::default(),
             packing: Mutex::default(),
+            arriving: Mutex::default(),
             held,
             nodes: OnceLock::new(),
             resolved: ResolvedImages::default(),
@@ -116,6 +135,7 @@ impl ImageStore {
         }
         store.recover()?;
         store.collect()?;
+        store.delete_abandoned_layers(SystemTime::now());
         Ok(store)
     }
 
@@ -303,16 +323,7 @@ impl ImageStore {
     /// # Errors
     /// No image matches, or the name is malformed or contains a digest.
     pub fn tag(&self, source: &str, target: &str) -> Result<()> {
-        if let Some((repository, _)) = target.split_once(':')
-            && DIGEST_ALGORITHMS.contains(&repository)
-        {
-            let why = "refusing to create an ambiguous tag using digest algorithm as name";
-            return Err(ImageError::Rejected(why.to_owned()));
-        }
-        let target = Reference::parse(target)?;
-        if target.digest.is_some() {
-            return Err(ImageError::Rejected("refusing to create a tag with a digest reference".to_owned()));
-        }
+        let target = tag_of(target)?;
         self.change(|index| {
             let id = index.find(source)?;
             // A name stands for all of its platforms.

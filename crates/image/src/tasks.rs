@@ -39,6 +39,14 @@ fn scope(options: &RegistryOptions, image: &Reference) -> String {
     if options.mirrors_of(&image.registry).is_empty() { image.registry.clone() } else { image.to_string() }
 }
 
+/// Adds the next step to the error of a pull if the image may exist only on the user's computer: its name has no registry and no digest.
+fn with_advice(error: String, image: &Reference) -> String {
+    if image.registry != "docker.io" || image.digest.is_some() {
+        return error;
+    }
+    format!("{error}; if the image is only on your computer, run 'skep image send {image}' there and deploy again")
+}
+
 impl HostImages {
     /// Uses the images of a store.
     #[must_use]
@@ -126,7 +134,8 @@ impl TaskImages for HostImages {
     async fn pull(&self, reference: &str, auth: RegistryAuth) -> Result<()> {
         let turn = self.turn(reference);
         let _turn = turn.lock().await;
-        let scope = scope(&self.store.options(), &Reference::parse(reference).map_err(ImageError::from)?.with_default_tag());
+        let name = Reference::parse(reference).map_err(ImageError::from)?.with_default_tag();
+        let scope = scope(&self.store.options(), &name);
         lock(&self.unreachable).retain(|_, (since, _)| since.elapsed() < FAILURE_REUSED);
         let earlier = lock(&self.unreachable).get(&scope).map(|(_, error)| error.clone());
         let error = match earlier {
@@ -134,6 +143,9 @@ impl TaskImages for HostImages {
             Some(error) => error,
             None => match self.pull_from_registry(reference, &auth).await {
                 Ok(()) => return Ok(()),
+                Err(error @ (ImageError::PullDenied(_) | ImageError::ManifestUnknown(_))) => {
+                    return Err(ControlError::new(Code::Internal, with_advice(error.brief(), &name)));
+                }
                 Err(error) if !error.is_unreachable() => return Err(ControlError::new(Code::Internal, error.brief())),
                 Err(error) => {
                     lock(&self.unreachable).insert(scope, (Instant::now(), error.brief()));
@@ -146,7 +158,7 @@ impl TaskImages for HostImages {
                 tracing::info!(image = reference, "images: the registry does not answer; another node sent the image");
                 Ok(())
             }
-            Ok(false) => Err(ControlError::new(Code::Internal, error)),
+            Ok(false) => Err(ControlError::new(Code::Internal, with_advice(error, &name))),
             Err(other) => Err(ControlError::new(Code::Internal, format!("{error}; from another node: {}", other.brief()))),
         }
     }
@@ -165,6 +177,13 @@ impl TaskImages for HostImages {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_images_without_registry_and_digest_may_be_on_the_laptop() {
+        let advice = |image: &str| with_advice("denied".to_owned(), &Reference::parse(image).expect(image).with_default_tag());
+        assert!(advice("api").contains("run 'skep image send api:latest'"), "{}", advice("api"));
+        assert_eq!([advice("quay.io/api:1"), advice(&format!("api@sha256:{}", "0".repeat(64)))], ["denied", "denied"]);
+    }
 
     #[test]
     fn a_silent_registry_does_not_affect_other_images_of_its_mirrors() {
