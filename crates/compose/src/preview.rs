@@ -1,7 +1,10 @@
 //! Changes a project for a preview: a second stack from the same files, which must not touch the first one.
 
+mod traefik;
+
 use std::collections::BTreeMap;
 
+use self::traefik::TraefikNames;
 use crate::load::Project;
 use crate::node::{Map, Value, YamlNode, mapping};
 use crate::report::{FileErrors, ProblemReport, SourcePosition};
@@ -21,7 +24,8 @@ impl Project {
     /// names of the new stack. Returns the objects outside of the stack that the services share with others.
     ///
     /// # Errors
-    /// Returns the position of each shared object, unless `with_external` permits them.
+    /// Returns the position of each shared object, unless `with_external` permits them, and of each rule for Traefik that does not
+    /// list its host names.
     pub fn make_preview(&mut self, prefix: &str, with_external: bool) -> Result<Vec<String>, FileErrors> {
         let shared = shared_objects(&self.root);
         if !with_external {
@@ -42,6 +46,7 @@ impl Project {
             }
         }
         children(root, "services").for_each(|service| change_service(service, prefix));
+        change_traefik(root, prefix)?;
         Ok(shared.into_values().collect())
     }
 }
@@ -108,6 +113,25 @@ fn with_prefix(hosts: &str, prefix: &str) -> String {
         None => format!("{prefix}.{host}"),
     };
     hosts.split(',').map(|host| change(host.trim())).collect::<Vec<_>>().join(",")
+}
+
+/// Changes Traefik's labels, which belong to services or to their containers.
+fn change_traefik(root: &mut Map, prefix: &str) -> Result<(), FileErrors> {
+    let mut all: Vec<&mut Map> = Vec::new();
+    for (key, entry) in children(root, "services").filter_map(YamlNode::map_mut).flatten() {
+        let labels = match key.as_str() {
+            "labels" => Some(entry),
+            "deploy" => entry.node.map_mut().and_then(|deploy| deploy.get_mut("labels")),
+            _ => None,
+        };
+        all.extend(labels.and_then(|labels| labels.node.map_mut()));
+    }
+    let names = TraefikNames::new(prefix, all.iter().flat_map(|labels| labels.keys()));
+    let mut report = ProblemReport::default();
+    for labels in all {
+        names.change(labels, &mut report);
+    }
+    report.finish().map(drop)
 }
 
 fn change_service(service: &mut YamlNode, prefix: &str) {
@@ -207,6 +231,49 @@ secrets: {pw: {name: shared, file: pw}}
         for (service, replicas) in [("web", 1), ("agent", 1), ("off", 0)] {
             assert_eq!(bodies[service]["Mode"], json!({"Replicated": {"Replicas": replicas}}), "{service}");
         }
+    }
+
+    #[test]
+    fn labels_for_traefik_get_their_own_hosts_and_names() {
+        let text = "
+services:
+  web:
+    image: i
+    deploy:
+      labels:
+        - traefik.http.routers.web.rule=Host(`a.test`)
+        - traefik.http.routers.web.service=Web@swarm
+        - traefik.http.routers.web.middlewares=auth, redirect,auth@file
+        - traefik.http.routers.web.tls.domains[0].main=a.test
+        - traefik.http.services.web.loadbalancer.server.port=80
+        - traefik.frontend.rule=Host:a.test
+        - traefik.backend=web
+        - traefik.docker.network=public
+  other: {image: i, deploy: {labels: {traefik.http.middlewares.auth.basicauth.users: 'a:b'}}}
+  off: {image: i, deploy: {labels: {traefik.enable: false, traefik.http.routers.off.rule: 'PathPrefix(`/`)'}}}
+";
+        let mut changed = project(text);
+        changed.make_preview("pr-1", false).unwrap();
+        let stack = changed.stack("shop-pr-1", &Memory(text)).unwrap();
+        let labels = |key: &str| &stack.services.iter().find(|service| service.key == key).unwrap().body["Labels"];
+        for (key, value) in [
+            ("http.routers.pr-1-web.rule", "Host(`pr-1.a.test`)"),
+            ("http.routers.pr-1-web.service", "pr-1-Web@swarm"),
+            ("http.routers.pr-1-web.middlewares", "pr-1-auth,redirect,auth@file"),
+            ("http.routers.pr-1-web.tls.domains[0].main", "pr-1.a.test"),
+            ("http.services.pr-1-web.loadbalancer.server.port", "80"),
+            ("frontend.rule", "Host:pr-1.a.test"),
+            ("backend", "pr-1-web"),
+            ("docker.network", "public"),
+        ] {
+            assert_eq!(labels("web")[format!("traefik.{key}")], value, "{key}");
+        }
+        assert!(labels("web")["traefik.http.routers.web.rule"].is_null());
+        assert_eq!(labels("other")["traefik.http.middlewares.pr-1-auth.basicauth.users"], "a:b");
+
+        let text = "services: {web: {image: i, labels: {traefik.http.routers.web.rule: 'HostRegexp(`.+`)'}}}";
+        let errors = project(text).make_preview("pr-1", true).unwrap_err();
+        assert!(errors.list[0].text.starts_with("the rule traefik.http.routers.web.rule cannot get the host names"));
     }
 
     #[test]

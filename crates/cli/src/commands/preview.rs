@@ -7,7 +7,7 @@ use skep_units::date::{Moment, parse, span};
 
 use super::FORMAT;
 use super::stack::plan::{EXPIRES, NAMESPACE};
-use super::up::address::addresses;
+use super::up::address::{add_traefik_hosts, addresses};
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::grammar::{Arity, Command, Matches};
@@ -64,7 +64,10 @@ fn rows(services: &[Value], node: &str, now: Moment) -> Vec<Value> {
 
 async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
-    let services = client.call("GET", &query("/services", &[("filters", &filter("label", &[EXPIRES]))]), None).await?;
+    let mut services = client.call("GET", &query("/services", &[("filters", &filter("label", &[EXPIRES]))]), None).await?;
+    if let Some(services) = services.as_array_mut() {
+        add_traefik_hosts(app, services).await;
+    }
     let info = client.call("GET", "/info", None).await?;
     // The end was calculated with the clock of a manager.
     let now = parse(text(&info["SystemTime"])).unwrap_or_else(now);

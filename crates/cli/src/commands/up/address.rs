@@ -72,6 +72,28 @@ pub(crate) async fn services(client: &Client, stack: &str) -> Result<Vec<Value>,
     Ok(services.as_array().cloned().unwrap_or_default())
 }
 
+/// Gives services the label `skep.host` with the host names that the managers have found in their labels for Traefik.
+pub(crate) async fn add_traefik_hosts(app: &App, services: &mut [Value]) {
+    let uses_traefik = |service: &&mut Value| {
+        let labels = &service["Spec"]["Labels"];
+        let mut keys = labels.as_object().into_iter().flatten().map(|(key, _)| key.to_ascii_lowercase());
+        labels["skep.host"].is_null() && keys.any(|key| key.starts_with("traefik."))
+    };
+    let services: Vec<&mut Value> = services.iter_mut().filter(uses_traefik).collect();
+    if services.is_empty() {
+        return;
+    }
+    // Older managers have no host names.
+    let Ok(entry) = app.unversioned().call("GET", "/skep/v1/entry", None).await else { return };
+    for service in services {
+        let own = entry["Hosts"].as_array().into_iter().flatten().filter(|host| host["Service"] == service["Spec"]["Name"]);
+        let hosts: Vec<String> = own.map(|host| format!("{}{}", text(&host["Host"]), text(&host["Path"]))).collect();
+        if !hosts.is_empty() {
+            service["Spec"]["Labels"]["skep.host"] = hosts.join(",").into();
+        }
+    }
+}
+
 /// Requests all addresses, several at a time.
 pub(super) async fn check_all(app: &App, addresses: Vec<ServiceAddress>) -> Vec<CheckedAddress> {
     let check = |address: ServiceAddress| async move {
