@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use tokio::sync::OnceCell;
 
 use crate::advice;
-use crate::client::{Client, ClientError, ClientTls, DaemonAddress, ErrorStyle};
+use crate::client::{Client, ClientError, ClientTls, DaemonAddress, ErrorStyle, SharedLogin};
 use crate::commands::TREE;
 use crate::config::{self, ClientConfig, context};
 use crate::grammar::read::{self, ParseError};
@@ -22,6 +22,8 @@ pub const DOCKER_VERSION: &str = "28.2.2";
 /// Socket of a local daemon.
 const SKEP_SOCKET: &str = "/run/skep/docker.sock";
 const DOCKER_SOCKET: &str = "/var/run/docker.sock";
+/// Commands that open many connections, and therefore log in only once over SSH.
+const ONE_LOGIN: [&str; 2] = ["up", "image send"];
 
 /// Global flags, given before the command.
 pub const GLOBALS: &str = "
@@ -159,6 +161,18 @@ impl App {
     pub fn at_node(&self, node: &str) -> Self {
         let manager = Box::new(self.unversioned.clone());
         Self::new(&self.program, self.config.clone(), DaemonAddress::Network { manager, node: node.to_owned() })
+    }
+
+    /// Returns the same state for the engine at an address, by default for that of this computer.
+    ///
+    /// # Errors
+    /// Fails if the address is invalid.
+    pub fn at_engine(&self, address: Option<&str>) -> Result<Self, Failure> {
+        let endpoint = match address {
+            Some(address) => DaemonAddress::parse(address, None)?,
+            None => local_endpoint(&self.program, None)?,
+        };
+        Ok(Self::new(&self.program, self.config.clone(), endpoint))
     }
 
     /// Returns an API client for the newest version that client and daemon support. The first call requests the
@@ -442,12 +456,16 @@ fn run(program: &str, words: &[String]) -> Result<u8, Failure> {
     if let Some(warning) = warning {
         warn(&warning);
     }
-    let (endpoint, context) = match endpoint(program, &globals, &config) {
+    let (mut endpoint, context) = match endpoint(program, &globals, &config) {
         // The `context` commands must work even if the current context is invalid.
         Err(_) if path.starts_with("context ") => (local_endpoint(program, None)?, context_name(&globals, &config)),
         found => found?,
     };
     log::debug(format_args!("context {context}, daemon {endpoint}"));
+    let _login = match &mut endpoint {
+        DaemonAddress::Ssh(address) if ONE_LOGIN.contains(&path.as_str()) => SharedLogin::start(address),
+        _ => None,
+    };
     let mut app = App::new(program, config, endpoint);
     app.context = context;
     let runtime = tokio::runtime::Builder::new_current_thread()

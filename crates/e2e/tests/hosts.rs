@@ -1,5 +1,7 @@
 //! `skep host`: machines that only have an SSH server become nodes, are upgraded, and are removed.
 
+#[path = "hosts/laptop.rs"]
+mod laptop;
 #[path = "docs/page.rs"]
 mod page;
 #[path = "docs/servers.rs"]

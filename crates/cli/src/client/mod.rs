@@ -6,6 +6,7 @@
 mod body;
 pub mod connect;
 mod error;
+mod login;
 mod ssh;
 pub mod stream;
 mod tls;
@@ -22,11 +23,13 @@ use hyper::client::conn::http1::SendRequest;
 use hyper::{Method, Request, Response, header};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use tokio::sync::Semaphore;
 
 use crate::log;
 pub(crate) use body::{Counted, Written, written};
 pub use connect::DaemonAddress;
 pub use error::{ClientError, ErrorStyle, NO_LEADER, RequestRefusal};
+pub(crate) use login::SharedLogin;
 pub use ssh::SshAddress;
 pub use stream::{RawConnection, ResponseStream};
 pub use tls::ClientTls;
@@ -41,10 +44,13 @@ const MAX_IDLE: Duration = Duration::from_secs(15);
 /// Maximum number of attempts to update an object that the swarm modifies at the same time. The swarm records only a
 /// few states, each of them once.
 pub const MAX_ATTEMPTS: u32 = 5;
+/// Max idle connections, and max simultaneous requests over a shared SSH login. OpenSSH's server permits ten sessions for each login.
+/// The others are left for streams, and for sessions that are just ending.
+const MAX_CONNECTIONS: usize = 4;
 
 type RequestSender = SendRequest<UnsyncBoxBody<Bytes, std::io::Error>>;
-/// An open connection without a request, and the time of the last one.
-type IdleConnection = Arc<Mutex<Option<(RequestSender, tokio::time::Instant)>>>;
+/// Open connections without a request, each with the time of its last one.
+type IdleConnections = Arc<Mutex<Vec<(RequestSender, tokio::time::Instant)>>>;
 
 /// Client of a daemon's API.
 #[derive(Clone)]
@@ -56,8 +62,10 @@ pub struct Client {
     headers: Vec<(String, String)>,
     /// Program whose error texts are used.
     program: ErrorStyle,
-    /// Connection for the next request, if connections are reused.
-    idle: Option<IdleConnection>,
+    /// Connections for the next requests, if connections are reused.
+    idle: Option<IdleConnections>,
+    /// Turns of requests, if their number is limited.
+    turns: Option<Arc<Semaphore>>,
 }
 
 impl std::fmt::Debug for Client {
@@ -88,14 +96,17 @@ impl Client {
             headers: Vec::new(),
             program: ErrorStyle::Docker,
             idle: None,
+            turns: None,
         }
     }
 
     /// Creates a client for commands: no timeout, and one connection for consecutive requests.
     #[must_use]
     pub fn new(endpoint: DaemonAddress, headers: Vec<(String, String)>, program: ErrorStyle) -> Self {
-        let idle = Some(Arc::new(Mutex::new(None)));
-        Self { endpoint: Arc::new(endpoint), prefix: String::new(), timeout: None, headers, program, idle }
+        let idle = Some(Arc::default());
+        let shares_login = matches!(&endpoint, DaemonAddress::Ssh(address) if address.shares_login());
+        let turns = shares_login.then(|| Arc::new(Semaphore::new(MAX_CONNECTIONS)));
+        Self { endpoint: Arc::new(endpoint), prefix: String::new(), timeout: None, headers, program, idle, turns }
     }
 
     /// Returns a client for a version of the API, such as `1.50`.
@@ -302,7 +313,10 @@ impl Client {
         if let Some(idle) = &self.idle
             && let Ok(mut idle) = idle.lock()
         {
-            *idle = Some((sender, tokio::time::Instant::now()));
+            idle.retain(|(_, since)| since.elapsed() < MAX_IDLE);
+            if idle.len() < MAX_CONNECTIONS {
+                idle.push((sender, tokio::time::Instant::now()));
+            }
         }
     }
 
@@ -316,13 +330,11 @@ impl Client {
     }
 
     async fn sender(&self) -> Result<RequestSender, ClientError> {
-        let kept =
-            self.idle.as_ref().and_then(|connection| connection.lock().ok().and_then(|mut connection| connection.take()));
-        if let Some((mut sender, since)) = kept
-            && since.elapsed() < MAX_IDLE
-            && sender.ready().await.is_ok()
-        {
-            return Ok(sender);
+        let kept = || self.idle.as_ref()?.lock().ok()?.pop();
+        while let Some((mut sender, since)) = kept() {
+            if since.elapsed() < MAX_IDLE && sender.ready().await.is_ok() {
+                return Ok(sender);
+            }
         }
         let stream = self.endpoint.connect().await.map_err(|e| self.unreachable(&e))?;
         let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
@@ -374,6 +386,11 @@ impl Client {
 
     async fn send_and_read(&self, head: RequestHead<'_>, body: Bytes) -> Result<Bytes, ClientError> {
         let source = self.source(head.method, head.path);
+        let _turn = match &self.turns {
+            // The semaphore is never closed.
+            Some(turns) => turns.acquire().await.ok(),
+            None => None,
+        };
         let exchange = async {
             let (response, sender) = self.request(head, full(body)).await?;
             let read = Limited::new(response.into_body(), MAX_ANSWER).collect().await;

@@ -22,6 +22,8 @@ pub struct SshAddress {
     socket: Option<String>,
     /// Connection of another `ssh` process to use, if there is one.
     shared: Option<SharedConnection>,
+    /// Control socket through which the connections of this command share a login.
+    login: Option<PathBuf>,
 }
 
 /// Connection of a running `ssh` process, for commands that set up hosts.
@@ -95,6 +97,7 @@ impl SshAddress {
             port,
             socket: (path.len() > 1).then(|| path.to_owned()),
             shared: None,
+            login: None,
         })
     }
 
@@ -106,6 +109,16 @@ impl SshAddress {
     /// Returns the same address for the connection of a running `ssh` process with this control socket.
     pub(crate) fn shared(&self, control: &Path) -> Self {
         Self { shared: Some(SharedConnection { control: control.to_owned(), sudo: false }), ..self.clone() }
+    }
+
+    /// Lets the first connection provide its login to the others, through a new control socket.
+    pub(super) fn share_login(&mut self, control: PathBuf) {
+        self.login = Some(control);
+    }
+
+    /// True if all connections are sessions of one login.
+    pub(super) fn shares_login(&self) -> bool {
+        self.login.is_some()
     }
 
     /// Returns the same address for a user who needs `sudo`. Only for shared connections.
@@ -123,6 +136,12 @@ impl SshAddress {
         }
         if let Some(user) = &self.user {
             command.arg("-l").arg(user);
+        }
+        if let Some(control) = &self.login {
+            // The login has no session during a local build. It is closed explicitly, so the time is only an upper limit.
+            command.args(["-o", "ControlMaster=auto", "-o", "ControlPersist=1h", "-S"]).arg(control);
+            // A lost network must not block the command forever.
+            command.args(["-o", "ServerAliveInterval=15", "-o", "ServerAliveCountMax=4"]);
         }
         if let Some(shared) = &self.shared {
             command.args(["-o", "ControlMaster=no", "-o", "BatchMode=yes", "-S"]).arg(&shared.control);

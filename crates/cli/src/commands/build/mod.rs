@@ -67,10 +67,15 @@ pub(super) const GROUP: Command = Command::group(
 )
 .alias(&["buildx"]);
 
+/// True if the daemon is Skep.
+pub(super) async fn is_skep(app: &App) -> Result<bool, Failure> {
+    let version = app.client().await?.call("GET", "/version", None).await?;
+    Ok(version["Platform"]["Name"].as_str().is_some_and(|name| name.starts_with("Skep ")))
+}
+
 /// Fails if the daemon is not Skep, because other daemons do not report events.
 async fn check_daemon(app: &App) -> Result<(), Failure> {
-    let version = app.client().await?.call("GET", "/version", None).await?;
-    if version["Platform"]["Name"].as_str().is_some_and(|name| name.starts_with("Skep ")) {
+    if is_skep(app).await? {
         return Ok(());
     }
     let host = app.unversioned().host();

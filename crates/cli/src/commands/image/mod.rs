@@ -1,8 +1,10 @@
 //! The `image` commands and their top-level forms: `images`, `pull`, `rmi` and others.
 
+mod export;
 mod ls;
 pub mod manifest;
 pub mod pull;
+pub(super) mod send;
 mod show;
 mod swarm;
 
@@ -157,6 +159,15 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(swarm::fetch(a, m)),
         )
         .with_examples(&["image fetch api:1"]),
+        Command::new(
+            "send",
+            "[OPTIONS] NAME[:TAG]",
+            "Send an image from the engine on this computer to the swarm, without a registry",
+            Arity::Exactly(1),
+            &["--from string Address of the engine with the image (default: Skep or Docker on this computer)"],
+            |a, m| Box::pin(send::command(a, m)),
+        )
+        .with_examples(&["image send api:1", "image send --from unix:///run/user/1000/docker.sock api:1"]),
         PUSH,
         LOAD_CMD,
         IMPORT_CMD,

@@ -3,6 +3,7 @@
 //! Every step can be repeated: after an error or an interruption, the same command completes the rest.
 
 pub(super) mod address;
+mod build;
 mod files;
 mod plan;
 mod preview;
@@ -13,7 +14,7 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 use serde_json::Value;
-use skep_compose::{ServiceBuild, Stack};
+use skep_compose::Stack;
 
 use self::address::CheckedAddress;
 use self::plan::StackChange;
@@ -25,15 +26,16 @@ use super::stack::image::Resolve;
 use super::stack::source;
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
-use crate::output::human::short_id;
 use crate::output::{print, warn};
 use crate::terminal::confirm;
 
 const FLAGS: &str = "
+    --build-here bool Build with Docker or Skep on this computer, and send the missing layers
     --down bool Remove the stack. Its volumes stay, except for those of a preview
     --dry-run bool Build and change nothing. Exit code 2 if there is something to change
     -f --file strings* Path to a Compose file (default: compose.yaml here or in a parent directory)
     --for string Time after which the preview ends, such as 12h (default 3d, at most 30d)
+    --from string Address of the engine for --build-here
     --no-build bool Use the images of the last build
     --preview string Deploy a second stack with this name, which ends on its own
     --with-external bool Let the preview use external secrets, configs, networks and volumes
@@ -53,6 +55,7 @@ pub(super) const UP: Command = Command::new(
     "up",
     "up -f compose.yaml -f production.yaml shop",
     "up --preview pr-42 --for 3d",
+    "up --build-here",
     "up --dry-run",
     "up --down",
 ]);
@@ -63,6 +66,7 @@ const HAS_CHANGES: u8 = 2;
 const LOG_LINES: &str = "20";
 
 async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    build::check_options(matches)?;
     let preview = PreviewRequest::read(matches)?;
     let mut files = files::find(matches.list("file"), |path| path.is_file())?;
     if preview.is_some() {
@@ -86,7 +90,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     for object in shared {
         print(&format!("{name} shares {object} with others\n"))?;
     }
-    let outdated = build(app, matches, &builds).await?;
+    let outdated = build::all(app, matches, &builds).await?;
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
     if let Some(preview) = &preview {
@@ -103,18 +107,6 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         print(&preview.summary(&name, end, &program(app)))?;
     }
     Ok(0)
-}
-
-/// Builds the images. With `--dry-run`, returns those that a build would replace.
-async fn build(app: &App, matches: &Matches, builds: &[ServiceBuild]) -> Result<Vec<String>, Failure> {
-    if matches.on("no-build") {
-        return Ok(Vec::new());
-    }
-    if matches.on("dry-run") {
-        return sources::outdated(app, builds).await;
-    }
-    build_all(app, builds).await?;
-    Ok(Vec::new())
 }
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
@@ -171,23 +163,6 @@ async fn check_manager(app: &App) -> Result<Value, Failure> {
     }
 }
 
-/// Builds all images, one after the other: they share the cache and the processors of the manager.
-async fn build_all(app: &App, builds: &[ServiceBuild]) -> Result<(), Failure> {
-    for build in builds {
-        let ServiceBuild { service, image, context, .. } = build;
-        let before = sources::image_id(app, image).await?;
-        print(&format!("Building {service} from {context}\n"))?;
-        let words = [&build.options[..], std::slice::from_ref(context)].concat();
-        let built = super::build::image(app, &words, build.dockerfile.as_deref()).await;
-        let built = built.map_err(|e| {
-            Failure::new(format!("{}\n{}: service {service} cannot be built. Nothing was deployed", e.message, build.position))
-        })?;
-        let result = if before.as_ref() == Some(&built) { "is unchanged" } else { "is new" };
-        print(&format!("Image {image} {result} ({})\n", short_id(&built)))?;
-    }
-    Ok(())
-}
-
 /// Asks before a change that takes something away. Without a terminal, there is no one to ask.
 fn ask(change: &StackChange) -> Result<(), Failure> {
     let risks = change.risks();
@@ -215,7 +190,8 @@ async fn wait(app: &App, changed: Vec<(String, String)>) -> Result<(), Failure> 
 
 /// Requests the addresses of the stack once, and shows the results. A service that does not answer is no error of the deploy.
 async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>, node: &str) -> Result<(), Failure> {
-    let services = address::services(app.client().await?, stack).await?;
+    let mut services = address::services(app.client().await?, stack).await?;
+    address::add_traefik_hosts(app, &mut services).await;
     let checked = address::check_all(app, address::addresses(&services, node)).await;
     print(&address::report(&checked, node, preview.map(|preview| preview.name.as_str())))?;
     let uncertified: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::uncertified_service).collect();

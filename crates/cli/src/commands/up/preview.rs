@@ -26,8 +26,8 @@ const DEFAULT_LIFETIME: Duration = Duration::from_secs(3 * 24 * 3600);
 const MAX_DAYS: u64 = 30;
 /// Max length of a name. The names of services contain it, and have at most 63 characters.
 const MAX_NAME: usize = 30;
-/// Max nodes that are asked at the same time to remove volumes.
-const PARALLEL: usize = 16;
+/// Max nodes that are asked at the same time to remove volumes. Each takes one of the ten sessions of an SSH login.
+const PARALLEL: usize = 4;
 /// Time for the containers of removed services to disappear. Their volumes are in use until then.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(30);
 /// Interval at which the nodes are asked again.

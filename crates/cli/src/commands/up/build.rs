@@ -1,0 +1,89 @@
+//! Builds the images of a Compose file: on the manager, or with `--build-here` on this computer.
+
+use std::process::Stdio;
+
+use skep_compose::ServiceBuild;
+use tokio::io::AsyncWriteExt;
+
+use super::sources;
+use crate::app::{App, Failure};
+use crate::commands::build;
+use crate::commands::image::send;
+use crate::grammar::Matches;
+use crate::output::human::{cause, short_id};
+use crate::output::print;
+
+/// Rejects options that contradict each other.
+pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
+    if matches.given("from") && !matches.on("build-here") {
+        return Err(Failure::new("--from needs --build-here"));
+    }
+    if matches.on("build-here") && matches.on("no-build") {
+        return Err(Failure::new("conflicting options: cannot specify both --build-here and --no-build"));
+    }
+    Ok(())
+}
+
+/// Builds the images, one after the other: they share the cache and the processors. With `--dry-run`, returns those that a build would
+/// replace.
+pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -> Result<Vec<String>, Failure> {
+    if matches.on("no-build") || builds.is_empty() {
+        return Ok(Vec::new());
+    }
+    if matches.on("dry-run") {
+        return sources::outdated(app, builds).await;
+    }
+    let engine = match matches.on("build-here") {
+        true => Some(send::local_engine(app, matches.text("from")).await?),
+        false => None,
+    };
+    for build in builds {
+        let ServiceBuild { service, image, context, position, .. } = build;
+        let failed = |what: &str, e: Failure| {
+            Failure::new(format!("{}\n{position}: service {service} cannot be {what}. Nothing was deployed", e.message))
+        };
+        let before = sources::image_id(app, image).await?;
+        print(&format!("Building {service} from {context}\n"))?;
+        let built = match &engine {
+            None => with_skep(app, build).await.map_err(|e| failed("built", e))?,
+            Some(engine) => {
+                with_any(engine, build).await.map_err(|e| failed("built", e))?;
+                send::send(engine, app, image).await.map_err(|e| failed("sent", e))?
+            }
+        };
+        let result = if before.as_ref() == Some(&built) { "is unchanged" } else { "is new" };
+        print(&format!("Image {image} {result} ({})\n", short_id(&built)))?;
+    }
+    Ok(Vec::new())
+}
+
+/// Returns the ID of the image.
+async fn with_skep(app: &App, build: &ServiceBuild) -> Result<String, Failure> {
+    let words = [&build.options[..], std::slice::from_ref(&build.context)].concat();
+    build::image(app, &words, build.dockerfile.as_deref()).await
+}
+
+/// Builds with Skep or Docker. Docker's daemon needs its own client, which has the same options.
+async fn with_any(engine: &App, build: &ServiceBuild) -> Result<(), Failure> {
+    if build::is_skep(engine).await? {
+        return with_skep(engine, build).await.map(drop);
+    }
+    let mut docker = tokio::process::Command::new("docker");
+    docker
+        .env("DOCKER_HOST", engine.unversioned().host())
+        .env("DOCKER_CONFIG", &engine.config.dir)
+        .env_remove("DOCKER_CONTEXT");
+    docker.arg("build").args(&build.options);
+    if build.dockerfile.is_some() {
+        docker.args(["--file", "-"]);
+    }
+    let failed =
+        |e: std::io::Error| Failure::new(format!("run docker build: {}: the local Docker needs its client", cause(&e)));
+    let mut child = docker.arg(&build.context).stdin(Stdio::piped()).kill_on_drop(true).spawn().map_err(failed)?;
+    if let Some(mut input) = child.stdin.take() {
+        // A client that fails does not read its input, and prints the cause.
+        let _ = input.write_all(build.dockerfile.as_deref().unwrap_or_default().as_bytes()).await;
+    }
+    let status = child.wait().await.map_err(failed)?;
+    if status.success() { Ok(()) } else { Err(Failure::new(format!("docker build ended with {status}"))) }
+}
