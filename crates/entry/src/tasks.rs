@@ -4,8 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use hyper::body::Incoming;
@@ -38,6 +38,9 @@ const KEPT: Duration = Duration::from_secs(50);
 const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(15), Duration::from_secs(5), 3);
 /// Timeout in ms for data that the task's host does not acknowledge.
 const UNACKNOWLEDGED: u32 = 30_000;
+/// The same for a request that can be repeated, after its task was removed. The host of a stopping task acknowledges at once. If the task
+/// was removed because its host is lost, the request goes to another task much earlier.
+const UNACKNOWLEDGED_AFTER_REMOVAL: u32 = 1000;
 
 /// Identifies a task's port in consecutive configurations. The ID of the task distinguishes it from an earlier one with the same
 /// address.
@@ -58,17 +61,43 @@ struct Links {
     idle: Vec<Link>,
     /// The HTTP/2 connection, which carries all requests, and its last use.
     shared: Option<(http2::SendRequest<RequestBody>, Instant)>,
+    /// All HTTP/1.1 connections, including closed ones that have not been sorted out yet.
+    all: Vec<Weak<LinkState>>,
     excluded_until: Option<Instant>,
     /// The task gets no more requests.
     is_removed: bool,
+}
+
+impl Links {
+    fn add(&mut self, state: &Arc<LinkState>) {
+        // Only before the list would grow, so that the cost for each connection is constant.
+        if self.all.len() == self.all.capacity() {
+            self.all.retain(|state| state.strong_count() > 0);
+            self.all.reserve(self.all.len());
+        }
+        self.all.push(Arc::downgrade(state));
+    }
 }
 
 /// An HTTP/1.1 connection.
 #[derive(Debug)]
 struct Link {
     sender: http1::SendRequest<RequestBody>,
-    has_answer: Arc<AtomicBool>,
+    state: Arc<LinkState>,
     last_used: Instant,
+}
+
+/// State that the stream of an HTTP/1.1 connection shares with its requests.
+#[derive(Debug, Default)]
+struct LinkState {
+    /// The task has sent at least one byte since the current request began.
+    has_answer: AtomicBool,
+    /// The current request may be sent again if it gets no answer.
+    may_repeat: AtomicBool,
+    /// The task was removed, and the stream has not reacted yet.
+    is_removed: AtomicBool,
+    /// Wakes the stream.
+    waker: OnceLock<Waker>,
 }
 
 /// A request that was not answered.
@@ -107,6 +136,10 @@ impl Task {
         links.is_removed = true;
         links.idle.clear();
         links.shared = None;
+        for state in links.all.drain(..).filter_map(|state| state.upgrade()) {
+            state.is_removed.store(true, Ordering::SeqCst);
+            state.waker.get().into_iter().for_each(Waker::wake_by_ref);
+        }
     }
 
     /// Closes connections that have been idle for a long time.
@@ -164,12 +197,13 @@ impl Task {
     }
 
     async fn open(&self) -> io::Result<Link> {
-        let has_answer = Arc::new(AtomicBool::new(false));
-        let stream = ObservedStream { stream: self.connect().await?, has_answer: Arc::clone(&has_answer) };
+        let state = Arc::<LinkState>::default();
+        let stream = ObservedStream { stream: self.connect().await?, state: Arc::clone(&state) };
+        self.links().add(&state);
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         // Errors also reach the requests.
         tokio::spawn(async move { connection.with_upgrades().await.ok() });
-        Ok(Link { sender, has_answer, last_used: Instant::now() })
+        Ok(Link { sender, state, last_used: Instant::now() })
     }
 
     async fn send_http1(
@@ -187,7 +221,8 @@ impl Task {
                 Err(e) => return Err(unsent(request, e.to_string())),
             },
         };
-        link.has_answer.store(false, Ordering::Relaxed);
+        link.state.has_answer.store(false, Ordering::Relaxed);
+        link.state.may_repeat.store(is_repeatable && is_reused, Ordering::Relaxed);
         match link.sender.try_send_request(request).await {
             Ok(response) => {
                 tokio::spawn(keep(Arc::downgrade(self), link));
@@ -195,7 +230,7 @@ impl Task {
             }
             Err(mut e) => {
                 let request = e.take_message();
-                let has_answer = link.has_answer.load(Ordering::Relaxed);
+                let has_answer = link.state.has_answer.load(Ordering::Relaxed);
                 let attempt = Attempt { is_sent: request.is_none(), is_reused, has_answer, is_repeatable };
                 Err(Box::new(SendError { request, attempt, cause: chain(e.error()) }))
             }
@@ -295,20 +330,35 @@ impl Drop for BusyTask {
     }
 }
 
-/// Records whether the task has sent anything.
+/// Records whether the task has sent anything, and shortens the wait for a task that was removed.
 #[derive(Debug)]
 struct ObservedStream {
     stream: TcpStream,
-    has_answer: Arc<AtomicBool>,
+    state: Arc<LinkState>,
+}
+
+impl ObservedStream {
+    /// Applies [`UNACKNOWLEDGED_AFTER_REMOVAL`]. The kernel checks it when it would repeat the request's packet the next time.
+    fn notice_removal(&self, cx: &Context<'_>) -> io::Result<()> {
+        let state = &self.state;
+        // One task of the runtime polls the connection for as long as it carries HTTP.
+        state.waker.get_or_init(|| cx.waker().clone());
+        let is_waiting = state.may_repeat.load(Ordering::Relaxed) && !state.has_answer.load(Ordering::Relaxed);
+        if is_waiting && state.is_removed.swap(false, Ordering::SeqCst) {
+            sockopt::set_tcp_user_timeout(&self.stream, UNACKNOWLEDGED_AFTER_REMOVAL)?;
+        }
+        Ok(())
+    }
 }
 
 impl AsyncRead for ObservedStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        this.notice_removal(cx)?;
         let before = buf.filled().len();
         let polled = Pin::new(&mut this.stream).poll_read(cx, buf);
         if buf.filled().len() > before {
-            this.has_answer.store(true, Ordering::Relaxed);
+            this.state.has_answer.store(true, Ordering::Relaxed);
         }
         polled
     }

@@ -1,5 +1,6 @@
 //! Requests to host names while services sleep, tasks and daemons are replaced, and no manager is left.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,6 +11,7 @@ use skep_e2e::testbed::{Testbed, binary};
 use skep_e2e::web::KeptConnection;
 use skep_e2e::{images, that, wait};
 
+use crate::authority::curl;
 use crate::needs;
 
 const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
@@ -111,6 +113,24 @@ fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
         let task = bed.containers("worker1").pop().expect("a task");
         let _ = bed.docker("worker1", &["stop", &task]).ok();
     });
+}
+
+#[test]
+fn requests_for_a_task_on_a_silent_host_go_to_another_task() {
+    needs!();
+    let bed = Testbed::swarm(2, 1);
+    bed.load(images::checked("ws:1", "1"));
+    create(&bed, "--mode global");
+    // Without its knowledge of the lost task, the entry would wait for 30 s.
+    let address = format!("{NAME}:80:{}", bed.address("manager"));
+    let pages = || curl(&["--max-time", "25", "--fail-early", "--fail", "--resolve", &address, "http://app.test/?[1-40]"]);
+    wait("idle connections to both tasks", || {
+        let pages = pages();
+        let tasks: BTreeSet<&str> = pages.out.lines().filter(|line| line.starts_with("Hostname: ")).collect();
+        that(tasks.len() == 2, format!("{pages:?}"))
+    });
+    bed.cut("worker1");
+    assert_eq!(pages().ok().matches("Hostname: ").count(), 40);
 }
 
 #[test]
