@@ -68,6 +68,14 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     assert!(changed.contains("~ service shop_web   image, 2 tasks are replaced"), "{changed}");
     assert_eq!(bed.running("manager", "shop_db"), database);
 
+    // A program that crashes is rolled back, and its log is shown.
+    write("compose.yaml", &FILE.replace("sleep 100000", "sh -c 'echo no luck; exit 1'"));
+    let crashed = up(&bed, &shop, &[]);
+    assert!(crashed.code == 1 && crashed.err.contains("Last lines of shop_db"), "{crashed:?}");
+    assert!(format!("{}{}", crashed.out, crashed.err).contains("no luck"), "{crashed:?}");
+    crashed.fails("shop_db was rolled back and runs its previous version: task: non-zero exit (1)");
+    let database = bed.await_running("manager", "shop_db", 1);
+
     // Removing a service needs an answer, and here is no terminal.
     write("compose.yaml", &FILE.replace("  db:\n", "  other:\n"));
     up(&bed, &shop, &[]).fails("shop_db is no longer in the file and will be removed");
@@ -130,6 +138,12 @@ fn preview_runs_beside_its_stack_and_ends_on_its_own() {
     assert_eq!(bed.running("manager", "shop-pr-1_web").len(), 1);
     let listed = bed.skep("manager", &["preview", "ls"]).ok();
     assert!(listed.contains("https://pr-1.shop.test") && !listed.contains("shop_web"), "{listed}");
+
+    // The same command extends the time, and replaces no task.
+    let task = bed.running("manager", "shop-pr-1_web");
+    let _ = up(&bed, &shop, &["--preview", "pr-1", "--for", "5h"]).ok();
+    assert!(bed.skep("manager", &["preview", "ls"]).ok().contains("in 5 hours"));
+    assert_eq!(bed.running("manager", "shop-pr-1_web"), task);
 
     // `--down` also removes the volumes, on every node.
     let volumes = || bed.skep("manager", &["volume", "ls", "--swarm", "--quiet"]).ok();

@@ -27,6 +27,7 @@ use super::stack::source;
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
+use crate::progress;
 use crate::terminal::confirm;
 
 const FLAGS: &str = "
@@ -128,8 +129,10 @@ async fn deploy(app: &App, matches: &Matches, stack: &Stack, outdated: Vec<Strin
             ask(&change)?;
         }
         let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: true };
+        let before = address::services(app.client().await?, &stack.name).await?;
         let changed = deploy::apply_stack(app, stack, options).await?;
         wait(app, changed).await?;
+        check_rollbacks(app, &stack.name, &before).await?;
     }
     Ok(None)
 }
@@ -186,6 +189,24 @@ async fn wait(app: &App, changed: Vec<(String, String)>) -> Result<(), Failure> 
         show_log(app, name).await;
     }
     Err(failure)
+}
+
+/// Fails if services have returned to their previous version since they were in the state `before`. They run, so waiting for them succeeds.
+async fn check_rollbacks(app: &App, stack: &str, before: &[Value]) -> Result<u8, Failure> {
+    let client = app.client().await?;
+    let mut failures = Vec::new();
+    for service in address::services(client, stack).await? {
+        let (name, status) = (text(&service["Spec"]["Name"]), &service["UpdateStatus"]);
+        let is_old = before.iter().any(|old| old["ID"] == service["ID"] && old["UpdateStatus"] == *status);
+        if status["State"] != "rollback_completed" || is_old {
+            continue;
+        }
+        show_log(app, name).await;
+        let tasks = progress::tasks_of(client, name).await?;
+        let cause = progress::state::latest_error(&tasks).unwrap_or("its new tasks have failed");
+        failures.push(Failure::new(format!("{name} was rolled back and runs its previous version: {cause}")));
+    }
+    Failure::all(failures)
 }
 
 /// Requests the addresses of the stack once, and shows the results. A service that does not answer is no error of the deploy.
