@@ -230,6 +230,29 @@ fn stopped_docker_is_migrated_and_its_volumes_are_moved() {
 }
 
 #[test]
+fn docker_builds_for_a_swarm_and_sends_only_new_layers() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    let Some(docker) = Docker::start(&bed) else { return skip("needs dockerd") };
+    bed.form(1);
+    let (dir, from) = (bed.scratch().join("shop"), docker.host());
+    std::fs::create_dir_all(&dir).expect("a directory");
+    let busybox = images::busybox().expect("busybox");
+    std::fs::write(bed.scratch().join("base.tar"), images::archive(&busybox, "base:1")).expect("written");
+    docker.line(&format!("load -qi {}", bed.scratch().join("base.tar").display()));
+    let service = "services: {web: {scale: 0, build: {context: ., dockerfile_inline: \"FROM base:1\\nCOPY page /\"}}}";
+    std::fs::write(dir.join("compose.yaml"), service).expect("written");
+    std::fs::write(dir.join("page"), "from Docker").expect("written");
+    let mut up = bed.skep_command("manager", &["up", "--build-here", "--from", &from]);
+    let output = Run::of(up.current_dir(&dir).env("DOCKER_BUILDKIT", "0")).ok();
+    assert!(output.contains(": 1 of 2 layers, "), "{output}");
+    let id = "image inspect --format {{.RootFS.Layers}} shop-web";
+    assert_eq!(bed.d("manager", id).ok(), docker.line(id));
+    assert_eq!(bed.d("manager", "run --rm --network none shop-web cat /page").ok(), "from Docker");
+    let base = bed.skep("manager", &["image", "send", "--from", &from, "base:1"]).ok();
+    assert!(base.contains("already has base:1") || base.contains(": 0 of 1 layers"), "{base}");
+}
+
+#[test]
 fn docker_is_migrated_and_replaced() {
     let Some(bed) = Testbed::with_busybox() else { return };
     let Some(docker) = Docker::start(&bed) else { return skip("needs dockerd") };

@@ -93,6 +93,15 @@ fn stack_file_for_traefik_works_unchanged() {
     );
     assert!(!skep(&["secret", "ls"]).ok().contains("users/"), "users do not see the secret");
     check_log(&bed, &authority);
+
+    // A preview gets its own host name, and keeps the password.
+    let preview = skep(&["up", "-f", &file, "--preview", "pr-1", "--with-external", "mon"]).ok();
+    assert!(preview.contains("mon-pr-1_prometheus: https://pr-1.prometheus.test"), "{preview}");
+    assert!(skep(&["preview", "ls"]).ok().contains("https://pr-1.prometheus.test"));
+    wait("the preview to ask for the password", || {
+        let answer = page(&bed, &authority, "worker1", "https://pr-1.prometheus.test/", &[]);
+        that(answer.out.starts_with("HTTP/2 401"), format!("{answer:?}"))
+    });
 }
 
 /// Requests are logged as the label says, and collected from all nodes.
