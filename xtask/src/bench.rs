@@ -5,6 +5,7 @@ mod api;
 mod contest;
 mod control;
 mod engine;
+mod entry;
 mod given;
 mod http;
 mod images;
@@ -57,12 +58,21 @@ pub(crate) const USAGE: &str = "\
                          a stack of 110 services on three hosts, while 16 busy loops use the processors: the longest gap between
                          heartbeats, and hosts that are declared down although they live; needs root
                          --smoke     a debug build, one run, ten services
+  bench entry [PART…] [--binary FILE]
+                         from a Compose file to HTTPS; needs root. Without PART, all parts run:
+                         laptop      time from three fresh hosts to a valid response; an interrupted `image send`
+                         layers      bytes that a node receives after a build that changes 5 MiB
+                         orders      orders and time to a certificate if the leader is killed at each step
+                         cost        processor time for each HTTPS request, beside Caddy and HAProxy
+                         losses      failed requests among 100,000, during three updates and the loss of a host
+                         pulls       bytes from the registry for an image of 1 GB on ten nodes; needs 25 GB of disk
   bench page [--smoke]   the streams of the web page on a swarm with 10,000 tasks: size, delay, processor time; needs root
                          --smoke     a debug build, a few services
   bench plan [--smoke]   the planner alone, up to a million tasks on 10,000 nodes
                          --smoke     a debug build, a hundredth of all
 ";
 pub(crate) use self::control::run as run_control;
+pub(crate) use self::entry::run as run_entry;
 pub(crate) use self::net::run as run_net;
 pub(crate) use self::overload::run as run_overload;
 pub(crate) use self::page::run as run_page;

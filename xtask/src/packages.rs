@@ -31,6 +31,7 @@ const NEEDS: &[Need] = &[
     Need { programs: &["zsh"], packages: &["zsh"], why: "completion in zsh" },
     Need { programs: &["ssh-agent", "ssh-add"], packages: &["openssh-client"], why: "builds with SSH keys" },
     Need { programs: &["curl"], packages: &["curl"], why: "requests to services" },
+    Need { programs: &["openssl"], packages: &["openssl"], why: "certificates of test servers" },
     Need { programs: &["haproxy"], packages: &["haproxy"], why: "a load balancer in front of the routing mesh" },
     Need { programs: &["pebble", "pebble-challtestsrv"], packages: &["pebble"], why: "a certificate authority" },
     Need { programs: &["mariadbd"], packages: &["mariadb-server-core"], why: "an image of a database" },
@@ -39,6 +40,12 @@ const NEEDS: &[Need] = &[
     Need { programs: &["prometheus"], packages: &["prometheus"], why: "service discovery by a monitoring system" },
     Need { programs: &["runc"], packages: &["runc"], why: "another OCI runtime" },
     Need { programs: &["chromium"], packages: &["chromium"], why: "a browser for the web page" },
+];
+
+/// Additional tools for `cargo xtask bench entry`.
+const PROXY_NEEDS: &[Need] = &[
+    Need { programs: &["caddy"], packages: &["caddy"], why: "a proxy to compare with" },
+    Need { programs: &["h2load"], packages: &["nghttp2-client"], why: "many HTTPS requests" },
 ];
 
 /// Tools for building the web page.
@@ -100,6 +107,11 @@ fn satisfied(need: &Need) -> bool {
 /// skipped.
 pub(crate) fn for_tests() -> Result<(), String> {
     provide(NEEDS)
+}
+
+/// Installs missing tools for comparing proxies.
+pub(crate) fn for_proxies() -> Result<(), String> {
+    provide(PROXY_NEEDS)
 }
 
 /// Installs missing tools for building the web page.

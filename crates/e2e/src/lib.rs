@@ -7,6 +7,7 @@
 pub mod chaos;
 pub mod client;
 pub mod disks;
+pub mod entry;
 pub mod images;
 pub mod live;
 pub mod load;

@@ -32,7 +32,8 @@ impl KeptConnection {
             None => (BufReader::new(connect(address, port)?), "new"),
         };
         let fail = |e: std::io::Error| format!("{address}:{port}, {kind} connection: {e}");
-        write!(stream.get_mut(), "GET / HTTP/1.1\r\nHost: {host}\r\n\r\n").map_err(fail)?;
+        // In one packet: a second one would wait 40 ms for the delayed acknowledgement of the first.
+        stream.get_mut().write_all(format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n").as_bytes()).map_err(fail)?;
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             if stream.read_line(&mut head).map_err(fail)? == 0 {

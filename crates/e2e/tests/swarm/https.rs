@@ -1,6 +1,8 @@
 //! Host names of services, with Pebble as the certificate authority.
 
-use skep_e2e::testbed::Testbed;
+use std::time::{Duration, Instant};
+
+use skep_e2e::testbed::{LONG, Testbed};
 use skep_e2e::{Run, that, wait};
 use skep_testkit::skip;
 
@@ -88,4 +90,51 @@ fn one_order_gives_https_on_all_hosts() {
     let log = std::fs::read_to_string(file("pebble.log")).expect("the log of the authority");
     assert_eq!(log.matches("orders in the db").count(), 1, "{log}");
     assert!(!skep(&["secret", "ls"]).ok().contains("app.test"), "users do not see the private key");
+}
+
+/// Requests of an order as Pebble logs them, and whether the leader has stored the order when it sends them. Unlike Let's Encrypt, Pebble
+/// does not return the open order of a name to a leader that asks again.
+const STEPS: [(&str, bool); 5] =
+    [("/sign-me-up", true), ("/order-plz", false), ("/chalZ/", true), ("/finalize-order/", true), ("/certZ/", true)];
+
+#[test]
+#[ignore = "a measurement of `cargo xtask bench entry`; the simulator checks the same in each test run"]
+fn order_continues_after_the_leader_is_killed_at_each_step() {
+    needs!();
+    let bed = Testbed::swarm(4, 3);
+    let Some(authority) = Authority::start(&bed, &bed.address("worker3")) else { return skip("needs pebble") };
+    bed.load_demo("web:1", "1.0");
+    authority.choose(&bed, &[]);
+    let root = authority.fetch_root();
+    let count = |text: &str| std::fs::read_to_string(authority.file("pebble.log")).unwrap_or_default().matches(text).count();
+    let mut misses = Vec::new();
+    for (number, (step, is_stored)) in STEPS.into_iter().enumerate() {
+        let (name, leader) = (format!("app{number}.test"), wait("a leader", || bed.leader("manager")));
+        let (request, id) = (format!("POST {step}"), bed.node_id(&leader));
+        let (requests, orders, begin) = (count(&request), count("orders in the db"), Instant::now());
+        let rejections = count("set INVALID");
+        let labels = format!("--label skep.host={name} --label skep.host.port=8000 --constraint node.role==worker");
+        let mut create = bed.start_docker(&leader, &format!("service create -d --name web{number} {labels} web:1"));
+        // A step takes milliseconds, and `wait` looks less often.
+        while count(&request) == requests {
+            assert!(begin.elapsed() < LONG, "the authority gets no {request}");
+            std::thread::sleep(Duration::from_micros(200));
+        }
+        bed.kill_daemon(&leader);
+        let (killed, address) = (Instant::now(), format!("{name}:443:{}", bed.address("worker3")));
+        let is_valid = wait("a valid response or a rejection", || {
+            let page = curl(&["--fail", "--cacert", &root, "--resolve", &address, &format!("https://{name}")]);
+            that(page.code == 0 || count("set INVALID") > rejections, format!("{page:?}")).map(|()| page.code == 0)
+        });
+        let orders = count("orders in the db") - orders;
+        let result = if is_valid { "valid" } else { "rejected" };
+        println!("Leader killed at {request}: {orders} orders, {result} after {:.1?}", killed.elapsed());
+        if !is_valid || orders > if is_stored { 1 } else { 2 } {
+            misses.push(request);
+        }
+        create.wait().expect("the client ends");
+        bed.start_daemon(&leader);
+        bed.await_node(&leader, &id, "Ready Active Reachable");
+    }
+    assert!(misses.is_empty(), "no certificate, or too many orders: {misses:?}");
 }

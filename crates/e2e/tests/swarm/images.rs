@@ -106,6 +106,7 @@ fn built_image_reaches_all_nodes_and_survives_its_builder() {
     let _ = m("service update -d --image api:2 api").ok();
     await_image(&bed, &HOSTS, "api", 6, &second);
     let sent = received(&bed, "worker1") - before;
+    println!("{sent} bytes for a layer of {LAYER}");
     assert!((LAYER..LAYER + (1 << 20)).contains(&sent), "{sent} bytes");
 
     // The service keeps its build when the tag moves. Without a digest, a forced update selects the new build.

@@ -1,0 +1,25 @@
+//! `entry PART`: the parts of `cargo xtask bench entry` that are no tests.
+
+use std::process::ExitCode;
+
+use skep_e2e::entry::{cost, losses, pulls};
+
+fn main() -> ExitCode {
+    if let Some(why) = skep_e2e::missing() {
+        eprintln!("entry: {why}");
+        return ExitCode::FAILURE;
+    }
+    let is_good = match std::env::args().nth(1).as_deref() {
+        Some("cost") => {
+            cost::measure(5, 15_000);
+            true
+        }
+        Some("losses") => losses::measure(100_000),
+        Some("pulls") => pulls::measure(10, 1000),
+        _ => {
+            eprintln!("entry: expected cost, losses or pulls");
+            false
+        }
+    };
+    ExitCode::from(u8::from(!is_good))
+}
