@@ -8,6 +8,7 @@ pub mod chaos;
 pub mod client;
 pub mod database;
 pub mod disks;
+pub mod entry;
 pub mod images;
 pub mod live;
 pub mod load;
