@@ -302,6 +302,10 @@ async fn perform(shared: &Shared, authority: &dyn CertificateAuthority, name: &s
                 .await
         }
         (Step::Answer, Some(order)) => {
+            // Agents that are still connecting to a new leader are missing from the minimum below.
+            if let Some(began) = shared.leading_since() {
+                tokio::time::sleep_until(began + NODES_TIMEOUT).await;
+            }
             // The tables already contain the answers, and the agents confirm when their entries have them.
             let mut applied_by_all = shared.progress.minimum();
             let all = applied_by_all.wait_for(|applied| *applied >= store.applied());

@@ -113,10 +113,14 @@ impl Shared {
         self.raft.leader().filter(|l| l.id != self.config.raft_id).map(|l| l.addr)
     }
 
+    /// Start time of this manager's leadership.
+    pub(crate) fn leading_since(&self) -> Option<Instant> {
+        *self.began.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether any manager has received a message from the node since this manager became the leader.
     pub(crate) fn heard_in_this_term(&self, node: NodeId) -> bool {
-        let began = *self.began.lock().unwrap_or_else(PoisonError::into_inner);
-        began.is_none_or(|b| self.heard.last(node).is_some_and(|at| at > b))
+        self.leading_since().is_none_or(|b| self.heard.last(node).is_some_and(|at| at > b))
     }
 
     /// Writes a transaction, and waits until it is committed and applied on this manager.
