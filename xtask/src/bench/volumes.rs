@@ -12,7 +12,7 @@ use crate::workspace::Workspace;
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     // Size in megabytes, and seconds for which the standby is observed.
     let (profile, numbers) = match words {
-        [] => (BuildProfile::Release, ["10000", "180"]),
+        [] => (BuildProfile::Release, ["10000", "130"]),
         ["--smoke"] => (BuildProfile::Debug, ["100", "5"]),
         other => return Err(format!("bench volumes: unknown words {}: the only option is --smoke", other.join(" "))),
     };

@@ -10,7 +10,7 @@ use std::io::{self, BufReader, BufWriter, Read, Seek};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use skep_archive::pass::{Digest, Frame, FrameOutput, TreeReceiver};
+use skep_archive::pass::{Digest, Frame, FrameOutput, TreeReceiver, block_size};
 use skep_types::Time;
 use skep_types::volume_call::MAX_PIECE;
 
@@ -116,7 +116,8 @@ impl VolumeCopies {
             self.apply()?;
             self.tree(name)?.head = None;
             self.passes()?.iter().filter(|(_, of, _)| of == name).try_for_each(|(.., path)| fs::remove_file(path))?;
-            let dir = self.files(name);
+            // The hashes of smaller blocks could fill the memory.
+            let (dir, block) = (self.files(name), block.max(block_size(0)));
             let tree = self.tree(name)?;
             let known = tree.receiver.take().filter(|known| known.has_files() && known.files().block >= block);
             let receiver = tree.receiver.insert(known.map_or_else(|| TreeReceiver::reopen(dir, block), Ok)?);
