@@ -90,11 +90,19 @@ fn limits(host: &Host) {
     let parent = format!("/skep-{}-manager/batch", host.bed.playground.place.name);
     let options = "--memory 64m --memory-swap 100m --memory-reservation 32m --cpu-period 20000 --cpu-quota 5000 --cpuset-cpus 0 \
                    --cpu-shares 512 --pids-limit 50";
-    host.docker(&format!("run -d --name limited --cgroup-parent {parent} {options} busybox sleep 1000")).ok();
+    let run = host.docker(&format!("run -d --name limited --cgroup-parent {parent} {options} busybox sleep 1000"));
+    let has_warned = run.err.contains("does not support memory soft limit");
+    run.ok();
     let limit = |v1: &str, v2: &str| host.limit("limited", v1, v2);
     let memory = || limit("memory/memory.limit_in_bytes", "memory.max");
     assert_eq!(memory(), (64 << 20).to_string());
-    assert_eq!(limit("memory/memory.soft_limit_in_bytes", "memory.low"), (32 << 20).to_string());
+    let reservation = || limit("memory/memory.soft_limit_in_bytes", "memory.low");
+    if has_warned {
+        // Recent kernels ignore the file of cgroup v1. The warning is wrong if this one does not.
+        let id = host.docker("inspect limited --format {{.Id}}").ok();
+        std::fs::write(format!("/sys/fs/cgroup/memory{parent}/{id}/memory.soft_limit_in_bytes"), "33554432").expect("accepted");
+    }
+    assert_eq!(reservation() == (32 << 20).to_string(), !has_warned, "{}", reservation());
     let quota = || limit("cpu/cpu.cfs_quota_us cpu/cpu.cfs_period_us", "cpu.max").replace('\n', " ");
     assert_eq!(quota(), "5000 20000");
     assert_eq!(limit("cpuset/cpuset.cpus", "cpuset.cpus"), "0");

@@ -12,6 +12,8 @@ use skep_types::resources::{LimitKind, LimitSupport};
 use crate::usage::read_file;
 
 const ROOT: &str = "/sys/fs/cgroup";
+/// The file of cgroup v1 for a reservation of memory.
+const SOFT_LIMIT: &str = "memory/memory.soft_limit_in_bytes";
 /// Max depth of nested groups that are searched. No program nests them this deep.
 const MAX_DEPTH: usize = 64;
 /// Time limit for killed processes to leave their group. A process that waits for a dead disk never does.
@@ -37,9 +39,22 @@ pub(crate) fn limit_support() -> LimitSupport {
         };
         (missing_v2(enabled, has), read("cpuset.cpus.effective"), read("cpuset.mems.effective"))
     } else {
-        (missing_v1(|file| root.join(file).exists()), read("cpuset/cpuset.cpus"), read("cpuset/cpuset.mems"))
+        let works = |file: &str| root.join(file).exists() && (file != SOFT_LIMIT || keeps_soft_limit());
+        (missing_v1(works), read("cpuset/cpuset.cpus"), read("cpuset/cpuset.mems"))
     };
     LimitSupport { missing, cpus, mems }
+}
+
+/// False if the kernel accepts a soft limit and ignores it, as recent ones do. The root group accepts none, so this needs a group of its own.
+fn keeps_soft_limit() -> bool {
+    const LIMIT: &str = "1048576";
+    let (controller, name) = SOFT_LIMIT.split_once('/').unwrap_or_default();
+    let group = Path::new(ROOT).join(controller).join(format!("skep-probe-{}", std::process::id()));
+    let file = group.join(name);
+    let read = fs::create_dir(&group).and_then(|()| fs::write(&file, LIMIT)).and_then(|()| fs::read_to_string(&file));
+    // Fails if it was not created.
+    let _ = fs::remove_dir(&group);
+    !read.is_ok_and(|limit| limit.trim() != LIMIT)
 }
 
 /// Returns the limits that cgroup v1 lacks. `exists` tells whether the root group of a controller has a file.
@@ -47,7 +62,7 @@ fn missing_v1(exists: impl Fn(&str) -> bool) -> BTreeSet<LimitKind> {
     let files: [(LimitKind, &[&str]); 16] = [
         (LimitKind::Memory, &["memory/memory.limit_in_bytes"]),
         (LimitKind::Swap, &["memory/memory.memsw.limit_in_bytes"]),
-        (LimitKind::MemoryReservation, &["memory/memory.soft_limit_in_bytes"]),
+        (LimitKind::MemoryReservation, &[SOFT_LIMIT]),
         (LimitKind::Swappiness, &["memory/memory.swappiness"]),
         (LimitKind::OomKillDisable, &["memory/memory.oom_control"]),
         // The root group has no limit of processes, only the directory.
