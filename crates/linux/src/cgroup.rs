@@ -163,13 +163,18 @@ pub fn remove(path: &str) -> bool {
     trees(path).iter().filter(|dir| fs::remove_dir(dir).is_err() && dir.exists()).count() == 0
 }
 
+/// Resumes a group whose processes were killed. On v1, a frozen process does not react even to SIGKILL.
+pub fn let_killed_end(path: &str) {
+    // The group may be gone already.
+    let _ = crate::usage::freeze(path, false);
+}
+
 /// Kills all processes of a group, whatever they are waiting for, and removes the group.
 pub(crate) fn clear(path: &str) {
     let deadline = Instant::now() + KILL_LIMIT;
     loop {
         crate::host::kill_all(&processes(path));
-        // On v1, a frozen process does not react even to SIGKILL. The group may be gone already.
-        let _ = crate::usage::freeze(path, false);
+        let_killed_end(path);
         if remove(path) || Instant::now() > deadline {
             return;
         }

@@ -201,13 +201,13 @@ impl PlaygroundHost {
         let deadline = Instant::now() + KILL_LIMIT;
         loop {
             let mut pids = processes::processes_in(&netns);
-            for child in cgroup::children(&parent) {
-                pids.extend(cgroup::processes(&format!("{parent}/{child}")));
-            }
+            let groups: Vec<String> = cgroup::children(&parent).iter().map(|child| format!("{parent}/{child}")).collect();
+            pids.extend(groups.iter().flat_map(|group| cgroup::processes(group)));
             if pids.is_empty() || !processes::any_alive(&pids) || Instant::now() > deadline {
                 break;
             }
             processes::kill_all(&pids);
+            groups.iter().for_each(|group| cgroup::let_killed_end(group));
             await_gone(&pids);
         }
         lan.unplug(config, self);

@@ -170,8 +170,12 @@ fn daemon_sends_a_copy_before_it_stops() {
     wait("the image on the standby", || that(!db.d(second, "image ls -aq").ok().is_empty(), "it has none"));
     db.await_lines(first, 20);
     let written = db.lines(first);
+    let frozen = db.await_running("manager", "db", 1)[0].pid;
     db.stop_daemon(first);
     assert!(db.await_task(second) >= written);
+    db.power_off(first);
+    let state = std::fs::read_to_string(format!("/proc/{frozen}/stat")).unwrap_or_default();
+    assert!(state.is_empty() || state.contains(") Z "), "the frozen container has survived the loss of power: {state}");
 }
 
 #[test]

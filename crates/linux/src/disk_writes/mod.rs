@@ -216,7 +216,8 @@ mod tests {
 
     #[test]
     fn passes_find_all_changes_without_reading_the_file() {
-        let root = tempfile::tempdir().expect("a directory");
+        // `/tmp` is often in memory.
+        let root = tempfile::tempdir_in("/var/tmp").expect("a directory");
         let (source, target) = (root.path().join("a"), root.path().join("b"));
         std::fs::create_dir(&source).expect("created");
         let (size, path) = (32 << 20, source.join("file"));
