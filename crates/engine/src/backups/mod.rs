@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 
 use crate::Engine;
 use crate::error::{EngineError, Result, conflict, internal, invalid, not_found};
-use crate::moving::{MAX_PASSES, SHORT};
+use crate::moving::{MAX_PASSES, is_short_enough};
 use frozen::Frozen;
 use locked::Locked;
 pub(crate) use node::HostedBackups;
@@ -211,7 +211,7 @@ impl Work {
             let before = self.counters.read.load(Ordering::Relaxed);
             sender = sender.pass(&self.at, &mut writer)?;
             let read = self.counters.read.load(Ordering::Relaxed) - before;
-            if read < SHORT || read > last / 2 {
+            if is_short_enough(last, read) {
                 break;
             }
             last = read;

@@ -41,7 +41,7 @@ const ABANDONED: Duration = Duration::from_secs(3600);
 const EXPIRY: Duration = Duration::from_secs(10 * 60);
 
 /// A pass with fewer bytes is short enough for stopping or freezing containers next: it takes less than a second.
-pub(crate) const SHORT: u64 = 16 << 20;
+const SHORT: u64 = 16 << 20;
 /// Max passes while the containers run. If they write faster than the target, passes never get shorter.
 pub(crate) const MAX_PASSES: u32 = 10;
 
@@ -88,6 +88,11 @@ fn entry<T>(all: &Mutex<BTreeMap<MoveId, Arc<T>>>, id: MoveId, new: impl FnOnce(
     let new = new().map(Arc::new);
     all.extend(new.iter().map(|new| (id, Arc::clone(new))));
     Ok(new)
+}
+
+/// True if another pass while the containers run would gain little, after passes with these numbers of bytes.
+pub(crate) fn is_short_enough(previous: u64, latest: u64) -> bool {
+    latest < SHORT || latest > previous / 2
 }
 
 /// Returns the name of the backup in an order.

@@ -12,7 +12,7 @@ use skep_types::moving::{OrderState, PassGoal, PassHeader, VolumeReport};
 use skep_types::{MoveId, NodeId};
 use tokio::time::Instant;
 
-use super::{MAX_PASSES, SHORT, blocking, send_pass, users};
+use super::{MAX_PASSES, blocking, is_short_enough, send_pass, users};
 use crate::Engine;
 use crate::error::{Code, EngineError, Result, conflict, internal};
 
@@ -111,7 +111,7 @@ impl Outgoing {
                 self.pass(engine, swarm, index, goal == PassGoal::Last).await?;
             }
             let sent = self.sent.load(Ordering::Relaxed);
-            if goal != PassGoal::Copy || sent < SHORT || sent > last / 2 {
+            if goal != PassGoal::Copy || is_short_enough(last, sent) {
                 return Ok(());
             }
             last = sent;

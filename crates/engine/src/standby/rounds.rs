@@ -25,7 +25,7 @@ use super::leases::tell;
 use crate::Engine;
 use crate::container::Container;
 use crate::error::{Code, EngineError, Result, conflict, internal};
-use crate::moving::{MAX_PASSES, SHORT, blocking, send_pass};
+use crate::moving::{MAX_PASSES, blocking, is_short_enough, send_pass};
 
 /// Max size of a list of files in bytes: that of the most files and blocks that a copy can have, with short names.
 const MAX_LIST: usize = 1 << 30;
@@ -70,7 +70,7 @@ impl Rounds {
                 self.pass(&*link, index).await?;
             }
             let sent = self.sent.load(Ordering::Relaxed);
-            if sent < SHORT || sent > last / 2 {
+            if is_short_enough(last, sent) {
                 break;
             }
             last = sent;
