@@ -260,6 +260,10 @@ fn set_target(parts: &mut Parts, protocol: BackendProtocol, origin: Origin<'_>) 
         let slash = if rest.starts_with('/') { "" } else { "/" };
         path = format!("{slash}{rest}").parse()?;
     }
+    if protocol == BackendProtocol::H2c {
+        // The address contains the host name. nginx rejects a request that has it twice.
+        parts.headers.remove(HOST);
+    }
     let target = Uri::builder().path_and_query(path);
     (parts.version, parts.uri) = match protocol {
         BackendProtocol::Http => (Version::HTTP_11, target.build()?),

@@ -41,6 +41,13 @@ const UNACKNOWLEDGED: u32 = 30_000;
 /// The same for a request that can be repeated, after its task was removed. The host of a stopping task acknowledges at once. If the task
 /// was removed because its host is lost, the request goes to another task much earlier.
 const UNACKNOWLEDGED_AFTER_REMOVAL: u32 = 1000;
+/// The same for other requests. They fail afterwards, so the time allows for several lost packets.
+const UNREPEATABLE_AFTER_REMOVAL: u32 = 3000;
+/// Interval of the tests of a silent connection after its task was removed. The host may have been lost after it acknowledged a request.
+const KEEPALIVE_AFTER_REMOVAL: Duration = Duration::from_secs(1);
+/// Max bytes since the last data of a task up to which the shorter timeouts apply. More can fill the buffer of a task that reads slowly,
+/// and the kernel applies the same timeout to a full buffer.
+const MAX_UNANSWERED: usize = 32 << 10;
 
 /// Identifies a task's port in consecutive configurations. The ID of the task distinguishes it from an earlier one with the same
 /// address.
@@ -61,7 +68,7 @@ struct Links {
     idle: Vec<Link>,
     /// The HTTP/2 connection, which carries all requests, and its last use.
     shared: Option<(http2::SendRequest<RequestBody>, Instant)>,
-    /// All HTTP/1.1 connections, including closed ones that have not been sorted out yet.
+    /// All connections, including closed ones that have not been sorted out yet.
     all: Vec<Weak<LinkState>>,
     excluded_until: Option<Instant>,
     /// The task gets no more requests.
@@ -70,6 +77,7 @@ struct Links {
 
 impl Links {
     fn add(&mut self, state: &Arc<LinkState>) {
+        state.is_removed.store(self.is_removed, Ordering::SeqCst);
         // Only before the list would grow, so that the cost for each connection is constant.
         if self.all.len() == self.all.capacity() {
             self.all.retain(|state| state.strong_count() > 0);
@@ -87,14 +95,14 @@ struct Link {
     last_used: Instant,
 }
 
-/// State that the stream of an HTTP/1.1 connection shares with its requests.
+/// State that the stream of a connection shares with its requests.
 #[derive(Debug, Default)]
 struct LinkState {
     /// The task has sent at least one byte since the current request began.
     has_answer: AtomicBool,
     /// The current request may be sent again if it gets no answer.
     may_repeat: AtomicBool,
-    /// The task was removed, and the stream has not reacted yet.
+    /// The task was removed.
     is_removed: AtomicBool,
     /// Wakes the stream.
     waker: OnceLock<Waker>,
@@ -181,13 +189,15 @@ impl Task {
         None
     }
 
-    async fn connect(&self) -> io::Result<TcpStream> {
+    async fn connect(&self) -> io::Result<ObservedStream> {
         let timeout = || io::Error::new(io::ErrorKind::TimedOut, "no answer to the connection request");
         let connected = tokio::time::timeout(CONNECT, TcpStream::connect(self.key.0)).await.unwrap_or_else(|_| Err(timeout()));
         match connected {
             Ok(stream) => {
                 set_options(&stream)?;
-                Ok(stream)
+                let state = Arc::<LinkState>::default();
+                self.links().add(&state);
+                Ok(ObservedStream { stream, state, unanswered: 0, timeout: UNACKNOWLEDGED })
             }
             Err(e) => {
                 self.links().excluded_until = Some(Instant::now() + EXCLUDED);
@@ -197,9 +207,8 @@ impl Task {
     }
 
     async fn open(&self) -> io::Result<Link> {
-        let state = Arc::<LinkState>::default();
-        let stream = ObservedStream { stream: self.connect().await?, state: Arc::clone(&state) };
-        self.links().add(&state);
+        let stream = self.connect().await?;
+        let state = Arc::clone(&stream.state);
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         // Errors also reach the requests.
         tokio::spawn(async move { connection.with_upgrades().await.ok() });
@@ -335,30 +344,56 @@ impl Drop for BusyTask {
 struct ObservedStream {
     stream: TcpStream,
     state: Arc<LinkState>,
+    /// Bytes that were written since the task has last sent any.
+    unanswered: usize,
+    /// Current timeout in ms for unacknowledged data.
+    timeout: u32,
 }
 
 impl ObservedStream {
-    /// Applies [`UNACKNOWLEDGED_AFTER_REMOVAL`]. The kernel checks it when it would repeat the request's packet the next time.
-    fn notice_removal(&self, cx: &Context<'_>) -> io::Result<()> {
+    /// Applies the timeouts for a task that was removed. The kernel checks them when it would repeat a packet the next time.
+    fn notice_removal(&mut self) -> io::Result<()> {
         let state = &self.state;
-        // One task of the runtime polls the connection for as long as it carries HTTP.
-        state.waker.get_or_init(|| cx.waker().clone());
-        let is_waiting = state.may_repeat.load(Ordering::Relaxed) && !state.has_answer.load(Ordering::Relaxed);
-        if is_waiting && state.is_removed.swap(false, Ordering::SeqCst) {
-            sockopt::set_tcp_user_timeout(&self.stream, UNACKNOWLEDGED_AFTER_REMOVAL)?;
+        if !state.is_removed.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        let timeout = if state.may_repeat.load(Ordering::Relaxed) && !state.has_answer.load(Ordering::Relaxed) {
+            UNACKNOWLEDGED_AFTER_REMOVAL
+        } else if self.unanswered <= MAX_UNANSWERED {
+            UNREPEATABLE_AFTER_REMOVAL
+        } else {
+            UNACKNOWLEDGED
+        };
+        if timeout != self.timeout {
+            self.timeout = timeout;
+            sockopt::set_tcp_user_timeout(&self.stream, timeout)?;
+            sockopt::set_tcp_keepintvl(&self.stream, KEEPALIVE_AFTER_REMOVAL)?;
+            sockopt::set_tcp_keepidle(&self.stream, KEEPALIVE_AFTER_REMOVAL)?;
         }
         Ok(())
+    }
+
+    /// Counts the bytes of a write.
+    fn count(&mut self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(written)) = polled {
+            self.unanswered = self.unanswered.saturating_add(written);
+            self.notice_removal()?;
+        }
+        polled
     }
 }
 
 impl AsyncRead for ObservedStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.notice_removal(cx)?;
+        // One task of the runtime reads the connection for as long as it carries HTTP.
+        this.state.waker.get_or_init(|| cx.waker().clone());
+        this.notice_removal()?;
         let before = buf.filled().len();
         let polled = Pin::new(&mut this.stream).poll_read(cx, buf);
         if buf.filled().len() > before {
             this.state.has_answer.store(true, Ordering::Relaxed);
+            this.unanswered = 0;
         }
         polled
     }
@@ -366,11 +401,15 @@ impl AsyncRead for ObservedStream {
 
 impl AsyncWrite for ObservedStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().stream).poll_write(cx, buf)
+        let this = self.get_mut();
+        let polled = Pin::new(&mut this.stream).poll_write(cx, buf);
+        this.count(polled)
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().stream).poll_write_vectored(cx, bufs)
+        let this = self.get_mut();
+        let polled = Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
+        this.count(polled)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::tests::harness::{Behaviour, Client, Entry, TestTask, get, request};
 
+/// Scenario H11.
 #[tokio::test]
 async fn requests_reach_the_task_over_http1_and_http2() {
     let task = TestTask::start("one", Behaviour::Echo).await;
@@ -168,6 +169,7 @@ async fn plain_requests_are_redirected_once_there_is_a_certificate() {
     assert_eq!(status, StatusCode::PERMANENT_REDIRECT);
 }
 
+/// Scenario H14, for HTTP/1.1.
 #[tokio::test]
 async fn ambiguous_and_invalid_requests_get_status_400() {
     let task = TestTask::start("one", Behaviour::Echo).await;

@@ -72,6 +72,7 @@ async fn error(stream: &mut TlsStream<TcpStream>) -> Option<u8> {
     }
 }
 
+/// Scenario H14, for HTTP/2.
 #[tokio::test]
 async fn violations_end_the_stream_or_the_connection() {
     let task = TestTask::start("one", Behaviour::Echo).await;

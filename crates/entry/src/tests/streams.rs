@@ -36,6 +36,7 @@ impl Body for Messages {
     }
 }
 
+/// Scenario H7.
 #[tokio::test]
 async fn silent_websockets_and_events_stay_open() {
     let (echo, events) = (TestTask::start("one", Behaviour::Upgrade).await, TestTask::start("two", Behaviour::Stream).await);
@@ -61,6 +62,7 @@ async fn silent_websockets_and_events_stay_open() {
     assert_eq!(&answer, b"hourly");
 }
 
+/// Scenario H7.
 #[tokio::test]
 async fn grpc_stream_passes_single_messages_in_both_directions() {
     let task = TestTask::start("one", Behaviour::EchoStream).await;
@@ -93,7 +95,7 @@ struct Upload {
 
 impl Upload {
     const PIECE: usize = 64 << 10;
-    const TOTAL: u64 = 256 << 20;
+    const TOTAL: u64 = 5 << 30;
     /// Max bytes in the buffers of the kernel, which grow up to some megabytes for each connection.
     const MAX_WAITING: u64 = 64 << 20;
 }
@@ -114,6 +116,7 @@ impl Body for Upload {
     }
 }
 
+/// Scenario H7.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_upload_is_not_collected() {
     let task = TestTask::start("one", Behaviour::Count).await;
