@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use skep_pki::ServerCertificate;
-use skep_plan::certificates::{self as plan, Step};
+use skep_plan::certificates::{self as plan, CheckError, Step};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::entry::{ChallengeAnswer, FORMAT};
@@ -34,8 +34,8 @@ const GATHER: Duration = Duration::from_millis(100);
 const ACCOUNT: &str = "";
 /// Max steps at the same time. A certificate takes a few seconds, and the orders are limited anyway.
 const MAX_PARALLEL: usize = 8;
-/// Time limit for checking a host name.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for checking a host name. DNS and the request have shorter limits of their own.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a step at the authority.
 const AUTHORITY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for a DNS record. Some providers need more than a minute until all their servers have it.
@@ -61,8 +61,8 @@ pub enum AuthorityError {
 /// A host name does not lead to this swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Misdirected {
-    /// Addresses of the name in DNS.
-    pub addresses: Vec<IpAddr>,
+    /// Addresses of the name in DNS. `None` if the name server does not answer.
+    pub addresses: Option<Vec<IpAddr>>,
     /// The result instead of the expected answer.
     pub reason: String,
 }
@@ -100,6 +100,12 @@ pub trait CertificateAuthority: Send + Sync + 'static {
     /// # Errors
     /// [`AuthorityError`].
     async fn order(&self, issuer: &Issuer, name: &str, by_dns: bool) -> Result<PlacedOrder, AuthorityError>;
+
+    /// Returns an order for a host name that the authority has accepted, but whose address is not stored. Authorities that return such
+    /// an order to a second call of [`Self::order`] need not find it.
+    async fn open_order(&self, _issuer: &Issuer, _name: &str, _by_dns: bool) -> Option<PlacedOrder> {
+        None
+    }
 
     /// Creates the DNS record for a host name, and waits until the name servers have it. Can be repeated.
     ///
@@ -142,16 +148,19 @@ fn advice(store: &Store, name: &str, found: &Misdirected) -> String {
         node.addr.map(IpAddr::from).into_iter().chain(six).collect()
     };
     let own: Vec<String> = store.nodes().filter_map(|node| node.addr).take(MAX_NAMED).map(|addr| addr.to_string()).collect();
-    if found.addresses.is_empty() {
+    let Some(given) = &found.addresses else {
+        return format!("the leader cannot look up {name} ({}): check the name servers in its /etc/resolv.conf", found.reason);
+    };
+    if given.is_empty() {
         return format!("DNS has no address for {name}. Point it to {}", alternatives(&own));
     }
-    match store.nodes().find(|node| addresses(node).iter().any(|addr| found.addresses.contains(addr))) {
+    match store.nodes().find(|node| addresses(node).iter().any(|addr| given.contains(addr))) {
         Some(node) => {
             let host = &node.description.hostname;
             format!("http://{name} does not answer from outside ({}): open TCP port 80 of {host}", found.reason)
         }
         None => {
-            let given: Vec<String> = found.addresses.iter().take(MAX_NAMED).map(IpAddr::to_string).collect();
+            let given: Vec<String> = given.iter().take(MAX_NAMED).map(IpAddr::to_string).collect();
             format!("DNS gives {}, which is no node of this swarm. Point it to {}", given.join(", "), alternatives(&own))
         }
     }
@@ -259,8 +268,30 @@ fn after_error(site: &Site, error: &AuthorityError, now: Time) -> Vec<Op> {
     }
 }
 
-/// Carries out a step and stores its result.
-async fn perform(shared: &Shared, authority: &dyn CertificateAuthority, name: &str, step: Step) -> Result<(), WriteError> {
+/// Places an order. Unless it is new, the authority may have accepted it already: the response was lost, or the leader with it.
+async fn place(
+    authority: &dyn CertificateAuthority,
+    issuer: &Issuer,
+    name: &str,
+    by_dns: bool,
+    is_new: bool,
+) -> Result<PlacedOrder, AuthorityError> {
+    if !is_new && let Ok(Some(open)) = tokio::time::timeout(AUTHORITY_TIMEOUT, authority.open_order(issuer, name, by_dns)).await
+    {
+        tracing::info!(host = name, "certificates: continuing an order that was not stored");
+        return Ok(open);
+    }
+    within(authority.order(issuer, name, by_dns)).await
+}
+
+/// Carries out a step and stores its result. `follows_check` means that the previous step for the name was a check by this leader.
+async fn perform(
+    shared: &Shared,
+    authority: &dyn CertificateAuthority,
+    name: &str,
+    step: Step,
+    follows_check: bool,
+) -> Result<(), WriteError> {
     let store = shared.store();
     let (Some(issuer), Some(site), Some(cluster)) = (store.issuer(), store.site(name), store.cluster()) else { return Ok(()) };
     let order = site.order.as_ref();
@@ -271,9 +302,12 @@ async fn perform(shared: &Shared, authority: &dyn CertificateAuthority, name: &s
                 // A wildcard has no address of its own.
                 if name.starts_with("*.") { Ok(()) } else { authority.check(name, &expected).await }
             };
-            let late = || Misdirected { addresses: Vec::new(), reason: "no answer".to_owned() };
+            let late = || Misdirected { addresses: None, reason: "no answer".to_owned() };
             let result = tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(|_| Err(late()));
-            let result = result.map_err(|found| advice(&store, name, &found));
+            let result = result.map_err(|found| match found.addresses {
+                Some(_) => CheckError::Misdirected(advice(&store, name, &found)),
+                None => CheckError::NoNameServer(advice(&store, name, &found)),
+            });
             shared
                 .store_step(site, |_, issuer, site, now| {
                     let (new_issuer, new_site) = plan::checked(issuer, site, result, now);
@@ -290,7 +324,7 @@ async fn perform(shared: &Shared, authority: &dyn CertificateAuthority, name: &s
             let result = if by_dns && issuer.dns_hook.is_empty() {
                 Err(AuthorityError::Rejected(needs_dns_hook(name)))
             } else {
-                within(authority.order(issuer, name, by_dns)).await
+                place(authority, issuer, name, by_dns, follows_check).await
             };
             shared
                 .store_step(site, |_, _, site, now| match result {
@@ -370,6 +404,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     let authority = &*authority;
     let mut changed = shared.tables.watch();
     let (mut busy, mut steps) = (BTreeSet::new(), FuturesUnordered::new());
+    // Names whose latest step was a check.
+    let mut checked = BTreeSet::<String>::new();
     let failed = |error: WriteError| tracing::warn!(%error, "certificates: cannot store the state; trying again");
     loop {
         changed.mark_unchanged();
@@ -381,11 +417,16 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         if plan::needs_account(&store, shared.clock.now()) && busy.insert(ACCOUNT.to_owned()) {
             steps.push(async move { (ACCOUNT.to_owned(), create_account(shared, authority).await) }.boxed());
         }
+        checked.retain(|name| store.site(name).is_some());
         let free = MAX_PARALLEL.saturating_sub(busy.len());
         for (name, step) in plan::due(&store, shared.clock.now(), free, &busy) {
             busy.insert(name.clone());
+            let follows_check = checked.remove(&name);
+            if step == Step::Check {
+                checked.insert(name.clone());
+            }
             let perform = async move {
-                let result = perform(shared, authority, &name, step).await;
+                let result = perform(shared, authority, &name, step, follows_check).await;
                 (name, result)
             };
             steps.push(perform.boxed());

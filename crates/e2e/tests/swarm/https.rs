@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use skep_e2e::testbed::{LONG, Testbed};
 use skep_e2e::{Run, that, wait};
 use skep_testkit::skip;
@@ -55,6 +56,7 @@ fn check_rules(bed: &Testbed, machine: &str) {
     bed.skep("manager", &["secret", "rm", "users"]).fails("is in use by the following service: web");
 }
 
+/// Scenarios H1 and H9.
 #[test]
 fn one_order_gives_https_on_all_hosts() {
     needs!();
@@ -92,13 +94,11 @@ fn one_order_gives_https_on_all_hosts() {
     assert!(!skep(&["secret", "ls"]).ok().contains("app.test"), "users do not see the private key");
 }
 
-/// Requests of an order as Pebble logs them, and whether the leader has stored the order when it sends them. Unlike Let's Encrypt, Pebble
-/// does not return the open order of a name to a leader that asks again.
-const STEPS: [(&str, bool); 5] =
-    [("/sign-me-up", true), ("/order-plz", false), ("/chalZ/", true), ("/finalize-order/", true), ("/certZ/", true)];
+/// Requests of an order as Pebble logs them. At the second and the third, the authority has an order that the leader has not stored.
+const STEPS: [&str; 6] = ["/sign-me-up", "/order-plz", "/authZ/", "/chalZ/", "/finalize-order/", "/certZ/"];
 
+/// Scenario H2. `cargo xtask bench entry orders` shows the times.
 #[test]
-#[ignore = "a measurement of `cargo xtask bench entry`; the simulator checks the same in each test run"]
 fn order_continues_after_the_leader_is_killed_at_each_step() {
     needs!();
     let bed = Testbed::swarm(4, 3);
@@ -107,34 +107,30 @@ fn order_continues_after_the_leader_is_killed_at_each_step() {
     authority.choose(&bed, &[]);
     let root = authority.fetch_root();
     let count = |text: &str| std::fs::read_to_string(authority.file("pebble.log")).unwrap_or_default().matches(text).count();
-    let mut misses = Vec::new();
-    for (number, (step, is_stored)) in STEPS.into_iter().enumerate() {
+    for (number, step) in STEPS.into_iter().enumerate() {
         let (name, leader) = (format!("app{number}.test"), wait("a leader", || bed.leader("manager")));
         let (request, id) = (format!("POST {step}"), bed.node_id(&leader));
-        let (requests, orders, begin) = (count(&request), count("orders in the db"), Instant::now());
-        let rejections = count("set INVALID");
+        let pid = bed.host(&leader).daemon(&bed.playground.place).and_then(Pid::from_raw).expect("a daemon");
+        let (requests, begin) = (count(&request), Instant::now());
         let labels = format!("--label skep.host={name} --label skep.host.port=8000 --constraint node.role==worker");
         let mut create = bed.start_docker(&leader, &format!("service create -d --name web{number} {labels} web:1"));
-        // A step takes milliseconds, and `wait` looks less often.
+        // A step takes milliseconds. `wait` looks less often, and `kill_daemon` searches for the process first.
         while count(&request) == requests {
             assert!(begin.elapsed() < LONG, "the authority gets no {request}");
-            std::thread::sleep(Duration::from_micros(200));
+            std::thread::sleep(Duration::from_millis(1));
         }
-        bed.kill_daemon(&leader);
+        kill_process(pid, Signal::KILL).expect("killed");
         let (killed, address) = (Instant::now(), format!("{name}:443:{}", bed.address("worker3")));
-        let is_valid = wait("a valid response or a rejection", || {
+        bed.kill_daemon(&leader);
+        wait("a valid response", || {
+            assert_eq!(count("set INVALID"), 0, "the authority rejects the order after {request}");
             let page = curl(&["--fail", "--cacert", &root, "--resolve", &address, &format!("https://{name}")]);
-            that(page.code == 0 || count("set INVALID") > rejections, format!("{page:?}")).map(|()| page.code == 0)
+            that(page.code == 0, format!("{page:?}"))
         });
-        let orders = count("orders in the db") - orders;
-        let result = if is_valid { "valid" } else { "rejected" };
-        println!("Leader killed at {request}: {orders} orders, {result} after {:.1?}", killed.elapsed());
-        if !is_valid || orders > if is_stored { 1 } else { 2 } {
-            misses.push(request);
-        }
+        println!("Leader killed at {request}: valid after {:.1?}", killed.elapsed());
+        assert_eq!(count("orders in the db"), number + 1, "orders after the leader was killed at {request}");
         create.wait().expect("the client ends");
         bed.start_daemon(&leader);
         bed.await_node(&leader, &id, "Ready Active Reachable");
     }
-    assert!(misses.is_empty(), "no certificate, or too many orders: {misses:?}");
 }

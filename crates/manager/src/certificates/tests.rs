@@ -24,10 +24,11 @@ fn store() -> Store {
     store
 }
 
+/// Scenario H3.
 #[test]
 fn advice_says_what_is_wrong_with_dns_or_the_firewall() {
     let found = |addresses: &[&str]| {
-        let addresses = addresses.iter().map(|addr| addr.parse().unwrap()).collect();
+        let addresses = Some(addresses.iter().map(|addr| addr.parse().unwrap()).collect());
         advice(&store(), "app.test", &Misdirected { addresses, reason: "connection refused".into() })
     };
     assert_eq!(found(&[]), "DNS has no address for app.test. Point it to 198.51.100.1 or 198.51.100.2");
@@ -35,6 +36,8 @@ fn advice_says_what_is_wrong_with_dns_or_the_firewall() {
     assert_eq!(found(&["203.0.113.9"]), elsewhere);
     let closed = "http://app.test does not answer from outside (connection refused): open TCP port 80 of node2";
     assert_eq!(found(&["203.0.113.9", "198.51.100.2"]), closed);
+    let silent = advice(&store(), "app.test", &Misdirected { addresses: None, reason: "no answer".into() });
+    assert_eq!(silent, "the leader cannot look up app.test (no answer): check the name servers in its /etc/resolv.conf");
 }
 
 #[test]

@@ -26,7 +26,7 @@ use skep_types::hosts;
 use skep_types::object::Service;
 use skep_types::site::{Issuer, Site, SiteCertificate, USERS};
 
-pub use step::{account_created, account_failed, answered, checked, configured, failed, issued, pending, placed};
+pub use step::{CheckError, account_created, account_failed, answered, checked, configured, failed, issued, pending, placed};
 
 /// Max orders per hour in the swarm. Let's Encrypt accepts 100, also from other swarms of the user.
 const MAX_ORDERS: usize = 20;

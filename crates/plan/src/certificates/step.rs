@@ -27,6 +27,15 @@ const MAX_ORDER_TIME: Duration = Duration::from_secs(6 * 3600);
 /// Max length of a stored error, which can come from the authority.
 const MAX_ERROR: usize = 500;
 
+/// Reason why the check of a host name has failed, with a text for users.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CheckError {
+    /// The name has no address, or its address does not answer for this swarm. The nodes may still be starting.
+    Misdirected(String),
+    /// The name server of the leader does not answer. Another check would only delay the order.
+    NoNameServer(String),
+}
+
 fn short(error: &str) -> String {
     error.chars().take(MAX_ERROR).collect()
 }
@@ -40,19 +49,20 @@ fn delay(failures: u32) -> Duration {
 /// connections to their own network, so a failed check only delays the orders. With a DNS hook, the authority checks the DNS record
 /// of such a name instead, as it does for wildcards. The caller stores both results together.
 #[must_use]
-pub fn checked(issuer: &Issuer, site: &Site, result: Result<(), String>, now: Time) -> (Issuer, Site) {
+pub fn checked(issuer: &Issuer, site: &Site, result: Result<(), CheckError>, now: Time) -> (Issuer, Site) {
     let (mut issuer, mut site) = (issuer.clone(), site.clone());
     let is_first = !site.is_unreachable && site.ordered_at == Time(0);
+    let checks_again = is_first && matches!(result, Err(CheckError::Misdirected(_)));
     site.is_unreachable = result.is_err();
-    let by_dns = site.name.starts_with("*.") || !issuer.dns_hook.is_empty() && result.is_err() && !is_first;
+    let by_dns = site.name.starts_with("*.") || !issuer.dns_hook.is_empty() && result.is_err() && !checks_again;
     if by_dns {
         site.is_unreachable = false;
         if site.failures == 0 {
             site.error.clear();
         }
-    } else if let Err(error) = &result {
+    } else if let Err(CheckError::Misdirected(error) | CheckError::NoNameServer(error)) = &result {
         site.error = short(error);
-        if is_first {
+        if checks_again {
             site.next = now.after(SECOND_CHECK);
             return (issuer, site);
         }

@@ -62,7 +62,7 @@ impl World {
             let (issuer, site) = (self.store.issuer().unwrap().clone(), self.site(&name).clone());
             let new = match step {
                 Step::Check => {
-                    let (issuer, site) = checked(&issuer, &site, check(self.now), self.now);
+                    let (issuer, site) = checked(&issuer, &site, check(self.now).map_err(CheckError::Misdirected), self.now);
                     self.write(vec![Op::PutIssuer(Box::new(issuer))]);
                     site
                 }
@@ -100,6 +100,7 @@ fn service(id: u128, host: &str) -> Service {
     Service::new(ServiceId(id), spec, Time(1))
 }
 
+/// Scenario H4.
 #[test]
 fn rejected_orders_are_repeated_at_growing_intervals() {
     let mut world = World::new(1, 90 * DAY);
@@ -113,11 +114,18 @@ fn rejected_orders_are_repeated_at_growing_intervals() {
     assert_eq!(world.site(&host(0)).error, "the authority rejects it");
 }
 
+/// Scenario H3.
 #[test]
 fn names_that_lead_elsewhere_are_ordered_once_an_hour_and_at_once_after_the_correction() {
+    // The correction comes at each point between two checks, and before and after an order.
+    for minutes in [1, 2, 3, 4, 5, 6, 7, 60, 61, 62] {
+        correct_after(HOUR * 30 + MINUTE * minutes);
+    }
+}
+
+fn correct_after(time: Duration) {
     let mut world = World::new(1, 90 * DAY);
-    let start = world.now;
-    let corrected = start.after(HOUR * 30 + MINUTE * 7);
+    let corrected = world.now.after(time);
     let check = |now: Time| if now < corrected { Err("DNS gives 203.0.113.9".to_owned()) } else { Ok(()) };
     while world.now < corrected {
         world.act(&check, &|_| Err("rejected".into()));
@@ -125,15 +133,16 @@ fn names_that_lead_elsewhere_are_ordered_once_an_hour_and_at_once_after_the_corr
         world.now = world.now.after(MINUTE);
     }
     assert_eq!(world.most_orders_per_hour(), 1);
-    assert!((25..=31).contains(&world.orders.len()), "{}", world.orders.len());
+    assert!((25..=32).contains(&world.orders.len()), "{}", world.orders.len());
     while world.site(&host(0)).certificate.is_none() {
         world.act(&check, &|_| Ok(()));
         world.now = world.now.after(MINUTE);
     }
-    assert!(world.now.since(corrected) <= 6 * MINUTE);
+    assert!(world.now.since(corrected) <= 5 * MINUTE);
     assert_eq!(world.site(&host(0)).error, "");
 }
 
+/// Scenario H12.
 #[test]
 fn many_short_certificates_are_renewed_in_time_and_within_the_limit() {
     let mut world = World::new(1000, 6 * DAY);
@@ -158,7 +167,7 @@ fn many_short_certificates_are_renewed_in_time_and_within_the_limit() {
 
 #[test]
 fn dns_records_prove_wildcards_and_names_that_lead_elsewhere() {
-    let (now, check) = (Time(1).after(DAY), || Err("DNS gives 203.0.113.9".to_owned()));
+    let (now, check) = (Time(1).after(DAY), || Err(CheckError::Misdirected("DNS gives 203.0.113.9".to_owned())));
     let without = Issuer { url: "https://ca/dir".into(), ..Issuer::default() };
     let with = Issuer { dns_hook: Secret("http://hook".into()), ..without.clone() };
     let by_dns = |issuer: &Issuer, site: &Site, result| checked(issuer, site, result, now).1.order.map(|order| order.by_dns);
@@ -173,6 +182,17 @@ fn dns_records_prove_wildcards_and_names_that_lead_elsewhere() {
     let accepted = SiteOrder { record: "proof".into(), ..SiteOrder::default() };
     let order = placed(&ordered, accepted, now).order.unwrap();
     assert_eq!((order.by_dns, order.record.as_str(), order.begun), (true, "proof", now));
+}
+
+#[test]
+fn silent_name_server_delays_the_order_by_only_one_check() {
+    let (now, site) = (Time(1).after(DAY), Site { name: "a.example.com".into(), ..Site::default() });
+    let after = |site: &Site, error| checked(&Issuer::default(), site, Err(error), now).1;
+    assert_eq!(after(&site, CheckError::Misdirected("refused".into())).order, None);
+    let ordered = after(&site, CheckError::NoNameServer("silent".into()));
+    assert!(ordered.order.is_some() && ordered.error == "silent", "{ordered:?}");
+    let rejected = failed(&ordered, "rejected", now);
+    assert_eq!(after(&rejected, CheckError::NoNameServer("silent".into())).order, None, "one order per hour");
 }
 
 #[test]

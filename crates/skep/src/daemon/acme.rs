@@ -1,10 +1,12 @@
 //! Requests certificates from an authority with the ACME protocol (RFC 8555), for the manager of this host.
 
+mod orders;
+
 use std::fmt::Display;
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -33,6 +35,10 @@ const MAX_RESPONSE: usize = 1 << 20;
 const POLL: (Duration, usize) = (Duration::from_secs(1), 20);
 /// Max size of the answer to a check, which has about 30 characters.
 const MAX_ANSWER: usize = 1000;
+/// Time limit for the addresses of a host name. The resolver tries the next name server after 5 s.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time limit for the answer to a check. The nodes are near, and the kernel repeats a lost packet after one second.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connections to the authority and to host names from this host.
 pub(super) struct Acme;
@@ -114,8 +120,12 @@ impl HttpClient for Http {
 
 /// Opens the account of the swarm.
 async fn account(issuer: &Issuer) -> Result<Account> {
+    account_with(issuer, Box::new(Http::new(issuer)?)).await
+}
+
+async fn account_with(issuer: &Issuer, http: Box<dyn HttpClient>) -> Result<Account> {
     let credentials: AccountCredentials = serde_json::from_str(&issuer.account).map_err(rejected)?;
-    Account::builder_with_http(Box::new(Http::new(issuer)?)).from_credentials(credentials).await.map_err(failed)
+    Account::builder_with_http(http).from_credentials(credentials).await.map_err(failed)
 }
 
 /// Returns the reason why an order is invalid.
@@ -131,7 +141,12 @@ async fn rejection(order: &mut Order) -> String {
 
 async fn place(issuer: &Issuer, name: &str, by_dns: bool) -> Result<PlacedOrder> {
     let names = [Identifier::Dns(name.to_owned())];
-    let mut order = account(issuer).await?.new_order(&NewOrder::new(&names)).await.map_err(failed)?;
+    let order = account(issuer).await?.new_order(&NewOrder::new(&names)).await.map_err(failed)?;
+    prepare(order, by_dns).await
+}
+
+/// Reads the challenges of an order, and creates the key for its certificate.
+async fn prepare(mut order: Order, by_dns: bool) -> Result<PlacedOrder> {
     let (mut answers, mut record) = (Vec::new(), String::new());
     let (kind, way) = if by_dns { (ChallengeType::Dns01, "DNS") } else { (ChallengeType::Http01, "HTTP") };
     let mut all = order.authorizations();
@@ -194,17 +209,25 @@ async fn finish(issuer: &Issuer, name: &str, placed: &SiteOrder) -> Result<Optio
 #[async_trait]
 impl CertificateAuthority for Acme {
     async fn check(&self, name: &str, expected: &ChallengeAnswer) -> std::result::Result<(), Misdirected> {
-        let found = tokio::net::lookup_host((name, HTTP)).await;
+        let begin = Instant::now();
+        let late = |limit: Duration| format!("no answer within {} s", limit.as_secs());
+        let Ok(found) = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name, HTTP))).await else {
+            return Err(Misdirected { addresses: None, reason: late(LOOKUP_TIMEOUT) });
+        };
         let addresses: Vec<_> = found.map(|all| all.map(|addr| addr.ip()).collect()).unwrap_or_default();
         if addresses.is_empty() {
-            return Err(Misdirected { addresses, reason: "no address".to_owned() });
+            return Err(Misdirected { addresses: Some(addresses), reason: "no address".to_owned() });
         }
-        let reason = match skep_engine::fetch::fetch(&format!("http://{name}{CHALLENGE}{}", expected.token), MAX_ANSWER).await {
+        // The request looks the name up again.
+        let limit = CHECK_TIMEOUT + begin.elapsed();
+        let url = format!("http://{name}{CHALLENGE}{}", expected.token);
+        let fetched = tokio::time::timeout(limit, skep_engine::fetch::fetch(&url, MAX_ANSWER)).await;
+        let reason = match fetched.unwrap_or_else(|_| Err(late(limit))) {
             Ok(body) if body.trim_ascii() == expected.answer.as_bytes() => return Ok(()),
             Ok(_) => "another server answers".to_owned(),
             Err(error) => error,
         };
-        Err(Misdirected { addresses, reason })
+        Err(Misdirected { addresses: Some(addresses), reason })
     }
 
     async fn create_account(&self, issuer: &Issuer) -> Result<Secret> {
@@ -224,6 +247,17 @@ impl CertificateAuthority for Acme {
 
     async fn order(&self, issuer: &Issuer, name: &str, by_dns: bool) -> Result<PlacedOrder> {
         guarded(place(issuer, name, by_dns)).await
+    }
+
+    async fn open_order(&self, issuer: &Issuer, name: &str, by_dns: bool) -> Option<PlacedOrder> {
+        let work = async {
+            let Some(order) = orders::find_open(issuer, name).await? else { return Ok(None) };
+            prepare(order, by_dns).await.map(Some)
+        };
+        guarded(work).await.unwrap_or_else(|error| {
+            tracing::warn!(host = name, ?error, "certificates: cannot read the orders of the account; placing a new one");
+            None
+        })
     }
 
     async fn create_record(&self, issuer: &Issuer, name: &str, value: &str) -> Result<()> {
