@@ -13,8 +13,8 @@ use skep_types::object::NodeState;
 use crate::error::Handled;
 use crate::{ApiState, forecast, nodes, services};
 
-/// Max nodes whose failure is simulated, managers first. With 10,000 tasks, a simulation takes about 50 ms.
-const MAX_NODES: usize = 50;
+/// Max nodes whose failure is simulated, managers first. The time of a simulation grows with the tasks of its node.
+const MAX_NODES: usize = 100;
 
 pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let all = nodes::fetch(&app, ControlRequest::ListNodes).await?;

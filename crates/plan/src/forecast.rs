@@ -39,18 +39,20 @@ pub fn forecast(
 #[derive(Debug)]
 pub struct Baseline<'a> {
     store: &'a Store,
-    before: Places,
+    /// The simulation after everything that is due at once. The loss of a node begins here, so that its cost depends only on the tasks
+    /// of this node.
+    settled: Simulation,
     anyway: BTreeMap<Slot, SlotEffect>,
 }
 
 impl<'a> Baseline<'a> {
     /// Simulates these tables without a change.
     pub fn new(store: &'a Store, now: Time, ids: &mut dyn FnMut() -> u128) -> Self {
-        let before = Places::of(store);
-        let mut unchanged = Simulation::new(store, now, ids);
-        unchanged.run();
-        let anyway = before.compare(&unchanged.end());
-        Self { store, before, anyway }
+        let mut unchanged = Simulation::new(store, now);
+        unchanged.run(now, ids);
+        let settled = unchanged.clone();
+        unchanged.run(now.after(MAX_TIME), ids);
+        Self { store, settled, anyway: unchanged.effects(store) }
     }
 
     /// Returns the slots that a change affects, as [`forecast`] does.
@@ -58,12 +60,19 @@ impl<'a> Baseline<'a> {
     /// # Errors
     /// [`Rejection`] if the tables do not accept the change.
     pub fn forecast(&self, change: &[Op], now: Time, ids: &mut dyn FnMut() -> u128) -> Result<Vec<TaskForecast>, Rejection> {
-        let mut changed = Simulation::new(self.store, now, ids);
-        changed.write(change.to_vec())?;
-        changed.run();
-        let mut effects = self.before.compare(&changed.end());
+        let mut effects = self.simulate(change, now, ids)?.effects(self.store);
         effects.retain(|slot, effect| self.anyway.get(slot).is_none_or(|other| effect.differs(other)));
         Ok(effects.into_values().map(|effect| effect.task).collect())
+    }
+
+    /// Returns the state after a change and its consequences.
+    pub(crate) fn simulate(&self, change: &[Op], now: Time, ids: &mut dyn FnMut() -> u128) -> Result<Simulation, Rejection> {
+        // Other operations contain whole objects, and would undo what the planner has changed in them.
+        let is_loss = change.iter().all(|op| matches!(op, Op::NodeState { .. }));
+        let mut changed = if is_loss { self.settled.clone() } else { Simulation::new(self.store, now) };
+        changed.write(change.to_vec())?;
+        changed.run(now.after(MAX_TIME), ids);
+        Ok(changed)
     }
 }
 
@@ -100,9 +109,10 @@ struct SlotTask {
 struct Places(BTreeMap<Slot, SlotTask>);
 
 impl Places {
-    fn of(store: &Store) -> Self {
+    fn of(store: &Store, slots: &BTreeSet<Slot>) -> Self {
         let mut places = BTreeMap::new();
-        for task in store.tasks().filter(|task| task.is_desired() && !task.status.state.is_terminal()) {
+        let tasks = slots.iter().flat_map(|(service, slot)| store.tasks_of_slot(*service, *slot));
+        for task in tasks.filter(|task| task.is_desired() && !task.status.state.is_terminal()) {
             let is_placed = task.status.state >= TaskState::Assigned;
             let place = SlotTask {
                 number: task.slot,
@@ -142,28 +152,29 @@ impl Places {
     }
 }
 
-struct Simulation<'a> {
+/// A copy of the tables with a planner and nodes.
+#[derive(Debug, Clone)]
+pub(crate) struct Simulation {
     tables: Store,
     now: Time,
-    end: Time,
     dirty: Dirty,
     due: BTreeSet<(Time, Due)>,
     /// Tasks that their nodes may have to start or stop.
     orders: BTreeSet<TaskId>,
-    ids: &'a mut dyn FnMut() -> u128,
+    /// Slots whose tasks have changed.
+    pub(crate) changed: BTreeSet<Slot>,
 }
 
-impl<'a> Simulation<'a> {
-    fn new(store: &Store, now: Time, ids: &'a mut dyn FnMut() -> u128) -> Self {
+impl Simulation {
+    fn new(store: &Store, now: Time) -> Self {
         Self {
             tables: store.clone(),
             now,
-            end: now.after(MAX_TIME),
             // The deadlines of existing objects are only known after planning them.
             dirty: Dirty::all(),
             due: BTreeSet::new(),
             orders: store.tasks().map(|task| task.id).collect(),
-            ids,
+            changed: BTreeSet::new(),
         }
     }
 
@@ -174,22 +185,23 @@ impl<'a> Simulation<'a> {
     fn apply(&mut self, transaction: &Transaction) -> Result<(), Rejection> {
         for change in self.tables.apply(self.tables.applied() + 1, transaction)? {
             self.dirty.note(&change);
-            if let Change::Task { id, new: Some(_), .. } = change {
-                self.orders.insert(id);
+            if let Change::Task { old, new, .. } = change {
+                self.orders.extend(new.as_ref().map(|task| task.id));
+                self.changed.extend(old.iter().chain(&new).map(|task| (task.service, task.slot_key())));
             }
         }
         Ok(())
     }
 
-    /// Runs the simulation until there is nothing left to do.
-    fn run(&mut self) {
+    /// Runs the simulation until there is nothing left to do before `end`.
+    fn run(&mut self, end: Time, ids: &mut dyn FnMut() -> u128) {
         for _ in 0..MAX_STEPS {
             let now = self.now;
             for (_, due) in self.due.extract_if(.., |(at, _)| *at <= now) {
                 self.dirty.due(due);
             }
             let is_planned = self.dirty.is_empty();
-            let transaction = if is_planned { self.work() } else { self.plan() };
+            let transaction = if is_planned { self.work() } else { self.plan(ids) };
             if let Some(transaction) = &transaction {
                 if self.apply(transaction).is_err() {
                     // The same transaction would be planned again.
@@ -197,15 +209,15 @@ impl<'a> Simulation<'a> {
                 }
             } else if is_planned {
                 match self.due.first() {
-                    Some((at, _)) if *at <= self.end => self.now = *at,
+                    Some((at, _)) if *at <= end => self.now = *at,
                     _ => return,
                 }
             }
         }
     }
 
-    fn plan(&mut self) -> Option<Transaction> {
-        let plan = plan(&self.tables, &std::mem::take(&mut self.dirty), &LoadReadings::default(), self.now, self.ids);
+    fn plan(&mut self, ids: &mut dyn FnMut() -> u128) -> Option<Transaction> {
+        let plan = plan(&self.tables, &std::mem::take(&mut self.dirty), &LoadReadings::default(), self.now, ids);
         // It is unknown how long jobs run and how the load changes, and frequent events would use up the steps.
         self.due.extend(plan.due.into_iter().filter(|(_, due)| !matches!(due, Due::Run(_) | Due::Load(_))));
         self.dirty.merge(plan.rest);
@@ -232,14 +244,14 @@ impl<'a> Simulation<'a> {
         Some(Op::Status { node: node.id, report: StatusReport { task: task.id, status } })
     }
 
-    /// Returns the tasks at the end, with the reasons of those that wait.
-    fn end(self) -> Places {
-        let mut places = Places::of(&self.tables);
+    /// Returns the differences to the tables at the start, with the reasons of the tasks that wait.
+    fn effects(&self, start: &Store) -> BTreeMap<Slot, SlotEffect> {
+        let mut places = Places::of(&self.tables, &self.changed);
         for ((service, slot), place) in places.0.iter_mut().filter(|(_, place)| place.waits.is_some()) {
             let task =
                 self.tables.tasks_of_slot(*service, *slot).find(|task| task.is_desired() && !task.status.state.is_terminal());
             place.waits = task.map(|task| schedule::missing(&self.tables, task));
         }
-        places
+        Places::of(start, &self.changed).compare(&places)
     }
 }

@@ -97,17 +97,45 @@ fn forecast_contains_only_effects_of_the_change() {
     assert_eq!(effects.len(), 1, "{effects:?}");
 }
 
+/// Scenario U16.
+#[test]
+fn loss_of_a_node_among_many_simulates_only_its_tasks() {
+    let mut w = Testbed::new(100);
+    for id in 1..=1000 {
+        let spec = ServiceSpec { name: format!("s{id}"), mode: ServiceMode::Replicated { replicas: 10 }, ..empty_spec() };
+        w.service_of(ServiceId(id), spec);
+    }
+    w.settle();
+    assert_eq!(w.store.tasks().filter(|task| task.status.state == TaskState::Running).count(), 10_000);
+    let mut next = 1 << 64;
+    let mut ids = || {
+        next += 1;
+        next
+    };
+    let baseline = crate::Baseline::new(&w.store, w.now, &mut ids);
+    for node in (1..=100).map(NodeId) {
+        let loss = [Op::NodeState { node, state: NodeState::Down, message: String::new() }];
+        let effects = baseline.forecast(&loss, w.now, &mut ids).unwrap();
+        let moves = |e: &&TaskForecast| e.from == Some(node) && matches!(e.outcome, ForecastOutcome::Runs(to) if to != node);
+        let tasks = w.store.tasks_of_node(node).count();
+        assert_eq!((effects.len(), effects.iter().filter(moves).count()), (tasks, tasks), "{node}");
+        if node == NodeId(1) {
+            assert_eq!(baseline.simulate(&loss, w.now, &mut ids).unwrap().changed.len(), tasks);
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
-    /// Draining, removing and scaling have exactly the effects of the forecast.
+    /// Draining, removing and losing a node, and scaling, have exactly the effects of the forecast.
     #[test]
     fn forecast_equals_what_happens(
         nodes in 2u128..7,
         replicas in 0u64..14,
         scale in 0u64..14,
         target in 1u128..7,
-        kind in 0..3,
+        kind in 0..4,
         per_node in 0u64..4,
         in_order in any::<bool>(),
     ) {
@@ -121,6 +149,7 @@ proptest! {
         let change = match kind {
             0 => drained(&w, target),
             1 => Op::DeleteNode(NodeId(target)),
+            2 => Op::NodeState { node: NodeId(target), state: NodeState::Down, message: String::new() },
             _ => {
                 let mut service = (**w.store.service(S).unwrap()).clone();
                 service.spec.mode = ServiceMode::Replicated { replicas: scale };

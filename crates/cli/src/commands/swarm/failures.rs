@@ -34,7 +34,7 @@ pub(super) fn table(failures: &Value) -> String {
         nodes => lines.push((format!("{} others", nodes.len()), nothing)),
     }
     if let Some(count) = failures["Unchecked"].as_u64().filter(|count| *count > 0) {
-        lines.push((format!("{count} more"), "not checked: only 50 hosts are, managers first".to_owned()));
+        lines.push((format!("{count} more"), "not checked: only 100 hosts are, managers first".to_owned()));
     }
     if lines.is_empty() {
         return String::new();
@@ -63,7 +63,7 @@ mod tests {
         let safe = json!({"Nodes": [node("a", json!([])), node("b", json!([]))], "Unchecked": 3});
         assert_eq!(
             table(&safe),
-            "\nIf one host fails:\n  any of 2 hosts   nothing is lost\n  3 more           not checked: only 50 hosts are, managers first\n"
+            "\nIf one host fails:\n  any of 2 hosts   nothing is lost\n  3 more           not checked: only 100 hosts are, managers first\n"
         );
     }
 }
