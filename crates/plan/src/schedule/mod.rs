@@ -34,7 +34,7 @@ use spread::SpreadTree;
 
 /// Only failures within this period count against a node.
 const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
-/// Number of failures from which a node is avoided.
+/// Number of failures from which a node is avoided, if the history of a slot can hold as many.
 const MIN_FAILURES: u32 = 5;
 
 /// Ranks a node for a group: recent failures of this revision, tasks of the same service, all tasks. Lower is better.
@@ -163,7 +163,10 @@ impl Ranking {
                 t.node.into_iter().for_each(|n| *failures.entry(n).or_default() += 1);
             }
         }
-        failures.retain(|_, n| *n >= MIN_FAILURES);
+        // The history of a slot includes the task that is being placed. A negative limit means none.
+        let history = draft.tables.cluster().and_then(|cluster| u32::try_from(cluster.spec.task_history_limit).ok());
+        let min = history.map_or(MIN_FAILURES, |history| history.saturating_sub(1).clamp(1, MIN_FAILURES));
+        failures.retain(|_, n| *n >= min);
         Self { service: group.service, failures }
     }
 

@@ -177,6 +177,22 @@ fn nodes_with_repeated_failures_are_avoided() {
     assert_eq!(w.running()[0].node, Some(NodeId(2)));
 }
 
+/// Scenario I16.
+#[test]
+fn node_that_rejects_each_task_of_a_slot_is_avoided_with_the_default_history() {
+    let mut w = Testbed::new(3);
+    w.service(3, |_| {});
+    for _ in 0..5 {
+        w.pass(6);
+        for task in w.running().into_iter().filter(|task| task.node == Some(NodeId(1))) {
+            w.report(&task, TaskState::Rejected);
+        }
+    }
+    w.pass(6);
+    let nodes: Vec<_> = w.running().iter().map(|task| task.node.unwrap()).collect();
+    assert!(nodes.len() == 3 && !nodes.contains(&NodeId(1)), "{nodes:?}");
+}
+
 #[test]
 fn tasks_leave_node_that_no_longer_meets_requirements() {
     let mut w = Testbed::new(2);
