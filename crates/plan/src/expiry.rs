@@ -14,7 +14,7 @@ use skep_state::{ObjectKey, Store};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::STACK_LABEL;
 use skep_types::hosts::uses_file;
-use skep_types::object::Meta;
+use skep_types::object::{Meta, NodeState, Task};
 use skep_types::options::{EXPIRES, expires};
 use skep_types::spec::Labels;
 use skep_types::{NetworkId, Time};
@@ -120,8 +120,10 @@ pub fn expired(store: &Store, clock: &SteadyClock) -> Vec<ObjectKey> {
 }
 
 fn is_network_used(store: &Store, id: NetworkId) -> bool {
+    // A node that is down does not report the end of its tasks, and they become orphaned only after a day.
+    let is_lost = |task: &Task| task.node.and_then(|id| store.node(id)).is_some_and(|node| node.state == NodeState::Down);
     store.services().any(|service| service.spec.task.networks.iter().any(|network| network.target == id))
-        || store.tasks_of_network(id).next().is_some()
+        || store.tasks_of_network(id).any(|task| !is_lost(task))
         || store.attached(id).next().is_some()
 }
 

@@ -122,3 +122,42 @@ fn new_leader_waits_for_ten_minutes() {
     clock.advance(at(610), Duration::from_secs(600));
     assert_eq!(expired(&all, &clock).len(), 1);
 }
+
+/// Scenario U9.
+#[test]
+fn twenty_previews_are_gone_eleven_minutes_after_their_end_despite_a_new_leader() {
+    let preview = |id: u128| {
+        let (name, labels) = (format!("pr-{id}"), labels(&format!("pr-{id}"), Some(120)));
+        let network = NetworkSpec { name: name.clone(), labels: labels.clone(), ..NetworkSpec::default() };
+        let (subnet, vni) = (format!("10.0.{id}.0/24").parse().expect("a subnet"), u32::try_from(id).expect("small"));
+        let mut service = ServiceSpec { name: name.clone(), labels: labels.clone(), ..ServiceSpec::default() };
+        service.labels.insert(AUTH.to_owned(), name.clone());
+        let attachment = NetworkAttachmentSpec { target: NetworkId(id), aliases: Vec::new(), driver_opts: BTreeMap::new() };
+        service.task.networks.push(attachment);
+        let (kind, data) = (FileKind::Secret, b"x".to_vec().into());
+        let spec = FileSpec { kind, name, labels, data, template: false, driver: None };
+        [
+            Op::PutNetwork(Box::new(Network { subnet, vni, ..Network::node_local(NetworkId(id), network) })),
+            Op::PutFile(Box::new(StoredFile { id: FileId(id), meta: Meta::default(), spec })),
+            Op::PutService(Box::new(Service::new(ServiceId(id), service, at(0)))),
+        ]
+    };
+    let mut all = store((1..=20).flat_map(preview).collect());
+    let mut clock = clock(0);
+    for minute in 1..=131 {
+        clock.advance(at(minute), Duration::from_secs(60));
+        if minute == 100 {
+            clock = SteadyClock::new(at(minute));
+        }
+        let removal = |key| match key {
+            ObjectKey::Service(id) => Op::DeleteService(id),
+            ObjectKey::Network(id) => Op::DeleteNetwork(id),
+            ObjectKey::File(id) => Op::DeleteFile(id),
+            other => panic!("not part of a preview: {other:?}"),
+        };
+        let ops: Vec<Op> = expired(&all, &clock).into_iter().map(removal).collect();
+        assert_eq!(ops.len(), [(130, 20), (131, 40)].iter().find(|(at, _)| *at == minute).map_or(0, |(_, count)| *count));
+        all.apply(minute + 1, &Transaction::new(at(minute), vec![], ops)).expect("removed");
+    }
+    assert!(!is_needed(&all));
+}
