@@ -65,6 +65,9 @@ pub enum RequestRefusal {
 /// Part of the error of managers that wait for the election of a leader.
 pub const NO_LEADER: &str = "does not have a leader";
 
+/// Part of the error of managers that have sent a change to a leader, but got no answer.
+pub const ANSWER_LOST: &str = "the connection to the leader was lost";
+
 /// Texts that identify a [`RequestRefusal`].
 const REFUSALS: [(&str, RequestRefusal); 6] = [
     ("update out of sequence", RequestRefusal::OutdatedVersion),

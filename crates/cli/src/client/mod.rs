@@ -28,7 +28,7 @@ use tokio::sync::Semaphore;
 use crate::log;
 pub(crate) use body::{Counted, Written, written};
 pub use connect::DaemonAddress;
-pub use error::{ClientError, ErrorStyle, NO_LEADER, RequestRefusal};
+pub use error::{ANSWER_LOST, ClientError, ErrorStyle, NO_LEADER, RequestRefusal};
 pub(crate) use login::SharedLogin;
 pub use ssh::SshAddress;
 pub use stream::{RawConnection, ResponseStream};

@@ -166,7 +166,6 @@ fn step(
         }
         _ => {}
     }
-    let monitor = service["Spec"]["UpdateConfig"]["Monitor"].as_u64().filter(|m| *m > 0).map_or(MONITOR, Duration::from_nanos);
     let progress = state::state(service, tasks, nodes, state.rolling_back, screen.width());
     let mut rows = progress.rows;
     rows.extend(state.rollback_row.clone());
@@ -185,7 +184,7 @@ fn step(
     let updating = matches!(status["State"].as_str(), Some("updating" | "rollback_started"));
     let done = if progress.converged && !updating {
         let since = *state.converged_at.get_or_insert_with(Instant::now);
-        let left = monitor.saturating_sub(since.elapsed());
+        let left = monitor(service).saturating_sub(since.elapsed());
         if left.is_zero() {
             rows.push(format!("verify: Service {name} converged"));
             true
@@ -201,6 +200,11 @@ fn step(
     };
     screen.rows(&rows)?;
     Ok(done)
+}
+
+/// Returns the time for which the tasks of a service must be stable.
+pub(crate) fn monitor(service: &Value) -> Duration {
+    service["Spec"]["UpdateConfig"]["Monitor"].as_u64().filter(|m| *m > 0).map_or(MONITOR, Duration::from_nanos)
 }
 
 /// Returns the tasks of a service.

@@ -8,6 +8,7 @@ mod files;
 mod plan;
 mod preview;
 mod sources;
+mod start;
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -25,6 +26,7 @@ use super::stack::host_port::add_host_ports;
 use super::stack::image::Resolve;
 use super::stack::source;
 use crate::app::{App, Failure};
+use crate::client::{ANSWER_LOST, NO_LEADER};
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
 use crate::progress;
@@ -65,6 +67,8 @@ pub(super) const UP: Command = Command::new(
 const HAS_CHANGES: u8 = 2;
 /// Lines of the log to show if a service fails.
 const LOG_LINES: &str = "20";
+/// Max attempts to apply a stack. Each further one follows the loss of a leader, which rarely happens twice within seconds.
+const ATTEMPTS: usize = 3;
 
 async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     build::check_options(matches)?;
@@ -124,17 +128,35 @@ async fn deploy(app: &App, matches: &Matches, stack: &Stack, outdated: Vec<Strin
     if matches.on("dry-run") {
         return Ok(Some(if change.is_empty() { 0 } else { HAS_CHANGES }));
     }
-    if !change.is_empty() {
-        if !matches.on("yes") {
-            ask(&change)?;
-        }
-        let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: true };
-        let before = address::services(app.client().await?, &stack.name).await?;
-        let changed = deploy::apply_stack(app, stack, options).await?;
-        wait(app, changed).await?;
+    if !matches.on("yes") {
+        ask(&change)?;
+    }
+    let client = app.client().await?;
+    let before = address::services(client, &stack.name).await?;
+    let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: true };
+    let mut awaited = if change.is_empty() { Vec::new() } else { apply(app, stack, options).await? };
+    // An earlier command or attempt may have ended before its services ran.
+    awaited.extend(start::unfinished(client, &stack.name).await?);
+    awaited.sort();
+    awaited.dedup();
+    if !awaited.is_empty() {
+        wait(app, &stack.name, awaited).await?;
         check_rollbacks(app, &stack.name, &before).await?;
     }
     Ok(None)
+}
+
+/// Applies the stack. If the leader is lost, a change may or may not have been made, so the next attempt reads the swarm again.
+async fn apply(app: &App, stack: &Stack, options: DeployOptions) -> Result<Vec<(String, String)>, Failure> {
+    for _ in 1..ATTEMPTS {
+        match deploy::apply_stack(app, stack, options).await {
+            Err(failure) if [ANSWER_LOST, NO_LEADER].iter().any(|text| failure.message.contains(text)) => {
+                warn("The leader of the managers was lost. Reading the stack again");
+            }
+            result => return result,
+        }
+    }
+    deploy::apply_stack(app, stack, options).await
 }
 
 /// Runs another command.
@@ -181,10 +203,15 @@ fn ask(change: &StackChange) -> Result<(), Failure> {
     }
 }
 
-/// Waits until the services run. Shows the end of the log of those that do not.
-async fn wait(app: &App, changed: Vec<(String, String)>) -> Result<(), Failure> {
-    let names: Vec<String> = changed.iter().map(|(name, _)| name.clone()).collect();
-    let Err(failure) = deploy::wait(app, app.client().await?, changed, false).await else { return Ok(()) };
+/// Waits until the services run, or until they no longer make progress. Shows the end of the log of those that do not run.
+async fn wait(app: &App, stack: &str, services: Vec<(String, String)>) -> Result<(), Failure> {
+    let names: Vec<String> = services.iter().map(|(name, _)| name.clone()).collect();
+    let (client, program) = (app.client().await?, program(app));
+    let result = tokio::select! {
+        result = deploy::wait(app, client, services, false) => result.map(drop),
+        result = start::watch(client, stack, &names, &program) => result,
+    };
+    let Err(failure) = result else { return Ok(()) };
     for name in names.iter().filter(|name| names.len() == 1 || failure.message.contains(name.as_str())) {
         show_log(app, name).await;
     }
