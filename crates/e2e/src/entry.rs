@@ -9,9 +9,22 @@ use std::process::Command;
 use skep_playground::lan::netns_path;
 
 use crate::testbed::Testbed;
+use crate::web::OwnCertificate;
 
 /// Host name of the service.
 const NAME: &str = "app.test";
+
+/// Creates the secret `tls` with a certificate for a host name.
+///
+/// # Panics
+/// If the secret cannot be created.
+#[must_use]
+pub fn store_certificate(bed: &Testbed, name: &str) -> OwnCertificate {
+    let (certificate, file) = (OwnCertificate::new(name), bed.scratch().join("tls.pem"));
+    std::fs::write(&file, &certificate.pem).unwrap_or_else(|e| panic!("write {}: {e}", file.display()));
+    bed.skep("manager", &["secret", "create", "tls", &file.to_string_lossy()]).ok();
+    certificate
+}
 
 /// Returns a command that runs in the network namespace of a host.
 fn command_on(bed: &Testbed, host: &str, program: impl AsRef<std::ffi::OsStr>) -> Command {

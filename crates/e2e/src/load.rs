@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::web::{self, KeptConnection};
+use crate::web::{self, KeptConnection, OwnCertificate};
 
 /// Number of failures and of slow responses that are described; further ones are only counted.
 const TOLD: usize = 20;
@@ -56,8 +56,25 @@ impl Load {
         })
     }
 
+    /// Like [`Self::start_kept`], with HTTPS on port 443.
+    #[must_use]
+    pub fn start_https(
+        addresses: &[String],
+        host: &'static str,
+        certificate: &OwnCertificate,
+        clients: usize,
+        pause: Duration,
+    ) -> Self {
+        Self::run(addresses, clients, pause, || {
+            let mut kept: BTreeMap<String, KeptConnection> =
+                addresses.iter().map(|address| (address.clone(), KeptConnection::trusting(certificate))).collect();
+            move |address: &str| kept.get_mut(address).ok_or("unknown address")?.get(address, 443, host)
+        })
+    }
+
     /// Starts clients that send their requests with a function of their own.
-    fn run<F: FnMut(&str) -> Result<String, String> + Send + 'static>(
+    #[must_use]
+    pub fn run<F: FnMut(&str) -> Result<String, String> + Send + 'static>(
         addresses: &[String],
         clients: usize,
         pause: Duration,

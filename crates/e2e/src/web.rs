@@ -1,8 +1,12 @@
-//! HTTP and plain TCP requests from outside the swarm.
+//! HTTP, HTTPS and plain TCP requests from outside the swarm.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 /// Time limit of one exchange. Tests that expect lost packets wait for it.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -17,23 +21,78 @@ fn connect(address: &str, port: u16) -> Result<TcpStream, String> {
     Ok(stream)
 }
 
+/// A certificate for a host name, and the settings of clients that trust it.
+#[derive(Debug, Clone)]
+pub struct OwnCertificate {
+    /// The certificate and its key, for the label `skep.host.certificate`.
+    pub pem: String,
+    clients: Arc<ClientConfig>,
+}
+
+impl OwnCertificate {
+    /// Creates a self-signed certificate.
+    ///
+    /// # Panics
+    /// If the name is invalid.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
+        let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap_or_else(|e| panic!("certify {name}: {e}"));
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates([made.cert.der().clone()]);
+        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap_or_else(|e| panic!("set up TLS: {e}"));
+        let clients = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
+        Self { pem: made.cert.pem() + &made.signing_key.serialize_pem(), clients }
+    }
+}
+
+/// A connection with or without TLS.
+trait Stream: Read + Write + Send + std::fmt::Debug {}
+
+impl<T: Read + Write + Send + std::fmt::Debug> Stream for T {}
+
 /// A connection that carries many requests, as in a browser. It is opened again after a response that ends it.
 #[derive(Debug, Default)]
-pub struct KeptConnection(Option<BufReader<TcpStream>>);
+pub struct KeptConnection {
+    stream: Option<BufReader<Box<dyn Stream>>>,
+    tls: Option<Arc<ClientConfig>>,
+}
 
 impl KeptConnection {
+    /// Uses HTTPS, and accepts only this certificate.
+    #[must_use]
+    pub fn trusting(certificate: &OwnCertificate) -> Self {
+        Self { stream: None, tls: Some(Arc::clone(&certificate.clients)) }
+    }
+
+    fn open(&self, address: &str, port: u16, host: &str) -> Result<Box<dyn Stream>, String> {
+        let stream = connect(address, port)?;
+        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let name = ServerName::try_from(host.to_owned()).map_err(|e| format!("{host}: {e}"))?;
+        let session = ClientConnection::new(Arc::clone(tls), name).map_err(|e| format!("{host}: {e}"))?;
+        Ok(Box::new(StreamOwned::new(session, stream)))
+    }
+
     /// Requests `/` of a host name, expects status 200, and returns the body.
     ///
     /// # Errors
     /// The response or the connection error.
     pub fn get(&mut self, address: &str, port: u16, host: &str) -> Result<String, String> {
-        let (mut stream, kind) = match self.0.take() {
+        self.get_with(address, port, host, "").map(|(_, body)| body)
+    }
+
+    /// Like [`Self::get`], with further lines of headers. Returns the headers and the body of the response.
+    ///
+    /// # Errors
+    /// The response or the connection error.
+    pub fn get_with(&mut self, address: &str, port: u16, host: &str, headers: &str) -> Result<(String, String), String> {
+        let (mut stream, kind) = match self.stream.take() {
             Some(stream) => (stream, "kept"),
-            None => (BufReader::new(connect(address, port)?), "new"),
+            None => (BufReader::new(self.open(address, port, host)?), "new"),
         };
         let fail = |e: std::io::Error| format!("{address}:{port}, {kind} connection: {e}");
         // In one packet: a second one would wait 40 ms for the delayed acknowledgement of the first.
-        stream.get_mut().write_all(format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n").as_bytes()).map_err(fail)?;
+        stream.get_mut().write_all(format!("GET / HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n").as_bytes()).map_err(fail)?;
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             if stream.read_line(&mut head).map_err(fail)? == 0 {
@@ -45,10 +104,10 @@ impl KeptConnection {
         let mut body = vec![0; length.ok_or_else(|| format!("a response without length: {head}"))?];
         stream.read_exact(&mut body).map_err(fail)?;
         if !lower.contains("connection: close") {
-            self.0 = Some(stream);
+            self.stream = Some(stream);
         }
         let body = String::from_utf8_lossy(&body).into_owned();
-        if head.starts_with("HTTP/1.1 200") { Ok(body) } else { Err(format!("{address}:{port} answered {head}{body}")) }
+        if head.starts_with("HTTP/1.1 200") { Ok((head, body)) } else { Err(format!("{address}:{port} answered {head}{body}")) }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Data that earlier releases wrote. Each folder of `tests/released` is named after the commit that wrote it, and has a data root
 //! and the API's responses for its objects.
 
+#[path = "released/images.rs"]
+mod images;
 #[path = "released/upgrade.rs"]
 mod upgrade;
 

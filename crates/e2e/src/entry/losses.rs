@@ -1,8 +1,8 @@
-//! Requests over kept-alive connections that fail during three updates and the loss of a host.
+//! Requests over kept-alive HTTPS connections that fail during three updates and the loss of a host.
 
 use std::time::Duration;
 
-use super::NAME;
+use super::{NAME, store_certificate};
 use crate::load::{Load, Tally};
 use crate::testbed::Testbed;
 use crate::web::KeptConnection;
@@ -35,15 +35,16 @@ fn await_requests(load: &Load, count: u64) {
 pub fn measure(requests: u64) -> bool {
     let bed = Testbed::swarm(3, 3);
     bed.load(images::checked("web:1", "1"));
-    let labels = format!("--label skep.host={NAME} --label skep.host.port=8000 --label skep.host.plain=allow");
+    let certificate = store_certificate(&bed, NAME);
+    let labels = format!("--label skep.host={NAME} --label skep.host.port=8000 --label skep.host.certificate=tls");
     let skep = |host: &str, line: &str| bed.skep(host, &line.split(' ').collect::<Vec<_>>()).ok();
     skep("manager", &format!("service create -q --name web --replicas 3 {labels} web:1"));
     let addresses = HOSTS.map(|host| bed.address(host));
     for address in &addresses {
-        wait("the page", || KeptConnection::default().get(address, 80, NAME));
+        wait("the page", || KeptConnection::trusting(&certificate).get(address, 443, NAME));
     }
     println!("| During | Requests | Failed | Longest |\n|---|---|---|---|");
-    let load = Load::start_kept(&addresses, NAME, CLIENTS * addresses.len(), PAUSE);
+    let load = Load::start_https(&addresses, NAME, &certificate, CLIENTS * addresses.len(), PAUSE);
     for order in ["stop-first", "start-first", "stop-first"] {
         skep("manager", &format!("service update --quiet --force --update-order {order} web"));
     }
@@ -58,7 +59,7 @@ pub fn measure(requests: u64) -> bool {
     let lost = candidates.max_by_key(|host| *host == leader).unwrap_or_else(|| panic!("no task runs"));
     let others: Vec<&str> = HOSTS.into_iter().filter(|host| *host != lost).collect();
     let (addresses, id): (Vec<String>, _) = (others.iter().map(|host| bed.address(host)).collect(), bed.node_id(lost));
-    let load = Load::start_kept(&addresses, NAME, CLIENTS * addresses.len(), PAUSE);
+    let load = Load::start_https(&addresses, NAME, &certificate, CLIENTS * addresses.len(), PAUSE);
     await_requests(&load, requests / 8);
     bed.cut(lost);
     wait("three tasks on the other hosts", || {

@@ -98,6 +98,7 @@ fn await_page(bed: &mut Testbed, text: &str) {
     }
 }
 
+/// Scenarios U8 and I19.
 #[test]
 fn laptop_deploys_to_fresh_servers_with_one_login_for_each_command() {
     if let Some(why) = skep_e2e::missing() {

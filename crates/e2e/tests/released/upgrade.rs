@@ -19,7 +19,7 @@ const CLIENTS: usize = 2;
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Unpacks the binary of the release.
-fn released(folder: &Path) -> (tempfile::TempDir, PathBuf) {
+pub(super) fn released(folder: &Path) -> (tempfile::TempDir, PathBuf) {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().expect("a directory");
     let program = dir.path().join("skep");

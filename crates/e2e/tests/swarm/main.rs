@@ -62,6 +62,7 @@ mod third_party;
 mod traefik;
 mod unit;
 mod up;
+mod up_faults;
 mod updates;
 mod upkeep;
 mod volumes;

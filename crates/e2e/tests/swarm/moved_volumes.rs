@@ -136,16 +136,20 @@ fn move_survives_the_end_of_each_daemon() {
     }
 }
 
+/// Returns the certificates and the key of a node.
+pub(crate) fn credentials(bed: &Testbed, host: &str) -> Credentials {
+    let read = |name: &str| std::fs::read_to_string(bed.swarm_dir(host).join("certificates").join(name)).expect("readable");
+    let file: serde_json::Value = serde_json::from_str(&read("swarm-node.key")).expect("JSON");
+    let key = STANDARD.decode(file["key"].as_str().unwrap_or_default()).expect("base64");
+    let (root, chain, key) = (read("swarm-root-ca.crt"), read("swarm-node.crt"), String::from_utf8(key).expect("text"));
+    Credentials { root, chain, key }
+}
+
 #[test]
 fn files_without_an_order_are_rejected() {
     needs!();
     let bed = Testbed::swarm(2, 1);
-    let read =
-        |name: &str| std::fs::read_to_string(bed.swarm_dir("worker1").join("certificates").join(name)).expect("readable");
-    let file: serde_json::Value = serde_json::from_str(&read("swarm-node.key")).expect("JSON");
-    let key = STANDARD.decode(file["key"].as_str().unwrap_or_default()).expect("base64");
-    let (root, chain, key) = (read("swarm-root-ca.crt"), read("swarm-node.crt"), String::from_utf8(key).expect("text"));
-    let tls = Tls::new(&Credentials { root, chain, key }).expect("valid");
+    let tls = Tls::new(&credentials(&bed, "worker1")).expect("valid");
     let (addr, node) = (format!("{}:7946", bed.address("manager")), bed.node_id("manager").parse().expect("an id"));
     let errors = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let client = VolumeClient::new(&addr, node, &tls).expect("a client");

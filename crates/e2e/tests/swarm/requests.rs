@@ -1,14 +1,16 @@
 //! Requests to host names while services sleep, tasks and daemons are replaced, and no manager is left.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use skep_e2e::entry::store_certificate;
 use skep_e2e::load::Load;
 use skep_e2e::testbed::{Testbed, binary};
-use skep_e2e::web::KeptConnection;
+use skep_e2e::web::{KeptConnection, OwnCertificate, field};
 use skep_e2e::{images, that, wait};
 
 use crate::authority::curl;
@@ -49,7 +51,7 @@ fn other_release(dir: &Path) -> PathBuf {
 }
 
 /// Returns the releases of the entries that run on a host.
-fn entries(bed: &Testbed, host: &str) -> Vec<String> {
+pub(crate) fn entries(bed: &Testbed, host: &str) -> Vec<String> {
     let root = bed.host(host).exec_root(&bed.playground.place).display().to_string();
     let arguments = |pid: std::fs::DirEntry| std::fs::read_to_string(pid.path().join("cmdline")).ok();
     let version = |line: String| match line.split('\0').collect::<Vec<_>>()[..] {
@@ -59,29 +61,58 @@ fn entries(bed: &Testbed, host: &str) -> Vec<String> {
     std::fs::read_dir("/proc").expect("processes").flatten().filter_map(arguments).filter_map(version).collect()
 }
 
+/// Starts clients that use HTTPS and send their cookie to all hosts. A request also fails if it reaches another task without a new cookie, or
+/// gets the cookie that the client already has.
+fn start_browsers(addresses: &[String], certificate: &OwnCertificate) -> Load {
+    Load::run(addresses, CLIENTS, PAUSE, || {
+        let (certificate, mut kept) = (certificate.clone(), BTreeMap::new());
+        let (mut cookie, mut container) = ("none=yet".to_owned(), String::new());
+        move |address: &str| {
+            let connection = kept.entry(address.to_owned()).or_insert_with(|| KeptConnection::trusting(&certificate));
+            let (head, page) = connection.get_with(address, 443, NAME, &format!("Cookie: {cookie}\r\n"))?;
+            let new = head.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+            let former = std::mem::replace(&mut container, field(&page, "Hostname"));
+            that(new.is_some() == (container != former), format!("{container} after {former}, with the cookie {new:?}"))?;
+            if let Some(new) = new {
+                new.clone_into(&mut cookie);
+            }
+            Ok(page)
+        }
+    })
+}
+
+/// Scenarios H5, H6, H8 and H13.
 #[test]
 fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
     needs!();
     let bed = Testbed::swarm(3, 1);
     bed.load(images::checked("ws:1", "1"));
-    create(&bed, "--replicas 3");
+    let certificate = store_certificate(&bed, NAME);
+    // Clients without a cookie still get any task.
+    create(&bed, "--replicas 3 --label skep.host.sticky=true --label skep.host.certificate=tls");
     await_pages(&bed);
     let addresses = HOSTS.map(|host| bed.address(host));
+    for address in &addresses {
+        wait("the certificate", || KeptConnection::trusting(&certificate).get(address, 443, NAME));
+    }
     let survive = |what: &str, change: &dyn Fn()| {
-        let load = Load::start_kept(&addresses, NAME, CLIENTS, PAUSE);
+        let loads = [Load::start_kept(&addresses, NAME, CLIENTS, PAUSE), start_browsers(&addresses, &certificate)];
         let more = |count: u64| {
-            let (before, _) = load.so_far();
-            wait(&format!("{count} requests"), || {
-                let (answered, failed) = load.so_far();
-                that(answered >= before + count || failed > 0, format!("{answered} answered, {failed} failed"))
-            });
+            for (load, (before, _)) in loads.iter().zip(loads.each_ref().map(Load::so_far)) {
+                wait(&format!("{count} requests"), || {
+                    let (answered, failed) = load.so_far();
+                    that(answered >= before + count || failed > 0, format!("{answered} answered, {failed} failed"))
+                });
+            }
         };
         more(50);
         change();
         more(200);
-        let tally = load.stop();
+        let [tally, browsers] = loads.map(Load::stop);
         println!("{what}: {} requests, the longest {:.2} s", tally.answered, tally.longest.as_secs_f64());
         assert_eq!(tally.failed, 0, "{what}: {:#?}", tally.failures);
+        assert_eq!(browsers.failed, 0, "{what}, with cookies: {:#?}", browsers.failures);
+        assert!(!what.starts_with("update") || browsers.hosts.len() > 1, "{what}: no client has changed its task");
     };
 
     for order in ["stop-first", "start-first", "stop-first"] {
@@ -115,22 +146,53 @@ fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
     });
 }
 
+/// Configuration of a web server that understands only HTTP/2 without encryption.
+const H2C: &str = "daemon off; user www-data; pid /tmp/nginx.pid; error_log stderr; events {}
+http { access_log off; server { listen 80 http2; return 200 'Hostname: $hostname\\n'; } }";
+
 #[test]
-fn requests_for_a_task_on_a_silent_host_go_to_another_task() {
+fn requests_for_a_task_on_a_silent_host_go_to_another_task_or_fail_early() {
     needs!();
+    let Some(nginx) = skep_testkit::images::nginx("1") else { return skep_testkit::skip("needs nginx") };
     let bed = Testbed::swarm(2, 1);
     bed.load(images::checked("ws:1", "1"));
     create(&bed, "--mode global");
+    bed.load(skep_testkit::images::archive(&nginx.file("/etc/nginx/nginx.conf", H2C, 0o644), "h2c:1"));
+    let labels = "--label skep.host=h2c.test --label skep.host.port=80 --label skep.host.protocol=h2c";
+    let _ = bed.d("manager", &format!("service create -d --name h2c --mode global {labels} h2c:1")).ok();
     // Without its knowledge of the lost task, the entry would wait for 30 s.
-    let address = format!("{NAME}:80:{}", bed.address("manager"));
-    let pages = || curl(&["--max-time", "25", "--fail-early", "--fail", "--resolve", &address, "http://app.test/?[1-40]"]);
-    wait("idle connections to both tasks", || {
-        let pages = pages();
-        let tasks: BTreeSet<&str> = pages.out.lines().filter(|line| line.starts_with("Hostname: ")).collect();
-        that(tasks.len() == 2, format!("{pages:?}"))
+    let pages = |name: &str, options: &[&str]| {
+        let (address, url) = (format!("{name}:80:{}", bed.address("manager")), format!("http://{name}/?[1-40]"));
+        curl(&[&["--max-time", "25", "--fail-early", "--resolve", &address, &url], options].concat())
+    };
+    for name in [NAME, "h2c.test"] {
+        wait("idle connections to both tasks", || {
+            let pages = pages(name, &[]);
+            let tasks: BTreeSet<&str> = pages.out.lines().filter(|line| line.starts_with("Hostname: ")).collect();
+            that(tasks.len() == 2, format!("{pages:?}"))
+        });
+    }
+    // Requests with a body use only connections that were just in use, so these clients run during the cut. They may get status 502.
+    let (rounds, is_cut) = (AtomicUsize::new(0), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let (rounds, is_cut) = (&rounds, &is_cut);
+        let clients = [NAME, "h2c.test"].map(|name| {
+            scope.spawn(move || {
+                while !is_cut.load(Ordering::Relaxed) {
+                    let _ = pages(name, &["--data", "order=1"]).ok();
+                    rounds.fetch_add(1, Ordering::Relaxed);
+                }
+                let _ = pages(name, &["--data", "order=1"]).ok();
+            })
+        });
+        let has_begun = || rounds.load(Ordering::Relaxed) >= 4 || clients.iter().any(|client| client.is_finished());
+        wait("requests with a body", || that(has_begun(), "too few"));
+        // More idle connections than these clients use up.
+        let _ = pages(NAME, &["--parallel", "--parallel-immediate"]).ok();
+        bed.cut("worker1");
+        is_cut.store(true, Ordering::Relaxed);
+        assert_eq!(pages(NAME, &["--fail"]).ok().matches("Hostname: ").count(), 40);
     });
-    bed.cut("worker1");
-    assert_eq!(pages().ok().matches("Hostname: ").count(), 40);
 }
 
 #[test]

@@ -6,11 +6,12 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use serde_json::{Value, json};
 use skep_e2e::testbed::Testbed;
-use skep_e2e::{Run, that, wait};
+use skep_e2e::{Run, that, wait, web};
 use skep_testkit::skip;
 
 use crate::authority::{Authority, curl};
 use crate::needs;
+use crate::requests::entries;
 
 const HOSTS: [&str; 2] = ["manager", "worker1"];
 
@@ -59,6 +60,25 @@ fn await_certificate(bed: &Testbed) {
     });
 }
 
+/// Scenario H10: a service that publishes the ports 80 and 443 keeps them.
+fn check_own_proxy(bed: &Testbed, deploy: impl Fn() -> Run) {
+    let _ = bed.d("manager", "service create -d --name traefik -p 80:8000 -p 443:8000 web:1").ok();
+    let task = bed.await_running("manager", "traefik", 1);
+    let _ = deploy().ok();
+    assert!(bed.skep("manager", &["entry", "ls"]).ok().contains("No service has a host name"), "Traefik may be running");
+    bed.d("manager", "service create -d --name app --label skep.host=app.test --label skep.host.port=8000 web:1")
+        .fails("port 443 is published by service traefik: remove it, or route app.test there");
+    for host in HOSTS {
+        for port in [80, 443] {
+            wait("the page of the proxy", || web::get(&bed.address(host), port));
+        }
+        assert_eq!(entries(bed, host), Vec::<String>::new());
+    }
+    assert_eq!(bed.running("manager", "traefik"), task);
+    let _ = bed.d("manager", "service rm traefik").ok();
+}
+
+/// Scenarios H10 and H15.
 #[test]
 fn stack_file_for_traefik_works_unchanged() {
     needs!();
@@ -69,8 +89,7 @@ fn stack_file_for_traefik_works_unchanged() {
     std::fs::write(&file, STACK).expect("written");
     let _ = bed.d("manager", "network create --driver overlay traefik-public").ok();
     let deploy = || bed.d("manager", &format!("stack deploy --resolve-image never -c {file} mon"));
-    let _ = deploy().ok();
-    assert!(skep(&["entry", "ls"]).ok().contains("No service has a host name"), "Traefik may be running");
+    check_own_proxy(&bed, deploy);
 
     authority.choose(&bed, &["--read-traefik"]);
     let _ = deploy().ok();

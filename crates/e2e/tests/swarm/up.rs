@@ -26,13 +26,20 @@ services:
     deploy: {placement: {constraints: [node.role == manager]}}
 volumes: {data: {}}
 "#;
+/// Services that never run for long.
+const NEVER: &str = "services:
+  crash: {image: 'busybox:1.28', command: sh -c 'echo no start; exit 3'}
+  nowhere: {image: 'busybox:1.28', deploy: {placement: {constraints: [node.labels.none == 1]}}}
+  once: {image: 'busybox:1.28', command: 'true', deploy: {restart_policy: {condition: none}}}
+";
 const DOCKERFILE: &str = "FROM busybox:1.28\nARG PAGE\nCOPY index.html /site/\nRUN echo $PAGE >> /site/index.html\n";
 
 /// Runs `skep up` in the directory of the Compose file.
-fn up(bed: &Testbed, directory: &Path, options: &[&str]) -> Run {
+pub(crate) fn up(bed: &Testbed, directory: &Path, options: &[&str]) -> Run {
     Run::of(bed.skep_command("manager", &[&["up"], options].concat()).current_dir(directory))
 }
 
+/// Scenarios U1 to U5, and U13 with one manager.
 #[test]
 fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     needs!();
@@ -93,6 +100,16 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     ] {
         assert!(status.contains(expected), "{expected}: {status}");
     }
+
+    // New services that cannot start end the command. One that only has a single job to do is no failure.
+    write("web/Dockerfile", DOCKERFILE);
+    write("compose.yaml", &FILE.replace("services:\n", NEVER));
+    let never = up(&bed, &shop, &["--yes"]);
+    assert!(never.err.contains("shop_nowhere does not start: no suitable node"), "{never:?}");
+    assert!(never.err.contains("shop_crash does not start: ") && never.out.contains("no start"), "{never:?}");
+    assert!(!never.err.contains("shop_once does not start"), "{never:?}");
+    never.fails("tasks ended: task: non-zero exit (3)");
+
     up(&bed, &shop, &["--down"]).ok();
     wait("no service", || {
         let services = bed.api("manager", "GET", "/services", None)?;
@@ -109,12 +126,52 @@ services:
     ports: ["8080:8000"]
     volumes: ["data:/data"]
     secrets: [password]
-    deploy: {replicas: 2, labels: {skep.host: shop.test, skep.host.port: "8000"}}
+    deploy:
+      replicas: 2
+      labels: {skep.host: shop.test, skep.host.port: "8000"}
+      placement: {constraints: [node.role == manager]}
 volumes: {data: {}}
 secrets: {password: {external: true}}
 "#;
-const PREVIEW: &str = "secrets: {password: !override {file: ./test-password}}\n";
+const PREVIEW: &str = "
+services: {web: {deploy: {placement: !override {constraints: [node.role == worker]}}}}
+secrets: {password: !override {file: ./test-password}}
+";
 
+/// Scenario U10: a node returns after the end of a preview, and deletes its volume when the daemon's clock has run for a day.
+fn check_volume_after_return(bed: &Testbed, host: &str, volume: &str) {
+    let dirs = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+    let Some(library) = dirs.map(|dir| dir.path().join("faketime/libfaketimeMT.so.1")).find(|path| path.exists()) else {
+        return skep_testkit::skip("needs libfaketime");
+    };
+    bed.power_on(host);
+    wait("no container of the preview", || {
+        let containers = bed.d(host, "ps -aq").ok();
+        that(containers.is_empty(), containers)
+    });
+    let _ = bed.d(host, &format!("volume create --label com.docker.stack.namespace=shop {volume}-kept")).ok();
+    let (clock, next) = (bed.scratch().join("clock"), bed.scratch().join("next-clock"));
+    let set_clock = |hours: u32| {
+        std::fs::write(&next, format!("+{hours}h")).and_then(|()| std::fs::rename(&next, &clock)).expect("written");
+    };
+    set_clock(0);
+    bed.stop_daemon(host);
+    let (library, file) = (library.to_string_lossy(), clock.to_string_lossy());
+    let environment = [("LD_PRELOAD", &*library), ("FAKETIME_TIMESTAMP_FILE", &*file), ("FAKETIME_NO_CACHE", "1")];
+    bed.host(host).spawn_daemon_with(&bed.playground.place, &environment).expect("started");
+    wait("the daemon", || bed.api(host, "GET", &format!("/volumes/{volume}"), None));
+    // The daemon may miss some of these hours, because it starts to wait for the next one a moment later.
+    let mut hours = 0;
+    wait("the end of the volume", || {
+        hours += 1;
+        set_clock(hours);
+        let volumes = bed.d(host, "volume ls -q").out;
+        that(volumes.trim() == format!("{volume}-kept"), volumes)
+    });
+    assert!(hours >= 24, "deleted after {hours} hours");
+}
+
+/// Scenarios U9 to U12.
 #[test]
 fn preview_runs_beside_its_stack_and_ends_on_its_own() {
     needs!();
@@ -154,10 +211,12 @@ fn preview_runs_beside_its_stack_and_ends_on_its_own() {
 
     // A preview for a minute ends after two.
     let _ = up(&bed, &shop, &["--preview", "pr-2", "--for", "60s"]).ok();
+    bed.power_off("worker1");
     wait("the end of the preview", || {
         let left =
             ["/services", "/networks", "/secrets"].map(|path| bed.api("manager", "GET", path, None).map(|all| all.to_string()));
         that(left.iter().all(|all| all.as_ref().is_ok_and(|all| !all.contains("shop-pr-2"))), format!("{left:?}"))
     });
     assert_eq!(bed.running("manager", "shop_web"), web, "the real stack has not noticed anything");
+    check_volume_after_return(&bed, "worker1", "shop-pr-2_data");
 }

@@ -141,6 +141,7 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
+/// Scenario I14.
 #[tokio::test(flavor = "multi_thread")]
 async fn fetch_continues_at_the_next_node_and_verifies_the_content() {
     if !is_root() {
@@ -226,6 +227,33 @@ async fn service_gets_the_newest_build_of_the_swarm() {
     assert!(pinned.id == newest.id && pinned.id != old.id && pinned.id != new.id);
     // A push sends the same manifest.
     assert_eq!(here.store.image("api:1").expect("there").1.manifest, found.digest);
+}
+
+/// Scenario I18.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_images_in_use_remain_a_day_after_fifty_deploys() {
+    if !is_root() {
+        return;
+    }
+    let (here, there) = (Node::new("to-many"), Node::new("from-many"));
+    let _swarm = Swarm::connect(&there, &here, Fault::Nothing, true);
+    let mut ids = Vec::new();
+    for build in 0..50 {
+        let mut archive = Vec::new();
+        ImageBuilder::new().file("/build", build.to_string(), 0o644).write("api:1", &mut archive).expect("packed");
+        there.store.load_from(archive.as_slice()).expect("loaded");
+        let pin = there.store.pin("api:1", NodeId(1)).expect("no registry has it");
+        here.store.obtain(&pin, "api:1").await.expect("fetched");
+        ids.push(pin.id);
+    }
+    // Those of the current spec and of the previous one.
+    let used = ids.split_off(48).into_iter().collect();
+    assert_eq!(here.store.clean(&used, clock()).expect("cleaned").len(), 0);
+    let tomorrow = clock().after(Duration::from_secs(24 * 3600));
+    assert_eq!(here.store.clean(&used, tomorrow).expect("cleaned").len(), 48);
+    // Each has a manifest, a configuration and a layer.
+    assert_eq!((here.store.count(), here.blobs()), (2, 6));
+    assert_eq!(there.store.clean(&used, tomorrow).expect("cleaned").len(), 0, "the builds of the user stay");
 }
 
 #[test]
