@@ -61,8 +61,8 @@ pub(crate) fn entries(bed: &Testbed, host: &str) -> Vec<String> {
     std::fs::read_dir("/proc").expect("processes").flatten().filter_map(arguments).filter_map(version).collect()
 }
 
-/// Starts clients that use HTTPS and send their cookie to all hosts. A request also fails if it reaches another task without a new cookie, or
-/// gets the cookie that the client already has.
+/// Starts clients that use HTTPS and send their cookie to all hosts. A request also fails if it reaches another task without a new
+/// cookie, or gets a new cookie from the same task.
 fn start_browsers(addresses: &[String], certificate: &OwnCertificate) -> Load {
     Load::run(addresses, CLIENTS, PAUSE, || {
         let (certificate, mut kept) = (certificate.clone(), BTreeMap::new());
@@ -217,9 +217,9 @@ fn request_wakes_a_sleeping_service_without_ports() {
         println!("answer through {host} after {:.2} s", begin.elapsed().as_secs_f64());
         assert!(page.as_ref().is_ok_and(|page| page.contains("Hostname: ")), "{page:?}");
     }
-    // A user has stopped it.
-    let _ = bed.skep("manager", &["service", "scale", "-d", "web=0"]).ok();
+    // A user has stopped it. The command is repeated, because it has no effect if the service has just fallen asleep.
     wait("an answer without a task", || {
+        let _ = bed.skep("manager", &["service", "scale", "-d", "web=0"]).ok();
         let page = KeptConnection::default().get(&bed.address("worker2"), 80, NAME);
         that(page.as_ref().is_err_and(|e| e.contains("503") && e.contains("no running task")), format!("{page:?}"))
     });
