@@ -43,8 +43,11 @@ use crate::{choice, load, logs, tunnel};
 const SILENCE: Duration = Duration::from_millis(1700);
 /// Default heartbeat period.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// Max deviation from the heartbeat period, as a fraction. It spreads the heartbeats of many nodes.
+/// Max deviation from the heartbeat period, as a fraction. It spreads the heartbeats of many nodes whose manager is silent.
 const JITTER: f64 = 0.1;
+/// Time in heartbeat periods for which the agent waits for the next heartbeat of the manager, to answer it with its own. Answers reach the
+/// manager while it is still awake, and wake-ups take most of the processor time of an idle manager.
+const ANSWER_WITHIN: f64 = 1.25;
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// Short enough that, together with a search, a manager is found before the leader considers this node down.
 const MAX_PAUSE: Duration = Duration::from_millis(800);
@@ -236,6 +239,8 @@ struct ManagerSession<'a> {
     stream: SessionStream,
     /// Time of the last message from the manager.
     last_message: Instant,
+    /// Time of this agent's last heartbeat.
+    last_heartbeat: Instant,
     /// Description of this host that the manager has.
     description: NodeDescription,
     /// Number of the last batch of status reports.
@@ -257,6 +262,7 @@ impl<'a> ManagerSession<'a> {
             tx,
             stream,
             last_message: Instant::now(),
+            last_heartbeat: Instant::now(),
             description,
             batch: 0,
             unacknowledged: None,
@@ -306,14 +312,20 @@ impl<'a> ManagerSession<'a> {
                 // Has priority over incoming messages: a manager that sends many of them must not suppress the heartbeats.
                 () = heartbeat.as_mut() => {
                     heartbeat.as_mut().reset(self.next_heartbeat());
-                    self.send(AgentMessage::Heartbeat)?;
+                    self.send_heartbeat()?;
                 }
-                message = next(&mut self.stream) => self.receive(message?)?,
-                () = silence.as_mut() => {
-                    // Together with the next heartbeat if possible, so that an idle host wakes up less often.
-                    let latest = self.check_silence()?;
-                    silence.as_mut().reset(latest.min(heartbeat.deadline()));
+                message = next(&mut self.stream) => {
+                    let message = message?;
+                    // Heartbeats that have piled up during a stall get one answer.
+                    if matches!(message, ManagerMessage::Heartbeat) && self.last_heartbeat.elapsed() >= self.heartbeat / 8 {
+                        // A timer that is only reset would still wake this thread at its former time.
+                        heartbeat.set(tokio::time::sleep(self.heartbeat.mul_f64(ANSWER_WITHIN)));
+                        silence.set(tokio::time::sleep(SILENCE));
+                        self.send_heartbeat()?;
+                    }
+                    self.receive(message)?;
                 }
+                () = silence.as_mut() => silence.as_mut().reset(self.check_silence()?),
                 changes = description.as_mut() => {
                     description.set(next_change(changes));
                     self.send_description().await?;
@@ -370,6 +382,11 @@ impl<'a> ManagerSession<'a> {
     /// Sends a message. The session ends if the manager does not read its messages.
     fn send(&self, message: AgentMessage) -> Result<(), EndReason> {
         self.tx.try_send(message).map_err(|_| EndReason::Lost(format!("{} does not read messages", self.addr)))
+    }
+
+    fn send_heartbeat(&mut self) -> Result<(), EndReason> {
+        self.last_heartbeat = Instant::now();
+        self.send(AgentMessage::Heartbeat)
     }
 
     fn next_heartbeat(&self) -> Instant {

@@ -25,6 +25,38 @@ pub fn keep_until_trimmed() {
     }
 }
 
+/// A process whose resident memory changes by fewer bytes than this between two turns of a [`Trimmer`] is considered idle.
+const STEADY: usize = 256 << 10;
+/// Max turns in a row in which a [`Trimmer`] does nothing. Memory that was freed does not show in the size of the process.
+const MAX_SKIPPED: u32 = 5;
+
+/// Returns free memory and unused code to the kernel in regular turns, but less often in an idle process, which would only fetch the same
+/// pages again.
+#[derive(Debug, Default)]
+pub struct Trimmer {
+    /// Resident bytes at the start of the last turn.
+    resident: usize,
+    skipped: u32,
+}
+
+impl Trimmer {
+    /// Returns memory to the kernel if that is worth it.
+    pub fn turn(&mut self) {
+        let sizes = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+        let pages = sizes.split(' ').nth(1).and_then(|pages| pages.parse::<usize>().ok());
+        if pages.is_none_or(|pages| self.is_due(pages * page_size())) {
+            trim();
+            release_code();
+        }
+    }
+
+    fn is_due(&mut self, resident: usize) -> bool {
+        let is_steady = std::mem::replace(&mut self.resident, resident).abs_diff(resident) < STEADY;
+        self.skipped = if is_steady && self.skipped < MAX_SKIPPED { self.skipped + 1 } else { 0 };
+        self.skipped == 0
+    }
+}
+
 /// Returns the allocator's free memory to the kernel. Does nothing if the allocator does not support it.
 #[allow(unsafe_code)]
 pub fn trim() {
@@ -104,6 +136,13 @@ mod tests {
             }
         }
         sum
+    }
+
+    #[test]
+    fn idle_process_is_trimmed_less_often() {
+        let mut trimmer = super::Trimmer::default();
+        let due = [40, 20, 20, 20, 20, 20, 20, 20, 20, 21].map(|mebibytes| trimmer.is_due(mebibytes << 20));
+        assert_eq!(due, [true, true, false, false, false, false, false, true, false, true]);
     }
 
     /// Constants that only the test reads. They are much larger than what the test itself needs, and than what the kernel maps at one

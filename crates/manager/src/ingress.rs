@@ -34,7 +34,7 @@ pub(crate) fn message(node: &Node, full: &Network) -> Option<String> {
 pub(crate) async fn run(shared: &Arc<Shared>) {
     let mut known: BTreeSet<NodeId> = BTreeSet::new();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::time::sleep_until(shared.next_turn(CHECK_INTERVAL)).await;
         let store = shared.store();
         let Some(full) = full_network(&store) else {
             known.clear();

@@ -10,6 +10,7 @@ use skep_types::{ServiceId, Time};
 use tokio::time::Instant;
 
 use crate::error::WriteError;
+use crate::liveness::HEARTBEAT;
 use crate::shared::Shared;
 
 /// Interval of the periodic scan, which finds changes that no event has reported.
@@ -80,7 +81,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             }
             let (slice, next) = Dirty::slice(&shared.store(), from, SLICE);
             from = next.unwrap_or(ServiceId(0));
-            next_slice = Instant::now() + if next.is_some() { PAUSE } else { FULL_PASS };
+            next_slice =
+                if next.is_some() { Instant::now() + PAUSE } else { shared.last_turn(Instant::now() + FULL_PASS, HEARTBEAT) };
             dirty = slice;
         }
         let loads = dirty.loads.clone();

@@ -35,7 +35,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         tokio::select! {
             biased;
             () = other_nodes(shared, &mut watcher) => {}
-            () = tokio::time::sleep(RETRY) => {}
+            () = tokio::time::sleep_until(shared.next_turn(RETRY)) => {}
         }
     }
 }

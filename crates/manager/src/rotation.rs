@@ -147,9 +147,9 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     let mut asked = 0;
     loop {
         changed.mark_unchanged();
-        let now = tokio::time::Instant::now();
-        if now >= period + PERIOD {
-            (period, asked) = (now, 0);
+        let current = shared.last_turn(tokio::time::Instant::now(), PERIOD);
+        if current > period {
+            (period, asked) = (current, 0);
         }
         let store = shared.store();
         match step(&store, BATCH - asked, shared.clock.now(), || shared.clock.random()) {
@@ -170,7 +170,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         // Continue even without a change: more nodes can be asked in the next period.
         tokio::select! {
             biased;
-            () = tokio::time::sleep(PERIOD) => {}
+            () = tokio::time::sleep_until(shared.next_turn(PERIOD)) => {}
             _ = changed.changed() => {}
         }
     }

@@ -25,6 +25,8 @@ struct Manager {
     heartbeat: Duration,
     /// Managers that it sends to the agent, if any.
     managers: Vec<(NodeId, String)>,
+    /// Way to the agent of the last session.
+    agent: watch::Sender<Option<mpsc::Sender<ManagerMessage>>>,
     /// Time of the welcome, then of each heartbeat.
     heartbeats: watch::Sender<Vec<Instant>>,
     descriptions: watch::Sender<Vec<NodeDescription>>,
@@ -35,6 +37,7 @@ impl Manager {
         Arc::new(Self {
             heartbeat,
             managers,
+            agent: watch::channel(None).0,
             heartbeats: watch::channel(Vec::new()).0,
             descriptions: watch::channel(Vec::new()).0,
         })
@@ -53,6 +56,7 @@ impl Uplink for Connection {
     ) -> Result<SessionStream, WireError> {
         let (tx, rx) = mpsc::channel(OUT);
         let manager = self.0.clone();
+        manager.agent.send_replace(Some(tx.clone()));
         tokio::spawn(async move {
             while let Some(message) = outgoing.recv().await {
                 let answers = match message {
@@ -220,6 +224,28 @@ async fn slow_executor_does_not_delay_heartbeats() {
     let longest = heartbeats.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
     assert!(longest <= HEARTBEAT.mul_f64(1.0 + 2.0 * JITTER), "a heartbeat was {longest:?} late");
     assert!(heartbeats.len() > 100, "{} heartbeats", heartbeats.len());
+    drop(agent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_answer_those_of_the_manager_and_continue_without_them() {
+    let (manager, host) = (Manager::new(HEARTBEAT, Vec::new()), SlowHost::new(Duration::ZERO));
+    let agent = start(&manager, &host, &watch::channel(BTreeMap::new()).0).await;
+    let mut heartbeats = manager.heartbeats.subscribe();
+    heartbeats.wait_for(|all| all.len() == 2).await.unwrap();
+    let to_agent = manager.agent.borrow().clone().unwrap();
+    let mut sent = Vec::new();
+    // Managers keep the period only on average.
+    for pause in [300, 512, 448, 512, 512] {
+        tokio::time::sleep(Duration::from_millis(pause)).await;
+        sent.push(Instant::now());
+        for _ in 0..3 {
+            to_agent.send(ManagerMessage::Heartbeat).await.unwrap();
+        }
+    }
+    let all = heartbeats.wait_for(|all| all.len() == 3 + sent.len()).await.unwrap().clone();
+    assert_eq!(all[2..2 + sent.len()], sent);
+    assert_eq!(all[2 + sent.len()] - sent[sent.len() - 1], HEARTBEAT.mul_f64(ANSWER_WITHIN));
     drop(agent);
 }
 

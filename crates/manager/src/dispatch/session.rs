@@ -263,10 +263,12 @@ impl<'a> AgentSession<'a> {
                 // An agent is silent after its goodbye, until that is stored.
                 () = silence.as_mut(), if self.handling.is_none() && !self.is_local => {
                     self.check_silence()?;
-                    silence.as_mut().reset(self.heard + MAX_SILENCE);
+                    // The agent has usually sent something by then, so the first check can share a wake-up with the heartbeats.
+                    let end = self.heard + MAX_SILENCE;
+                    silence.as_mut().reset(Some(shared.last_turn(end, HEARTBEAT)).filter(|at| *at > Instant::now()).unwrap_or(end));
                 }
-                () = heartbeat.as_mut(), if !self.is_local => {
-                    // All sessions share a wake-up of this manager.
+                () = heartbeat.as_mut() => {
+                    // All sessions share a wake-up of this manager, and so do the answers of the agents.
                     heartbeat.as_mut().reset(shared.next_turn(HEARTBEAT));
                     self.outbox.send(ManagerMessage::Heartbeat).await?;
                 }
@@ -283,7 +285,6 @@ impl<'a> AgentSession<'a> {
         self.heard = Instant::now();
         self.shared.sessions.note(self.node);
         match message {
-            AgentMessage::Heartbeat if self.is_local => self.outbox.send(ManagerMessage::Heartbeat).await?,
             AgentMessage::Heartbeat => {}
             AgentMessage::Followed { index } => self.progress.confirmed(index),
             AgentMessage::Attach(list) => self.attaching = Some(Box::pin(attach(self.shared, self.node, list))),

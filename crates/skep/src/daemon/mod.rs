@@ -379,11 +379,10 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     notify("READY=1");
     tokio::spawn(async {
         // Transferring images uses large buffers, which are returned to the kernel afterwards, as is code that is not used.
-        let mut tick = tokio::time::interval(TRIM_PERIOD);
+        let (mut tick, mut trimmer) = (tokio::time::interval(TRIM_PERIOD), skep_linux::memory::Trimmer::default());
         loop {
             tick.tick().await;
-            skep_linux::memory::trim();
-            skep_linux::memory::release_code();
+            trimmer.turn();
         }
     });
     let name = loop {
