@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use skep_types::TaskId;
 use tokio::sync::oneshot;
 
 use crate::client::CurrentRequest;
@@ -73,17 +74,19 @@ enum Source {
 #[derive(Debug)]
 pub(crate) struct ResponseBody {
     source: Source,
+    /// The task that got the request, for the log.
+    pub(crate) task: Option<TaskId>,
     /// Set by [`Self::during`].
     _request: Option<CurrentRequest>,
 }
 
 impl ResponseBody {
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
-        Self { source: Source::Text(Some(text.into()).filter(|text| !text.is_empty())), _request: None }
+        Self { source: Source::Text(Some(text.into()).filter(|text| !text.is_empty())), task: None, _request: None }
     }
 
     pub(crate) fn of_task(body: Incoming, task: BusyTask) -> Self {
-        Self { source: Source::Task { body, _busy: task }, _request: None }
+        Self { source: Source::Task { body, _busy: task }, task: None, _request: None }
     }
 
     /// Keeps the client's request current until the body has been sent.

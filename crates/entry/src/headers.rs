@@ -1,23 +1,19 @@
 //! Headers on their way between clients and tasks.
 
+use std::borrow::Cow;
+use std::fmt::Write;
 use std::net::IpAddr;
 
+use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, CONNECTION, COOKIE, FORWARDED, HOST, HeaderName, HeaderValue, TE, UPGRADE};
 
-/// Headers that apply to a single connection (RFC 9110, 7.6.1), besides those that `Connection` names. hyper writes its own
-/// `Transfer-Encoding`, and answers `Expect`.
-const OF_CONNECTION: [&str; 9] = [
-    "connection",
-    "expect",
-    "keep-alive",
-    "proxy-authenticate",
-    "proxy-authorization",
-    "proxy-connection",
-    "te",
-    "transfer-encoding",
-    "upgrade",
-];
+// Names are checked when they are created, which is too slow for each request.
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+const FORWARDED_USER: HeaderName = HeaderName::from_static("x-forwarded-user");
 
 /// Origin of a request, for the task.
 #[derive(Debug, Clone, Copy)]
@@ -37,28 +33,85 @@ pub(crate) struct Origin<'a> {
     pub(crate) user: Option<&'a str>,
 }
 
-/// Removes headers that apply only to the connection on which they arrived.
-pub(crate) fn remove_of_connection(headers: &mut HeaderMap) {
-    let named: Vec<HeaderName> = headers
-        .get_all(CONNECTION)
-        .iter()
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|names| names.split(','))
-        .filter_map(|name| name.trim().parse().ok())
-        .collect();
-    for name in named {
-        headers.remove(name);
-    }
-    for name in OF_CONNECTION {
-        headers.remove(name);
-    }
+/// True if the header applies to a single connection (RFC 9110, 7.6.1), also if `Connection` does not name it. hyper writes its own
+/// `Transfer-Encoding`, and answers `Expect`.
+fn is_of_connection(name: &str) -> bool {
+    matches!(
+        name,
+        "connection"
+            | "expect"
+            | "keep-alive"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "proxy-connection"
+            | "te"
+            | "transfer-encoding"
+            | "upgrade"
+    )
 }
 
 /// True if the header describes the origin of a request. Many programs trust such headers, so values from clients are removed.
 /// Some servers treat `_` like `-`.
-fn is_origin(name: &HeaderName) -> bool {
-    let name = name.as_str().replace('_', "-");
+fn is_origin(name: &str) -> bool {
+    let name = if name.contains('_') { Cow::Owned(name.replace('_', "-")) } else { Cow::Borrowed(name) };
     name == "forwarded" || name == "x-real-ip" || name.starts_with("x-forwarded-")
+}
+
+/// Removes the headers that `Connection` names, and those for which `is_unwanted` is true.
+fn remove(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
+    let values = headers.get_all(CONNECTION).into_iter().filter_map(|value| value.to_str().ok());
+    let named = values.flat_map(|names| names.split(',')).map(str::trim).filter(|name| !is_unwanted(name));
+    let unwanted = headers.keys().filter(|name| is_unwanted(name.as_str())).cloned();
+    for name in named.filter_map(|name| name.parse().ok()).chain(unwanted).collect::<Vec<HeaderName>>() {
+        headers.remove(name);
+    }
+}
+
+/// Removes headers that apply only to the connection on which they arrived.
+pub(crate) fn remove_of_connection(headers: &mut HeaderMap) {
+    remove(headers, is_of_connection);
+}
+
+/// Adds the headers that describe the origin of a request. Their values share one allocation.
+fn add_origin(headers: &mut HeaderMap, origin: Origin<'_>) {
+    let (client, host) = (origin.client.to_canonical(), origin.first_host.unwrap_or(origin.host));
+    let mut text = String::with_capacity(256);
+    // Writing to a string cannot fail.
+    let mut add = |part: std::fmt::Arguments<'_>| {
+        let _ = text.write_fmt(part);
+        text.len()
+    };
+    for (position, address) in [&client].into_iter().chain(origin.proxies).enumerate() {
+        let (comma, (open, close)) =
+            (if position > 0 { ", " } else { "" }, if address.is_ipv6() { ("\"[", "]\"") } else { ("", "") });
+        add(format_args!("{comma}for={open}{address}{close}"));
+        if position == 0 {
+            add(format_args!(";host=\"{host}\";proto={}", origin.scheme));
+        }
+    }
+    let forwarded = add(format_args!(""));
+    let addresses = origin.proxies.iter().fold(add(format_args!("{client}")), |_, proxy| add(format_args!(", {proxy}")));
+    let ends = [
+        (FORWARDED, forwarded),
+        (FORWARDED_FOR, addresses),
+        (FORWARDED_HOST, add(format_args!("{host}"))),
+        (HOST, add(format_args!("{}", origin.host))),
+    ];
+    let (text, mut start) = (Bytes::from(text), 0);
+    headers.reserve(ends.len() + 1);
+    for (name, end) in ends {
+        // The host has only characters that are permitted here.
+        if let Ok(value) = HeaderValue::from_maybe_shared(text.slice(start..end)) {
+            headers.insert(name, value);
+        }
+        start = end;
+    }
+    headers.insert(FORWARDED_PROTO, HeaderValue::from_static(origin.scheme));
+    for (name, value) in [(FORWARDED_PREFIX, origin.prefix), (FORWARDED_USER, origin.user)] {
+        if let Some(Ok(value)) = value.map(HeaderValue::from_str) {
+            headers.insert(name, value);
+        }
+    }
 }
 
 /// Changes the headers of a client's request to those that the task gets. `upgrade` is the protocol to which the client wants to
@@ -66,36 +119,13 @@ fn is_origin(name: &HeaderName) -> bool {
 pub(crate) fn rewrite_request(headers: &mut HeaderMap, origin: Origin<'_>, upgrade: Option<HeaderValue>) {
     // gRPC requires this value.
     let has_trailers = headers.get_all(TE).iter().any(|value| value.as_bytes().eq_ignore_ascii_case(b"trailers"));
-    remove_of_connection(headers);
-    let spoofed: Vec<HeaderName> = headers.keys().filter(|name| is_origin(name)).cloned().collect();
-    for name in spoofed {
-        headers.remove(name);
-    }
+    remove(headers, |name| is_of_connection(name) || is_origin(name));
     if has_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
     join_cookies(headers);
-    let client = origin.client.to_canonical();
-    let node = |address: &IpAddr| if address.is_ipv6() { format!("for=\"[{address}]\"") } else { format!("for={address}") };
-    let proxies =
-        |format: &dyn Fn(&IpAddr) -> String| origin.proxies.iter().map(|p| format!(", {}", format(p))).collect::<String>();
-    let host = origin.first_host.unwrap_or(origin.host);
-    let mut set = |name: HeaderName, value: String| {
-        // The host has only characters that are permitted here.
-        if let Ok(value) = HeaderValue::try_from(value) {
-            headers.insert(name, value);
-        }
-    };
-    set(FORWARDED, format!("{};host=\"{host}\";proto={}{}", node(&client), origin.scheme, proxies(&node)));
-    set(HeaderName::from_static("x-forwarded-for"), format!("{client}{}", proxies(&IpAddr::to_string)));
-    set(HeaderName::from_static("x-forwarded-host"), host.to_owned());
-    set(HeaderName::from_static("x-forwarded-proto"), origin.scheme.to_owned());
-    set(HOST, origin.host.to_owned());
-    if let Some(prefix) = origin.prefix {
-        set(HeaderName::from_static("x-forwarded-prefix"), prefix.to_owned());
-    }
-    if let Some(user) = origin.user {
-        set(HeaderName::from_static("x-forwarded-user"), user.to_owned());
+    add_origin(headers, origin);
+    if origin.user.is_some() {
         // Programs with users of their own would reject the password.
         headers.remove(AUTHORIZATION);
     }

@@ -5,7 +5,7 @@
 //! | [`EntryProcess`] | starts and configures the process, in the daemon |
 //! | `successor` | replaces the process after an upgrade |
 //! | [`main`] | the process itself, `skep entry run` |
-//! | `server`, `client` | connections of clients and their limits |
+//! | `server`, `threads`, `client` | connections of clients and their limits |
 //! | `proxy`, `serving` | the answer to a request, from the current configuration |
 //! | `proxied`, `trusted` | clients behind trusted proxies |
 //! | `wake` | requests that start a service without tasks |
@@ -41,6 +41,7 @@ mod supervisor;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod trusted;
 mod wake;
 

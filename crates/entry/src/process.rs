@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use crate::control::{self, Command, Inbox, Status, Update};
 use crate::ports::{self, Ports};
 use crate::server::Server;
+use crate::threads::Threads;
 use crate::wake;
 
 /// User and group of the process. No distribution or service manager assigns this number, so no other process may send signals to
@@ -61,10 +62,11 @@ fn run(version: &str) -> io::Result<()> {
     let _ = setsid();
     raise_limits()?;
     drop_privileges().map_err(|e| io::Error::new(e.kind(), format!("drop the privileges of root: {e}")))?;
-    let threads = std::thread::available_parallelism().map_or(2, std::num::NonZero::get).clamp(2, MAX_THREADS);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    let threads = Threads::start(std::thread::available_parallelism().map_or(2, std::num::NonZero::get).min(MAX_THREADS))?;
+    // This thread only accepts connections and commands.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let server = Server::new().map_err(io::Error::other)?;
+        let server = Server::new(threads).map_err(io::Error::other)?;
         let all = watch::Sender::new(Ports::default());
         for (port, is_encrypted) in [(HTTP, false), (HTTPS, true)] {
             tokio::spawn(ports::serve(Arc::clone(&server), port, is_encrypted, all.clone()));

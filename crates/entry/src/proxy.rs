@@ -20,7 +20,7 @@ use crate::body::{RequestBody, ResponseBody};
 use crate::client::{ClientConnection, CurrentRequest};
 use crate::headers::{Origin, remove_of_connection, rewrite_request};
 use crate::repeat::ATTEMPTS;
-use crate::requests::{CurrentLine, answered_by};
+use crate::requests::CurrentLine;
 use crate::routes::host_name;
 use crate::rules::check_address;
 use crate::serving::{Configuration, Serving, Site};
@@ -95,7 +95,7 @@ async fn route(
         user: user.as_deref(),
     };
     // Only permitted requests start a service.
-    let started = wake::started(serving, site, &host, path).await;
+    let started = if site.has_tasks() { None } else { Box::pin(wake::started(serving, site, &host, path)).await };
     forward(serving, started.as_ref().unwrap_or(site), connection, origin, request).await
 }
 
@@ -114,7 +114,7 @@ async fn sign_in(
         return unavailable("There is no certificate yet, so a password would not be protected.");
     }
     let Some(users) = users else { return unavailable("The list of users has not arrived yet.") };
-    serving.sign_in.user(users, headers, host).await.map(Some)
+    Box::pin(serving.sign_in.user(users, headers, host)).await.map(Some)
 }
 
 /// Returns the answer to a certificate authority. Tokens of other programs are passed on to their service.
@@ -205,6 +205,12 @@ async fn forward(
     }
 }
 
+/// Records in a response which task got the request.
+fn answered_by(mut response: Answer, task: &Task) -> Answer {
+    response.body_mut().task = task.key.1;
+    response
+}
+
 fn late(limit: Option<Duration>) -> Answer {
     let limit = limit.unwrap_or_default();
     text(StatusCode::GATEWAY_TIMEOUT, &format!("The service did not begin its response within {limit:?}."))
@@ -264,10 +270,11 @@ fn set_target(parts: &mut Parts, protocol: BackendProtocol, origin: Origin<'_>) 
         // The address contains the host name. nginx rejects a request that has it twice.
         parts.headers.remove(HOST);
     }
-    let target = Uri::builder().path_and_query(path);
     (parts.version, parts.uri) = match protocol {
-        BackendProtocol::Http => (Version::HTTP_11, target.build()?),
-        BackendProtocol::H2c => (Version::HTTP_2, target.scheme("http").authority(origin.host).build()?),
+        BackendProtocol::Http => (Version::HTTP_11, Uri::from(path)),
+        BackendProtocol::H2c => {
+            (Version::HTTP_2, Uri::builder().path_and_query(path).scheme("http").authority(origin.host).build()?)
+        }
     };
     Ok(())
 }

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 use crate::proxy::Answer;
 use crate::routes::host_name;
 use crate::serving::Serving;
-use crate::tasks::Task;
 
 /// Max size of the log in bytes, in the process and in the daemon. This is enough for about 8,000 requests, and small compared with the
 /// memory of the process.
@@ -173,16 +172,6 @@ fn selected(records: &[RequestRecord], host: &str, options: &LogOptions) -> Vec<
     of_host.filter(is_in_time).collect()
 }
 
-/// The task that a response comes from.
-#[derive(Debug, Clone, Copy)]
-struct AnsweredBy(Option<TaskId>);
-
-/// Records which task has answered, or has failed to.
-pub(crate) fn answered_by(mut response: Answer, task: &Task) -> Answer {
-    response.extensions_mut().insert(AnsweredBy(task.key.1));
-    response
-}
-
 /// A request that has no response yet. If the client disconnects before, this is recorded.
 pub(crate) struct CurrentLine<'a> {
     serving: &'a Serving,
@@ -209,8 +198,7 @@ impl<'a> CurrentLine<'a> {
 
     pub(crate) fn end(mut self, response: &Answer) {
         self.is_answered = true;
-        let task = response.extensions().get::<AnsweredBy>().and_then(|answered| answered.0);
-        self.record(response.status().as_u16(), task);
+        self.record(response.status().as_u16(), response.body().task);
     }
 
     /// Adds the request to the log if its service wants that. Requests for unknown host names are never recorded.

@@ -1,7 +1,7 @@
 //! Accepts the connections of clients.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream as StdStream};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ use crate::client::{CheckedStream, ClientConnection, HEADERS_TIMEOUT};
 use crate::proxied::ProxiedStream;
 use crate::proxy;
 use crate::serving::Serving;
+use crate::threads::Threads;
 use crate::trusted::is_in;
 
 /// Max connections of clients. Each needs up to 50 KiB, so all together stay below the memory of small servers. More clients wait
@@ -44,6 +45,7 @@ const CLEANING: Duration = Duration::from_secs(20);
 /// The part of the entry that serves clients.
 pub(crate) struct Server {
     pub(crate) serving: Arc<Serving>,
+    threads: Threads,
     tls: TlsAcceptor,
     connections: Arc<Semaphore>,
     is_stopping: watch::Sender<bool>,
@@ -52,7 +54,7 @@ pub(crate) struct Server {
 impl Server {
     /// # Errors
     /// The host has no random numbers.
-    pub(crate) fn new() -> Result<Arc<Self>, rustls::Error> {
+    pub(crate) fn new(threads: Threads) -> Result<Arc<Self>, rustls::Error> {
         let serving = Arc::new(Serving::new());
         let versions =
             ServerConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions()?;
@@ -62,6 +64,7 @@ impl Server {
         config.ticketer = Ticketer::new()?;
         Ok(Arc::new(Self {
             serving,
+            threads,
             tls: TlsAcceptor::from(Arc::new(config)),
             connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             is_stopping: watch::Sender::new(false),
@@ -83,14 +86,18 @@ impl Server {
             };
             match accepted {
                 Some((Ok((stream, client)), permit)) => {
-                    tokio::spawn(Arc::clone(&self).serve(stream, client, is_encrypted, permit));
+                    // The socket leaves this runtime. Without memory for that, the client is disconnected.
+                    if let Ok(stream) = stream.into_std() {
+                        self.threads.spawn(Arc::clone(&self).serve(stream, client, is_encrypted, permit));
+                    }
                 }
                 _ => tokio::time::sleep(ACCEPT_RETRY).await,
             }
         }
     }
 
-    async fn serve(self: Arc<Self>, stream: TcpStream, client: SocketAddr, is_encrypted: bool, permit: OwnedSemaphorePermit) {
+    async fn serve(self: Arc<Self>, stream: StdStream, client: SocketAddr, is_encrypted: bool, permit: OwnedSemaphorePermit) {
+        let Ok(stream) = TcpStream::from_std(stream) else { return };
         // Fails only if the client is gone.
         let _ = stream.set_nodelay(true);
         let is_trusted = is_in(&self.serving.current().trusted_proxies, client.ip());
@@ -118,7 +125,8 @@ impl Server {
         let (serving, of_request) = (Arc::clone(&self.serving), Arc::clone(&client));
         let service = service_fn(move |request| {
             let (serving, client) = (Arc::clone(&serving), Arc::clone(&of_request));
-            async move { Ok::<_, Infallible>(proxy::answer(&serving, &client, request).await) }
+            // hyper moves the future several times.
+            Box::pin(async move { Ok::<_, Infallible>(proxy::answer(&serving, &client, request).await) })
         });
         let mut builder = hyper::server::conn::http1::Builder::new();
         // `CheckedStream` has its own time limit, which does not include the pauses between requests.
@@ -135,7 +143,8 @@ impl Server {
         let (serving, of_request) = (Arc::clone(&self.serving), Arc::clone(&client));
         let service = service_fn(move |request| {
             let (serving, client) = (Arc::clone(&serving), Arc::clone(&of_request));
-            async move { Ok::<_, Infallible>(proxy::answer(&serving, &client, request).await) }
+            // hyper moves the future several times.
+            Box::pin(async move { Ok::<_, Infallible>(proxy::answer(&serving, &client, request).await) })
         });
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).keep_alive_interval(PING.0).keep_alive_timeout(PING.1);

@@ -41,6 +41,9 @@ impl Site {
     /// Chooses a task for a request. Tasks in `tried` and those that have just refused a connection are used only if there is no
     /// other.
     pub(crate) fn choose(&self, random: u64, tried: &[TaskKey]) -> Option<&Arc<Task>> {
+        if let [only] = &self.tasks[..] {
+            return Some(only);
+        }
         let is_new = |task: &&Arc<Task>| !tried.contains(&task.key);
         let good: Vec<&Arc<Task>> = self.tasks.iter().filter(|task| is_new(task) && !task.is_excluded()).collect();
         let candidates = if good.is_empty() { self.tasks.iter().filter(is_new).collect() } else { good };

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use hyper::body::Incoming;
@@ -26,7 +27,7 @@ use crate::repeat::Attempt;
 const CONNECT: Duration = Duration::from_millis(2500);
 /// Time for which a task that refused a connection gets no requests, if there is another task.
 const EXCLUDED: Duration = Duration::from_secs(1);
-/// Max idle connections for each task. More are needed only for a moment after a peak.
+/// Max idle connections for each task, of all threads together. More are needed only for a moment after a peak.
 const MAX_IDLE: usize = 64;
 /// Age up to which an idle connection is used for any request. Common servers close idle connections after 2 to 75 s. A request
 /// that arrives at that moment fails, and most requests with a body must not be repeated.
@@ -93,6 +94,8 @@ struct Link {
     sender: http1::SendRequest<RequestBody>,
     state: Arc<LinkState>,
     last_used: Instant,
+    /// The thread that runs the connection. Only its requests use it.
+    thread: ThreadId,
 }
 
 /// State that the stream of a connection shares with its requests.
@@ -169,24 +172,36 @@ impl Task {
     ) -> Result<Response<Incoming>, Box<SendError>> {
         match self.key.2 {
             BackendProtocol::Http => self.send_http1(request, is_repeatable, is_new).await,
-            BackendProtocol::H2c => self.send_http2(request, is_repeatable).await,
+            BackendProtocol::H2c => Box::pin(self.send_http2(request, is_repeatable)).await,
         }
     }
 
-    /// Returns the last used idle connection.
+    /// Returns the last used idle connection of this thread.
     fn idle(&self, max_age: Duration) -> Option<Link> {
-        let mut links = self.links();
-        while let Some(link) = links.idle.pop() {
-            if link.last_used.elapsed() > max_age {
+        let (thread, now, mut links) = (thread::current().id(), Instant::now(), self.links());
+        while let Some(position) = links.idle.iter().rposition(|link| link.thread == thread) {
+            if now - links.idle[position].last_used > max_age {
                 // The others are older, but can be used for other requests.
-                links.idle.push(link);
                 return None;
             }
+            let link = links.idle.remove(position);
             if link.sender.is_ready() {
                 return Some(link);
             }
         }
         None
+    }
+
+    /// Stores a connection for later requests.
+    fn add_idle(&self, link: Link) {
+        let (link, mut links) = (Link { last_used: Instant::now(), ..link }, self.links());
+        if !links.is_removed {
+            if links.idle.len() >= MAX_IDLE {
+                // The oldest one goes, so that connections of a thread without requests do not displace those of the others.
+                links.idle.remove(0);
+            }
+            links.idle.push(link);
+        }
     }
 
     async fn connect(&self) -> io::Result<ObservedStream> {
@@ -212,7 +227,7 @@ impl Task {
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         // Errors also reach the requests.
         tokio::spawn(async move { connection.with_upgrades().await.ok() });
-        Ok(Link { sender, state, last_used: Instant::now() })
+        Ok(Link { sender, state, last_used: Instant::now(), thread: thread::current().id() })
     }
 
     async fn send_http1(
@@ -225,7 +240,7 @@ impl Task {
         let is_reused = idle.is_some();
         let mut link = match idle {
             Some(link) => link,
-            None => match self.open().await {
+            None => match Box::pin(self.open()).await {
                 Ok(link) => link,
                 Err(e) => return Err(unsent(request, e.to_string())),
             },
@@ -234,7 +249,11 @@ impl Task {
         link.state.may_repeat.store(is_repeatable && is_reused, Ordering::Relaxed);
         match link.sender.try_send_request(request).await {
             Ok(response) => {
-                tokio::spawn(keep(Arc::downgrade(self), link));
+                // A short response has already been read.
+                match link.sender.is_ready() {
+                    true => self.add_idle(link),
+                    false => drop(tokio::spawn(keep(Arc::downgrade(self), link))),
+                }
                 Ok(response)
             }
             Err(mut e) => {
@@ -300,14 +319,10 @@ fn chain(error: &dyn std::error::Error) -> String {
 /// Stores a connection for later requests as soon as the response has been read.
 async fn keep(task: Weak<Task>, mut link: Link) {
     // Fails if the connection was closed or carries another protocol now.
-    if link.sender.ready().await.is_err() {
-        return;
-    }
-    let Some(task) = task.upgrade() else { return };
-    let mut links = task.links();
-    if !links.is_removed && links.idle.len() < MAX_IDLE {
-        link.last_used = Instant::now();
-        links.idle.push(link);
+    if link.sender.ready().await.is_ok()
+        && let Some(task) = task.upgrade()
+    {
+        task.add_idle(link);
     }
 }
 

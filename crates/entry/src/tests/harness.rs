@@ -27,6 +27,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::server::Server;
+use crate::threads::Threads;
 
 /// How a task answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -216,7 +217,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) async fn start() -> Self {
-        let server = Server::new().unwrap();
+        let server = Server::new(Threads::current()).unwrap();
         let mut addresses = Vec::new();
         for is_encrypted in [false, true] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

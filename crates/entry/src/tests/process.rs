@@ -17,6 +17,7 @@ use super::harness::{certificate, route};
 use crate::ports::Ports;
 use crate::server::Server;
 use crate::supervisor::{EntryInput, EntryProcess, Launch};
+use crate::threads::Threads;
 
 /// Processes that were started.
 #[derive(Default)]
@@ -42,7 +43,8 @@ impl Processes {
         Box::new(move |listener: OwnedFd, _| {
             let listener = std::os::unix::net::UnixListener::from(listener);
             listener.set_nonblocking(true)?;
-            let (server, listener) = (Server::new().map_err(io::Error::other)?, UnixListener::from_std(listener)?);
+            let (server, listener) =
+                (Server::new(Threads::start(2)?).map_err(io::Error::other)?, UnixListener::from_std(listener)?);
             let ports = watch::Sender::new(Ports::default());
             let serve = |(at, port): (usize, &u16)| {
                 tokio::spawn(crate::ports::serve(Arc::clone(&server), *port, at > 0, ports.clone())).abort_handle()

@@ -14,6 +14,9 @@ use tokio::sync::mpsc;
 
 /// Release and commit of this program. After an upgrade, the daemon replaces the process of the former release.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-", env!("SKEP_COMMIT"));
+/// Settings of glibc's allocator. Each thread keeps enough small blocks for the requests that it handles at once, and does not merge them
+/// whenever a buffer is allocated.
+const ALLOCATOR: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.tcache_count=128:glibc.malloc.mxfast=0");
 /// Max time to wait for the process when the daemon stops it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -58,7 +61,7 @@ fn launch(exec_root: &Path) -> Launch {
     Box::new(move |socket, errors| {
         let mut command = tokio::process::Command::new("/proc/self/exe");
         command.args(["entry", "run"]).arg(&exec_root).arg(VERSION);
-        command.env_clear().envs(skep_linux::environment::libraries()).current_dir("/");
+        command.env_clear().envs(skep_linux::environment::libraries()).env(ALLOCATOR.0, ALLOCATOR.1).current_dir("/");
         // The runtime collects the exit code.
         command.stdin(socket).stdout(Stdio::null()).stderr(errors).spawn().map(drop)
     })
