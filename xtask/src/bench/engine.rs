@@ -285,7 +285,7 @@ fn processor(hosts: &[PathBuf]) -> f64 {
 }
 
 /// Returns the processor time of a daemon without requests, in percent of one core.
-fn idle(hosts: &[PathBuf], time: Duration) -> f64 {
+pub(super) fn idle(hosts: &[PathBuf], time: Duration) -> f64 {
     // A new manager still has work to do for a moment.
     std::thread::sleep(time / 5);
     let before = processor(hosts);

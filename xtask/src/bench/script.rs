@@ -5,13 +5,15 @@ use std::time::{Duration, Instant};
 
 use super::api::{Daemon, form, promote, wait};
 use super::contest::Contestant;
-use super::memory;
 use super::table::Results;
+use super::{engine, memory};
 
 /// Time limit of one step; a slow machine with 150 tasks needs far less.
 const STEP: Duration = Duration::from_secs(180);
 /// Time for the daemons to settle before their memory is measured.
 const SETTLE: Duration = Duration::from_secs(3);
+/// Time for which an idle manager is observed. The kernel counts in steps of 10 ms.
+const IDLE: Duration = Duration::from_secs(60);
 /// Replicas of the service that loses a host.
 const CUT_REPLICAS: u64 = 12;
 /// Number of clients that create services concurrently.
@@ -63,6 +65,9 @@ fn steps(contestant: &mut dyn Contestant, archive: &Path, plan: &RunSettings, re
     let service = manager.create_service("bench", &plan.image, 6)?;
     note("create a service, 6 replicas run", "s", grown(begin, 6)?);
     if !plan.smoke {
+        if let Some(host) = contestant.namespaces().get(..1) {
+            note("6 tasks: idle manager of 3 hosts, CPU", "% of a core", engine::idle(host, IDLE));
+        }
         let begin = Instant::now();
         manager.scale(&service, 60)?;
         note("scale 6 to 60, all run", "s", grown(begin, 60)?);
