@@ -136,8 +136,8 @@ impl Plane {
             let host = host.clone();
             async move { host.set_entry(config).await }
         };
-        tokio::spawn(entry::follow(apply, stored, entry, confirmed_by_entry));
-        tokio::spawn(async move {
+        skep_spawn::future(entry::follow(apply, stored, entry, confirmed_by_entry));
+        skep_spawn::future(async move {
             while rx.changed().await.is_ok() {
                 loop {
                     executor.wait_for_dataplane().await;
@@ -205,7 +205,7 @@ impl Plane {
         }
         // Keep ended tasks out of the data plane until the managers have received the reports about them.
         let plane = self.clone();
-        tokio::spawn(async move {
+        skep_spawn::future(async move {
             let mut progress = plane.progress.subscribe();
             if tokio::time::timeout(REPORTING, progress.wait_for(|t| !t.online)).await.is_err() {
                 plane.set_isolated(false);

@@ -67,7 +67,7 @@ pub(crate) async fn limit(request: Request, next: Next) -> Response {
 /// Keeps the turn until the body has been sent or dropped, for at most [`SEND`].
 fn hold(turn: SemaphorePermit<'static>, body: Body) -> Body {
     let (sending, sent) = oneshot::channel();
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         // Fails when the body is dropped.
         let _ = tokio::time::timeout(SEND, sent).await;
         drop(turn);

@@ -1,6 +1,7 @@
 //! The scheduled backups of a service as JSON. Docker has no such field; its clients ignore it.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::backup::{BackupItem, BackupSchedule};
 
 use crate::schedule_json::local;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 use skep_engine_api::Upload;
+use skep_json::ArrayText;
 use skep_types::host::Progress;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -111,16 +112,14 @@ impl tokio::io::AsyncRead for ReadStream {
 
 /// Writes a JSON array row by row, so that a long list never exists as values in memory.
 pub(crate) fn rows(rows: impl Iterator<Item = Value>) -> Response {
-    let mut out = vec![b'['];
-    for (n, row) in rows.enumerate() {
-        if n > 0 {
-            out.push(b',');
-        }
-        // Cannot fail: all keys are strings, and the output is in memory.
-        let _ = serde_json::to_writer(&mut out, &row);
-    }
-    out.push(b']');
-    ([(header::CONTENT_TYPE, "application/json")], out).into_response()
+    let mut text = ArrayText::default();
+    rows.for_each(|row| text.push(row));
+    array(text)
+}
+
+/// Returns the response for a JSON array.
+pub(crate) fn array(text: ArrayText) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], text.end()).into_response()
 }
 
 /// Returns a stream of JSON objects, one per line.
@@ -134,7 +133,7 @@ pub(crate) fn progress(receiver: mpsc::Receiver<Progress>) -> Response {
     json_lines(ReceiverStream::new(receiver).map(|p| {
         let mut out = serde_json::Map::new();
         if let Some(error) = p.error {
-            out.insert("errorDetail".to_owned(), serde_json::json!({"message": error}));
+            out.insert("errorDetail".to_owned(), skep_json::json!({"message": error}));
             out.insert("error".to_owned(), Value::String(error));
             return Value::Object(out);
         }
@@ -147,7 +146,7 @@ pub(crate) fn progress(receiver: mpsc::Receiver<Progress>) -> Response {
             out.insert("id".to_owned(), Value::String(p.id));
         }
         if let Some((current, total)) = p.bytes {
-            out.insert("progressDetail".to_owned(), serde_json::json!({"current": current, "total": total}));
+            out.insert("progressDetail".to_owned(), skep_json::json!({"current": current, "total": total}));
         }
         Value::Object(out)
     }))

@@ -3,8 +3,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{BuildEvent, BuildProgress};
+use skep_json::json;
 
 use crate::build_text::Decoder;
 

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{BuildEvent, BuildInstruction, BuildProgress};
+use skep_json::json;
 
 /// Max bytes of output that are held back. Beyond that, the output of all steps is mixed.
 const MAX_WAITING: usize = 8 << 20;

@@ -7,8 +7,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{BuildMessage, BuildOrder, BuildOutput};
+use skep_json::json;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::ApiState;
@@ -25,7 +26,7 @@ const UPLOAD_REQUEST: &str = "upload-request";
 /// Opens a connection on which the client calls the daemon.
 pub(crate) async fn grpc(State(app): State<ApiState>, mut request: Request<Body>) -> Handled {
     let (response, opening) = Hijack::new(&mut request).accept_http2()?;
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         // Without a connection, the client has already gone.
         if let Some(connection) = opening.await {
             app.buildkit.serve(connection).await;
@@ -39,7 +40,7 @@ pub(crate) async fn session(State(app): State<ApiState>, mut request: Request<Bo
     let id = values(request.headers(), "X-Docker-Expose-Session-Uuid").pop().unwrap_or_default();
     let methods = values(request.headers(), "X-Docker-Expose-Session-Grpc-Method");
     let (response, opening) = Hijack::new(&mut request).accept_http2()?;
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         if let Some(connection) = opening.await {
             app.buildkit.session(id, methods, connection).await;
         }

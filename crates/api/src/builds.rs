@@ -11,8 +11,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{BuildOrder, CacheFilter, CacheKind, CacheRecord};
+use skep_json::json;
 use skep_types::reference::Reference;
 use tokio_stream::wrappers::ReceiverStream;
 

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::Path;
-use serde_json::json;
+use skep_json::json;
 use skep_types::control::{Code, ControlResponse};
 use skep_types::object::Version;
 

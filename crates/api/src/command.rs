@@ -1,7 +1,8 @@
 //! Runs a command in the container of a task on any node, on behalf of a manager.
 
 use axum::http::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use tokio::io::{AsyncReadExt, DuplexStream};
 
 use crate::error::Handled;

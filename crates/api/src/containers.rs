@@ -10,8 +10,9 @@ use axum::{Extension, Json};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{AttachOptions, WaitCondition};
+use skep_json::{ArrayText, json};
 use skep_types::container::ContainerInfo;
 use skep_types::control::Code;
 use skep_types::host::{ImageInfo, LogOptions};
@@ -52,9 +53,7 @@ pub(crate) async fn list(
     let limit = query.limit.filter(|l| *l > 0).and_then(|l| usize::try_from(l).ok());
     let stopped = truth(query.all.as_ref()) || limit.is_some() || filters.include_stopped();
     let matching = all.iter().filter(|c| stopped || c.pid != 0).filter(|c| filters.matches(c));
-    // Write each row immediately: a list of a thousand containers has a hundred thousand values, whose memory the allocator
-    // would not return.
-    let mut body = b"[".to_vec();
+    let mut rows = ArrayText::default();
     for container in matching.take(limit.unwrap_or(usize::MAX)) {
         let mut row = row(container, &images);
         if version >= ApiVersion(1, 52) {
@@ -63,13 +62,9 @@ pub(crate) async fn list(
         if truth(query.size.as_ref()) {
             add_size(&app, &images, container, &mut row).await?;
         }
-        if body.len() > 1 {
-            body.push(b',');
-        }
-        serde_json::to_writer(&mut body, &row).map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
+        rows.push(row);
     }
-    body.push(b']');
-    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+    Ok(crate::body::array(rows))
 }
 
 /// Adds the size of a container's own files, and the size together with its image.
@@ -356,7 +351,7 @@ async fn open_streams(app: &ApiState, id: &str, query: &AttachQuery) -> Handled<
 
 /// Serves an attached client as soon as its connection is available.
 fn serve_streams(app: ApiState, info: ContainerInfo, session: ProcessStreams, opening: Opening) {
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         if let Some(connection) = opening.await
             && carry(connection, session).await
         {

@@ -14,7 +14,7 @@ fn text(root: &str, free: u64) -> Option<String> {
 /// Returns a warning if there is hardly any free space in a directory.
 pub(crate) async fn warning(root: &str) -> Option<String> {
     let path = root.to_owned();
-    let disk = tokio::task::spawn_blocking(move || statvfs(path)).await.ok()?.ok()?;
+    let disk = skep_spawn::blocking(move || statvfs(path)).await.ok()?.ok()?;
     text(root, disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
@@ -37,7 +37,7 @@ fn name(kind: i64) -> &'static str {
 /// Returns the name of the file system with a directory.
 pub(crate) async fn file_system(root: &str) -> &'static str {
     let path = root.to_owned();
-    let found = tokio::task::spawn_blocking(move || statfs(path)).await;
+    let found = skep_spawn::blocking(move || statfs(path)).await;
     found.ok().and_then(Result::ok).map_or("<unknown>", |disk| name(disk.f_type))
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::container::{ContainerInfo, VolumeInfo};
 use skep_types::host::ImageInfo;
 

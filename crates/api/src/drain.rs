@@ -61,7 +61,7 @@ where
 {
     // The sender of `progress` has its own queue.
     let (sender, receiver) = mpsc::channel(1);
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         loop {
             tokio::select! {
                 step = progress.recv() => match step {

@@ -11,7 +11,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::NodeId;
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::host::{LogOptions, LogRecord};
@@ -195,7 +196,7 @@ pub(crate) async fn logs(State(app): State<ApiState>, QueryFields(query): QueryF
     let host = query.host.unwrap_or_default().to_ascii_lowercase();
     let items = app.cluster.logs(&LogTarget::Requests(host), options).await?;
     let (sender, lines) = mpsc::channel(QUEUE);
-    tokio::spawn(send(app, items, tail, follow, sender));
+    skep_spawn::future(send(app, items, tail, follow, sender));
     let body = Body::from_stream(ReceiverStream::new(lines).map(Ok::<_, Infallible>));
     Ok(([(CONTENT_TYPE, "application/x-ndjson")], body).into_response())
 }

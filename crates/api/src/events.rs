@@ -4,7 +4,8 @@ use axum::Extension;
 use axum::extract::State;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::Time;
 use skep_types::container::Event;
 use tokio::sync::{broadcast, mpsc};
@@ -103,7 +104,7 @@ pub(crate) async fn events(
     let selection = Selection::read(&query)?;
     let (history, live) = app.events.subscribe();
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tokio::spawn(async move { send_all(history, live, selection, sender).await });
+    skep_spawn::future(async move { send_all(history, live, selection, sender).await });
     Ok(json_lines(ReceiverStream::new(receiver).map(move |e| shown(&e, version))))
 }
 

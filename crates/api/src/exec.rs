@@ -5,8 +5,8 @@ use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::json;
 use skep_engine_api::AgentConnection;
+use skep_json::json;
 use skep_types::container::{ExecConfig, ExecInfo};
 use tokio::io::AsyncWriteExt;
 
@@ -69,12 +69,12 @@ pub(crate) async fn start(
     if detach {
         let mut stdio = app.execs.start(&id).await?;
         // The output is discarded, but it must be read so that the process does not block.
-        tokio::spawn(async move { while stdio.output.recv().await.is_some() {} });
+        skep_spawn::future(async move { while stdio.output.recv().await.is_some() {} });
         return Ok(StatusCode::OK.into_response());
     }
     let (response, opening) = hijack.accept(is_raw);
     let client = ExecClient { is_raw, size, hangs_up, detach_keys };
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         if let Some(connection) = opening.await {
             run(&app, info, connection, client).await;
         }

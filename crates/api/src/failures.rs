@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{ControlRequest, NodeView};
 use skep_types::forecast::ForecastRequest;
 use skep_types::object::NodeState;
+use skep_units::SharedSort;
 
 use crate::error::Handled;
 use crate::{ApiState, forecast, nodes, services};
@@ -19,7 +21,7 @@ const MAX_NODES: usize = 100;
 pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let all = nodes::fetch(&app, ControlRequest::ListNodes).await?;
     let mut ready: Vec<&NodeView> = all.iter().filter(|view| view.node.state == NodeState::Ready).collect();
-    ready.sort_by_key(|view| view.node.manager.is_none());
+    ready.shared_sort_by_key(|view| view.node.manager.is_none());
     let unchecked = ready.len().saturating_sub(MAX_NODES);
     ready.truncate(MAX_NODES);
     let requests = ready.iter().map(|view| ForecastRequest::LoseNode { node: view.node.id.to_string() }).collect();

@@ -11,7 +11,8 @@ use base64::Engine as _;
 use base64::alphabet::URL_SAFE;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::file::{Bytes, FileDriver, FileKind, FileSpec, StoredFile};
 

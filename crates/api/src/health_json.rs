@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::health::{Health, HealthConfig};
 
 use crate::error::{ApiError, Handled};

@@ -93,9 +93,9 @@ fn connection(upgrade: OnUpgrade) -> Opening {
 /// Copies a request body into a connection and returns what the connection sends as a response body.
 fn exchange(connection: DuplexStream, input: Body) -> Body {
     let (mut read, write) = tokio::io::split(connection);
-    let sending = tokio::spawn(send_body(input, write));
+    let sending = skep_spawn::future(send_body(input, write));
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         let mut chunk = vec![0; CHUNK];
         loop {
             let read = tokio::select! {
@@ -174,7 +174,7 @@ pub(crate) async fn carry(connection: Box<dyn AgentConnection>, session: Process
     let (input, mut output) = stdio.map(|s| (s.input, s.output)).unzip();
     let (mut read, mut write) = tokio::io::split(connection);
     let (detach, detached) = oneshot::channel();
-    let reader = tokio::spawn(async move {
+    let reader = skep_spawn::future(async move {
         let mut chunk = vec![0; CHUNK];
         loop {
             let (data, is_detached) = match read.read(&mut chunk).await {

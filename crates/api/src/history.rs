@@ -7,11 +7,13 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::Time;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::{ChangeKind, STACK_LABEL, StackChange};
+use skep_units::SharedSort;
 
 use crate::cluster::unexpected;
 use crate::error::{ApiError, Handled};
@@ -103,7 +105,7 @@ fn older_changes(records: &[StoredDeploy], known: &[ServiceChange]) -> Vec<Servi
 
 /// Groups changes into deploys, oldest first. A deploy changes each service only once.
 fn deploys(mut changes: Vec<ServiceChange>) -> Vec<Vec<ServiceChange>> {
-    changes.sort_by(|a, b| (a.time, &a.name).cmp(&(b.time, &b.name)));
+    changes.shared_sort_by(|a, b| (a.time, &a.name).cmp(&(b.time, &b.name)));
     let mut deploys: Vec<Vec<ServiceChange>> = Vec::new();
     for change in changes {
         match deploys.last_mut() {
@@ -169,7 +171,7 @@ pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<Strin
         other => return Err(unexpected(&other)),
     };
     let mut records: Vec<StoredDeploy> = configs.iter().filter_map(|file| StoredDeploy::read(file, &stack)).collect();
-    records.sort_by_key(|record| record.number);
+    records.shared_sort_by_key(|record| record.number);
     let deploys = list(changes, &records);
     if deploys.is_empty() {
         return Err(ApiError::new(Code::NotFound, format!("nothing found in stack: {stack}")));

@@ -43,11 +43,11 @@ impl Services {
         authorize::request(&*self.app.authorizer, &self.peer, ("/grpc", "/grpc"), call).await?;
         let (near, far) = tokio::io::duplex(BUFFER);
         let app = self.app.clone();
-        tokio::spawn(async move { app.buildkit.serve(Box::new(far)).await });
+        skep_spawn::future(async move { app.buildkit.serve(Box::new(far)).await });
         let opened = client::handshake(TokioExecutor::new(), TokioIo::new(near)).await;
         let (requests, connection) = opened.map_err(|e| closed(&e))?;
         // Ends with the client's connection, which has the only sender.
-        tokio::spawn(connection);
+        skep_spawn::future(connection);
         Ok(requests)
     }
 

@@ -1,6 +1,7 @@
 //! Images as JSON: rows of the list, details, and descriptors of manifests.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::container::ContainerInfo;
 use skep_types::host::ImageInfo;
 

@@ -8,8 +8,9 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{LayerPiece, MAX_LAYER_PIECE};
+use skep_json::json;
 
 use crate::ApiState;
 use crate::body::read_json;

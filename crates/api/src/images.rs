@@ -6,11 +6,13 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{ImageStep, ImportParameters, Transfer};
+use skep_json::json;
 use skep_types::Time;
 use skep_types::control::Code;
 use skep_types::host::{ImageInfo, Removed};
+use skep_units::SharedSort;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::body::{progress, upload};
@@ -114,7 +116,7 @@ impl ImageFilters {
 
 pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
     let mut all = app.images.list().await;
-    all.sort_by_key(|i| std::cmp::Reverse(i.created));
+    all.shared_sort_by_key(|i| std::cmp::Reverse(i.created));
     let filters = ImageFilters::parse(query.filters.as_deref(), &all)?;
     let layers = if truth(query.shared_size.as_ref()) { Some(app.images.layer_sizes().await) } else { None };
     let containers = admission::containers(&app).await?;

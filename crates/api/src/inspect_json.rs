@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::Time;
 use skep_types::container::{ContainerInfo, ContainerState, EndpointInfo, MountPoint, NetworkJoin, PortMap};
 use skep_types::health::HealthStatus;

@@ -1,6 +1,7 @@
 //! Resource limits in the request bodies of `create` and `update`, and in `inspect`.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::resources::{DeviceLimit, Limits};
 
 use crate::error::Handled;

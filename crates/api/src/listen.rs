@@ -14,8 +14,8 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustix::fs::Mode;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt};
-use serde_json::json;
 use skep_engine_api::AgentConnection;
+use skep_json::json;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 
@@ -234,7 +234,7 @@ pub async fn serve(mut listener: Listener, app: ApiState) {
             }
         };
         let (router, app, marker) = (router.clone(), app.clone(), marker.clone());
-        tokio::spawn(async move {
+        skep_spawn::future(async move {
             match accepted {
                 Accepted::Unix(stream) => {
                     serve_client(BoundaryStream::new(stream, marker), router, app, ClientIdentity::default()).await;
@@ -258,7 +258,7 @@ pub async fn serve(mut listener: Listener, app: ApiState) {
 
 /// Serves a client of a socket until the connection closes.
 pub(crate) async fn serve_client<I: AgentConnection + 'static>(io: I, router: Router, app: ApiState, peer: ClientIdentity) {
-    let mut io = Requests::new(io);
+    let mut io = erased(io);
     match tokio::time::timeout(HEAD_LIMIT, io.speaks_http2()).await {
         Ok(Ok(true)) => http2::serve(io, router, app, peer).await,
         Ok(Ok(false)) => serve_requests(io, router, app, peer).await,
@@ -269,10 +269,15 @@ pub(crate) async fn serve_client<I: AgentConnection + 'static>(io: I, router: Ro
 
 /// Serves one connection until it closes.
 pub(crate) async fn serve_connection<I: AgentConnection + 'static>(io: I, router: Router, app: ApiState, peer: ClientIdentity) {
-    serve_requests(Requests::new(io), router, app, peer).await;
+    serve_requests(erased(io), router, app, peer).await;
 }
 
-async fn serve_requests<I: AgentConnection + 'static>(io: Requests<I>, router: Router, app: ApiState, peer: ClientIdentity) {
+/// Hides the type of a connection, so that the servers for HTTP are compiled once.
+fn erased(io: impl AgentConnection + 'static) -> Requests<Box<dyn AgentConnection>> {
+    Requests::new(Box::new(io))
+}
+
+async fn serve_requests(io: Requests<Box<dyn AgentConnection>>, router: Router, app: ApiState, peer: ClientIdentity) {
     let (peer, upgrade) = (Arc::new(peer), io.upgrade());
     let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
         let (router, app, peer, upgrade) = (router.clone(), app.clone(), Arc::clone(&peer), Arc::clone(&upgrade));

@@ -8,10 +8,12 @@ use axum::http::Method;
 use axum::response::IntoResponse;
 use futures_util::future::join_all;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::NodeId;
 use skep_types::control::ControlRequest;
 use skep_types::usage::{Load, LoadFilter, LoadHistory};
+use skep_units::SharedSort;
 
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
@@ -209,9 +211,9 @@ fn merge(parts: &[Value]) -> Value {
         }
     }
     // The ID of a series is that of the task with the highest recent load, which is the current task.
-    lines.sort_by(|a, b| b.recent().total_cmp(&a.recent()));
+    lines.shared_sort_by(|a, b| b.recent().total_cmp(&a.recent()));
     let mut lines = by_name(lines);
-    lines.sort_by(|a, b| b.recent().total_cmp(&a.recent()));
+    lines.shared_sort_by(|a, b| b.recent().total_cmp(&a.recent()));
     if lines.len() > MAX_SERIES {
         let others = lines.split_off(MAX_SERIES - 1);
         let mut sum = MergedSeries {

@@ -57,7 +57,7 @@ pub(crate) fn accept(
 fn start(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> Messages {
     let (received, incoming) = mpsc::channel(QUEUE);
     let (outgoing, sent) = mpsc::channel(QUEUE);
-    tokio::spawn(carry(socket, received, sent));
+    skep_spawn::future(carry(socket, received, sent));
     Messages { incoming, outgoing }
 }
 

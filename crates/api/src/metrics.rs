@@ -77,7 +77,7 @@ pub async fn serve_metrics(listener: TcpListener, app: ApiState) {
             continue;
         };
         let app = app.clone();
-        tokio::spawn(async move {
+        skep_spawn::future(async move {
             let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
                 let app = app.clone();
                 async move { Ok::<_, Infallible>(answer(&app, request).await) }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::spec::{BindOptions, Mount, MountKind};
 
 use crate::error::{ApiError, Handled};

@@ -3,7 +3,8 @@
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::netreport::{Finding, NamesReport, NamespaceReport, NetworkReport};
 
 use crate::ApiState;

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
-use serde_json::json;
+use skep_json::json;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::host::{Addressing, LocalNetworkInfo};
 use skep_types::net::Subnet;

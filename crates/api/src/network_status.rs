@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::container::ContainerInfo;
 use skep_types::dataplane::{DataPlane, OverlayView};
 use skep_types::net::Subnet;

@@ -5,7 +5,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView};
 use skep_types::spec::{Availability, NodeSpec, Role};
 

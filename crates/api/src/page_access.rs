@@ -7,7 +7,8 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use axum::{Extension, Json, Router};
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::page::{PageAccess, PageRequest, PageRole};
 

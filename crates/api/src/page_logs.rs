@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use serde::Deserialize;
-use serde_json::json;
 use skep_engine_api::AgentConnection;
+use skep_json::json;
 use skep_types::control::Code;
 use skep_types::host::LogOptions;
 use skep_types::logs::{LogItem, LogTarget};
@@ -215,7 +215,7 @@ async fn open(app: &ApiState, query: &ViewQuery) -> Handled<mpsc::Receiver<LogIt
     }
     let items = app.cluster.logs(&LogTarget::Several(targets), options).await?;
     let (sender, lines) = mpsc::channel(1);
-    tokio::spawn(join_lines(items, sender));
+    skep_spawn::future(join_lines(items, sender));
     Ok(lines)
 }
 
@@ -226,7 +226,7 @@ pub(crate) async fn logs(
     mut request: Request,
 ) -> Handled {
     let (response, opening) = websocket::accept(&mut request)?;
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         let Some(connection) = opening.await else { return };
         let (read, mut write) = tokio::io::split(connection);
         let serve = async {

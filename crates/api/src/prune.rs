@@ -4,11 +4,13 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::Time;
 use skep_types::container::{ContainerInfo, ContainerState};
 use skep_types::host::{ImageInfo, Removed};
 use skep_types::spec::Labels;
+use skep_units::SharedSort;
 
 use crate::disk_usage::users;
 use crate::error::{ApiError, Handled};
@@ -115,7 +117,7 @@ fn names(image: &ImageInfo, containers: &[ContainerInfo]) -> Vec<String> {
         containers.iter().any(|c| c.config.image == *tag || tag.strip_suffix(":latest") == Some(c.config.image.as_str()))
     };
     let mut names = image.repo_tags.clone();
-    names.sort_by_key(is_used);
+    names.shared_sort_by_key(is_used);
     names
 }
 

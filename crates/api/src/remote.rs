@@ -30,7 +30,7 @@ impl RemoteApi {
     pub(crate) async fn new(io: DuplexStream) -> Handled<Self> {
         let (sender, connection) = handshake(TokioIo::new(io)).await.map_err(|e| failed("connect", e))?;
         // An error also fails the call that waits for a response.
-        tokio::spawn(connection.with_upgrades());
+        skep_spawn::future(connection.with_upgrades());
         Ok(Self(sender))
     }
 

@@ -1,6 +1,7 @@
 //! The schedule of a job as JSON. Docker has no such field; its clients ignore it.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::Time;
 use skep_types::control::ControlRequest;
 use skep_types::object::Service;

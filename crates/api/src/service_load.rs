@@ -13,6 +13,7 @@ use skep_types::object::{Node, Service, Task, TaskState};
 use skep_types::spec::ServiceMode;
 use skep_types::watch::SwarmObjects;
 use skep_types::{ServiceId, TaskId, Time};
+use skep_units::SharedSort;
 
 use crate::ApiState;
 use crate::cluster::unexpected;
@@ -114,7 +115,7 @@ fn by_load(objects: &SwarmObjects, loads: Vec<(TaskId, TaskLoad)>, now: Time) ->
     }
     let of = |service: &Service| sum(service, tasks.get(&service.id).map_or(&[], Vec::as_slice), &loads, &nodes);
     let mut all: Vec<ServiceLoad> = objects.services.iter().map(|service| of(service)).collect();
-    all.sort_by(|a, b| b.cpu.total_cmp(&a.cpu).then(b.memory.cmp(&a.memory)).then(a.name.cmp(&b.name)));
+    all.shared_sort_by(|a, b| b.cpu.total_cmp(&a.cpu).then(b.memory.cmp(&a.memory)).then(a.name.cmp(&b.name)));
     all
 }
 

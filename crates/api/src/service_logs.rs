@@ -96,7 +96,7 @@ async fn stream(app: &ApiState, target: &LogTarget, options: LogOptions, tty: bo
     let mut items = app.cluster.logs(target, options).await?;
     if !is_followed {
         let (sender, receiver) = mpsc::channel(QUEUE);
-        tokio::spawn(join_lines(items, sender));
+        skep_spawn::future(join_lines(items, sender));
         items = receiver;
     }
     let stream = ReceiverStream::new(items).map(move |item| {

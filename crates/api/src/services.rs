@@ -8,7 +8,8 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
 use skep_types::moving::MoveStep;
 use skep_types::object::{Network, Service, TaskState, VirtualIp};
@@ -97,8 +98,10 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
     }
     let mut out = json!({
         "ID": s.id, "Version": {"Index": s.meta.version.0}, "CreatedAt": s.meta.created_at.rfc3339(),
-        "UpdatedAt": s.meta.updated_at.rfc3339(), "Spec": spec_write::service(&s.spec, defaults), "Endpoint": endpoint,
+        "UpdatedAt": s.meta.updated_at.rfc3339(),
     });
+    out["Spec"] = spec_write::service(&s.spec, defaults);
+    out["Endpoint"] = endpoint;
     if let Some(previous) = &s.previous_spec {
         out["PreviousSpec"] = spec_write::service(previous, defaults);
     }

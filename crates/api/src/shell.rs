@@ -4,8 +4,9 @@
 use axum::extract::{Path, Request, State};
 use axum::http::Method;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::AgentConnection;
+use skep_json::json;
 use skep_types::control::Code;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
@@ -56,7 +57,7 @@ pub(crate) async fn shell(
 ) -> Handled {
     let (response, opening) = messages::accept(&mut request)?;
     let client = ClientIdentity::of(&request);
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         let Some(mut messages) = opening.await else { return };
         let last = match run(&app, &client, &target, &query, &mut messages).await {
             Ok(last) => last,
@@ -73,7 +74,7 @@ async fn connect(app: &ApiState, client: &ClientIdentity, target: &str) -> Handl
     let io = match app.containers.get(target).await {
         Ok(container) => {
             let (near, far): (DuplexStream, DuplexStream) = tokio::io::duplex(CHUNK);
-            tokio::spawn(serve_container_to(client.clone(), app.clone(), container.id, far));
+            skep_spawn::future(serve_container_to(client.clone(), app.clone(), container.id, far));
             near
         }
         // Only managers can find tasks on other nodes.

@@ -60,7 +60,8 @@ use axum::extract::{Path, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{ControlRequest, ControlResponse, RestoreRequest, SwarmStatus};
 use skep_types::{Time, hostport};
 use tokio::io::DuplexStream;
@@ -187,7 +188,7 @@ async fn join(mut request: Request, far: impl Future<Output = ApiResult<DuplexSt
     }
     let mut far = far.await?;
     let (response, opening) = hijack.accept(true);
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         if let Some(mut near) = opening.await {
             // Ends when either side closes. An error has the same meaning.
             let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::file::{FileKind, FileRef};
 use skep_types::spec::{
     ContainerSpec, DnsConfig, EndpointMode, EndpointSpec, FailureAction, GenericResource, PortConfig, PublishMode, Resources,
@@ -185,10 +186,10 @@ pub(crate) fn task(t: &TaskSpec, defaults: bool) -> Value {
     }
     let platforms = t.placement.platforms.iter().map(|(os, arch)| json!({"Architecture": arch, "OS": os})).collect();
     put(&mut placement, "Platforms", platforms);
-    let mut out = json!({
-        "ContainerSpec": container(&t.container, defaults), "Resources": resources(&t.resources), "Placement": placement,
-        "ForceUpdate": t.force_update, "Runtime": "container",
-    });
+    let mut out = json!({"ForceUpdate": t.force_update, "Runtime": "container"});
+    out["ContainerSpec"] = container(&t.container, defaults);
+    out["Resources"] = resources(&t.resources);
+    out["Placement"] = Value::Object(placement);
     if let Some(policy) = t.restart.clone().or(defaults.then(RestartPolicy::default)) {
         out["RestartPolicy"] = restart(&policy);
     }
@@ -264,10 +265,10 @@ pub(crate) fn service(s: &ServiceSpec, defaults: bool) -> Value {
         }
         ServiceMode::GlobalJob => json!({"GlobalJob": {}}),
     };
-    let mut out = json!({
-        "Name": s.name, "Labels": s.labels, "TaskTemplate": task(&s.task, defaults),
-        "Mode": mode, "EndpointSpec": endpoint(&s.endpoint),
-    });
+    let mut out = json!({"Name": s.name, "Labels": s.labels, "EndpointSpec": endpoint(&s.endpoint)});
+    // Unlike the macro, assignments do not copy their values.
+    out["TaskTemplate"] = task(&s.task, defaults);
+    out["Mode"] = mode;
     for (key, config) in [("UpdateConfig", &s.update), ("RollbackConfig", &s.rollback)] {
         if let Some(config) = config.clone().or((defaults && !s.mode.is_job()).then(UpdateConfig::default)) {
             out[key] = update(&config);

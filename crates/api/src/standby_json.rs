@@ -1,6 +1,7 @@
 //! The standbys and failovers of a service as JSON. Docker has no such fields; its clients ignore them.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::Time;
 use skep_types::standby::{Failover, Standby};
 

@@ -9,10 +9,12 @@ use axum::body::Body;
 use axum::extract::State;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{Code, ControlRequest};
 use skep_types::object::NodeState;
 use skep_types::{NodeId, Time};
+use skep_units::SharedSort;
 use tokio::io::DuplexStream;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -101,7 +103,7 @@ async fn connect(app: &ApiState, client: &ClientIdentity, source: &EventSource) 
         return RemoteApi::new(app.cluster.network_tunnel(&source.id.to_string()).await?).await;
     }
     let (near, far): (DuplexStream, DuplexStream) = tokio::io::duplex(BUFFER);
-    tokio::spawn(serve_network_to(client.clone(), app.clone(), far));
+    skep_spawn::future(serve_network_to(client.clone(), app.clone(), far));
     RemoteApi::new(near).await
 }
 
@@ -135,7 +137,7 @@ async fn sources(app: &ApiState, since: Option<Time>) -> Handled<Vec<EventSource
             EventSource { id, name, is_own: own == Some(id), since }
         })
         .collect();
-    found.sort_by_key(|source| !source.is_own);
+    found.shared_sort_by_key(|source| !source.is_own);
     Ok(found)
 }
 
@@ -197,7 +199,7 @@ pub(crate) async fn events(
     let busy = |_| ApiError::new(Code::Unavailable, format!("{MAX_CLIENTS} pages already show events: close one"));
     let permit = CLIENTS.try_acquire().map_err(busy)?;
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         run(app, client, since, sender).await;
         drop(permit);
     });

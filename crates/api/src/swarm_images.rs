@@ -4,7 +4,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::image::{ImageSource, SwarmImage};
 
 use crate::ApiState;

@@ -7,7 +7,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
 use skep_types::object::{Network, OverlaySubnet, Service, TaskState};
 use skep_types::{NetworkId, NodeId, ServiceId};
@@ -59,10 +60,10 @@ pub(crate) fn shown(view: &TaskView, networks: &BTreeMap<NetworkId, Arc<Network>
     }
     let mut out = json!({
         "ID": t.id, "Version": {"Index": t.meta.version.0}, "CreatedAt": t.meta.created_at.rfc3339(),
-        "UpdatedAt": t.meta.updated_at.rfc3339(), "Labels": {},
-        "Spec": view.spec.as_ref().map_or(json!({}), |s| spec_write::task(s, false)), "ServiceID": t.service,
-        "Status": status, "DesiredState": t.desired.as_str(),
+        "UpdatedAt": t.meta.updated_at.rfc3339(), "Labels": {}, "ServiceID": t.service, "DesiredState": t.desired.as_str(),
     });
+    out["Spec"] = view.spec.as_ref().map_or(json!({}), |s| spec_write::task(s, false));
+    out["Status"] = status;
     if t.slot != 0 {
         out["Slot"] = json!(t.slot);
     }

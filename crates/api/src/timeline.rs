@@ -60,6 +60,6 @@ pub(crate) async fn timeline(
     let selection = Selection::read(&query)?;
     let first = app.cluster.timeline(0).await?;
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tokio::spawn(send_all(app, first, selection, sender));
+    skep_spawn::future(send_all(app, first, selection, sender));
     Ok(json_lines(ReceiverStream::new(receiver).map(move |event| shown(&event, version))))
 }

@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::ServerName;
-use serde_json::json;
+use skep_json::json;
 use skep_tls::AcceptAny;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;

@@ -9,7 +9,8 @@ use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 use skep_types::container::{ContainerInfo, EngineRestart};
 use skep_types::usage::{CpuUsage, NetworkUsage, NewLimits, Process, ProcessTable, Usage};
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::{BackupInfo, BackupTarget, RestoreOrder, S3Access};
+use skep_json::json;
 use skep_types::{Secret, Time};
 
 use crate::ApiState;

@@ -3,7 +3,8 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::moving::{MoveRequest, MoveView, VolumeMove};
 

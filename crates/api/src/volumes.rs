@@ -5,8 +5,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_engine_api::NewVolume;
+use skep_json::json;
 use skep_types::container::VolumeInfo;
 use skep_types::control::Code;
 

@@ -68,7 +68,7 @@ pub(crate) async fn all(State(app): State<ApiState>, headers: HeaderMap) -> Hand
     let swarm = swarm(&app.cluster.info().await);
     let (now, objects) = app.cluster.objects(None).unwrap_or_default();
     // Tens of thousands of rows take longer than other requests should wait for this thread.
-    let encoded = tokio::task::spawn_blocking(move || WatchSnapshot { now, objects, swarm }.encode(compress)).await;
+    let encoded = skep_spawn::blocking(move || WatchSnapshot { now, objects, swarm }.encode(compress)).await;
     let failed = |e: &dyn std::fmt::Display| ApiError::new(Code::Internal, format!("list the swarm's objects: {e}"));
     let body = encoded.map_err(|e| failed(&e))?.map_err(|e| failed(&e))?;
     let mut response = ([(header::CONTENT_TYPE, "application/json")], body).into_response();
@@ -94,11 +94,11 @@ pub(crate) async fn follow(
         ApiError::new(Code::Unavailable, text)
     })?;
     let (response, opening) = websocket::accept(&mut request)?;
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         if let Some(connection) = opening.await {
             let (read, mut write) = tokio::io::split(connection);
             let (pages, source): (_, Arc<dyn ObjectSource>) = (Arc::clone(&app.pages), Arc::clone(&app.cluster) as _);
-            let feed = pages.feed(&source, |output| tokio::spawn(watch_load::run(app.clone(), output)));
+            let feed = pages.feed(&source, |output| skep_spawn::future(watch_load::run(app.clone(), output)));
             tokio::select! {
                 // An error means that the page is gone.
                 _ = send_all(&source, &feed, query.since, &mut write) => {}

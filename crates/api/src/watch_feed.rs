@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
-use serde_json::json;
+use skep_json::json;
 use skep_types::Time;
 use skep_types::control::SwarmInfo;
 use skep_types::watch::{ManagerGroup, SwarmMoment, SwarmObjects};
@@ -98,7 +98,7 @@ impl Feed {
         let ring = Arc::new(Ring::default());
         // Read before the first page catches up, so that no change is missed in between.
         let seen = source.moment();
-        let gathering = tokio::spawn(gather(source, Arc::clone(&ring), seen));
+        let gathering = skep_spawn::future(gather(source, Arc::clone(&ring), seen));
         Self { gathering, measuring: measure(LoadSender(Arc::clone(&ring))), ring }
     }
 

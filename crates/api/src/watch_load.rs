@@ -7,7 +7,8 @@ use axum::http::Method;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_types::control::ControlRequest;
 use skep_types::object::NodeState;
 use skep_types::usage::HostLoad;
@@ -123,9 +124,9 @@ mod tests {
     #[test]
     fn line_contains_tasks_but_no_other_containers() {
         let task = TaskId(7).to_string();
-        let answer = json!({"Tasks": {task.clone(): [0.12345, 5], "f".repeat(64): [1.0, 6]}, "Node": [2.5, 9]});
+        let answer = json!({"Tasks": {task: [0.12345, 5], ("f".repeat(64)): [1.0, 6]}, "Node": [2.5, 9]});
         let load: NodeLoad = serde_json::from_value(answer).expect("a node's load");
         let shown: Value = serde_json::from_slice(&line(&[(NodeId(1), load)].into())).expect("JSON");
-        assert_eq!(shown, json!({"Load": {"Tasks": {task: [0.123, 5]}, "Nodes": {NodeId(1).to_string(): [2.5, 9]}}}));
+        assert_eq!(shown, json!({"Load": {"Tasks": {task: [0.123, 5]}, "Nodes": {(NodeId(1).to_string()): [2.5, 9]}}}));
     }
 }

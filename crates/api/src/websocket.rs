@@ -94,7 +94,7 @@ fn accepted_key(key: &str) -> String {
 /// Starts a task that converts between a WebSocket and the returned stream until one of them ends.
 fn plain_stream(socket: impl AgentConnection + 'static) -> DuplexStream {
     let (near, far) = tokio::io::duplex(CHUNK);
-    tokio::spawn(async move {
+    skep_spawn::future(async move {
         let (mut from_client, mut to_client) = tokio::io::split(socket);
         let (mut output, mut input) = tokio::io::split(near);
         let (pongs, mut answers) = mpsc::channel(QUEUE);

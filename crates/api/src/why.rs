@@ -6,8 +6,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_explain::{Names, Swarm, needs_all_tasks};
+use skep_json::json;
 use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
 use skep_types::object::Service;
 

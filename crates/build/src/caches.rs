@@ -226,7 +226,7 @@ impl Caches {
             let dir = self.root.join(name);
             // First the description, so that a partly removed directory is never used.
             let _ = std::fs::remove_file(dir.join(ABOUT));
-            let removed = tokio::task::spawn_blocking({
+            let removed = skep_spawn::blocking({
                 let dir = dir.clone();
                 move || remove_tree(&dir)
             });

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use skep_units::SharedSort;
+
 use crate::limits;
 
 /// Position in a file.
@@ -156,10 +158,10 @@ impl ProblemReport {
     /// Returns the sorted warnings, or all errors if there are any.
     pub(crate) fn finish(mut self) -> Result<Vec<ComposeWarning>, FileErrors> {
         if self.errors.is_empty() {
-            self.warnings.sort();
+            self.warnings.shared_sort();
             return Ok(self.warnings);
         }
-        self.errors.sort();
+        self.errors.shared_sort();
         Err(FileErrors { list: self.errors, more: self.more })
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use skep_units::SharedSort;
+
 use crate::fault::{Fault, Warning};
 
 /// A rule, with Docker's name and description.
@@ -180,7 +182,7 @@ impl Lint {
 
     /// Returns the findings by line.
     pub(crate) fn into_findings(mut self) -> Vec<Warning> {
-        self.findings.sort_by_key(|finding| finding.lines);
+        self.findings.shared_sort_by_key(|finding| finding.lines);
         self.findings
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_types::reference::Reference;
+use skep_units::SharedSort;
 
 use crate::dockerfile::{Dockerfile, NeededImage, Stage};
 use crate::fault::Fault;
@@ -152,7 +153,7 @@ impl Stages {
                     .extend(origins.into_iter().filter_map(|o| if let StageOrigin::Stage(at) = o { Some(at) } else { None }));
             }
         }
-        out.missing.sort_by_key(|needed| needed.lines);
+        out.missing.shared_sort_by_key(|needed| needed.lines);
         Ok(out)
     }
 

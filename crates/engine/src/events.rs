@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use skep_types::container::Event;
+use skep_units::SharedSort;
 use tokio::sync::broadcast;
 
 /// Events of each class that are kept for `--since`. Docker keeps the same number of all events together.
@@ -42,7 +43,7 @@ impl History {
     /// Returns all events in the order in which they were published.
     fn all(&self) -> Vec<Event> {
         let mut all: Vec<&(u64, Event)> = self.kept.iter().flatten().collect();
-        all.sort_by_key(|(number, _)| *number);
+        all.shared_sort_by_key(|(number, _)| *number);
         all.into_iter().map(|(_, event)| event.clone()).collect()
     }
 }

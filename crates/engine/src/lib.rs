@@ -222,7 +222,7 @@ pub fn check_log_driver(driver: &str, options: &BTreeMap<String, String>) -> Res
 
 /// Runs an operation to its end, even if the caller is cancelled, for example because its client disconnects.
 pub(crate) async fn uninterrupted<T: Send + 'static>(operation: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    tokio::spawn(operation).await.unwrap_or_else(|panic| Err(internal("complete the operation", panic)))
+    skep_spawn::future(operation).await.unwrap_or_else(|panic| Err(internal("complete the operation", panic)))
 }
 
 /// Returns the current time.

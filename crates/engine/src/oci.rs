@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_host_api::resources::{CgroupResources, DeviceKind, DeviceRule};
+use skep_json::json;
 use skep_types::container::{ContainerConfig, HostConfig, MountPoint};
 use skep_types::path;
 use skep_types::spec::Ulimit;
@@ -530,7 +531,7 @@ mod tests {
         let host = HostConfig { device_rules: vec!["b 8:* r".into()], ..HostConfig::default() };
         let rules = device_rules(&host, &[device("/dev/fuse", "rw")]);
         assert_eq!(
-            json!(rules[rules.len() - 2..]),
+            json!(&rules[rules.len() - 2..]),
             json!([
                 {"allow": true, "type": "c", "major": 10, "minor": 229, "access": "rw"},
                 {"allow": true, "type": "b", "major": 8, "access": "r"},

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skep_types::container::ContainerInfo;
+use skep_units::SharedSort;
 
 use crate::Engine;
 use crate::container::Container;
@@ -62,7 +63,7 @@ impl Engine {
     /// Returns all containers, newest first.
     pub fn list(&self) -> Vec<ContainerInfo> {
         let mut infos: Vec<ContainerInfo> = self.containers().iter().map(|c| c.info()).collect();
-        infos.sort_by_key(|i| std::cmp::Reverse(i.created));
+        infos.shared_sort_by_key(|i| std::cmp::Reverse(i.created));
         infos
     }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use crate::{Names, standby, text};
 

@@ -14,7 +14,8 @@ mod schedule;
 mod standby;
 mod volumes;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_units::date::{Moment, parse, span};
 
 pub use describe::{service, task};

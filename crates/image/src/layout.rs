@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use skep_dockerfile::Platform;
 use skep_types::reference::Reference;
+use skep_units::SharedSort;
 
 use crate::archive::{BLOBS, SavedImage, descriptor, header};
 use crate::collect::Lease;
@@ -101,7 +102,7 @@ impl ImageStore {
         let is_image = |m: &Descriptor| m.platform.as_ref().is_none_or(|platform| platform.os != "unknown");
         index.manifests.retain(|m| is_image(m) && self.blobs.has(&m.digest));
         let usual = choose(&index.manifests, None).map(|m| m.digest.clone());
-        index.manifests.sort_by_key(|m| Some(&m.digest) != usual.as_ref());
+        index.manifests.shared_sort_by_key(|m| Some(&m.digest) != usual.as_ref());
         let mut all = Vec::new();
         for found in &index.manifests {
             let manifest: ImageManifest = self.parse_blob(&found.digest, "manifest", lease)?;

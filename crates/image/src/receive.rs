@@ -197,7 +197,7 @@ impl Fetch<'_> {
             (Arc::clone(store), layer.digest.clone(), diff_id.to_owned(), Arc::clone(&self.lease));
         // Does nothing if the layer was unpacked on the way.
         let unpack = move || store.layers.add(&store.blobs, &blob, Some(&expected), &lease);
-        let unpacked = tokio::task::spawn_blocking(unpack).await;
+        let unpacked = skep_spawn::blocking(unpack).await;
         let unpacked = unpacked.unwrap_or_else(|e| Err(ImageError::io("unpack layer", diff_id, io::Error::other(e))));
         unpacked.map(drop).map_err(classify)
     }

@@ -104,7 +104,7 @@ impl ImageStore {
             let (store, blob, expected, own) = (Arc::clone(self), layer.digest.clone(), diff_id.clone(), Arc::clone(lease));
             // Does nothing if the layer was unpacked on the way.
             let unpack = move || store.layers.add(&store.blobs, &blob, Some(&expected), &own);
-            let unpacked = tokio::task::spawn_blocking(unpack).await;
+            let unpacked = skep_spawn::blocking(unpack).await;
             unpacked.map_err(|e| ImageError::io("unpack layer", diff_id, std::io::Error::other(e)))??;
         }
         let names = std::slice::from_ref(name);

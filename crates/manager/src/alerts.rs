@@ -173,7 +173,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         }
         let (begin, now, notices) = (Instant::now(), shared.clock.now(), shared.notices(&store));
         let look = move || problems(&store, &notices, now);
-        let found = if shared.clock.is_simulated() { Ok(look()) } else { tokio::task::spawn_blocking(look).await };
+        let found = if shared.clock.is_simulated() { Ok(look()) } else { skep_spawn::blocking(look).await };
         // Without an answer, the problems are not over.
         let Ok(found) = found else { continue };
         took = begin.elapsed();

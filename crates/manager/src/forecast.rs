@@ -41,7 +41,7 @@ impl Manager {
             let unchanged = Baseline::new(&store, now, ids);
             changes.iter().map(|change| unchanged.forecast(change, now, ids)).collect::<Result<Vec<_>, _>>()
         };
-        let done = tokio::task::spawn_blocking(work).await;
+        let done = skep_spawn::blocking(work).await;
         let effects = done.map_err(|e| rpc(Code::Internal, format!("simulate the change: {e}")))?;
         effects.map_err(|e| rpc(Code::FailedPrecondition, e))
     }

@@ -16,6 +16,7 @@ use skep_types::image::{FORMAT, HeldImage, ImageHolder, ImagePin, MAX_REPORTED};
 use skep_types::object::{Node, NodeState, Service, TaskState};
 use skep_types::reference::Reference;
 use skep_types::spec::TaskSpec;
+use skep_units::SharedSort;
 use skep_wire::{ControlAnswer, ControlCall, FindImages};
 
 use crate::control::require_managers;
@@ -106,7 +107,7 @@ impl Images {
             let image = HeldImage { id: request.target.clone(), ..HeldImage::default() };
             found.push(holder(node, image));
         }
-        found.sort_by_key(|holder| std::cmp::Reverse(holder.image.named));
+        found.shared_sort_by_key(|holder| std::cmp::Reverse(holder.image.named));
         found
     }
 

@@ -14,6 +14,7 @@ use skep_types::load::SourceReading;
 use skep_types::object::{Service, Task, TaskState};
 use skep_types::spec::ServiceMode;
 use skep_types::{ServiceId, Time};
+use skep_units::SharedSort;
 use tokio::io::DuplexStream;
 
 use crate::shared::Shared;
@@ -119,7 +120,7 @@ async fn read(shared: &Arc<Shared>, service: ServiceId, source: &Source, failure
             let store = shared.store();
             let runs = |task: &&Arc<Task>| task.is_desired() && task.status.state == TaskState::Running;
             let mut running: Vec<&Arc<Task>> = store.tasks_of_service(service).filter(runs).collect();
-            running.sort_by_key(|task| (task.slot, task.id));
+            running.shared_sort_by_key(|task| (task.slot, task.id));
             // The remainder is smaller than the length.
             let task = running.get(failures as usize % running.len().max(1)).ok_or("no task is running")?.id;
             task_command::run(shared, task, command, MAX_BYTES).await?

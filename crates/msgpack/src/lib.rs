@@ -32,7 +32,10 @@ impl serde::de::Error for Error {
 /// # Errors
 /// Returns [`Error`] if the value's implementation of `Serialize` fails.
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, Error> {
-    rmp_serde::to_vec_named(value).map_err(|e| Error(e.to_string()))
+    // With the writer that most callers of `write` use, each type is compiled once.
+    let mut out = Vec::with_capacity(128);
+    write(&mut out, value).map_err(|e| Error(e.to_string()))?;
+    Ok(out)
 }
 
 /// Serializes a value and writes it to `out`.

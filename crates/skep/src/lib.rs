@@ -3,7 +3,7 @@
 //! This crate reads the configuration and connects the components. The name of the binary and the first argument select
 //! what runs: `dockerd` is the same as `skep daemon`, and `docker` is `skep` under Docker's name.
 //!
-//! The binary itself is only `main.rs`: packages link it statically, and share this library with `cargo build --release`.
+//! The binary itself is only `main.rs`: packages compile that file with options for linking statically.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, reason = "it panics if the reader exits early (`| head`)")]

@@ -166,7 +166,7 @@ impl WriterThread {
         let (jobs, mut queue) = mpsc::channel(QUEUE);
         let is_needed = Arc::new(AtomicBool::new(true));
         let (directory, still_needed) = (directory.to_owned(), Arc::clone(&is_needed));
-        let thread = tokio::task::spawn_blocking(move || {
+        let thread = skep_spawn::blocking(move || {
             let mut writer = TreeWriter::new(&directory)?;
             while let Some(job) = queue.blocking_recv() {
                 if !still_needed.load(Ordering::Relaxed) {

@@ -78,7 +78,7 @@ pub(crate) struct Written {
 /// Starts a thread that writes an archive.
 pub(crate) fn written(write: impl FnOnce(PipeWriter) -> io::Result<()> + Send + 'static) -> io::Result<Written> {
     let (reader, writer) = io::pipe()?;
-    let work = tokio::task::spawn_blocking(move || write(writer));
+    let work = skep_spawn::blocking(move || write(writer));
     let (reader, bytes) = Counted::new(tokio::fs::File::from_std(File::from(OwnedFd::from(reader))));
     Ok(Written { reader, bytes, work })
 }

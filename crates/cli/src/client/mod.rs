@@ -341,7 +341,7 @@ impl Client {
             .await
             .map_err(|e| self.source("connect", "").error(&e.to_string()))?;
         // This task ends when the sender and the response have been dropped.
-        tokio::spawn(connection.with_upgrades());
+        skep_spawn::future(connection.with_upgrades());
         Ok(sender)
     }
 

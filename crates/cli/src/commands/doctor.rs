@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};

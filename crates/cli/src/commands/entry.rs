@@ -1,6 +1,7 @@
 //! `entry`: the host names of services, and the certificates that the swarm requests for them.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_units::date::{parse, span};
 
 use super::entry_logs;

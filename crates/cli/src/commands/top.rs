@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::container;
 use crate::app::{App, Failure};

@@ -4,7 +4,9 @@ mod backup;
 pub(in crate::commands) mod moving;
 mod swarm;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::container::FILTER_LONG;
 use super::each::each;
@@ -201,7 +203,7 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
         all.retain(|v| v["ClusterVolume"].is_object());
     }
     let text = |v: &Value, k: &str| v[k].as_str().unwrap_or_default().to_owned();
-    all.sort_by(|a, b| natural::compare(&text(a, "Name"), &text(b, "Name")));
+    all.shared_sort_by(|a, b| natural::compare(&text(a, "Name"), &text(b, "Name")));
     let row = |v: &Value| {
         let cluster = &v["ClusterVolume"]["Spec"];
         json!({

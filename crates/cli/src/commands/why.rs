@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::Value;
 use skep_explain::{FULL_DISK, Names, Swarm, needs_all_tasks};
+use skep_units::SharedSort;
 
 use super::{entry, service};
 use crate::app::{App, Failure};
@@ -88,7 +89,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let (nodes, tasks) = (list(client, "/nodes").await?, list(client, "/tasks").await?);
     let mut services = list(client, "/services").await?;
     let name = |service: &Value| service["Spec"]["Name"].as_str().unwrap_or_default().to_owned();
-    services.sort_by(|a, b| natural::compare(&name(a), &name(b)));
+    services.shared_sort_by(|a, b| natural::compare(&name(a), &name(b)));
     let names = Names::new(services.iter().map(|s| (s["ID"].as_str().unwrap_or_default().to_owned(), name(s))), &nodes);
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
     if found.is_empty() {
@@ -130,7 +131,7 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     // The service may have been removed.
     let id = task["ServiceID"].as_str().unwrap_or_default();
     let service = client.call("GET", &format!("/services/{}", escape(id)), None).await;
-    let service = service.unwrap_or_else(|_| serde_json::json!({"ID": id, "Spec": {"Name": id}}));
+    let service = service.unwrap_or_else(|_| skep_json::json!({"ID": id, "Spec": {"Name": id}}));
     let context = WhyContext::of(client, &service, std::slice::from_ref(&task)).await?;
     print(&skep_explain::task(&task, &service, context.swarm(), &context.names, now()).text(now()))?;
     print(&full_disks(app, std::slice::from_ref(&task)).await)?;

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::{ClientConfig, pretty, read_json, replace};
 
@@ -79,7 +81,7 @@ pub fn names(config: &ClientConfig) -> Result<Vec<String>, String> {
     for entry in entries.flatten() {
         names.extend(read_json(&entry.path().join("meta.json"))?["Name"].as_str().map(str::to_owned));
     }
-    names.sort();
+    names.shared_sort();
     Ok(names)
 }
 

@@ -6,7 +6,8 @@ pub mod port;
 pub mod refs;
 pub mod words;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
 
 use crate::app::Failure;
 use crate::output::human::cause;

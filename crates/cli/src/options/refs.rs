@@ -1,7 +1,8 @@
 //! Flag values that refer to other objects or define limits: secrets, configs, networks, placement preferences, ulimits
 //! and credential specs.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::words::fields;
 
@@ -46,7 +47,7 @@ pub fn file(kind: &str, text: &str) -> Result<Value, String> {
         target.clone_from(&source);
     }
     Ok(json!({
-        format!("{kind}Name"): source, "File": {"Name": target, "UID": uid, "GID": gid, "Mode": mode},
+        (format!("{kind}Name")): source, "File": {"Name": target, "UID": uid, "GID": gid, "Mode": mode},
     }))
 }
 

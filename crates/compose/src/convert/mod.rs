@@ -10,6 +10,7 @@ mod service;
 use std::collections::BTreeMap;
 
 use serde_json::{Map as Json, Value as JsonValue};
+use skep_units::SharedSort;
 
 pub use objects::version_name;
 
@@ -240,7 +241,7 @@ impl StackBuilder<'_> {
             let (key, position) = (key.clone(), entry.key_at.clone());
             made.push(crate::stack::StackService { name, key, image, position, has_replicas, body });
         }
-        made.sort_by(|a, b| a.name.cmp(&b.name));
+        made.shared_sort_by(|a, b| a.name.cmp(&b.name));
         made
     }
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value as JsonValue, json};
+use serde_json::Value as JsonValue;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::{JsonObject, StackBuilder, flag, mode, pairs, text};
 use crate::mode::MAX;
@@ -32,7 +34,7 @@ impl StackBuilder<'_> {
             }
             made.push(self.tmpfs(item, target, options, &path));
         }
-        made.sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
+        made.shared_sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
         made
     }
 

@@ -1,7 +1,9 @@
 //! Converts networks, secrets and configs.
 
-use serde_json::{Value as JsonValue, json};
+use serde_json::Value as JsonValue;
 use sha2::{Digest as _, Sha256};
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::{JsonObject, StackBuilder, flag, pairs, text};
 use crate::limits;
@@ -80,7 +82,7 @@ impl StackBuilder<'_> {
             };
             made.push(Object { name, key: key.clone(), position: entry.key_at.clone(), body: body.done(), data });
         }
-        made.sort_by(|a, b| a.name.cmp(&b.name));
+        made.shared_sort_by(|a, b| a.name.cmp(&b.name));
         made
     }
 
@@ -175,8 +177,8 @@ impl StackBuilder<'_> {
             let body = self.network(&name, node);
             stack.networks.push(StackNetwork { name, key, body });
         }
-        stack.networks.sort_by(|a, b| a.name.cmp(&b.name));
-        stack.external_networks.sort();
+        stack.networks.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        stack.external_networks.shared_sort();
         stack.external_networks.dedup_by(|a, b| a.0 == b.0);
     }
 

@@ -1,6 +1,8 @@
 //! Converts a service: its container, networks and labels.
 
-use serde_json::{Value as JsonValue, json};
+use serde_json::Value as JsonValue;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::{IMAGE, JsonObject, StackBuilder, flag, mode, pairs, text, texts};
 use crate::node::{Value, YamlNode};
@@ -158,7 +160,7 @@ impl StackBuilder<'_> {
             let file = json!({"Name": target, "UID": id("uid"), "GID": id("gid"), "Mode": mode});
             made.push((name.clone(), json!({"File": file, name_field: name})));
         }
-        made.sort_by(|a, b| (&a.0, a.1["File"]["Name"].as_str()).cmp(&(&b.0, b.1["File"]["Name"].as_str())));
+        made.shared_sort_by(|a, b| (&a.0, a.1["File"]["Name"].as_str()).cmp(&(&b.0, b.1["File"]["Name"].as_str())));
         made.into_iter().map(|(_, body)| body).collect()
     }
 
@@ -193,7 +195,7 @@ impl StackBuilder<'_> {
             body.put("Target", target);
             made.push(body.done());
         }
-        made.sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
+        made.shared_sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
         made
     }
 }
@@ -204,7 +206,7 @@ fn environment(node: &YamlNode) -> Vec<String> {
     let entries = node.get("environment").into_iter().flat_map(YamlNode::entries);
     let mut list: Vec<String> =
         entries.map(|(k, e)| e.node.scalar().map_or_else(|| k.clone(), |value| format!("{k}={value}"))).collect();
-    list.sort();
+    list.shared_sort();
     list
 }
 
@@ -215,7 +217,7 @@ fn capabilities(node: &YamlNode, key: &str) -> Vec<String> {
         if name == "ALL" || name.starts_with("CAP_") { name } else { format!("CAP_{name}") }
     };
     let mut list: Vec<String> = texts(node, key).into_iter().map(full).collect();
-    list.sort();
+    list.shared_sort();
     list.dedup();
     list
 }

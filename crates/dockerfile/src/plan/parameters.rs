@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_units::SharedSort;
+
 use super::{Planner, Purpose};
 use crate::answer::{Offer, Outline, Parameter};
 use crate::fault::Fault;
@@ -112,7 +114,7 @@ impl Planner<'_> {
             }
         }
         let mut out: Vec<Parameter> = out.into_values().cloned().collect();
-        out.sort_by_key(|parameter| parameter.lines);
+        out.shared_sort_by_key(|parameter| parameter.lines);
         out
     }
 
@@ -133,8 +135,8 @@ impl Planner<'_> {
                 }
             }
         }
-        secrets.sort_by_key(|offer| offer.lines);
-        ssh.sort_by_key(|offer| offer.lines);
+        secrets.shared_sort_by_key(|offer| offer.lines);
+        ssh.shared_sort_by_key(|offer| offer.lines);
         (secrets, ssh)
     }
 

@@ -102,8 +102,8 @@ fn run(
 ) -> mpsc::Receiver<Progress> {
     // The client gets the newest numbers, so there is no queue.
     let (sender, receiver) = mpsc::channel(1);
-    let mut work = tokio::task::spawn_blocking(work);
-    tokio::spawn(async move {
+    let mut work = skep_spawn::blocking(work);
+    skep_spawn::future(async move {
         let ended = loop {
             tokio::select! {
                 ended = &mut work => break ended,
@@ -277,6 +277,6 @@ pub(crate) async fn list(volume: String, target: BackupTarget) -> Result<Vec<Bac
         }
         Ok(found)
     };
-    let found = tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(io::Error::other(panic)));
+    let found = skep_spawn::blocking(work).await.unwrap_or_else(|panic| Err(io::Error::other(panic)));
     found.map_err(|e| failure(&operation, &e))
 }

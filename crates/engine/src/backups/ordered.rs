@@ -75,7 +75,7 @@ impl OrderedBackups {
         let way = BackupWay { target: target(&order), node, lock: order.lock.clone() };
         let report = Arc::new(Mutex::new(VolumeReport::default()));
         let (result, engine, name) = (Arc::clone(&report), Arc::clone(engine), name.to_owned());
-        let work = tokio::spawn(async move {
+        let work = skep_spawn::future(async move {
             let ended = make(&engine, &name, order, way).await;
             *crate::lock(&result) = ended;
         });

@@ -30,7 +30,7 @@ impl Engine {
         let started = info.started_at;
         let mut phase = container.watch();
         let exits = phase.borrow().exits;
-        tokio::spawn(async move {
+        skep_spawn::future(async move {
             let probing = async {
                 loop {
                     let starting = container.info().health.is_some_and(|h| h.status == HealthStatus::Starting);

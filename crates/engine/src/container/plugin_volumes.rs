@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use skep_host_api::shim::MOUNT_FAILED;
 use skep_types::container::VolumeInfo;
+use skep_units::SharedSort;
 use tokio::time::MissedTickBehavior;
 
 use super::{Container, ContainerRecord};
@@ -116,7 +117,7 @@ impl Engine {
         let asked = self.plugins.volume_drivers().into_iter().map(|driver| {
             let plugins = Arc::clone(&self.plugins);
             // Query all plugins at the same time, so that slow ones do not add up.
-            tokio::spawn(async move { (plugins.volumes(&driver).await, driver) })
+            skep_spawn::future(async move { (plugins.volumes(&driver).await, driver) })
         });
         for answer in asked.collect::<Vec<_>>() {
             match answer.await {
@@ -139,7 +140,7 @@ impl Engine {
                 Err(e) => warnings.push(e.to_string()),
             }
         }
-        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all.shared_sort_by(|a, b| a.name.cmp(&b.name));
         (all, warnings)
     }
 
@@ -220,7 +221,7 @@ impl Engine {
             return;
         }
         let engine = Arc::clone(self);
-        tokio::spawn(async move {
+        skep_spawn::future(async move {
             for (name, mount) in mounts {
                 engine.unmount(&name, &mount).await;
             }

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_host_api::shim::OciRuntime;
+use skep_json::json;
 use skep_types::container::HostConfig;
 use skep_types::spec::Seccomp;
 

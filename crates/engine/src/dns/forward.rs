@@ -61,7 +61,7 @@ pub(super) async fn ask(query: &[u8], servers: &[Upstream], container: &Arc<dyn 
 
 /// Runs a blocking function of the container's network.
 async fn inside<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+    skep_spawn::blocking(work).await.map_err(io::Error::other)?
 }
 
 async fn by_udp(query: &[u8], server: SocketAddr, container: Option<Arc<dyn SocketOpener>>) -> io::Result<Vec<u8>> {

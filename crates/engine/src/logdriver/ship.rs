@@ -115,7 +115,7 @@ impl Shippers {
             connected: Instant::now(),
             warned: None,
         };
-        let task = tokio::spawn(work.run(running));
+        let task = skep_spawn::future(work.run(running));
         crate::lock(&self.tasks).insert(id, RunningShipper { stop, task, position: shared });
     }
 

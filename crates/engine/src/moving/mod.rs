@@ -105,7 +105,7 @@ fn backup_name(volumes: &[String]) -> Result<&str> {
 
 /// Runs work that blocks on the disk.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(internal("copy a volume", panic)))
+    skep_spawn::blocking(work).await.unwrap_or_else(|panic| Err(internal("copy a volume", panic)))
 }
 
 impl VolumeMoves {

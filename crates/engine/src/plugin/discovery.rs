@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+use skep_units::SharedSort;
 
 use crate::http::{HttpClient, Url};
 use crate::logdriver::tls::LogTls;
@@ -157,7 +158,7 @@ impl PluginDirs {
             out.extend(names.iter().filter_map(|n| n.strip_suffix(".spec").or(n.strip_suffix(".json"))).map(str::to_owned));
         }
         out.retain(|n| is_name(n));
-        out.sort();
+        out.shared_sort();
         out.dedup();
         out.truncate(MAX_PLUGINS);
         out

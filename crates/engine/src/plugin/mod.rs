@@ -16,7 +16,8 @@ use http_body_util::Full;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 pub use discovery::PluginDirs;
 use discovery::PluginLocation;
@@ -118,7 +119,7 @@ impl Plugins {
                 // Each plugin has its own task, so one that hangs does not delay the others.
                 if crate::lock(&all.probed).insert(name.clone()) {
                     let all = Arc::clone(&all);
-                    tokio::spawn(async move {
+                    skep_spawn::future(async move {
                         all.probe(&name).await;
                         crate::lock(&all.probed).remove(&name);
                     });

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Component, PathBuf};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::{PluginFault, Plugins, VOLUMES};
 

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use skep_archive::pass::{Digest, Frame, FrameOutput, TreeReceiver, block_size};
 use skep_types::Time;
 use skep_types::volume_call::MAX_PIECE;
+use skep_units::SharedSort;
 
 use crate::files::{read_json, write_json};
 
@@ -105,7 +106,7 @@ impl VolumeCopies {
                 parts.and_then(|(number, index)| Some((number.parse().ok()?, self.names.get(index.parse::<usize>().ok()?)?)));
             all.extend(parts.map(|(number, name)| (number, name.clone(), path.clone())));
         }
-        all.sort();
+        all.shared_sort();
         Ok(all)
     }
 

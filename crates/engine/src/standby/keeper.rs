@@ -84,7 +84,7 @@ impl Keeper {
         if state.lease.step().0 == StandbyStep::Installing && state.installation == Installation::Waiting {
             state.installation = Installation::Working;
             let keeper = Arc::clone(self);
-            tokio::spawn(async move {
+            skep_spawn::future(async move {
                 let result = keeper.work(|keeper, copies| keeper.install(copies)).await;
                 let mut state = crate::lock(&keeper.state);
                 state.installation = if result.is_ok() { Installation::Complete } else { Installation::Waiting };

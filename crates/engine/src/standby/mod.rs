@@ -184,7 +184,7 @@ impl Standbys {
             if !ended.contains(&id) {
                 ended.truncate(MAX_ENDED - 1);
                 ended.push_front(id);
-                tokio::spawn(Arc::clone(self).end(id, is_replaced));
+                skep_spawn::future(Arc::clone(self).end(id, is_replaced));
             }
         }
         let mut reports = Vec::new();

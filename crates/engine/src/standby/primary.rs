@@ -62,9 +62,9 @@ impl Primary {
         let (state, writing, renewed, served) = (Mutex::new(state), Mutex::default(), Notify::new(), watch::Sender::new(0));
         let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, served });
         let tasks = [
-            tokio::spawn(Arc::clone(&primary).send_heartbeats()),
-            tokio::spawn(Arc::clone(&primary).enforce()),
-            tokio::spawn(Arc::clone(&primary).send_copies()),
+            skep_spawn::future(Arc::clone(&primary).send_heartbeats()),
+            skep_spawn::future(Arc::clone(&primary).enforce()),
+            skep_spawn::future(Arc::clone(&primary).send_copies()),
         ];
         primary.change(|state| state.tasks = tasks.map(|task| task.abort_handle()).into());
         primary

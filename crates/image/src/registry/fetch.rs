@@ -60,7 +60,7 @@ impl BlobTransfer {
             }
             intake.finish(Some(&digest))
         };
-        Self { chunks, size: 0, storing: tokio::task::spawn_blocking(work) }
+        Self { chunks, size: 0, storing: skep_spawn::blocking(work) }
     }
 
     /// Appends bytes. Returns false if they cannot be stored; [`BlobTransfer::end`] then returns the cause.

@@ -17,6 +17,7 @@ use skep_types::file::Bytes;
 use skep_types::history::{ChangeKind, RecordedChange, STACK_LABEL, ServiceHistory, StackChange};
 use skep_types::object::Service;
 use skep_types::spec::{ServiceMode, ServiceSpec, TaskSpec};
+use skep_units::SharedSort;
 
 use super::validate::require_managers;
 
@@ -139,7 +140,7 @@ pub(crate) fn remove(store: &Store, old: &Service, now: Time) -> Vec<Op> {
     if require_managers(store, FORMAT, "histories").is_err() {
         return Vec::new();
     }
-    removed.sort_by_key(|history| history.changes.last().map(|change| change.time));
+    removed.shared_sort_by_key(|history| history.changes.last().map(|change| change.time));
     let surplus = (removed.len() + 1).saturating_sub(MAX_REMOVED);
     let mut ops: Vec<Op> = removed.iter().take(surplus).map(|history| Op::DeleteHistory(history.id)).collect();
     let mut changes = current(store, old);

@@ -135,7 +135,7 @@ fn ask<'a>(
     let asked = OpenRequest { broker: &shared.logs, id: ask.id, node, tasks: ask.tasks.clone() };
     for other in shared.raft.members().into_iter().filter(|m| m.peer.id != shared.config.raft_id) {
         let (shared, ask) = (shared.clone(), ask.clone());
-        tokio::spawn(async move {
+        skep_spawn::future(async move {
             let call = ControlCall::Logs { node, ask: Box::new(ask) };
             if let Err(e) = shared.links.control(&other.peer.addr, call, FORWARD_TIMEOUT).await {
                 tracing::debug!(manager = other.peer.addr, error = %e, "logs: cannot forward the request");

@@ -94,7 +94,7 @@ pub(crate) async fn open(
     let sources = LogSource::find(&store, target)?;
     let (out, items) = mpsc::channel(QUEUE);
     let requests = if let LogTarget::Requests(host) = target { Some(host.clone()) } else { None };
-    tokio::spawn(run(shared.clone(), sources, options, requests, out));
+    skep_spawn::future(run(shared.clone(), sources, options, requests, out));
     Ok(items)
 }
 

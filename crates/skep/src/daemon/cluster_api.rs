@@ -62,7 +62,7 @@ impl ClusterApi {
             authority: Some(Arc::new(Acme)),
         };
         let node = SwarmNode::open_at(&live.get().swarm_dir(), runner, &interfaces, extensions).await?;
-        tokio::spawn(forward_events(node.events(), Arc::clone(&engine)));
+        skep_spawn::future(forward_events(node.events(), Arc::clone(&engine)));
         Ok(Self { node, engine, live, images })
     }
 

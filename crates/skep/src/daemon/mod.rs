@@ -311,7 +311,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         Engine::open(engine_config, host, Arc::clone(&images) as _, Arc::new(net_host), config.net.clone(), door).await?;
     engine.set_stop_timeout(config.stop_timeout);
     let objects = Arc::new(LocalObjects(Arc::clone(&engine)));
-    tokio::spawn(skep_runner::evict_lost(Arc::clone(&attachments), Arc::clone(&objects) as _));
+    skep_spawn::future(skep_runner::evict_lost(Arc::clone(&attachments), Arc::clone(&objects) as _));
     let live = Arc::new(Live::new(config.clone(), origin));
     let addresses6 = skep_linux::runtime::addresses6;
     let runner = TaskRunner::new(Arc::clone(&objects) as _, Arc::clone(&images) as _, attachments, session, addresses6);
@@ -326,17 +326,17 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     runner.use_entry(Arc::clone(&entry) as _);
     if !SwarmNode::is_member(&config.swarm_dir()) {
         // The host may have left the swarm just before the last daemon was killed.
-        tokio::spawn(Arc::clone(&entry).stop());
+        skep_spawn::future(Arc::clone(&entry).stop());
     }
     let moves = VolumeMoves::new(Arc::clone(&engine), Arc::clone(&images) as _, volumes::free_space);
     runner.move_volumes(Arc::new(volumes::HostedVolumes(Arc::clone(&moves))));
-    tokio::spawn(Arc::clone(&moves).expire());
+    skep_spawn::future(Arc::clone(&moves).expire());
     let opened = ClusterApi::open(Arc::clone(&live), Arc::clone(&runner), Arc::clone(&engine), Arc::clone(&store)).await;
     let cluster = Arc::new(opened?);
     images.connect(Arc::new(images::NodeImages(cluster.node.clone())));
     moves.connect(Arc::new(volumes::NodeVolumes(cluster.node.clone())));
-    tokio::spawn(images::keep_copies(cluster.node.clone(), Arc::clone(&images)));
-    tokio::spawn(images::clean(cluster.node.clone(), Arc::clone(&images), Arc::clone(&objects) as _));
+    skep_spawn::future(images::keep_copies(cluster.node.clone(), Arc::clone(&images)));
+    skep_spawn::future(images::clean(cluster.node.clone(), Arc::clone(&images), Arc::clone(&objects) as _));
     // After the engine has ended the build steps of a killed daemon, whose files are removed here.
     let rules = config.build_rules.clone();
     let (steps, events) = (Arc::clone(&objects) as _, Arc::clone(&objects) as _);
@@ -364,20 +364,20 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     };
     runner.serve_tunnels(Arc::new(tunnels::Tunnels(app.clone())));
     if let Some(listener) = metrics {
-        tokio::spawn(skep_api::serve_metrics(listener, app.clone()));
+        skep_spawn::future(skep_api::serve_metrics(listener, app.clone()));
     }
     // As with dockerd, clients of a fresh daemon find these containers running.
     engine.first_starts().await;
     for listener in listeners {
-        tokio::spawn(skep_api::serve(listener, app.clone()));
+        skep_spawn::future(skep_api::serve(listener, app.clone()));
     }
     if let Some(page) = page {
-        tokio::spawn(page::serve(page, app.clone(), Arc::clone(&cluster)));
+        skep_spawn::future(page::serve(page, app.clone(), Arc::clone(&cluster)));
     }
     let addresses: Vec<String> = config.hosts.iter().map(ListenAddress::to_string).collect();
     tracing::info!(sockets = addresses.join(" "), version = env!("CARGO_PKG_VERSION"), "serving the API");
     notify("READY=1");
-    tokio::spawn(async {
+    skep_spawn::future(async {
         // Transferring images uses large buffers, which are returned to the kernel afterwards, as is code that is not used.
         let (mut tick, mut trimmer) = (tokio::time::interval(TRIM_PERIOD), skep_linux::memory::Trimmer::default());
         loop {

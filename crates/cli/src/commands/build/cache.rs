@@ -1,6 +1,7 @@
 //! `builder prune` and `builder du`: the build cache.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use crate::app::{App, Failure};
 use crate::commands::prune::{PruneKind, reclaimed};

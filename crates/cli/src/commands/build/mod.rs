@@ -13,8 +13,8 @@ mod view;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::json;
 use skep_dockerfile::{BuildRequest, Dockerfile};
+use skep_json::json;
 use tokio::io::AsyncReadExt;
 
 use super::FORMAT;

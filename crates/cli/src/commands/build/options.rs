@@ -199,8 +199,8 @@ pub(super) fn read(
     let object =
         |value: Value| if value.as_object().is_some_and(|all| all.is_empty()) { String::new() } else { value.to_string() };
     parameters.push(("platform", platform));
-    parameters.push(("buildargs", object(serde_json::json!(request.args))));
-    parameters.push(("labels", object(serde_json::json!(request.labels))));
+    parameters.push(("buildargs", object(skep_json::json!(request.args))));
+    parameters.push(("labels", object(skep_json::json!(request.labels))));
     Ok(BuildOptions { request, parameters })
 }
 

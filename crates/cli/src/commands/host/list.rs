@@ -1,7 +1,9 @@
 //! `host ls`: all nodes with their versions and problems.
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::health::{connection_faults, doctor};
 use super::{member, text};
@@ -69,7 +71,7 @@ fn row(
 pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let mut nodes = client.call("GET", "/nodes", None).await?.as_array().cloned().unwrap_or_default();
-    nodes.sort_by(|a, b| natural::compare(member::name(a), member::name(b)));
+    nodes.shared_sort_by(|a, b| natural::compare(member::name(a), member::name(b)));
     let status = app.unversioned().call("GET", "/skep/v1/swarm/status", None).await?;
     let expired = expired(&status);
     let rows = join_all(nodes.iter().map(async |node| {

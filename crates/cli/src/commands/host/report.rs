@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 /// Result for one host.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! `images` and `history`.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::pull::path;
 use crate::app::{App, Failure};

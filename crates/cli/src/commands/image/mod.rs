@@ -10,7 +10,8 @@ mod swarm;
 
 use std::io::IsTerminal;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::container::FILTER_LONG;
 use super::each::each_with_output;

@@ -1,6 +1,7 @@
 //! `image ls --swarm` and `image fetch`: the images of the swarm, as its managers know them.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::ls::given_filters;
 use super::pull;

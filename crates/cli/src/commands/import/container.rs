@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::inventory::{Inventory, container_name, text};
 use crate::output::human::short_id;
@@ -148,7 +150,7 @@ fn implicit_binds(container: &Value) -> Vec<String> {
         matches!(text(&mount["Type"]), "volume" | "bind") && !described.contains(&clean(text(&mount["Destination"])))
     };
     let mut binds: Vec<String> = mounts(container).filter(is_implicit).map(bind).collect();
-    binds.sort();
+    binds.shared_sort();
     binds
 }
 

@@ -145,7 +145,7 @@ async fn transfer(docker: &Docker, skep: &Client, images: &[MissingImage]) -> Re
             let (reader, writer) = std::io::pipe().map_err(failed)?;
             let reader = pipe::Receiver::from_owned_fd(reader.into()).map_err(failed)?;
             let (root, images) = (stopped.root.clone(), images.to_vec());
-            let write = tokio::task::spawn_blocking(move || {
+            let write = skep_spawn::blocking(move || {
                 match Stopped::save(&root, &images, &mut BufWriter::with_capacity(BUFFER, writer)) {
                     // The reason is in the response to the upload.
                     Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(()),

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::container::{self, DaemonNames};
 use super::inventory::{Inventory, container_name, text};
@@ -182,7 +184,7 @@ impl ImportPlan {
     fn add_networks(&mut self, docker: &Inventory, skep: &Inventory) {
         let mut networks: Vec<&Value> = docker.networks.iter().filter(|network| !objects::is_predefined(network)).collect();
         // Other networks refer to those that contain only a configuration.
-        networks.sort_by_key(|network| network["ConfigOnly"] != true);
+        networks.shared_sort_by_key(|network| network["ConfigOnly"] != true);
         for network in networks {
             let (name, body) = (text(&network["Name"]), objects::network(network));
             let existing = skep.networks.iter().find(|other| other["Name"] == network["Name"]);

@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
+use skep_units::SharedSort;
+
 use super::{Changes, SOCKET, unit};
 use crate::app::Failure;
 use crate::output::human::cause;
@@ -44,7 +46,7 @@ fn foreign_drop_in(places: &[&Path]) -> Option<PathBuf> {
     };
     let files = places.iter().flat_map(|place| fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.path()));
     let mut files: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "conf")).collect();
-    files.sort();
+    files.shared_sort();
     files.into_iter().find(starts_other)
 }
 

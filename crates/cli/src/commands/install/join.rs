@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::IpAddr;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use skep_units::hostport::with_port;
 
 use super::Changes;

@@ -4,8 +4,10 @@ mod offer;
 mod pretty;
 pub(in crate::commands) mod volumes;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_explain::notices;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::each::each;
 use super::tasks::{self, Show};
@@ -131,7 +133,7 @@ fn rows(nodes: &[Value], info: &Value, running: Option<&[Value]>) -> Vec<Value> 
     let root = &info["Swarm"]["Cluster"]["TLSInfo"];
     let mut sorted: Vec<&Value> = nodes.iter().collect();
     let host = |node: &Value| node["Description"]["Hostname"].as_str().unwrap_or_default().to_owned();
-    sorted.sort_by(|a, b| natural::compare(&host(a), &host(b)));
+    sorted.shared_sort_by(|a, b| natural::compare(&host(a), &host(b)));
     let row = |node: &&Value| {
         let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
         let manager = &node["ManagerStatus"];
@@ -378,7 +380,7 @@ async fn wait_for_role(app: &App, mut nodes: Vec<String>, role: &str) -> Result<
     let client = app.client().await?;
     let own = client.call("GET", "/info", None).await?["Swarm"]["NodeID"].clone();
     // After its own demotion, this daemon cannot answer for the others.
-    nodes.sort_by_key(|id| own == **id);
+    nodes.shared_sort_by_key(|id| own == **id);
     for id in nodes {
         if role != "manager" && own == *id {
             while !is_worker(client).await {

@@ -1,6 +1,7 @@
 //! Before a node is drained: moves the volumes of its services to the nodes on which their tasks will run.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::volumes::Left;
 use crate::app::{App, Failure};

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_explain::{Names, left_volumes};
+use skep_json::json;
 
 use super::offer;
 use crate::app::{App, Failure};

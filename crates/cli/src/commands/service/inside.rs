@@ -2,6 +2,7 @@
 //! connection to a task's container goes through the manager (`DaemonAddress::Task`) and otherwise behaves like a local one.
 
 use serde_json::Value;
+use skep_units::SharedSort;
 
 use crate::app::{App, Failure};
 use crate::client::{Client, query};
@@ -46,7 +47,7 @@ fn running_tasks(all: &[Value], slot: Option<&str>, names: &Names) -> Vec<Runnin
         )
     };
     let mut found: Vec<RunningTask> = all.iter().filter(runs).map(one).filter(here).collect();
-    found.sort_by(|a, b| (a.slot, &a.node).cmp(&(b.slot, &b.node)));
+    found.shared_sort_by(|a, b| (a.slot, &a.node).cmp(&(b.slot, &b.node)));
     found
 }
 

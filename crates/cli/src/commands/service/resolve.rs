@@ -1,6 +1,8 @@
 //! Lookups before a service is created or updated: IDs of networks, secrets and configs, and the digest of the image.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use crate::app::Failure;
 use crate::client::{Client, escape, query};
@@ -25,7 +27,7 @@ async fn networks(client: &Client, spec: &mut Value) -> Result<(), Failure> {
         let found = client.call("GET", &query(&format!("/networks/{}", escape(&name)), &[("scope", "swarm")]), None).await?;
         network["Target"] = found["Id"].clone();
     }
-    all.sort_by_key(|n| n["Target"].to_string());
+    all.shared_sort_by_key(|n| n["Target"].to_string());
     Ok(())
 }
 

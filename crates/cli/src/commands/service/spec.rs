@@ -1,6 +1,7 @@
 //! Flags that `service create` and `service update` share, applied to a service spec. Pure.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::{autoscale, schedule};
 use crate::app::Failure;

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::plan::{self, Current, EXPIRES};
 use super::{deploy, fetch};
@@ -63,7 +65,7 @@ fn deploys(listed: &[Value]) -> Vec<Deploy> {
             };
             changed.push(name);
         }
-        changed.sort();
+        changed.shared_sort();
         deploys.push(Deploy {
             id: text(&deploy["ID"]).to_owned(),
             number: deploy["Number"].as_u64().unwrap_or(0),

@@ -1,7 +1,8 @@
 //! Host names without a port. If the service publishes no port, it is the only one that the image exposes.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_compose::Stack;
+use skep_json::json;
 
 use crate::app::{App, Failure};
 use crate::client::ClientError;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_compose::Stack;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::fetch;
 use super::plan::{self, Current, IMAGE};
@@ -58,7 +60,7 @@ pub async fn look_up(
 ) -> ResolvedImages {
     let mut images: Vec<String> =
         stack.services.iter().filter(|s| needs_lookup(s, current, resolve)).map(|s| s.image.clone()).collect();
-    images.sort();
+    images.shared_sort();
     images.dedup();
     let asked = images.into_iter().map(|image| async move {
         let found = pin(app, client, &image, send_auth).await;

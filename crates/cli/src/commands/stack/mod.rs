@@ -15,7 +15,9 @@ pub mod source;
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::tasks::{self, Show};
 use super::{FILTER, FORMAT, service};
@@ -148,7 +150,7 @@ fn rows(services: &[Value]) -> Vec<Value> {
         }
     }
     let mut rows: Vec<(&str, usize)> = counts.into_iter().collect();
-    rows.sort_by(|a, b| natural::compare(a.0, b.0));
+    rows.shared_sort_by(|a, b| natural::compare(a.0, b.0));
     rows.into_iter().map(|(name, count)| json!({"Name": name, "Services": count.to_string()})).collect()
 }
 

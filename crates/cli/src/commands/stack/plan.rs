@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_compose::{Object, Stack};
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::compare::{SpecDifference, changes};
 use super::scale;
@@ -275,7 +277,7 @@ pub fn leftover(desired: &BTreeSet<&str>, current: &Current) -> Vec<(String, Str
         .map(|s| (text(&s["Spec"]["Name"]).to_owned(), text(&s["ID"]).to_owned()))
         .filter(|(name, _)| !desired.contains(name.as_str()))
         .collect();
-    gone.sort();
+    gone.shared_sort();
     gone
 }
 

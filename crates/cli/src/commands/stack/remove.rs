@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use skep_units::SharedSort;
 
 use super::deploy::of_stack;
 use super::fetch;
@@ -58,7 +59,7 @@ async fn remove_stack(client: &Client, stack: &str, detach: bool) -> Result<(), 
         warn(&format!("Nothing found in stack: {stack}"));
         return Ok(());
     }
-    services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
+    services.shared_sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
     let mut failed = false;
     for (word, path, list) in
         [("service", "/services", &services), ("secret", "/secrets", &secrets), ("config", "/configs", &configs)]

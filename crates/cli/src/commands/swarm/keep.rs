@@ -5,7 +5,8 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use bytes::Bytes;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::failures;
 use super::status::table;

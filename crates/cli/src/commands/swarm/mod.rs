@@ -8,7 +8,8 @@ mod keep;
 mod status;
 mod tokens;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use crate::app::Failure;
 use crate::client::Client;

@@ -2,7 +2,8 @@
 
 use std::io::{BufRead, IsTerminal};
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::send_spec;
 use crate::app::{App, Failure};

@@ -1,6 +1,7 @@
 //! `system df`: disk usage, and how much of it can be freed.
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use crate::app::{App, Failure};
 use crate::grammar::Matches;

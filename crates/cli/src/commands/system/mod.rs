@@ -3,7 +3,8 @@
 mod df;
 mod info;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 use tokio::io::AsyncWriteExt;
 
 use super::container::FILTER_LONG;

@@ -16,6 +16,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use skep_compose::Stack;
+use skep_units::SharedSort;
 
 use self::address::CheckedAddress;
 use self::plan::StackChange;
@@ -137,7 +138,7 @@ async fn deploy(app: &App, matches: &Matches, stack: &Stack, outdated: Vec<Strin
     let mut awaited = if change.is_empty() { Vec::new() } else { apply(app, stack, options).await? };
     // An earlier command or attempt may have ended before its services ran.
     awaited.extend(start::unfinished(client, &stack.name).await?);
-    awaited.sort();
+    awaited.shared_sort();
     awaited.dedup();
     if !awaited.is_empty() {
         wait(app, &stack.name, awaited).await?;

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_compose::Stack;
+use skep_json::json;
 
 use super::text;
 use crate::app::{App, Failure};

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt, iter};
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_compose::{Project, Stack};
+use skep_json::json;
 use skep_units::date::{Moment, parse, span, split};
 
 use super::text;

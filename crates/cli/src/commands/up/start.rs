@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
 
 use super::{address, text};
 use crate::app::Failure;
@@ -162,7 +163,7 @@ impl Watch {
 
 async fn fetch(client: &Client, stack: &str) -> Result<Vec<ServiceTasks>, Failure> {
     let services = address::services(client, stack).await?;
-    let filters = json!({"_up-to-date": {"true": true}, "label": {format!("{NAMESPACE}={stack}"): true}});
+    let filters = json!({"_up-to-date": {"true": true}, "label": {(format!("{NAMESPACE}={stack}")): true}});
     let tasks = client.call("GET", &query("/tasks", &[("filters", &filters.to_string())]), None).await?;
     let with_tasks = |service: Value| {
         let is_own = |task: &&Value| task["ServiceID"] == service["ID"];

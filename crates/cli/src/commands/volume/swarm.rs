@@ -1,7 +1,9 @@
 //! `volume ls --swarm` and `volume use`: the volumes of all nodes. Each node reports its own.
 
 use futures_util::stream::{StreamExt, iter};
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use crate::app::{App, Failure};
 use crate::client::{escape, query};
@@ -61,7 +63,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let key = |row: &Value| (text(&row["Name"]).to_owned(), text(&row["Node"]).to_owned());
     rows.sort_by_cached_key(key);
-    rows.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
+    rows.shared_sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
     let quiet = matches.on("quiet");
     let table = if services.is_empty() { TABLE } else { WITH_BACKUPS };
     List { table, quiet: "{{.Name}}", columns: COLUMNS, rows }.show(app.format(matches.text("format"), "", quiet), quiet)?;

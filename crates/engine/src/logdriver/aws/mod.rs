@@ -9,7 +9,9 @@ use http_body_util::Full;
 use hyper::{Method, Request};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::settings::DriverOptions;
 use super::tls::LogTls;
@@ -202,7 +204,7 @@ impl CloudWatchConnection {
         // The messages were created by `encode`.
         let mut events: Vec<LogEvent> = messages.iter().filter_map(|m| serde_json::from_slice(m).ok()).collect();
         // The service requires events in order of time, but the clock may have been set back.
-        events.sort_by_key(|e| e.timestamp);
+        events.shared_sort_by_key(|e| e.timestamp);
         let (mut taken, sorted) = (0, events.len() == messages.len() && is_in_order(messages, &events));
         while taken < events.len() {
             let count = batch(&events[taken..]);

@@ -13,7 +13,9 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_json::json;
+use skep_units::SharedSort;
 
 use super::inventory::{Inventory, text};
 use super::plan::{ImportObstacle, is_generated};
@@ -61,7 +63,7 @@ fn names(path: &Path) -> io::Result<Vec<String>> {
     };
     let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = names.collect::<io::Result<Vec<_>>>().map_err(|e| at(path, e))?;
-    names.sort();
+    names.shared_sort();
     Ok(names)
 }
 
