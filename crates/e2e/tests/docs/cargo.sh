@@ -2,10 +2,11 @@
 # Stands in for builds, which take minutes: the binary under test is already built.
 case "$*" in
     "build --release") mkdir -p target/release && cp "@BINARY@" target/release/skep ;;
-    "run --release -- "*)
-        mkdir -p target/release && cp "@BINARY@" target/release/skep
-        shift 3
-        exec target/release/skep "$@"
+    "run --profile quick -- "*)
+        grep --quiet '^\[profile.quick]' "@ROOT@/Cargo.toml" || exit
+        mkdir -p target/quick && cp "@BINARY@" target/quick/skep
+        shift 4
+        exec target/quick/skep "$@"
         ;;
     "xtask package")
         # All tests of a run share the packages, which are written by the first of them.
