@@ -1,21 +1,28 @@
-//! `cargo xtask cross`: builds Skep for the other architecture, and checks that the binary runs in an emulator.
+//! Builds the static binary for an architecture. `cargo xtask cross` checks that the one for the other architecture runs in an emulator.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use crate::architecture::Architecture;
-use crate::packages;
 use crate::test::BuildProfile;
 use crate::workspace::{Workspace, call, cargo};
+use crate::{package, packages};
 
 /// Part of the usage of `cargo xtask`.
-pub(crate) const USAGE: &str =
-    "  cross ARCH             build an unoptimised binary for another architecture, and run `skep version` in an emulator\n";
+pub(crate) const USAGE: &str = "  cross ARCH             package an unoptimised binary for another architecture, and run its `skep version` in an emulator\n";
 
 /// Options for the shortest build. Unlike a profile, they do not apply to macros and build scripts, which therefore remain those of
 /// `cargo build`.
 const UNOPTIMISED: [&str; 4] = ["-Copt-level=0", "-Cdebuginfo=0", "-Cdebug-assertions=off", "-Cstrip=symbols"];
+
+/// Options for all crates of a package, which make the program 7 % smaller. A fixed address needs no table of offsets. Functions that
+/// cannot panic need no tables for unwinding, and with frame pointers, the tables of the others are shorter. Without the static C library,
+/// dependencies would also be linked as shared libraries, which cannot have a fixed address.
+const SMALL: [&str; 4] =
+    ["-Ctarget-feature=+crt-static", "-Crelocation-model=static", "-Cforce-unwind-tables=no", "-Cforce-frame-pointers=yes"];
+/// Options of the linker that merge identical functions, constants and tables for unwinding, and texts with the same end.
+const MERGE: &str = "-Wl,--icf=all,--ignore-data-address-equality,-O2";
 
 /// Builds the binary and runs it.
 pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
@@ -26,6 +33,7 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     }
     let workspace = Workspace::read()?;
     let binary = build(&workspace, architecture, BuildProfile::Debug)?;
+    let binary = unpack_package(&workspace, &binary)?;
     // The daemon needs a kernel of its architecture. Without a daemon, the command describes the client and then fails.
     let socket = format!("unix://{}", binary.with_file_name("absent.sock").display());
     let mut command = architecture.command(&binary);
@@ -39,9 +47,22 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     Err(format!("{command:?}: expected a client for {platform} and no daemon, but it ended with {}: {error}", output.status))
 }
 
-/// Builds a statically linked binary for an architecture that is not this machine's, and returns its path.
+/// Writes the Debian package of a binary and unpacks it. Returns the path of the program that it would install.
+fn unpack_package(workspace: &Workspace, binary: &Path) -> Result<PathBuf, String> {
+    let output = binary.with_file_name("package");
+    if output.exists() {
+        fs::remove_dir_all(&output).map_err(|e| format!("remove {}: {e}", output.display()))?;
+    }
+    let package = package::write_debian(workspace, binary, &output)?;
+    call(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&output))?;
+    Ok(output.join("usr/bin/skep"))
+}
+
+/// Builds a statically linked binary, and returns its path.
 pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: BuildProfile) -> Result<PathBuf, String> {
-    packages::for_cross_builds(architecture)?;
+    if architecture != Architecture::HOST {
+        packages::for_cross_builds(architecture)?;
+    }
     let target = architecture.target();
     let mut flags: Vec<String> = std::env::var("RUSTFLAGS").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
     if !toolchain()?.join("lib/rustlib").join(target).exists() {
@@ -55,6 +76,7 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
             "debug"
         }
         BuildProfile::Release => {
+            flags.extend(SMALL.map(str::to_owned));
             command.arg("--release");
             "release"
         }
@@ -62,17 +84,18 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
     command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).arg("--").args(link_options(architecture)?);
     let status = command.status().map_err(|e| format!("run cargo rustc: {e}"))?;
     if !status.success() {
-        return Err(format!("build skep for {target}: cargo rustc ended with {status}"));
+        let remedy = "check that the static C library is installed (Debian: libc6-dev)";
+        return Err(format!("build skep for {target}: cargo rustc ended with {status}: {remedy}"));
     }
     Ok(workspace.target.join(target).join(dir).join("skep"))
 }
 
-/// Returns the options for the last step of a build, which link the C library into the binary and merge identical functions.
-pub(crate) fn link_options(architecture: Architecture) -> Result<Vec<String>, String> {
+/// Returns the options for the last step of a build, which link the C library into the binary and merge identical parts.
+fn link_options(architecture: Architecture) -> Result<Vec<String>, String> {
     let mut options = ["-Ctarget-feature=+crt-static", "-Crelocation-model=static"].map(str::to_owned).to_vec();
     // The GNU linker cannot merge functions. The toolchain's own linker is the default only on x86-64.
     let linker = toolchain()?.join("lib/rustlib").join(Architecture::HOST.target()).join("bin/gcc-ld");
-    options.extend(["-fuse-ld=lld", &format!("-B{}", linker.display()), "-Wl,--icf=all"].map(|a| format!("-Clink-arg={a}")));
+    options.extend(["-fuse-ld=lld", &format!("-B{}", linker.display()), MERGE].map(|a| format!("-Clink-arg={a}")));
     if architecture == Architecture::Arm64 {
         // The code of glibc reaches only the first 32 KiB of the global offset table, and the linker truncates larger offsets without an
         // error: the binary crashes before `main`. Entries are in the order of the libraries, so glibc must come before the crates.
@@ -90,14 +113,11 @@ fn toolchain() -> Result<PathBuf, String> {
 fn cargo_rustc(architecture: Architecture) -> Command {
     let mut command = cargo();
     let (target, machine) = (architecture.target(), architecture.kernel());
-    command.args([
-        "rustc",
-        "-j2",
-        "--target",
-        target,
-        "--config",
-        &format!("target.{target}.linker='{machine}-linux-gnu-gcc'"),
-    ]);
+    // With a target, options in `RUSTFLAGS` do not apply to macros and build scripts.
+    command.args(["rustc", "--target", target]);
+    if architecture != Architecture::HOST {
+        command.args(["--config", &format!("target.{target}.linker='{machine}-linux-gnu-gcc'")]);
+    }
     // Clippy, which CI compiles with, has already seen the code.
     command.env_remove("RUSTC_WORKSPACE_WRAPPER");
     command

@@ -1,7 +1,6 @@
 //! `cargo xtask package`: writes a Debian package and an archive for other distributions.
 //!
-//! The released binary is linked statically, so that it runs with every C library and with none. Its crates are those of
-//! `cargo build --release`: only the few lines of `crates/skep/src/main.rs` are compiled for it.
+//! The released binary is linked statically, so that it runs with every C library and with none.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -10,7 +9,7 @@ use std::process::{Command, ExitCode};
 
 use crate::architecture::Architecture;
 use crate::test::{BuildProfile, build, stripped};
-use crate::workspace::{Workspace, call, cargo};
+use crate::workspace::{Workspace, call};
 use crate::{cross, packages};
 
 /// Part of the usage of `cargo xtask`.
@@ -88,7 +87,10 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let (binary, compression) = match profile {
         BuildProfile::Debug => (debug_binary(&workspace, architecture)?, PackageCompression::Fast),
-        BuildProfile::Release => (build_static(&workspace, architecture)?, PackageCompression::Small),
+        BuildProfile::Release => {
+            report("compiling Skep: this takes several minutes the first time");
+            (cross::build(&workspace, architecture, profile)?, PackageCompression::Small)
+        }
     };
     write(root, &binary, &workspace.target.join("package"), compression)
 }
@@ -101,34 +103,17 @@ pub(crate) fn debug_binary(workspace: &Workspace, architecture: Architecture) ->
     Ok(stripped(build(workspace, "skep", BuildProfile::Debug)?))
 }
 
-/// Writes the Debian package of a binary to a directory, for tests.
-pub(crate) fn write_debian(workspace: &Workspace, binary: &Path, output: &Path) -> Result<(), String> {
+/// Writes the Debian package of a binary to a directory, for tests. Returns its path.
+pub(crate) fn write_debian(workspace: &Workspace, binary: &Path, output: &Path) -> Result<PathBuf, String> {
     let work = output.join("work");
-    debian(&workspace.root, &PackagedBinary::read(binary)?, &work, output, PackageCompression::Fast)?;
-    fs::remove_dir_all(&work).map_err(|e| format!("remove {}: {e}", work.display()))
+    let (package, _) = debian(&workspace.root, &PackagedBinary::read(binary)?, &work, output, PackageCompression::Fast)?;
+    fs::remove_dir_all(&work).map_err(|e| format!("remove {}: {e}", work.display()))?;
+    Ok(package)
 }
 
 /// Prints the current step. Packing takes long enough to look like a hang.
 fn report(step: &str) {
     eprintln!("==> {step}");
-}
-
-/// Builds the released binary. Only the last step differs from `cargo build --release`, so dependencies are shared.
-fn build_static(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf, String> {
-    report("compiling Skep: this takes several minutes the first time");
-    if architecture != Architecture::HOST {
-        return cross::build(workspace, architecture, BuildProfile::Release);
-    }
-    let mut command = cargo();
-    command.args(["rustc", "-j2", "--release", "--package", "skep", "--bin", "skep", "--"]);
-    command.args(cross::link_options(architecture)?);
-    let status = command.current_dir(&workspace.root).status().map_err(|e| format!("run cargo rustc: {e}"))?;
-    if status.success() {
-        return Ok(workspace.target.join("release/skep"));
-    }
-    Err(format!(
-        "build skep: cargo rustc ended with {status}: check that the static C library is installed (Debian: libc6-dev)"
-    ))
 }
 
 /// Writes a file below a new directory.

@@ -43,7 +43,9 @@ pub(super) fn run(architecture: &str, options: &[&str]) -> Result<ExitCode, Stri
             None => package::debug_binary(&workspace, place.architecture)?,
         });
     }
-    write_files(&dir, |files| binaries.iter().try_for_each(|binary| package::write_debian(&workspace, binary, files)))?;
+    write_files(&dir, |files| {
+        binaries.iter().try_for_each(|binary| package::write_debian(&workspace, binary, files).map(drop))
+    })?;
     println!("Starting the machines. The scenario takes some minutes.");
     let [amd64, arm64] = PLACES.each_ref().map(|place| VirtualMachine::start(&dir, place, false));
     let (mut amd64, mut arm64) = (amd64?, arm64?);
