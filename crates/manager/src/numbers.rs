@@ -60,7 +60,7 @@ impl KnownSource {
     fn record(&mut self, result: Result<f64, String>, has_number: bool, at: Time) -> Option<SourceReading> {
         self.failures = if result.is_ok() { 0 } else { self.failures.saturating_add(1) };
         let is_ignored = result.is_err() && has_number && self.failures < MAX_FAILURES;
-        (!is_ignored).then_some(SourceReading { number: result, at })
+        (!is_ignored).then(|| SourceReading { source: self.source.text().to_owned(), number: result, at })
     }
 }
 
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn third_failure_replaces_the_last_number() {
         let mut known = KnownSource { source: Source::Command("length".to_owned()), failures: 0 };
-        let reading = |number| Some(SourceReading { number, at: Time(1) });
+        let reading = |number| Some(SourceReading { source: "length".to_owned(), number, at: Time(1) });
         let failure = || Err("refused".to_owned());
         assert_eq!(known.record(failure(), false, Time(1)), reading(failure()), "there was no number yet");
         assert_eq!(known.record(Ok(5.0), false, Time(1)), reading(Ok(5.0)));

@@ -65,6 +65,8 @@ impl LoadReport {
 /// The latest answer of a service's own source of a number, such as the length of a queue.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SourceReading {
+    /// The URL or command that has answered. The service may have another one by now.
+    pub source: String,
     /// The number, which is finite and not negative, or the reason why there is none.
     pub number: Result<f64, String>,
     /// Time of the answer.

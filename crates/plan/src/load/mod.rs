@@ -75,8 +75,10 @@ pub fn revise(old: Option<&Service>, service: &mut Service, is_rollback: bool) -
     let number = if is_scaled { number.clamp(settings.min, settings.max) } else { number };
     service.spec.mode = ServiceMode::Replicated { replicas: number };
     let mut status = service.scale.take().unwrap_or_else(|| Box::new(ScaleStatus::new(settings.hold)));
-    if current != Some(number) || settings.is_watching {
-        // Nothing is known about the new number yet.
+    let former = old.and_then(|old| Settings::read(&old.spec).ok().flatten());
+    let has_same_rule = former.is_some_and(|former| former.targets == settings.targets && former.source == settings.source);
+    if current != Some(number) || settings.is_watching || !has_same_rule {
+        // Nothing is known yet about the new number, or about what the new targets need.
         (status.countdown, status.note) = (None, None);
     }
     status.is_asleep = was_asleep && may_sleep && number == 0;
@@ -121,7 +123,7 @@ pub fn measure(store: &Store, service: &Service, readings: &LoadReadings, now: T
         .values()
         .filter_map(|slot| slot.desired_tasks().find_map(|task| reading(readings, task, warm_up, now)).copied())
         .collect();
-    let source = source(readings, service.id, now).and_then(|source| source.as_ref().ok());
+    let source = source(readings, service, now).and_then(|source| source.as_ref().ok());
     Metric::ALL.map(|metric| match metric {
         Metric::Value => {
             source.map(|total| Measured { total: *total, tasks: service.spec.mode.replicas() }).unwrap_or_default()
@@ -130,9 +132,10 @@ pub fn measure(store: &Store, service: &Service, readings: &LoadReadings, now: T
     })
 }
 
-/// Returns the latest answer of a service's own source, if it is new enough.
-fn source(readings: &LoadReadings, service: ServiceId, now: Time) -> Option<&Result<f64, String>> {
-    readings.source(service).filter(|source| now.since(source.at) <= MAX_AGE).map(|source| &source.number)
+/// Returns the latest answer of a service's own source, if it is new enough and the service still has this source.
+fn source<'a>(readings: &'a LoadReadings, service: &Service, now: Time) -> Option<&'a Result<f64, String>> {
+    let answer = readings.source(service.id).filter(|answer| now.since(answer.at) <= MAX_AGE)?;
+    (Settings::read(&service.spec).ok()??.source?.text() == answer.source).then_some(&answer.number)
 }
 
 /// Adjusts the number of tasks of a service to their load. Returns true if the number has changed.
@@ -151,10 +154,10 @@ pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId, readings: &LoadReadings)
     let now = draft.now;
     let all = measure(&draft.tables, &old, readings, now);
     let loads = settings.targets.iter().map(|target| all[target.metric as usize]).collect();
-    let source_error = source(readings, id, now).and_then(|source| source.clone().err()).unwrap_or_default();
+    let source_error = source(readings, &old, now).and_then(|source| source.clone().err()).unwrap_or_default();
     let is_updating = old.update_status.as_ref().is_some_and(|update| update.state.is_under_way());
     let measured = Reading { replicas: old.spec.mode.replicas(), is_updating, loads, source_error };
-    let work = source(readings, id, now).and_then(|source| source.as_ref().ok().copied());
+    let work = source(readings, &old, now).and_then(|source| source.as_ref().ok().copied());
     let work = Work::read(&old, &settings, &all, work, (readings, measured.replicas, now));
     let (status_after, number) = match status.is_asleep {
         true => idle::wake(status, work, now),

@@ -10,6 +10,13 @@ pub enum Source {
 }
 
 impl Source {
+    /// Returns the URL or the command.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        let (Self::Url(text) | Self::Command(text)) = self;
+        text
+    }
+
     /// Parses the value of the label. Text with another scheme than `http` or `https` is not a valid command either.
     ///
     /// # Errors

@@ -119,7 +119,7 @@ fn service_follows_a_number_from_its_source() {
     w.submit(spec(2, &[("max", "10"), ("value", "cat /length"), ("each", "100")]), false);
     let read = |w: &mut Testbed, number: Result<f64, String>, seconds| {
         for _ in 0..seconds / 10 {
-            w.readings.put_source(S, SourceReading { number: number.clone(), at: w.now });
+            w.readings.put_source(S, SourceReading { source: "cat /length".to_owned(), number: number.clone(), at: w.now });
             w.pass(10);
         }
     };
@@ -133,6 +133,26 @@ fn service_follows_a_number_from_its_source() {
     assert_eq!(w.number(), 5, "{:?}", w.scale());
     read(&mut w, Ok(150.0), 330);
     assert_eq!(w.number(), 2, "{:?}", w.scale());
+}
+
+#[test]
+fn new_source_or_target_discards_what_the_former_ones_needed() {
+    let rule = |source, each| spec(5, &[("max", "10"), ("value", source), ("each", each)]);
+    let read = |w: &mut Testbed, number, seconds| {
+        for _ in 0..seconds / 10 {
+            w.readings.put_source(S, SourceReading { source: "cat /old".to_owned(), number: Ok(number), at: w.now });
+            w.pass(10);
+        }
+    };
+    for (source, each, number) in [("cat /new", "100", 900.0), ("cat /old", "110", 150.0)] {
+        let mut w = Testbed::new(2);
+        w.submit(rule("cat /old", "100"), false);
+        read(&mut w, 150.0, 280);
+        assert!(w.number() == 5 && w.scale().countdown.is_some(), "{:?}", w.scale());
+        w.submit(rule(source, each), false);
+        read(&mut w, number, 60);
+        assert_eq!(w.number(), 5, "{source}: {:?}", w.scale());
+    }
 }
 
 #[test]
