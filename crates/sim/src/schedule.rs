@@ -119,6 +119,8 @@ pub enum Event {
 pub const STEP: std::time::Duration = std::time::Duration::from_micros(25);
 /// The managers must tolerate a stall of this length, in milliseconds.
 pub const TOLERATED_STALL: u64 = 2_000;
+/// Min time in milliseconds for which a host runs between two stalls.
+const BETWEEN_STALLS: u64 = 100;
 
 /// Events in order, each with its time in milliseconds from the start.
 pub type Schedule = Vec<(u64, Event)>;
@@ -185,7 +187,14 @@ fn overload(rng: &mut Rng, size: Size, (at, end): (u64, u64), longest: u64, out:
     let host = if rng.chance(600) { rng.below(size.managers) } else { rng.below(size.hosts) };
     let until = (at + rng.range(200..40_000)).min(end);
     match rng.range(0..10) {
-        0..=4 => out.push((at, Event::Stall(host, rng.range(100..longest)))),
+        0..=4 => {
+            let stall = Event::Stall(host, rng.range(100..longest));
+            // Otherwise, two stalls that must be tolerated would form one that need not be.
+            let is_recent = |(since, event): &(u64, Event)| matches!(event, Event::Stall(other, ms) if *other == host && at < since + ms + BETWEEN_STALLS);
+            if !out.iter().any(is_recent) {
+                out.push((at, stall));
+            }
+        }
         5..=7 => {
             // The numbers fit into 32 bits.
             out.push((at, Event::Slow(host, rng.range(1..40) as u32)));
