@@ -77,7 +77,7 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
         }
         BuildProfile::Release => {
             flags.extend(SMALL.map(str::to_owned));
-            command.arg("--release");
+            command.args(["--release", "--config", "profile.release.package.skep-api.codegen-units=1"]);
             "release"
         }
     };

@@ -170,13 +170,16 @@ pub(crate) fn row(info: &ContainerInfo, images: &[ImageInfo]) -> Value {
     if !info.host.runtime.annotations.is_empty() {
         host["Annotations"] = json!(info.host.runtime.annotations);
     }
-    json!({
+    let mut out = json!({
         "Id": info.id, "Names": names, "Image": image_name(info, images), "ImageID": info.image_id,
         "Command": command(info), "Created": info.created.unix_seconds(), "Ports": port_rows(info),
         "Labels": info.config.labels, "State": word(info), "Status": status(info),
-        "HostConfig": host, "NetworkSettings": {"Networks": networks(info)},
-        "Mounts": info.mounts.iter().map(mount).collect::<Vec<_>>(),
-    })
+    });
+    // Unlike the macro, assignments do not copy their values.
+    out["HostConfig"] = host;
+    out["NetworkSettings"]["Networks"] = networks(info);
+    out["Mounts"] = info.mounts.iter().map(mount).collect();
+    out
 }
 
 fn bindings(ports: &[PortMap], fill_ip: bool) -> Value {
