@@ -55,7 +55,9 @@ pub(crate) async fn warning(app: &ApiState, spec: &ServiceSpec, service: impl To
 
 fn notice(service: &Service, now: Time) -> Option<String> {
     let shown = services::shown(service, &[], false);
-    let next = skep_explain::next_run(&shown, now.0.into()).filter(|_| skep_explain::is_idle(&shown))?;
+    // A client that waits for a current run gets its result soon. A pause is confirmed in any case.
+    let is_needed = skep_explain::is_idle(&shown) || skep_explain::is_paused(&shown);
+    let next = skep_explain::next_run(&shown, now.0.into()).filter(|_| is_needed)?;
     Some(format!("{next}. Ctrl-C stops a client that waits for the job, but not the job"))
 }
 
@@ -92,5 +94,18 @@ mod tests {
         service.schedule = Some(Box::new(state));
         let text = notice(&service, Time(due.0 - 7_200_000_000_000)).unwrap_or_default();
         assert!(text.starts_with("backup: next run at 03:00 UTC, in 2 hours. Ctrl-C"), "{text}");
+    }
+
+    #[test]
+    fn pause_is_confirmed_during_a_run() {
+        let (cause, outcome) = (RunCause::Schedule, RunOutcome::Running);
+        let run = Run { due: Time(1), until: None, cause, iteration: None, started: Some(Time(1)), ended: None, outcome };
+        let spec = ServiceSpec { name: "backup".into(), mode: ServiceMode::GlobalJob, ..ServiceSpec::default() };
+        let mut service = Service::new(ServiceId(1), spec, Time(1));
+        service.schedule = Some(Box::new(JobSchedule { runs: vec![run], ..Default::default() }));
+        assert_eq!(notice(&service, Time(2)), None);
+        service.spec.labels.insert("skep.schedule.pause".to_owned(), "true".to_owned());
+        let text = notice(&service, Time(2)).unwrap_or_default();
+        assert!(text.starts_with("backup: the schedule is paused"), "{text}");
     }
 }

@@ -23,7 +23,7 @@ pub use failures::{LossProblem, NodeLoss, failures};
 pub use names::{Names, name};
 pub use problems::problems;
 pub use scale::scale_changes;
-pub use schedule::{is_idle, next_run};
+pub use schedule::{is_idle, is_paused, next_run};
 pub use volumes::{left_volumes, local_volumes};
 
 /// Start of the warning in `/info` about a full disk.

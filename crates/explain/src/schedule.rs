@@ -23,6 +23,12 @@ pub fn is_idle(service: &Value) -> bool {
     service["Schedule"].is_object() && !runs(service).iter().any(|run| run["Outcome"] == "running")
 }
 
+/// True if the schedule of a job starts no more runs until it is resumed.
+#[must_use]
+pub fn is_paused(service: &Value) -> bool {
+    label(service, "skep.schedule.pause") == "true"
+}
+
 /// Formats the time of the next run, which is in the local time of a zone: `at 03:00 Europe/Berlin, in 6 hours`. A time on another day has a date.
 pub(crate) fn next_time(local: &str, zone: &str, now: Moment) -> Option<String> {
     let wait = parse(local)? - now;
@@ -44,7 +50,7 @@ pub fn next_run(service: &Value, now: Moment) -> Option<String> {
     let zone = Some(label(service, "skep.schedule.zone")).filter(|zone| !zone.is_empty()).unwrap_or("UTC");
     Some(match next_time(text(service, "/Schedule/NextRun"), zone, now) {
         Some(next) => format!("{name}: next run {next}"),
-        None if label(service, "skep.schedule.pause") == "true" => {
+        None if is_paused(service) => {
             format!("{name}: the schedule is paused. To resume it: skep service update --pause=false {name}")
         }
         None if !after.is_empty() => format!("{name}: runs when all of these jobs have succeeded again: {after}"),
