@@ -93,12 +93,16 @@ fn stack_file_for_traefik_works_unchanged() {
 
     authority.choose(&bed, &["--read-traefik"]);
     let _ = deploy().ok();
+    bed.await_running("manager", "mon_prometheus", 2);
     await_certificate(&bed);
     let _ = authority.fetch_root();
     for host in HOSTS {
         let get = |url: &str, extra: &[&str]| page(&bed, &authority, host, url, extra).out;
-        let redirect = get("http://prometheus.test/graph", &[]);
-        assert!(redirect.contains("308") && redirect.contains("location: https://prometheus.test/graph"), "{redirect}");
+        // The managers have the certificate before the nodes.
+        wait("the redirection", || {
+            let redirect = get("http://prometheus.test/graph", &[]);
+            that(redirect.contains("308") && redirect.contains("location: https://prometheus.test/graph"), redirect)
+        });
         assert!(get("https://prometheus.test/", &[]).starts_with("HTTP/2 401"), "no password");
         wait("the page of the service", || {
             let answer = get("https://prometheus.test/", &["--user", "admin:secret"]);
