@@ -116,6 +116,19 @@ fn reading<'a>(readings: &'a LoadReadings, task: &Task, warm_up: Duration, now: 
 /// Returns the load of a service by each of [`Metric::ALL`].
 #[must_use]
 pub fn measure(store: &Store, service: &Service, readings: &LoadReadings, now: Time) -> [Measured; Metric::ALL.len()] {
+    let settings = readings.source(service.id).and_then(|_| Settings::read(&service.spec).ok().flatten());
+    let answer = settings.and_then(|settings| source(readings, service, &settings, now));
+    measure_with(store, service, readings, answer.and_then(|answer| answer.as_ref().ok().copied()), now)
+}
+
+/// Like [`measure`], with the number from the service's own source.
+fn measure_with(
+    store: &Store,
+    service: &Service,
+    readings: &LoadReadings,
+    number: Option<f64>,
+    now: Time,
+) -> [Measured; Metric::ALL.len()] {
     let health = service.spec.task.container.health.as_ref();
     let warm_up = health.map(|health| health.start_period).filter(|period| !period.is_zero()).unwrap_or(WARM_UP);
     // During an update, a slot may have two tasks. Only the old one is warm.
@@ -123,19 +136,21 @@ pub fn measure(store: &Store, service: &Service, readings: &LoadReadings, now: T
         .values()
         .filter_map(|slot| slot.desired_tasks().find_map(|task| reading(readings, task, warm_up, now)).copied())
         .collect();
-    let source = source(readings, service, now).and_then(|source| source.as_ref().ok());
     Metric::ALL.map(|metric| match metric {
-        Metric::Value => {
-            source.map(|total| Measured { total: *total, tasks: service.spec.mode.replicas() }).unwrap_or_default()
-        }
+        Metric::Value => number.map(|total| Measured { total, tasks: service.spec.mode.replicas() }).unwrap_or_default(),
         metric => tasks.iter().filter_map(|load| metric.of(load)).collect(),
     })
 }
 
 /// Returns the latest answer of a service's own source, if it is new enough and the service still has this source.
-fn source<'a>(readings: &'a LoadReadings, service: &Service, now: Time) -> Option<&'a Result<f64, String>> {
+fn source<'a>(
+    readings: &'a LoadReadings,
+    service: &Service,
+    settings: &Settings,
+    now: Time,
+) -> Option<&'a Result<f64, String>> {
     let answer = readings.source(service.id).filter(|answer| now.since(answer.at) <= MAX_AGE)?;
-    (Settings::read(&service.spec).ok()??.source?.text() == answer.source).then_some(&answer.number)
+    (settings.source.as_ref()?.text() == answer.source).then_some(&answer.number)
 }
 
 /// Adjusts the number of tasks of a service to their load. Returns true if the number has changed.
@@ -152,12 +167,13 @@ pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId, readings: &LoadReadings)
         return false;
     }
     let now = draft.now;
-    let all = measure(&draft.tables, &old, readings, now);
+    let answer = source(readings, &old, &settings, now);
+    let work = answer.and_then(|answer| answer.as_ref().ok().copied());
+    let all = measure_with(&draft.tables, &old, readings, work, now);
     let loads = settings.targets.iter().map(|target| all[target.metric as usize]).collect();
-    let source_error = source(readings, &old, now).and_then(|source| source.clone().err()).unwrap_or_default();
+    let source_error = answer.and_then(|answer| answer.clone().err()).unwrap_or_default();
     let is_updating = old.update_status.as_ref().is_some_and(|update| update.state.is_under_way());
     let measured = Reading { replicas: old.spec.mode.replicas(), is_updating, loads, source_error };
-    let work = source(readings, &old, now).and_then(|source| source.as_ref().ok().copied());
     let work = Work::read(&old, &settings, &all, work, (readings, measured.replicas, now));
     let (status_after, number) = match status.is_asleep {
         true => idle::wake(status, work, now),
