@@ -48,6 +48,9 @@ const JITTER: f64 = 0.1;
 /// Time in heartbeat periods for which the agent waits for the next heartbeat of the manager, to answer it with its own. Answers reach the
 /// manager while it is still awake, and wake-ups take most of the processor time of an idle manager.
 const ANSWER_WITHIN: f64 = 1.25;
+/// Min time in heartbeat periods between a heartbeat and an answer. The manager's heartbeats that have piled up during a stall then get one
+/// answer.
+const ANSWER_AFTER: f64 = 0.125;
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// Short enough that, together with a search, a manager is found before the leader considers this node down.
 const MAX_PAUSE: Duration = Duration::from_millis(800);
@@ -316,8 +319,9 @@ impl<'a> ManagerSession<'a> {
                 }
                 message = next(&mut self.stream) => {
                     let message = message?;
-                    // Heartbeats that have piled up during a stall get one answer.
-                    if matches!(message, ManagerMessage::Heartbeat) && self.last_heartbeat.elapsed() >= self.heartbeat / 8 {
+                    if matches!(message, ManagerMessage::Heartbeat)
+                        && self.last_heartbeat.elapsed() >= self.heartbeat.mul_f64(ANSWER_AFTER)
+                    {
                         // A timer that is only reset would still wake this thread at its former time.
                         heartbeat.set(tokio::time::sleep(self.heartbeat.mul_f64(ANSWER_WITHIN)));
                         silence.set(tokio::time::sleep(SILENCE));
