@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use skep_build::{BuildFailure, ContextSelection};
+use skep_spawn::BlockingWork;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
@@ -158,7 +158,7 @@ struct WriterThread {
     jobs: mpsc::Sender<WriterJob>,
     /// False if the files are no longer needed. The thread then stops at once, because the directory may be removed.
     is_needed: Arc<AtomicBool>,
-    thread: JoinHandle<std::io::Result<()>>,
+    thread: BlockingWork<std::io::Result<()>>,
 }
 
 impl WriterThread {

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Frame};
+use skep_spawn::BlockingWork;
 use tokio::io::{AsyncRead, ReadBuf};
-use tokio::task::JoinHandle;
 
 /// Size of a chunk.
 const CHUNK: usize = 64 << 10;
@@ -72,7 +72,7 @@ pub(crate) struct Written {
     /// Number of bytes that have been sent.
     pub(crate) bytes: Arc<AtomicU64>,
     /// Result of the thread.
-    pub(crate) work: JoinHandle<io::Result<()>>,
+    pub(crate) work: BlockingWork<io::Result<()>>,
 }
 
 /// Starts a thread that writes an archive.
