@@ -5,12 +5,16 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use hyper::Request;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use skep_types::TaskId;
 use tokio::sync::oneshot;
 
 use crate::client::CurrentRequest;
 use crate::tasks::BusyTask;
+
+/// A request on its way to a task. It is boxed because each level of a future would contain another copy of it.
+pub(crate) type ClientRequest = Box<Request<RequestBody>>;
 
 /// Body of a request for a task.
 #[derive(Debug)]

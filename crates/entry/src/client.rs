@@ -13,6 +13,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
 use crate::framing::HeadScanner;
+use crate::headers::OriginCache;
+use crate::timer::SpareTimer;
 
 /// Max time for the headers of a request. Browsers send them in one packet. Without this limit, a few slow clients could occupy
 /// all connections.
@@ -35,6 +37,9 @@ pub(crate) struct ClientConnection {
     is_ending: AtomicBool,
     /// Number of current requests, and the end of the last one.
     requests: Mutex<(usize, Instant)>,
+    /// Limits the wait for a response.
+    pub(crate) timer: SpareTimer,
+    pub(crate) origin: OriginCache,
     /// Counts the connection, also while it carries a WebSocket.
     _permit: OwnedSemaphorePermit,
 }
@@ -48,6 +53,8 @@ impl ClientConnection {
             is_upgraded: AtomicBool::new(false),
             is_ending: AtomicBool::new(false),
             requests: Mutex::new((0, Instant::now())),
+            timer: SpareTimer::default(),
+            origin: OriginCache::default(),
             _permit: permit,
         })
     }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use hyper::HeaderMap;
@@ -14,6 +15,8 @@ const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const FORWARDED_USER: HeaderName = HeaderName::from_static("x-forwarded-user");
+/// Headers whose values depend on the client and the host name.
+const ORIGIN: [HeaderName; 4] = [FORWARDED, FORWARDED_FOR, FORWARDED_HOST, HOST];
 
 /// Origin of a request, for the task.
 #[derive(Debug, Clone, Copy)]
@@ -72,8 +75,28 @@ pub(crate) fn remove_of_connection(headers: &mut HeaderMap) {
     remove(headers, is_of_connection);
 }
 
-/// Adds the headers that describe the origin of a request. Their values share one allocation.
-fn add_origin(headers: &mut HeaderMap, origin: Origin<'_>) {
+/// Values of the headers in [`ORIGIN`]. One is missing if its text is invalid.
+type OriginValues = [Option<HeaderValue>; 4];
+
+/// Origin of the previous request of a connection, with its headers. Most clients request a single host name.
+#[derive(Debug, Default)]
+pub(crate) struct OriginCache(Mutex<Option<((IpAddr, &'static str), OriginValues)>>);
+
+impl OriginCache {
+    fn values(&self, origin: Origin<'_>) -> OriginValues {
+        // A proxy sends the requests of many clients.
+        if !origin.proxies.is_empty() || origin.first_host.is_some() {
+            return origin_values(origin);
+        }
+        // The value is only replaced as a whole.
+        let (key, mut cached) = ((origin.client, origin.scheme), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        cached.take_if(|(former, [.., host])| *former != key || host.as_ref().is_none_or(|host| host != origin.host));
+        cached.get_or_insert_with(|| (key, origin_values(origin))).1.clone()
+    }
+}
+
+/// Formats the origin of a request. The values share one allocation.
+fn origin_values(origin: Origin<'_>) -> OriginValues {
     let (client, host) = (origin.client.to_canonical(), origin.first_host.unwrap_or(origin.host));
     let mut text = String::with_capacity(256);
     // Writing to a string cannot fail.
@@ -91,20 +114,19 @@ fn add_origin(headers: &mut HeaderMap, origin: Origin<'_>) {
     }
     let forwarded = add(format_args!(""));
     let addresses = origin.proxies.iter().fold(add(format_args!("{client}")), |_, proxy| add(format_args!(", {proxy}")));
-    let ends = [
-        (FORWARDED, forwarded),
-        (FORWARDED_FOR, addresses),
-        (FORWARDED_HOST, add(format_args!("{host}"))),
-        (HOST, add(format_args!("{}", origin.host))),
-    ];
+    let ends = [forwarded, addresses, add(format_args!("{host}")), add(format_args!("{}", origin.host))];
     let (text, mut start) = (Bytes::from(text), 0);
-    headers.reserve(ends.len() + 1);
-    for (name, end) in ends {
-        // The host has only characters that are permitted here.
-        if let Ok(value) = HeaderValue::from_maybe_shared(text.slice(start..end)) {
+    // The host has only characters that are permitted here.
+    ends.map(|end| HeaderValue::from_maybe_shared(text.slice(std::mem::replace(&mut start, end)..end)).ok())
+}
+
+/// Adds the headers that describe the origin of a request.
+fn add_origin(headers: &mut HeaderMap, origin: Origin<'_>, cache: &OriginCache) {
+    headers.reserve(ORIGIN.len() + 1);
+    for (name, value) in ORIGIN.into_iter().zip(cache.values(origin)) {
+        if let Some(value) = value {
             headers.insert(name, value);
         }
-        start = end;
     }
     headers.insert(FORWARDED_PROTO, HeaderValue::from_static(origin.scheme));
     for (name, value) in [(FORWARDED_PREFIX, origin.prefix), (FORWARDED_USER, origin.user)] {
@@ -116,7 +138,7 @@ fn add_origin(headers: &mut HeaderMap, origin: Origin<'_>) {
 
 /// Changes the headers of a client's request to those that the task gets. `upgrade` is the protocol to which the client wants to
 /// switch.
-pub(crate) fn rewrite_request(headers: &mut HeaderMap, origin: Origin<'_>, upgrade: Option<HeaderValue>) {
+pub(crate) fn rewrite_request(headers: &mut HeaderMap, origin: Origin<'_>, cache: &OriginCache, upgrade: Option<HeaderValue>) {
     // gRPC requires this value.
     let has_trailers = headers.get_all(TE).iter().any(|value| value.as_bytes().eq_ignore_ascii_case(b"trailers"));
     remove(headers, |name| is_of_connection(name) || is_origin(name));
@@ -124,7 +146,7 @@ pub(crate) fn rewrite_request(headers: &mut HeaderMap, origin: Origin<'_>, upgra
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
     join_cookies(headers);
-    add_origin(headers, origin);
+    add_origin(headers, origin, cache);
     if origin.user.is_some() {
         // Programs with users of their own would reject the password.
         headers.remove(AUTHORIZATION);
@@ -186,7 +208,7 @@ mod tests {
             ("te", "trailers"),
             ("accept", "text/html"),
         ]);
-        rewrite_request(&mut given, origin("::ffff:203.0.113.9"), None);
+        rewrite_request(&mut given, origin("::ffff:203.0.113.9"), &OriginCache::default(), None);
         let expected = [
             "accept: text/html",
             "forwarded: for=203.0.113.9;host=\"App.example.com:8443\";proto=https",
@@ -203,7 +225,12 @@ mod tests {
     fn trusted_proxies_follow_the_client() {
         let mut given = headers(&[("x-forwarded-for", "6.6.6.6, 203.0.113.9")]);
         let proxies = ["10.0.0.1", "2001:db8::1"].map(|address| address.parse().unwrap());
-        rewrite_request(&mut given, Origin { proxies: &proxies, first_host: Some("a.test"), ..origin("203.0.113.9") }, None);
+        rewrite_request(
+            &mut given,
+            Origin { proxies: &proxies, first_host: Some("a.test"), ..origin("203.0.113.9") },
+            &OriginCache::default(),
+            None,
+        );
         let expected = [
             "forwarded: for=203.0.113.9;host=\"a.test\";proto=https, for=10.0.0.1, for=\"[2001:db8::1]\"",
             "host: App.example.com:8443",
@@ -215,9 +242,31 @@ mod tests {
     }
 
     #[test]
+    fn earlier_requests_of_a_connection_have_no_effect() {
+        let (first, proxies) = (origin("203.0.113.9"), ["10.0.0.1".parse().unwrap()]);
+        let others = [
+            first,
+            origin("203.0.113.10"),
+            Origin { host: "app.example.com:8443", ..first },
+            Origin { scheme: "http", ..first },
+            Origin { proxies: &proxies, ..first },
+            Origin { first_host: Some("a.test"), ..first },
+        ];
+        let rewritten = |origin, cache: &OriginCache| {
+            let mut given = HeaderMap::new();
+            rewrite_request(&mut given, origin, cache, None);
+            given
+        };
+        let cache = OriginCache::default();
+        for origin in others.into_iter().flat_map(|other| [first, other]) {
+            assert_eq!(rewritten(origin, &cache), rewritten(origin, &OriginCache::default()), "{origin:?}");
+        }
+    }
+
+    #[test]
     fn ipv6_addresses_are_quoted_in_forwarded() {
         let mut given = HeaderMap::new();
-        rewrite_request(&mut given, origin("2001:db8::9"), None);
+        rewrite_request(&mut given, origin("2001:db8::9"), &OriginCache::default(), None);
         assert!(given[FORWARDED].to_str().unwrap().starts_with("for=\"[2001:db8::9]\";host="));
         assert_eq!(given["x-forwarded-for"], "2001:db8::9");
     }
@@ -226,11 +275,16 @@ mod tests {
     fn task_learns_the_user_but_not_the_password() {
         let all = [("authorization", "Basic eDp5"), ("x-forwarded-user", "eve"), ("x-forwarded-prefix", "/x")];
         let mut given = headers(&all);
-        rewrite_request(&mut given, Origin { prefix: Some("/api"), user: Some("anna"), ..origin("203.0.113.9") }, None);
+        rewrite_request(
+            &mut given,
+            Origin { prefix: Some("/api"), user: Some("anna"), ..origin("203.0.113.9") },
+            &OriginCache::default(),
+            None,
+        );
         assert!(given["x-forwarded-user"] == "anna" && given["x-forwarded-prefix"] == "/api", "{given:?}");
         assert!(!given.contains_key(AUTHORIZATION));
         let mut given = headers(&all);
-        rewrite_request(&mut given, origin("203.0.113.9"), None);
+        rewrite_request(&mut given, origin("203.0.113.9"), &OriginCache::default(), None);
         assert!(given.contains_key(AUTHORIZATION), "the task has users of its own");
         assert!(!given.contains_key("x-forwarded-user") && !given.contains_key("x-forwarded-prefix"), "{given:?}");
     }
@@ -239,7 +293,7 @@ mod tests {
     fn upgrade_is_passed_on_and_cookies_are_joined() {
         let mut given = headers(&[("connection", "Upgrade"), ("upgrade", "websocket"), ("cookie", "a=1"), ("cookie", "b=2")]);
         let protocol = given.get(UPGRADE).cloned();
-        rewrite_request(&mut given, origin("203.0.113.9"), protocol);
+        rewrite_request(&mut given, origin("203.0.113.9"), &OriginCache::default(), protocol);
         assert!(given[CONNECTION] == "upgrade" && given[UPGRADE] == "websocket", "{given:?}");
         assert_eq!(given.get_all(COOKIE).iter().collect::<Vec<_>>(), ["a=1; b=2"]);
     }

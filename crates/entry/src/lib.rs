@@ -5,7 +5,7 @@
 //! | [`EntryProcess`] | starts and configures the process, in the daemon |
 //! | `successor` | replaces the process after an upgrade |
 //! | [`main`] | the process itself, `skep entry run` |
-//! | `server`, `threads`, `client` | connections of clients and their limits |
+//! | `server`, `threads`, `client`, `timer`, `socket` | connections of clients and their limits |
 //! | `proxy`, `serving` | the answer to a request, from the current configuration |
 //! | `proxied`, `trusted` | clients behind trusted proxies |
 //! | `wake` | requests that start a service without tasks |
@@ -35,6 +35,7 @@ mod routes;
 mod rules;
 mod server;
 mod serving;
+mod socket;
 mod sticky;
 mod successor;
 mod supervisor;
@@ -42,6 +43,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod timer;
 mod trusted;
 mod wake;
 

@@ -62,7 +62,7 @@ fn run(version: &str) -> io::Result<()> {
     let _ = setsid();
     raise_limits()?;
     drop_privileges().map_err(|e| io::Error::new(e.kind(), format!("drop the privileges of root: {e}")))?;
-    let threads = Threads::start(std::thread::available_parallelism().map_or(2, std::num::NonZero::get).min(MAX_THREADS))?;
+    let threads = Threads::start(thread_count(std::thread::available_parallelism().map_or(2, std::num::NonZero::get)))?;
     // This thread only accepts connections and commands.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -74,6 +74,12 @@ fn run(version: &str) -> io::Result<()> {
         control(server, UnixListener::from_std(listener)?, version.to_owned(), all).await;
         Ok(())
     })
+}
+
+/// Returns the number of threads that serve clients. The tasks need the other half of the cores, and a thread with more connections
+/// handles more requests each time it wakes.
+fn thread_count(cores: usize) -> usize {
+    cores.div_ceil(2).min(MAX_THREADS)
 }
 
 /// Allows as many open files as possible: each client needs one for itself and one for a task.

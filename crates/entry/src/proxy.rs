@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION, RETRY_AFTER, SET_COOKIE, UPGRADE};
-use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
@@ -16,7 +15,7 @@ use hyper_util::rt::TokioIo;
 use skep_types::entry::{BackendProtocol, CHALLENGE};
 use tokio::sync::oneshot;
 
-use crate::body::{RequestBody, ResponseBody};
+use crate::body::{ClientRequest, RequestBody, ResponseBody};
 use crate::client::{ClientConnection, CurrentRequest};
 use crate::headers::{Origin, remove_of_connection, rewrite_request};
 use crate::repeat::ATTEMPTS;
@@ -25,6 +24,7 @@ use crate::routes::host_name;
 use crate::rules::check_address;
 use crate::serving::{Configuration, Serving, Site};
 use crate::tasks::{BusyTask, Task};
+use crate::timer::SpareTimer;
 use crate::trusted::RequestClient;
 use crate::{sticky, wake};
 
@@ -32,13 +32,14 @@ use crate::{sticky, wake};
 pub(crate) type Answer = Response<ResponseBody>;
 
 /// Answers a request of a client.
-pub(crate) async fn answer(serving: &Serving, connection: &Arc<ClientConnection>, request: Request<Incoming>) -> Answer {
+pub(crate) async fn answer(serving: &Serving, connection: &Arc<ClientConnection>, request: ClientRequest) -> Answer {
     let current = CurrentRequest::begin(connection);
     let is_http1 = request.version() < Version::HTTP_2;
+    let configuration = serving.current();
     let client =
-        RequestClient::find(connection.client, connection.is_encrypted, &serving.current().trusted_proxies, request.headers());
-    let line = CurrentLine::begin(serving, client.address, &request);
-    let mut response = route(serving, connection, &client, request).await;
+        RequestClient::find(connection.client, connection.is_encrypted, &configuration.trusted_proxies, request.headers());
+    let line = CurrentLine::begin(serving, client.address, &request, configuration.logs_successes);
+    let mut response = route(serving, &configuration, connection, &client, request).await;
     line.end(&response);
     if is_http1 && connection.is_last_request() {
         // After an ambiguous one, the next request may begin at another position than the client claims.
@@ -49,16 +50,16 @@ pub(crate) async fn answer(serving: &Serving, connection: &Arc<ClientConnection>
 
 async fn route(
     serving: &Serving,
+    current: &Configuration,
     connection: &Arc<ClientConnection>,
     client: &RequestClient,
-    request: Request<Incoming>,
+    request: ClientRequest,
 ) -> Answer {
     if connection.is_ambiguous() {
         return text(StatusCode::BAD_REQUEST, "The request has both Content-Length and Transfer-Encoding.");
     }
-    let current = serving.current();
     // Certificate authorities must get their answer whatever else is configured for the host name.
-    if let Some(answer) = challenge(&current, connection, request.uri()) {
+    if let Some(answer) = challenge(current, connection, request.uri()) {
         return answer;
     }
     if request.method() == Method::CONNECT {
@@ -81,7 +82,7 @@ async fn route(
     if let Some(page) = current.files.pause(&site.rules) {
         return page;
     }
-    let user = match sign_in(serving, &current, site, client, &host, request.headers()).await {
+    let user = match sign_in(serving, current, site, client, &host, request.headers()).await {
         Ok(user) => user,
         Err(refusal) => return *refusal,
     };
@@ -124,7 +125,7 @@ fn challenge(current: &Configuration, connection: &ClientConnection, uri: &Uri) 
 }
 
 /// Returns the host name and port that the client requests, as it wrote them.
-fn authority(request: &Request<Incoming>) -> Option<String> {
+fn authority(request: &Request<RequestBody>) -> Option<String> {
     let mut hosts = request.headers().get_all(HOST).iter();
     let (host, another) = (hosts.next(), hosts.next());
     // The address has precedence (RFC 9112, 3.2.2). HTTP/2 always has it there.
@@ -152,26 +153,23 @@ async fn forward(
     site: &Site,
     connection: &Arc<ClientConnection>,
     origin: Origin<'_>,
-    mut request: Request<Incoming>,
+    mut request: ClientRequest,
 ) -> Answer {
     let upgrade = upgrade(&mut request, site.protocol);
-    let (mut parts, body) = request.into_parts();
     let (protocol, client_side) = upgrade.unzip();
     let has_upgrade = protocol.is_some();
-    rewrite_request(&mut parts.headers, origin, protocol);
-    if let Err(e) = set_target(&mut parts, site.protocol, origin) {
+    rewrite_request(request.headers_mut(), origin, &connection.origin, protocol);
+    if let Err(e) = set_target(&mut request, site.protocol, origin) {
         return text(StatusCode::BAD_REQUEST, &format!("The address is invalid: {e}"));
     }
-    let wanted = if site.rules.sticky { sticky::wanted(&parts.headers) } else { Vec::new() };
-    let limit = site.rules.timeout.map(Duration::from_millis).filter(|_| !is_event_stream(&parts.headers));
-    let mut body = RequestBody::new(body);
-    let mut expired = pin!(expire(limit, limit.and_then(|_| body.end())));
-    let mut request = Request::from_parts(parts, body);
+    let wanted = if site.rules.sticky { sticky::wanted(request.headers()) } else { Vec::new() };
+    let limit = site.rules.timeout.map(Duration::from_millis).filter(|_| !is_event_stream(request.headers()));
+    let mut expired = pin!(expire(&connection.timer, limit, limit.and_then(|_| request.body_mut().end())));
     let is_repeatable = request.method().is_idempotent() && request.body().is_empty() && !has_upgrade;
     let mut tried = Vec::new();
     loop {
         let same = site.same(&wanted);
-        let Some(task) = same.or_else(|| site.choose(serving.random(), &tried)) else {
+        let Some(task) = same.or_else(|| site.choose(|| serving.random(), &tried)) else {
             let mut response = text(StatusCode::SERVICE_UNAVAILABLE, "The service has no running task at the moment.");
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("5"));
             return response;
@@ -223,13 +221,13 @@ fn cookie(site: &Site, task: &Task, origin: Origin<'_>) -> Option<HeaderValue> {
 }
 
 /// Returns when a response should have begun: the time runs from the end of the request's body. Never returns without a limit.
-async fn expire(limit: Option<Duration>, end: Option<oneshot::Receiver<Infallible>>) {
+async fn expire(timer: &SpareTimer, limit: Option<Duration>, end: Option<oneshot::Receiver<Infallible>>) {
     let Some(limit) = limit else { return std::future::pending().await };
     if let Some(end) = end {
         // The sender is dropped at the end of the body.
         let _ = end.await;
     }
-    tokio::time::sleep(limit).await;
+    timer.sleep(limit).await;
 }
 
 /// True if the client wants server-sent events. Many programs begin their response with the first event, whenever that is.
@@ -238,8 +236,8 @@ fn is_event_stream(headers: &HeaderMap) -> bool {
 }
 
 /// Copies a request without a body.
-fn without_body(request: &Request<RequestBody>) -> Request<RequestBody> {
-    let mut copy = Request::new(RequestBody::EMPTY);
+fn without_body(request: &Request<RequestBody>) -> ClientRequest {
+    let mut copy = Box::new(Request::new(RequestBody::EMPTY));
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
     *copy.version_mut() = request.version();
@@ -248,7 +246,7 @@ fn without_body(request: &Request<RequestBody>) -> Request<RequestBody> {
 }
 
 /// Returns the protocol to which an HTTP/1.1 client wants to switch, such as `websocket`, with its side of the connection.
-fn upgrade(request: &mut Request<Incoming>, protocol: BackendProtocol) -> Option<(HeaderValue, OnUpgrade)> {
+fn upgrade(request: &mut Request<RequestBody>, protocol: BackendProtocol) -> Option<(HeaderValue, OnUpgrade)> {
     if request.version() != Version::HTTP_11 || protocol != BackendProtocol::Http {
         return None;
     }
@@ -260,17 +258,21 @@ fn upgrade(request: &mut Request<Incoming>, protocol: BackendProtocol) -> Option
 }
 
 /// Sets the version and the address for the task's protocol.
-fn set_target(parts: &mut Parts, protocol: BackendProtocol, origin: Origin<'_>) -> Result<(), hyper::http::Error> {
-    let mut path = parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
+fn set_target(
+    request: &mut Request<RequestBody>,
+    protocol: BackendProtocol,
+    origin: Origin<'_>,
+) -> Result<(), hyper::http::Error> {
+    let mut path = request.uri().path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
     if let Some(rest) = origin.prefix.and_then(|prefix| path.as_str().strip_prefix(prefix)) {
         let slash = if rest.starts_with('/') { "" } else { "/" };
         path = format!("{slash}{rest}").parse()?;
     }
     if protocol == BackendProtocol::H2c {
         // The address contains the host name. nginx rejects a request that has it twice.
-        parts.headers.remove(HOST);
+        request.headers_mut().remove(HOST);
     }
-    (parts.version, parts.uri) = match protocol {
+    (*request.version_mut(), *request.uri_mut()) = match protocol {
         BackendProtocol::Http => (Version::HTTP_11, Uri::from(path)),
         BackendProtocol::H2c => {
             (Version::HTTP_2, Uri::builder().path_and_query(path).scheme("http").authority(origin.host).build()?)
@@ -330,14 +332,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn timeout_begins_at_the_end_of_the_upload() {
-        let limit = Duration::from_secs(60);
+        let (limit, timer) = (Duration::from_secs(60), SpareTimer::default());
         let (upload, end) = oneshot::channel();
-        let mut expired = pin!(expire(Some(limit), Some(end)));
+        let mut expired = pin!(expire(&timer, Some(limit), Some(end)));
         assert!(tokio::time::timeout(limit * 60, expired.as_mut()).await.is_err(), "the upload continues");
         drop(upload);
         let begin = tokio::time::Instant::now();
         expired.await;
         assert_eq!(begin.elapsed(), limit);
-        assert!(tokio::time::timeout(limit * 60, expire(None, None)).await.is_err());
+        assert!(tokio::time::timeout(limit * 60, expire(&timer, None, None)).await.is_err());
     }
 }

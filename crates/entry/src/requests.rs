@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
@@ -16,6 +15,7 @@ use skep_types::{TaskId, Time};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::body::RequestBody;
 use crate::proxy::Answer;
 use crate::routes::host_name;
 use crate::serving::Serving;
@@ -180,11 +180,13 @@ pub(crate) struct CurrentLine<'a> {
     host: Option<HeaderValue>,
     uri: Uri,
     begun: Instant,
+    /// Some route wants more than errors. Otherwise, most requests need not look for theirs.
+    logs_successes: bool,
     is_answered: bool,
 }
 
 impl<'a> CurrentLine<'a> {
-    pub(crate) fn begin(serving: &'a Serving, client: IpAddr, request: &Request<Incoming>) -> Self {
+    pub(crate) fn begin(serving: &'a Serving, client: IpAddr, request: &Request<RequestBody>, logs_successes: bool) -> Self {
         Self {
             serving,
             client,
@@ -192,6 +194,7 @@ impl<'a> CurrentLine<'a> {
             host: request.headers().get(HOST).cloned(),
             uri: request.uri().clone(),
             begun: Instant::now(),
+            logs_successes,
             is_answered: false,
         }
     }
@@ -203,11 +206,14 @@ impl<'a> CurrentLine<'a> {
 
     /// Adds the request to the log if its service wants that. Requests for unknown host names are never recorded.
     fn record(&self, status: u16, task: Option<TaskId>) {
+        let is_error = status >= StatusCode::INTERNAL_SERVER_ERROR.as_u16();
+        if !is_error && !self.logs_successes {
+            return;
+        }
         let authority = self.uri.authority().map(|authority| authority.as_str());
         let host = authority.or_else(|| self.host.as_ref()?.to_str().ok()).and_then(host_name);
         let (Some(host), current) = (host, self.serving.current()) else { return };
         let Some(site) = current.routes.find(&host, self.uri.path()) else { return };
-        let is_error = status >= StatusCode::INTERNAL_SERVER_ERROR.as_u16();
         if site.rules.log == LoggedRequests::Off || site.rules.log == LoggedRequests::Errors && !is_error {
             return;
         }

@@ -6,19 +6,23 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::service::service_fn;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use rustls::crypto::ring::{Ticketer, default_provider};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
+use crate::body::RequestBody;
 use crate::client::{CheckedStream, ClientConnection, HEADERS_TIMEOUT};
 use crate::proxied::ProxiedStream;
-use crate::proxy;
+use crate::proxy::{self, Answer};
 use crate::serving::Serving;
 use crate::threads::Threads;
 use crate::trusted::is_in;
@@ -116,18 +120,27 @@ impl Server {
         }
     }
 
+    /// Returns the function that answers the requests of a connection.
+    fn service(
+        &self,
+        client: &Arc<ClientConnection>,
+    ) -> impl Service<Request<Incoming>, Response = Answer, Error = Infallible, Future: Send> + use<> {
+        // Requests count their references here, where no other thread does.
+        let shared = Arc::new((Arc::clone(&self.serving), Arc::clone(client)));
+        service_fn(move |request: Request<Incoming>| {
+            let (shared, request) = (Arc::clone(&shared), Box::new(request.map(RequestBody::new)));
+            // hyper moves the future several times.
+            Box::pin(async move { Ok(proxy::answer(&shared.0, &shared.1, request).await) })
+        })
+    }
+
     async fn serve_http1(
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         client: Arc<ClientConnection>,
     ) {
         let stream = TokioIo::new(CheckedStream::new(stream, Arc::clone(&client)));
-        let (serving, of_request) = (Arc::clone(&self.serving), Arc::clone(&client));
-        let service = service_fn(move |request| {
-            let (serving, client) = (Arc::clone(&serving), Arc::clone(&of_request));
-            // hyper moves the future several times.
-            Box::pin(async move { Ok::<_, Infallible>(proxy::answer(&serving, &client, request).await) })
-        });
+        let service = self.service(&client);
         let mut builder = hyper::server::conn::http1::Builder::new();
         // `CheckedStream` has its own time limit, which does not include the pauses between requests.
         builder.header_read_timeout(None::<Duration>).max_header_size(MAX_HEADERS);
@@ -140,12 +153,7 @@ impl Server {
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         client: Arc<ClientConnection>,
     ) {
-        let (serving, of_request) = (Arc::clone(&self.serving), Arc::clone(&client));
-        let service = service_fn(move |request| {
-            let (serving, client) = (Arc::clone(&serving), Arc::clone(&of_request));
-            // hyper moves the future several times.
-            Box::pin(async move { Ok::<_, Infallible>(proxy::answer(&serving, &client, request).await) })
-        });
+        let service = self.service(&client);
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).keep_alive_interval(PING.0).keep_alive_timeout(PING.1);
         builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(u32::try_from(MAX_HEADERS).unwrap_or(u32::MAX));
@@ -154,12 +162,23 @@ impl Server {
     }
 
     /// Runs a connection. Ends it after its current requests when it has been idle for too long, or when the server stops.
-    async fn watch<C: Future>(&self, served: C, client: &ClientConnection, is_http2: bool, end: impl Fn(Pin<&mut C>)) {
+    async fn watch<C: Future>(
+        self: &Arc<Self>,
+        served: C,
+        client: &Arc<ClientConnection>,
+        is_http2: bool,
+        end: impl Fn(Pin<&mut C>),
+    ) {
         let mut served = pin!(served);
+        let (server, client) = (Arc::clone(self), Arc::clone(client));
+        // As a task of its own, it is not polled for each request. It ends with the set.
+        let mut last_moment = JoinSet::new();
+        last_moment.spawn(async move { server.last_moment(&client, is_http2).await });
         tokio::select! {
+            biased;
+            _ = last_moment.join_next() => {}
             // Errors are those of the client.
             _ = served.as_mut() => return,
-            () = self.last_moment(client, is_http2) => {}
         }
         end(served.as_mut());
         let limit = if *self.is_stopping.borrow() { STOP_LIMIT } else { HEADERS_TIMEOUT };

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use skep_types::entry::{BackendProtocol, EntryView, Route, Rules};
+use skep_types::entry::{BackendProtocol, EntryView, LoggedRequests, Route, Rules};
 use skep_types::file::Bytes;
 use skep_types::{FileId, IpNet, TaskId};
 use tokio::sync::watch;
@@ -40,11 +40,17 @@ impl Site {
 
     /// Chooses a task for a request. Tasks in `tried` and those that have just refused a connection are used only if there is no
     /// other.
-    pub(crate) fn choose(&self, random: u64, tried: &[TaskKey]) -> Option<&Arc<Task>> {
+    pub(crate) fn choose(&self, random: impl FnOnce() -> u64, tried: &[TaskKey]) -> Option<&Arc<Task>> {
         if let [only] = &self.tasks[..] {
             return Some(only);
         }
+        let random = random();
         let is_new = |task: &&Arc<Task>| !tried.contains(&task.key);
+        // Usually all tasks are good, so the cost does not depend on their number.
+        let first = less_busy(self.tasks.len(), random, |i| self.tasks[i].busy()).map(|i| &self.tasks[i]);
+        if let Some(task) = first.filter(|task| is_new(task) && !task.is_excluded()) {
+            return Some(task);
+        }
         let good: Vec<&Arc<Task>> = self.tasks.iter().filter(|task| is_new(task) && !task.is_excluded()).collect();
         let candidates = if good.is_empty() { self.tasks.iter().filter(is_new).collect() } else { good };
         let candidates = if candidates.is_empty() { self.tasks.iter().collect() } else { candidates };
@@ -67,6 +73,8 @@ pub(crate) struct Configuration {
     pub(crate) answers: BTreeMap<String, String>,
     /// Proxies that describe their clients.
     pub(crate) trusted_proxies: Vec<IpNet>,
+    /// At least one route logs all of its requests.
+    pub(crate) logs_successes: bool,
 }
 
 impl Configuration {
@@ -151,7 +159,9 @@ impl Serving {
         errors.extend(unusable);
         let answers = view.answers.into_iter().map(|answer| (answer.token, answer.answer)).collect();
         let trusted_proxies = view.trusted_proxies;
-        self.current.store(Arc::new(Configuration { routes, certificates, files: rule_files, answers, trusted_proxies }));
+        let logs_successes = routes.services().any(|site| site.rules.log == LoggedRequests::All);
+        let files = rule_files;
+        self.current.store(Arc::new(Configuration { routes, certificates, files, answers, trusted_proxies, logs_successes }));
         self.changed.send_replace(true);
         known.values().for_each(|task| task.remove());
         errors
@@ -215,10 +225,10 @@ mod tests {
         let current = serving.current();
         let site = current.routes.find("a.test", "/").unwrap();
         for _ in 0..20 {
-            let first = site.choose(serving.random(), &[]).unwrap().key;
-            let second = site.choose(serving.random(), &[first]).unwrap().key;
+            let first = site.choose(|| serving.random(), &[]).unwrap().key;
+            let second = site.choose(|| serving.random(), &[first]).unwrap().key;
             assert_ne!(first, second);
-            assert!(site.choose(serving.random(), &[first, second]).is_some());
+            assert!(site.choose(|| serving.random(), &[first, second]).is_some());
         }
         let (one, two) = (TaskId(1), TaskId(2));
         assert_eq!(site.same(&[TaskId(9), two, one]).unwrap().key.1, Some(two));
@@ -226,6 +236,6 @@ mod tests {
         assert_eq!(site.same(&[two, one]).unwrap().key.1, Some(one));
         assert!(site.same(&[two]).is_none());
         serving.apply(view(&[]), &BTreeMap::new());
-        assert!(serving.current().routes.find("a.test", "/").unwrap().choose(0, &[]).is_none());
+        assert!(serving.current().routes.find("a.test", "/").unwrap().choose(|| 0, &[]).is_none());
     }
 }

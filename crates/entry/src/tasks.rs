@@ -9,9 +9,10 @@ use std::task::{Context, Poll, Waker};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+use hyper::Response;
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
-use hyper::{Request, Response};
+
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustix::net::sockopt;
 use skep_types::TaskId;
@@ -20,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::body::RequestBody;
+use crate::body::{ClientRequest, RequestBody};
 use crate::repeat::Attempt;
 
 /// Timeout for connecting. The kernel repeats a lost packet after one second, so this includes one repetition.
@@ -115,7 +116,7 @@ struct LinkState {
 #[derive(Debug)]
 pub(crate) struct SendError {
     /// The request, if it was not sent.
-    pub(crate) request: Option<Request<RequestBody>>,
+    pub(crate) request: Option<ClientRequest>,
     pub(crate) attempt: Attempt,
     pub(crate) cause: String,
 }
@@ -166,7 +167,7 @@ impl Task {
     /// failure. `is_new` requires a new connection.
     pub(crate) async fn send(
         self: &Arc<Self>,
-        request: Request<RequestBody>,
+        request: ClientRequest,
         is_repeatable: bool,
         is_new: bool,
     ) -> Result<Response<Incoming>, Box<SendError>> {
@@ -232,7 +233,7 @@ impl Task {
 
     async fn send_http1(
         self: &Arc<Self>,
-        request: Request<RequestBody>,
+        request: ClientRequest,
         is_repeatable: bool,
         is_new: bool,
     ) -> Result<Response<Incoming>, Box<SendError>> {
@@ -247,7 +248,7 @@ impl Task {
         };
         link.state.has_answer.store(false, Ordering::Relaxed);
         link.state.may_repeat.store(is_repeatable && is_reused, Ordering::Relaxed);
-        match link.sender.try_send_request(request).await {
+        match link.sender.try_send_request(*request).await {
             Ok(response) => {
                 // A short response has already been read.
                 match link.sender.is_ready() {
@@ -257,7 +258,7 @@ impl Task {
                 Ok(response)
             }
             Err(mut e) => {
-                let request = e.take_message();
+                let request = e.take_message().map(Box::new);
                 let has_answer = link.state.has_answer.load(Ordering::Relaxed);
                 let attempt = Attempt { is_sent: request.is_none(), is_reused, has_answer, is_repeatable };
                 Err(Box::new(SendError { request, attempt, cause: chain(e.error()) }))
@@ -283,11 +284,7 @@ impl Task {
         Ok((sender, false))
     }
 
-    async fn send_http2(
-        &self,
-        request: Request<RequestBody>,
-        is_repeatable: bool,
-    ) -> Result<Response<Incoming>, Box<SendError>> {
+    async fn send_http2(&self, request: ClientRequest, is_repeatable: bool) -> Result<Response<Incoming>, Box<SendError>> {
         let (mut sender, is_reused) = match self.shared().await {
             Ok(shared) => shared,
             Err(e) => return Err(unsent(request, e.to_string())),
@@ -295,8 +292,8 @@ impl Task {
         if let Err(e) = sender.ready().await {
             return Err(unsent(request, chain(&e)));
         }
-        sender.try_send_request(request).await.map_err(|mut e| {
-            let request = e.take_message();
+        sender.try_send_request(*request).await.map_err(|mut e| {
+            let request = e.take_message().map(Box::new);
             // Whether the task has answered a single request is unknown, because the requests share the connection.
             let attempt = Attempt { is_sent: request.is_none(), is_reused, has_answer: true, is_repeatable };
             Box::new(SendError { request, attempt, cause: chain(e.error()) })
@@ -305,7 +302,7 @@ impl Task {
 }
 
 /// Returns the error of a request that never left this host.
-fn unsent(request: Request<RequestBody>, cause: String) -> Box<SendError> {
+fn unsent(request: ClientRequest, cause: String) -> Box<SendError> {
     let attempt = Attempt { is_sent: false, is_reused: false, has_answer: false, is_repeatable: false };
     Box::new(SendError { request: Some(request), attempt, cause })
 }
@@ -423,7 +420,7 @@ impl AsyncWrite for ObservedStream {
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let polled = Pin::new(&mut this.stream).poll_write_vectored(cx, bufs);
+        let polled = crate::socket::poll_write_buffers(&mut this.stream, cx, bufs);
         this.count(polled)
     }
 

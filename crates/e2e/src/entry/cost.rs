@@ -83,8 +83,9 @@ fn serve(bed: &Testbed, dir: &Path) -> String {
     address.unwrap_or_else(|| panic!("{route}")).to_owned()
 }
 
-/// Starts Caddy on port 8443 and HAProxy on port 9443. Like the entry, both name the client and log no successful requests.
-fn start_peers(bed: &Testbed, dir: &Path, task: &str) -> [Peer; 2] {
+/// Starts Caddy on port 8443, HAProxy on port 9443, and one with a single thread on port 9444. Like the entry, all name the client and log no
+/// successful requests.
+fn start_peers(bed: &Testbed, dir: &Path, task: &str) -> [Peer; 3] {
     let caddy =
         format!("{{\nadmin off\nauto_https off\n}}\n{NAME}:8443 {{\ntls cert.pem key.pem\nreverse_proxy {task}:80\n}}\n");
     write(&dir.join("Caddyfile"), &caddy);
@@ -93,12 +94,15 @@ fn start_peers(bed: &Testbed, dir: &Path, task: &str) -> [Peer; 2] {
          listen web\n bind :9443 ssl crt both.pem alpn h2,http/1.1\n option forwardfor\n http-reuse always\n server task {task}:80\n"
     );
     write(&dir.join("haproxy.cfg"), &haproxy);
-    [("caddy", "run --config Caddyfile"), ("haproxy", "-db -f haproxy.cfg")].map(|(name, arguments)| {
-        let mut command = command_on(bed, HOST, program(name).unwrap_or_else(|| panic!("{name} is not installed")));
-        command.args(arguments.split(' ')).current_dir(dir).env_clear().env("HOME", dir).env("PATH", "/usr/bin:/bin");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        Peer(command.spawn().unwrap_or_else(|e| panic!("start {name}: {e}")))
-    })
+    write(&dir.join("single.cfg"), &haproxy.replace("global\n", "global\n nbthread 1\n").replace(":9443", ":9444"));
+    [("caddy", "run --config Caddyfile"), ("haproxy", "-db -f haproxy.cfg"), ("haproxy", "-db -f single.cfg")].map(
+        |(name, arguments)| {
+            let mut command = command_on(bed, HOST, program(name).unwrap_or_else(|| panic!("{name} is not installed")));
+            command.args(arguments.split(' ')).current_dir(dir).env_clear().env("HOME", dir).env("PATH", "/usr/bin:/bin");
+            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+            Peer(command.spawn().unwrap_or_else(|e| panic!("start {name}: {e}")))
+        },
+    )
 }
 
 /// Sends requests with `h2load`. Fails unless all get status 200.
@@ -118,9 +122,12 @@ pub fn measure(rounds: u32, requests: u32) {
     let task = serve(&bed, bed.scratch());
     let peers = start_peers(&bed, bed.scratch(), &task);
     let entry = wait("the entry", || entry_pid(&bed));
-    let mut proxies = [("Skep", 443, entry), ("Caddy", 8443, peers[0].0.id()), ("HAProxy", 9443, peers[1].0.id())]
-        .map(|(name, port, pid)| Proxy { name, port, pid, times: Vec::new() });
-    println!("| Processor time for each of {requests} requests, {rounds} rounds | Skep | Caddy | HAProxy |\n|---|---|---|---|");
+    let [caddy, haproxy, single] = peers.each_ref().map(|peer| peer.0.id());
+    let mut proxies =
+        [("Skep", 443, entry), ("Caddy", 8443, caddy), ("HAProxy", 9443, haproxy), ("… with one thread", 9444, single)]
+            .map(|(name, port, pid)| Proxy { name, port, pid, times: Vec::new() });
+    let names = proxies.each_ref().map(|proxy| proxy.name).join(" | ");
+    println!("| Processor time for each of {requests} requests, {rounds} rounds | {names} |\n|---|---|---|---|---|");
     for (protocol, options) in [("HTTP/1.1", &["--h1"][..]), ("HTTP/2", &[])] {
         for proxy in &proxies {
             wait(&format!("answers of {}", proxy.name), || request(&bed, proxy.port, options, 1000));
