@@ -46,7 +46,8 @@ jobs:
 
       - name: Build the packages for arm64
         run: |
-          rustup target add aarch64-unknown-linux-gnu
+          # If this fails, the next command compiles the standard library, or names what is missing.
+          rustup target add aarch64-unknown-linux-gnu || true
           cargo xtask package --target aarch64
 
       - name: Write the checksums

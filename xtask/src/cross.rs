@@ -16,11 +16,12 @@ pub(crate) const USAGE: &str = "  cross ARCH             package an unoptimised 
 /// `cargo build`.
 const UNOPTIMISED: [&str; 4] = ["-Copt-level=0", "-Cdebuginfo=0", "-Cdebug-assertions=off", "-Cstrip=symbols"];
 
-/// Options for all crates of a package, which make the program 7 % smaller. A fixed address needs no table of offsets. Functions that
-/// cannot panic need no tables for unwinding, and with frame pointers, the tables of the others are shorter. Without the static C library,
-/// dependencies would also be linked as shared libraries, which cannot have a fixed address.
-const SMALL: [&str; 4] =
-    ["-Ctarget-feature=+crt-static", "-Crelocation-model=static", "-Cforce-unwind-tables=no", "-Cforce-frame-pointers=yes"];
+/// Options for a program with the C library and a fixed address, which needs no table of offsets. They belong together: without the
+/// static C library, dependencies would also be linked as shared libraries, which cannot have a fixed address.
+const STATIC: [&str; 2] = ["-Ctarget-feature=+crt-static", "-Crelocation-model=static"];
+/// Options that make a package smaller. Functions that cannot panic need no tables for unwinding, and with frame pointers, the tables of
+/// the others are shorter.
+const SMALL: [&str; 2] = ["-Cforce-unwind-tables=no", "-Cforce-frame-pointers=yes"];
 /// Options of the linker that merge identical functions, constants and tables for unwinding, and texts with the same end.
 const MERGE: &str = "-Wl,--icf=all,--ignore-data-address-equality,-O2";
 
@@ -76,8 +77,9 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
             "debug"
         }
         BuildProfile::Release => {
-            flags.extend(SMALL.map(str::to_owned));
-            command.args(["--release", "--config", "profile.release.package.skep-api.codegen-units=1"]);
+            flags.extend(STATIC.into_iter().chain(SMALL).map(str::to_owned));
+            command.arg("--release");
+            command.args(["skep", "skep-api"].map(|name| format!("--config=profile.release.package.{name}.codegen-units=1")));
             "release"
         }
     };
@@ -92,7 +94,7 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
 
 /// Returns the options for the last step of a build, which link the C library into the binary and merge identical parts.
 fn link_options(architecture: Architecture) -> Result<Vec<String>, String> {
-    let mut options = ["-Ctarget-feature=+crt-static", "-Crelocation-model=static"].map(str::to_owned).to_vec();
+    let mut options = STATIC.map(str::to_owned).to_vec();
     // The GNU linker cannot merge functions. The toolchain's own linker is the default only on x86-64.
     let linker = toolchain()?.join("lib/rustlib").join(Architecture::HOST.target()).join("bin/gcc-ld");
     options.extend(["-fuse-ld=lld", &format!("-B{}", linker.display()), MERGE].map(|a| format!("-Clink-arg={a}")));
