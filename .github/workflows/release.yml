@@ -46,8 +46,7 @@ jobs:
 
       - name: Build the packages for arm64
         run: |
-          # If this fails, the next command compiles the standard library, or names what is missing.
-          rustup target add aarch64-unknown-linux-gnu || true
+          rustup target add aarch64-unknown-linux-gnu
           cargo xtask package --target aarch64
 
       - name: Write the checksums

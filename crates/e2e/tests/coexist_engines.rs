@@ -79,6 +79,7 @@ impl Drop for Second {
         for pin in std::fs::read_dir(self.dir.join("run/netns")).into_iter().flatten().flatten() {
             let _ = Command::new("umount").arg("-l").arg(pin.path()).stderr(Stdio::null()).status();
         }
+        skep_linux::share::remove(&self.cgroup);
     }
 }
 

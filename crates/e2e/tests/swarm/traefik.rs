@@ -151,7 +151,10 @@ fn check_log(bed: &Testbed, authority: &Authority) {
     let json = skep(&["entry", "logs", "--format", "json", "--tail", "1", "log.test"]).ok();
     let line: Value = serde_json::from_str(&json).expect("one JSON value");
     assert_eq!((&line["Status"], &line["Path"], &line["Task"]), (&json!(200), &json!("/health"), &json!("log.1")), "{line}");
-    assert_eq!(skep(&["entry", "logs", "prometheus.test"]).ok(), "", "successful requests are not logged by default");
+    // A node answers with an error until it knows a task.
+    let log = skep(&["entry", "logs", "--format", "json", "prometheus.test"]).ok();
+    let is_error = |line: &str| serde_json::from_str::<Value>(line).is_ok_and(|line| line["Status"].as_u64() >= Some(500));
+    assert!(log.lines().all(is_error), "only errors are logged by default: {log}");
 }
 
 /// Passes the requests for a DNS hook on to the name server of the authority.
