@@ -1,6 +1,6 @@
 # Builds the packages for x86-64 and arm64 for each tag and publishes them with their checksums, so that users need no compiler.
 #
-# To try it without publishing: `act push --job packages` with an image for `ubuntu-24.04`.
+# To try it without publishing, on Skep or Docker: `act push --platform ubuntu-24.04=IMAGE`, with an image of Debian or Ubuntu.
 name: release
 
 on:
