@@ -23,6 +23,9 @@ use crate::{role, watch};
 const CHECK_EXPIRED: Duration = Duration::from_secs(5);
 /// Delay before a manager restarts after its raft node has failed.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// Max attempts of such a restart. Requests to the former manager keep its log locked until they end. Each attempt waits several seconds
+/// for the lock, so together they outlast the time limits of all requests.
+const RESTART_ATTEMPTS: usize = 30;
 
 /// Reason why the swarm was not resumed.
 pub(crate) enum Obstacle {
@@ -89,12 +92,26 @@ pub(crate) fn watch_failure(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
         if let Some(m) = r.manager {
             m.stop().await;
         }
+        resume_after_failure(&s, &disk, keys.unlock_key()).await;
+    });
+}
+
+/// Starts the agent and the manager again. While this fails, the status shows the reason.
+async fn resume_after_failure(shared: &Arc<NodeContext>, disk: &NodeRecord, kek: Option<&UnlockKey>) {
+    for attempt in 0..RESTART_ATTEMPTS {
         // Avoid a busy loop if it fails again immediately.
         tokio::time::sleep(RESTART_DELAY).await;
-        if let Err(obstacle) = resume(&s, disk.clone(), keys.unlock_key()).await {
-            show(&s, &disk, obstacle);
+        if attempt > 0 && shared.view().state != LocalState::Error {
+            // The host has left the swarm, or its daemon stops.
+            return;
         }
-    });
+        let Err(obstacle) = resume(shared, disk.clone(), kek).await else { return };
+        let may_pass = matches!(obstacle, Obstacle::Failed(_));
+        show(shared, disk, obstacle);
+        if !may_pass {
+            return;
+        }
+    }
 }
 
 /// Retries while the certificate appears to have expired, because the clock may have been wrong.

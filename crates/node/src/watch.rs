@@ -168,4 +168,16 @@ mod tests {
         assert_eq!(spread(&all), [1, 1, 1]);
         assert!(all[1].host.starts.lock().unwrap().values().all(|n| *n == 1), "a container was restarted");
     }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn manager_restarts_after_a_long_request_to_the_former_one() {
+        let all = three().await;
+        // Like a request, this reference keeps the log locked.
+        let manager = all[1].node.manager().unwrap();
+        manager.stop().await;
+        until!("a failed attempt", all[1].node.info().error.contains("in use"));
+        drop(manager);
+        until!("the manager answers", all[1].node.call(skep_types::control::ControlRequest::ListNodes).await.is_ok());
+        assert_eq!(all[1].node.info().error, "");
+    }
 }
