@@ -181,7 +181,12 @@ fn of_a_swarm(bed: &Testbed) {
 
     let first = "--subnet 10.240.0.0/29 --gateway 10.240.0.6 --aux-address router=10.240.0.1";
     let second = "--subnet 10.241.0.0/24 --gateway 10.241.0.9 --ip-range 10.241.0.64/26";
-    let _ = d(&format!("network create -d overlay --attachable {first} {second} two")).ok();
+    // Docker's client sends the subnets in random order.
+    wait("a network with the subnets in this order", || {
+        let _ = d(&format!("network create -d overlay --attachable {first} {second} two")).ok();
+        let subnets = bed.api("manager", "GET", "/networks/two", None).expect("exists")["IPAM"]["Config"].clone();
+        that(subnets[0]["Subnet"] == "10.240.0.0/29", subnets.to_string()).inspect_err(|_| drop(d("network rm two").ok()))
+    });
     let _ = d("service create -d --name many --network name=two,driver-opt=com.docker.network.endpoint.ifname=lan --replicas 5 busybox sleep 100000").ok();
     bed.await_running("manager", "many", 5);
     let address = |container: &str| d(&format!("exec {container} ip -o -4 addr show lan")).ok();
