@@ -180,7 +180,7 @@ pub(crate) struct CurrentLine<'a> {
     host: Option<HeaderValue>,
     uri: Uri,
     begun: Instant,
-    /// Some route wants more than errors. Otherwise, most requests need not look for theirs.
+    /// At least one route logs successful requests. If none does, only errors need a lookup of their route.
     logs_successes: bool,
     is_answered: bool,
 }

@@ -160,8 +160,8 @@ impl Serving {
         let answers = view.answers.into_iter().map(|answer| (answer.token, answer.answer)).collect();
         let trusted_proxies = view.trusted_proxies;
         let logs_successes = routes.services().any(|site| site.rules.log == LoggedRequests::All);
-        let files = rule_files;
-        self.current.store(Arc::new(Configuration { routes, certificates, files, answers, trusted_proxies, logs_successes }));
+        let next = Configuration { routes, certificates, files: rule_files, answers, trusted_proxies, logs_successes };
+        self.current.store(Arc::new(next));
         self.changed.send_replace(true);
         known.values().for_each(|task| task.remove());
         errors

@@ -12,7 +12,6 @@ use std::time::Duration;
 use hyper::Response;
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
-
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustix::net::sockopt;
 use skep_types::TaskId;

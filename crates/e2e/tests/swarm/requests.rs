@@ -1,7 +1,7 @@
 //! Requests to host names while services sleep, tasks and daemons are replaced, and no manager is left.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,6 +12,7 @@ use skep_e2e::load::Load;
 use skep_e2e::testbed::{Testbed, binary};
 use skep_e2e::web::{KeptConnection, OwnCertificate, field};
 use skep_e2e::{images, that, wait};
+use skep_linux::host::processes_in;
 use skep_playground::lan::netns_path;
 
 use crate::authority::curl;
@@ -54,16 +55,13 @@ fn other_release(dir: &Path) -> PathBuf {
 /// Returns the releases of the entries that run on a host.
 pub(crate) fn entries(bed: &Testbed, host: &str) -> Vec<String> {
     let root = bed.host(host).exec_root(&bed.playground.place).display().to_string();
-    let namespace = |path: PathBuf| std::fs::metadata(path).ok().map(|namespace| namespace.ino());
-    // Hosts of earlier tests had the same directory.
-    let own = namespace(netns_path(&bed.playground.place, host));
-    let is_own = |pid: &std::fs::DirEntry| namespace(pid.path().join("ns/net")) == own;
-    let arguments = |pid: std::fs::DirEntry| std::fs::read_to_string(pid.path().join("cmdline")).ok();
+    let arguments = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok();
     let version = |line: String| match line.split('\0').collect::<Vec<_>>()[..] {
         [_, "entry", "run", dir, version, ..] if dir == root => Some(version.to_owned()),
         _ => None,
     };
-    std::fs::read_dir("/proc").expect("processes").flatten().filter(is_own).filter_map(arguments).filter_map(version).collect()
+    // Hosts of earlier tests had the same directory, but another namespace.
+    processes_in(&netns_path(&bed.playground.place, host)).into_iter().filter_map(arguments).filter_map(version).collect()
 }
 
 /// Starts clients that use HTTPS and send their cookie to all hosts. A request also fails if it reaches another task without a new
