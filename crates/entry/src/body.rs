@@ -1,8 +1,9 @@
 //! Bodies of requests and responses. They are passed on in pieces as they arrive, and never collected.
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::Request;
@@ -11,23 +12,22 @@ use skep_types::TaskId;
 use tokio::sync::oneshot;
 
 use crate::client::CurrentRequest;
+use crate::http1::Link;
 use crate::tasks::BusyTask;
 
 /// A request on its way to a task. It is boxed because each level of a future would contain another copy of it.
 pub(crate) type ClientRequest = Box<Request<RequestBody>>;
 
 /// Body of a request for a task.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RequestBody {
-    /// `None` if the body is empty, so that the request can be copied.
+    /// `None` if the body is empty.
     body: Option<Incoming>,
     /// Dropped with the body, as soon as all of it has been sent.
     _end: Option<oneshot::Sender<Infallible>>,
 }
 
 impl RequestBody {
-    pub(crate) const EMPTY: Self = Self { body: None, _end: None };
-
     pub(crate) fn new(body: Incoming) -> Self {
         Self { body: (!body.is_end_stream()).then_some(body), _end: None }
     }
@@ -65,19 +65,21 @@ impl Body for RequestBody {
     }
 }
 
-/// Source of a response.
+/// The rest of a response's body.
 #[derive(Debug)]
-enum Source {
-    /// A text of the entry itself.
-    Text(Option<Bytes>),
-    /// The response of a task, which counts as busy until the end.
-    Task { body: Incoming, _busy: BusyTask },
+pub(crate) enum Download {
+    /// All of it is here.
+    Whole(Bytes),
+    Http1(Box<Link>),
+    Http2(Incoming),
 }
 
 /// Body of a response for a client.
 #[derive(Debug)]
 pub(crate) struct ResponseBody {
-    source: Source,
+    rest: Download,
+    /// The task that sends the body, which counts as busy until the end.
+    sender: Option<BusyTask>,
     /// The task that got the request, for the log.
     pub(crate) task: Option<TaskId>,
     /// Set by [`Self::during`].
@@ -86,41 +88,59 @@ pub(crate) struct ResponseBody {
 
 impl ResponseBody {
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
-        Self { source: Source::Text(Some(text.into()).filter(|text| !text.is_empty())), task: None, _request: None }
+        Self { rest: Download::Whole(text.into()), sender: None, task: None, _request: None }
     }
 
-    pub(crate) fn of_task(body: Incoming, task: BusyTask) -> Self {
-        Self { source: Source::Task { body, _busy: task }, task: None, _request: None }
+    pub(crate) fn of_task(rest: Download, task: BusyTask) -> Self {
+        Self { rest, sender: Some(task), task: None, _request: None }
     }
 
     /// Keeps the client's request current until the body has been sent.
     pub(crate) fn during(self, request: CurrentRequest) -> Self {
         Self { _request: Some(request), ..self }
     }
+
+    /// Returns the connection to its task if the body has ended. hyper does not ask for more after the last byte.
+    fn release_link(&mut self) {
+        if matches!(&self.rest, Download::Http1(link) if link.remaining() == Some(0))
+            && let Download::Http1(link) = std::mem::replace(&mut self.rest, Download::Whole(Bytes::new()))
+            && let Some(sender) = &self.sender
+        {
+            sender.task().keep(link);
+        }
+    }
 }
 
 impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Box<dyn Error + Send + Sync>;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        match &mut self.get_mut().source {
-            Source::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            Source::Task { body, .. } => Pin::new(body).poll_frame(cx),
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let this = self.get_mut();
+        match &mut this.rest {
+            Download::Whole(bytes) => Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(std::mem::take(bytes))))),
+            Download::Http1(link) => {
+                let frame = ready!(link.poll_frame(cx))?;
+                this.release_link();
+                Poll::Ready(frame.map(Ok))
+            }
+            Download::Http2(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.source {
-            Source::Text(text) => text.is_none(),
-            Source::Task { body, .. } => body.is_end_stream(),
+        match &self.rest {
+            Download::Whole(bytes) => bytes.is_empty(),
+            Download::Http1(_) => false,
+            Download::Http2(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.source {
-            Source::Text(text) => SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64)),
-            Source::Task { body, .. } => body.size_hint(),
+        match &self.rest {
+            Download::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Download::Http1(link) => link.remaining().map_or_else(SizeHint::new, SizeHint::with_exact),
+            Download::Http2(body) => body.size_hint(),
         }
     }
 }

@@ -36,8 +36,8 @@ pub(crate) struct Origin<'a> {
     pub(crate) user: Option<&'a str>,
 }
 
-/// True if the header applies to a single connection (RFC 9110, 7.6.1), also if `Connection` does not name it. hyper writes its own
-/// `Transfer-Encoding`, and answers `Expect`.
+/// True if the header applies to a single connection (RFC 9110, 7.6.1), also if `Connection` does not name it. Each side gets its own
+/// `Transfer-Encoding`, and hyper answers `Expect`.
 fn is_of_connection(name: &str) -> bool {
     matches!(
         name,
@@ -58,6 +58,12 @@ fn is_of_connection(name: &str) -> bool {
 fn is_origin(name: &str) -> bool {
     let name = if name.contains('_') { Cow::Owned(name.replace('_', "-")) } else { Cow::Borrowed(name) };
     name == "forwarded" || name == "x-real-ip" || name.starts_with("x-forwarded-")
+}
+
+/// True if a task may get this header after the body of a request. Some servers add such headers to those before the body.
+pub(crate) fn is_permitted_trailer(name: &str) -> bool {
+    let is_decisive = matches!(name, "authorization" | "content-length" | "content-type" | "cookie" | "host");
+    !is_decisive && !is_of_connection(name) && !is_origin(name)
 }
 
 /// Removes the headers that `Connection` names, and those for which `is_unwanted` is true.

@@ -5,12 +5,12 @@
 //! | [`EntryProcess`] | starts and configures the process, in the daemon |
 //! | `successor` | replaces the process after an upgrade |
 //! | [`main`] | the process itself, `skep entry run` |
-//! | `server`, `threads`, `client`, `timer`, `socket` | connections of clients and their limits |
+//! | `server`, `threads`, `client`, `timer` | connections of clients and their limits |
 //! | `proxy`, `serving` | the answer to a request, from the current configuration |
 //! | `proxied`, `trusted` | clients behind trusted proxies |
 //! | `wake` | requests that start a service without tasks |
 //! | `rules`, `passwords` | requests that the entry answers itself: clients without permission, maintenance |
-//! | `tasks` | connections to tasks |
+//! | `tasks`, `task_stream`, `http1` | connections to tasks |
 //! | `requests` | the log of requests |
 //! | `routes`, `choice`, `sticky`, `headers`, `framing`, `repeat` | decisions without I/O |
 
@@ -24,6 +24,7 @@ mod control;
 mod framing;
 mod headers;
 mod holder;
+mod http1;
 mod passwords;
 mod ports;
 mod process;
@@ -35,10 +36,10 @@ mod routes;
 mod rules;
 mod server;
 mod serving;
-mod socket;
 mod sticky;
 mod successor;
 mod supervisor;
+mod task_stream;
 mod tasks;
 #[cfg(test)]
 mod tests;

@@ -6,16 +6,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION, RETRY_AFTER, SET_COOKIE, UPGRADE};
 use hyper::http::uri::PathAndQuery;
 use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 use skep_types::entry::{BackendProtocol, CHALLENGE};
+use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 
-use crate::body::{ClientRequest, RequestBody, ResponseBody};
+use crate::body::{ClientRequest, Download, RequestBody, ResponseBody};
 use crate::client::{ClientConnection, CurrentRequest};
 use crate::headers::{Origin, remove_of_connection, rewrite_request};
 use crate::repeat::ATTEMPTS;
@@ -174,12 +174,11 @@ async fn forward(
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("5"));
             return response;
         };
-        let copy = is_repeatable.then(|| without_body(&request));
         let busy = BusyTask::begin(task);
         let sent = tokio::select! {
             biased;
             // After a failure, another idle connection may have been closed as well.
-            sent = task.send(request, is_repeatable, !tried.is_empty()) => sent,
+            sent = task.send(&mut request, is_repeatable, !tried.is_empty()) => sent,
             () = expired.as_mut() => return answered_by(late(limit), task),
         };
         let error = match sent {
@@ -189,17 +188,12 @@ async fn forward(
                 response.headers_mut().extend(cookie.map(|cookie| (SET_COOKIE, cookie)));
                 return answered_by(response, task);
             }
-            Err(error) => *error,
+            Err(error) => error,
         };
         tried.push(task.key);
-        let may_repeat = error.attempt.permits_another() && tried.len() < ATTEMPTS;
-        request = match error.request.or(copy) {
-            Some(again) if may_repeat => again,
-            _ => {
-                let failure = text(StatusCode::BAD_GATEWAY, &format!("The service did not answer: {}.", error.cause));
-                return answered_by(failure, task);
-            }
-        };
+        if !error.attempt.permits_another() || tried.len() >= ATTEMPTS {
+            return answered_by(text(StatusCode::BAD_GATEWAY, &format!("The service did not answer: {}.", error.cause)), task);
+        }
     }
 }
 
@@ -233,16 +227,6 @@ async fn expire(timer: &SpareTimer, limit: Option<Duration>, end: Option<oneshot
 /// True if the client wants server-sent events. Many programs begin their response with the first event, whenever that is.
 fn is_event_stream(headers: &HeaderMap) -> bool {
     headers.get_all(ACCEPT).iter().any(|value| value.to_str().is_ok_and(|value| value.contains("text/event-stream")))
-}
-
-/// Copies a request without a body.
-fn without_body(request: &Request<RequestBody>) -> ClientRequest {
-    let mut copy = Box::new(Request::new(RequestBody::EMPTY));
-    *copy.method_mut() = request.method().clone();
-    *copy.uri_mut() = request.uri().clone();
-    *copy.version_mut() = request.version();
-    *copy.headers_mut() = request.headers().clone();
-    copy
 }
 
 /// Returns the protocol to which an HTTP/1.1 client wants to switch, such as `websocket`, with its side of the connection.
@@ -283,7 +267,7 @@ fn set_target(
 
 /// Passes the response of a task on, or connects both sides if they switch to another protocol.
 fn respond(
-    mut response: Response<Incoming>,
+    mut response: Response<Download>,
     busy: BusyTask,
     connection: &Arc<ClientConnection>,
     client_side: Option<OnUpgrade>,
@@ -294,20 +278,22 @@ fn respond(
         remove_of_connection(response.headers_mut());
         return response.map(|body| ResponseBody::of_task(body, busy));
     }
-    let Some(client_side) = client_side else {
+    let (head, body) = response.into_parts();
+    let (Some(client_side), Download::Http1(link)) = (client_side, body) else {
         return text(StatusCode::BAD_GATEWAY, "The service switched to another protocol without a request.");
     };
     connection.set_upgraded();
-    let task_side = hyper::upgrade::on(&mut response);
     let connection = Arc::clone(connection);
     tokio::spawn(async move {
+        let (first, stream) = link.into_upgraded();
+        let mut task = tokio::io::join(first.as_ref().chain(stream.clone()), stream);
         // Either side may disappear at any time.
-        if let (Ok(client), Ok(task)) = tokio::join!(client_side, task_side) {
-            let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(task)).await;
+        if let Ok(client) = client_side.await {
+            let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut task).await;
         }
         drop((connection, busy));
     });
-    response.map(|_| ResponseBody::text(""))
+    Response::from_parts(head, ResponseBody::text(""))
 }
 
 /// Returns a short text for people.

@@ -2,29 +2,24 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use std::task::{Context, Poll, Waker};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Wake, Waker};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use hyper::Response;
-use hyper::body::Incoming;
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::http2;
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustix::net::sockopt;
 use skep_types::TaskId;
 use skep_types::entry::BackendProtocol;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::body::{ClientRequest, RequestBody};
+use crate::body::{Download, RequestBody};
+use crate::http1::Link;
 use crate::repeat::Attempt;
+use crate::task_stream::{KEEPALIVE, StreamHandle, TaskStream};
 
-/// Timeout for connecting. The kernel repeats a lost packet after one second, so this includes one repetition.
-const CONNECT: Duration = Duration::from_millis(2500);
 /// Time for which a task that refused a connection gets no requests, if there is another task.
 const EXCLUDED: Duration = Duration::from_secs(1);
 /// Max idle connections for each task, of all threads together. More are needed only for a moment after a peak.
@@ -34,21 +29,6 @@ const MAX_IDLE: usize = 64;
 const FRESH: Duration = Duration::from_secs(1);
 /// Age up to which an idle connection is kept, for requests that can be repeated.
 const KEPT: Duration = Duration::from_secs(50);
-/// Time after which a silent connection is tested, and the interval and number of the tests. A node that is lost is noticed after
-/// 30 s, also while a response is awaited.
-const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(15), Duration::from_secs(5), 3);
-/// Timeout in ms for data that the task's host does not acknowledge.
-const UNACKNOWLEDGED: u32 = 30_000;
-/// The same for a request that can be repeated, after its task was removed. The host of a stopping task acknowledges at once. If the task
-/// was removed because its host is lost, the request goes to another task much earlier.
-const UNACKNOWLEDGED_AFTER_REMOVAL: u32 = 1000;
-/// The same for other requests. They fail afterwards, so the time allows for several lost packets.
-const UNREPEATABLE_AFTER_REMOVAL: u32 = 3000;
-/// Interval of the tests of a silent connection after its task was removed. The host may have been lost after it acknowledged a request.
-const KEEPALIVE_AFTER_REMOVAL: Duration = Duration::from_secs(1);
-/// Max bytes since the last data of a task up to which the shorter timeouts apply. More can fill the buffer of a task that reads slowly,
-/// and the kernel applies the same timeout to a full buffer.
-const MAX_UNANSWERED: usize = 32 << 10;
 
 /// Identifies a task's port in consecutive configurations. The ID of the task distinguishes it from an earlier one with the same
 /// address.
@@ -61,68 +41,70 @@ pub(crate) struct Task {
     /// Number of current requests.
     busy: AtomicUsize,
     links: Mutex<Links>,
+    /// Called when the task closes an idle connection.
+    idle_waker: Waker,
+}
+
+/// Closes the idle connections that a task has closed. Some servers occupy a process until then.
+struct IdleWaker(Weak<Task>);
+
+impl Wake for IdleWaker {
+    fn wake(self: Arc<Self>) {
+        if let Some(task) = self.0.upgrade() {
+            task.links().idle.retain(|idle| idle.link.stream.is_silent());
+        }
+    }
 }
 
 #[derive(Debug, Default)]
 struct Links {
     /// Idle HTTP/1.1 connections, the last used one at the end.
-    idle: Vec<Link>,
+    idle: Vec<IdleLink>,
     /// The HTTP/2 connection, which carries all requests, and its last use.
     shared: Option<(http2::SendRequest<RequestBody>, Instant)>,
     /// All connections, including closed ones that have not been sorted out yet.
-    all: Vec<Weak<LinkState>>,
+    all: Vec<StreamHandle>,
     excluded_until: Option<Instant>,
     /// The task gets no more requests.
     is_removed: bool,
 }
 
 impl Links {
-    fn add(&mut self, state: &Arc<LinkState>) {
-        state.is_removed.store(self.is_removed, Ordering::SeqCst);
+    fn add(&mut self, stream: StreamHandle) {
+        if self.is_removed {
+            return stream.set_removed();
+        }
         // Only before the list would grow, so that the cost for each connection is constant.
         if self.all.len() == self.all.capacity() {
-            self.all.retain(|state| state.strong_count() > 0);
+            self.all.retain(StreamHandle::is_open);
             self.all.reserve(self.all.len());
         }
-        self.all.push(Arc::downgrade(state));
+        self.all.push(stream);
     }
 }
 
-/// An HTTP/1.1 connection.
+/// An HTTP/1.1 connection without a request.
 #[derive(Debug)]
-struct Link {
-    sender: http1::SendRequest<RequestBody>,
-    state: Arc<LinkState>,
-    last_used: Instant,
-    /// The thread that runs the connection. Only its requests use it.
+struct IdleLink {
+    link: Box<Link>,
+    since: Instant,
+    /// The thread whose runtime watches the connection. Only its requests use it.
     thread: ThreadId,
-}
-
-/// State that the stream of a connection shares with its requests.
-#[derive(Debug, Default)]
-struct LinkState {
-    /// The task has sent at least one byte since the current request began.
-    has_answer: AtomicBool,
-    /// The current request may be sent again if it gets no answer.
-    may_repeat: AtomicBool,
-    /// The task was removed.
-    is_removed: AtomicBool,
-    /// Wakes the stream.
-    waker: OnceLock<Waker>,
 }
 
 /// A request that was not answered.
 #[derive(Debug)]
 pub(crate) struct SendError {
-    /// The request, if it was not sent.
-    pub(crate) request: Option<ClientRequest>,
     pub(crate) attempt: Attempt,
     pub(crate) cause: String,
 }
 
 impl Task {
     pub(crate) fn new(key: TaskKey) -> Arc<Self> {
-        Arc::new(Self { key, busy: AtomicUsize::new(0), links: Mutex::default() })
+        Arc::new_cyclic(|task| {
+            let idle_waker = Waker::from(Arc::new(IdleWaker(Weak::clone(task))));
+            Self { key, busy: AtomicUsize::new(0), links: Mutex::default(), idle_waker }
+        })
     }
 
     fn links(&self) -> MutexGuard<'_, Links> {
@@ -147,29 +129,28 @@ impl Task {
         links.is_removed = true;
         links.idle.clear();
         links.shared = None;
-        for state in links.all.drain(..).filter_map(|state| state.upgrade()) {
-            state.is_removed.store(true, Ordering::SeqCst);
-            state.waker.get().into_iter().for_each(Waker::wake_by_ref);
+        for stream in links.all.drain(..) {
+            stream.set_removed();
         }
     }
 
     /// Closes connections that have been idle for a long time.
     pub(crate) fn close_old(&self) {
         let mut links = self.links();
-        links.idle.retain(|link| link.last_used.elapsed() < KEPT && !link.sender.is_closed());
+        links.idle.retain(|idle| idle.since.elapsed() < KEPT && idle.link.stream.is_silent());
         // A service without work stops only when it has no connection.
         let is_busy = self.busy() > 0;
         links.shared.take_if(|(_, last_used)| !is_busy && last_used.elapsed() >= KEPT);
     }
 
     /// Sends a request and waits for the headers of the response. `is_repeatable` means that it may be sent again after a
-    /// failure. `is_new` requires a new connection.
+    /// failure. `is_new` requires a new connection. The request is unchanged if the error permits another attempt.
     pub(crate) async fn send(
-        self: &Arc<Self>,
-        request: ClientRequest,
+        &self,
+        request: &mut Request<RequestBody>,
         is_repeatable: bool,
         is_new: bool,
-    ) -> Result<Response<Incoming>, Box<SendError>> {
+    ) -> Result<Response<Download>, SendError> {
         match self.key.2 {
             BackendProtocol::Http => self.send_http1(request, is_repeatable, is_new).await,
             BackendProtocol::H2c => Box::pin(self.send_http2(request, is_repeatable)).await,
@@ -177,92 +158,68 @@ impl Task {
     }
 
     /// Returns the last used idle connection of this thread.
-    fn idle(&self, max_age: Duration) -> Option<Link> {
+    fn idle(&self, max_age: Duration) -> Option<Box<Link>> {
         let (thread, now, mut links) = (thread::current().id(), Instant::now(), self.links());
-        while let Some(position) = links.idle.iter().rposition(|link| link.thread == thread) {
-            if now - links.idle[position].last_used > max_age {
+        while let Some(position) = links.idle.iter().rposition(|idle| idle.thread == thread) {
+            if now - links.idle[position].since > max_age {
                 // The others are older, but can be used for other requests.
                 return None;
             }
-            let link = links.idle.remove(position);
-            if link.sender.is_ready() {
+            let link = links.idle.remove(position).link;
+            if link.stream.is_silent() {
                 return Some(link);
             }
         }
         None
     }
 
-    /// Stores a connection for later requests.
-    fn add_idle(&self, link: Link) {
-        let (link, mut links) = (Link { last_used: Instant::now(), ..link }, self.links());
+    /// Stores a connection for later requests if its response has ended properly.
+    pub(crate) fn keep(&self, mut link: Box<Link>) {
+        // The waker takes the lock, and may be called at once.
+        if !link.end_response() || !link.stream.watch(&self.idle_waker) {
+            return;
+        }
+        let idle = IdleLink { link, since: Instant::now(), thread: thread::current().id() };
+        let mut links = self.links();
         if !links.is_removed {
             if links.idle.len() >= MAX_IDLE {
                 // The oldest one goes, so that connections of a thread without requests do not displace those of the others.
                 links.idle.remove(0);
             }
-            links.idle.push(link);
+            links.idle.push(idle);
         }
     }
 
-    async fn connect(&self) -> io::Result<ObservedStream> {
-        let timeout = || io::Error::new(io::ErrorKind::TimedOut, "no answer to the connection request");
-        let connected = tokio::time::timeout(CONNECT, TcpStream::connect(self.key.0)).await.unwrap_or_else(|_| Err(timeout()));
-        match connected {
-            Ok(stream) => {
-                set_options(&stream)?;
-                let state = Arc::<LinkState>::default();
-                self.links().add(&state);
-                Ok(ObservedStream { stream, state, unanswered: 0, timeout: UNACKNOWLEDGED })
-            }
-            Err(e) => {
-                self.links().excluded_until = Some(Instant::now() + EXCLUDED);
-                Err(e)
-            }
+    async fn connect(&self) -> io::Result<TaskStream> {
+        let connected = TaskStream::connect(self.key.0).await;
+        match &connected {
+            Ok(stream) => self.links().add(stream.handle()),
+            Err(_) => self.links().excluded_until = Some(Instant::now() + EXCLUDED),
         }
-    }
-
-    async fn open(&self) -> io::Result<Link> {
-        let stream = self.connect().await?;
-        let state = Arc::clone(&stream.state);
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        // Errors also reach the requests.
-        tokio::spawn(async move { connection.with_upgrades().await.ok() });
-        Ok(Link { sender, state, last_used: Instant::now(), thread: thread::current().id() })
+        connected
     }
 
     async fn send_http1(
-        self: &Arc<Self>,
-        request: ClientRequest,
+        &self,
+        request: &mut Request<RequestBody>,
         is_repeatable: bool,
         is_new: bool,
-    ) -> Result<Response<Incoming>, Box<SendError>> {
+    ) -> Result<Response<Download>, SendError> {
         let idle = if is_new { None } else { self.idle(if is_repeatable { KEPT } else { FRESH }) };
         let is_reused = idle.is_some();
         let mut link = match idle {
             Some(link) => link,
-            None => match Box::pin(self.open()).await {
-                Ok(link) => link,
-                Err(e) => return Err(unsent(request, e.to_string())),
-            },
+            None => Box::new(Link::new(Box::pin(self.connect()).await.map_err(|e| unsent(&e))?)),
         };
-        link.state.has_answer.store(false, Ordering::Relaxed);
-        link.state.may_repeat.store(is_repeatable && is_reused, Ordering::Relaxed);
-        match link.sender.try_send_request(*request).await {
-            Ok(response) => {
-                // A short response has already been read.
-                match link.sender.is_ready() {
-                    true => self.add_idle(link),
-                    false => drop(tokio::spawn(keep(Arc::downgrade(self), link))),
-                }
-                Ok(response)
-            }
-            Err(mut e) => {
-                let request = e.take_message().map(Box::new);
-                let has_answer = link.state.has_answer.load(Ordering::Relaxed);
-                let attempt = Attempt { is_sent: request.is_none(), is_reused, has_answer, is_repeatable };
-                Err(Box::new(SendError { request, attempt, cause: chain(e.error()) }))
-            }
-        }
+        link.stream.begin_request(is_repeatable && is_reused);
+        let response = link.send(request).await.map_err(|e| {
+            let attempt = Attempt { is_sent: true, is_reused, has_answer: link.stream.has_answer(), is_repeatable };
+            SendError { attempt, cause: e.to_string() }
+        })?;
+        let whole = if response.status() == StatusCode::SWITCHING_PROTOCOLS { None } else { link.whole_body() };
+        let Some(whole) = whole else { return Ok(response.map(|()| Download::Http1(link))) };
+        self.keep(link);
+        Ok(response.map(|()| Download::Whole(whole)))
     }
 
     /// Returns the HTTP/2 connection. If several requests open one at the same time, later requests use the last one.
@@ -283,54 +240,35 @@ impl Task {
         Ok((sender, false))
     }
 
-    async fn send_http2(&self, request: ClientRequest, is_repeatable: bool) -> Result<Response<Incoming>, Box<SendError>> {
-        let (mut sender, is_reused) = match self.shared().await {
-            Ok(shared) => shared,
-            Err(e) => return Err(unsent(request, e.to_string())),
+    async fn send_http2(
+        &self,
+        request: &mut Request<RequestBody>,
+        is_repeatable: bool,
+    ) -> Result<Response<Download>, SendError> {
+        let (mut sender, is_reused) = self.shared().await.map_err(|e| unsent(&e))?;
+        sender.ready().await.map_err(|e| unsent(&e))?;
+        let mut error = match sender.try_send_request(std::mem::take(request)).await {
+            Ok(response) => return Ok(response.map(Download::Http2)),
+            Err(error) => error,
         };
-        if let Err(e) = sender.ready().await {
-            return Err(unsent(request, chain(&e)));
-        }
-        sender.try_send_request(*request).await.map_err(|mut e| {
-            let request = e.take_message().map(Box::new);
-            // Whether the task has answered a single request is unknown, because the requests share the connection.
-            let attempt = Attempt { is_sent: request.is_none(), is_reused, has_answer: true, is_repeatable };
-            Box::new(SendError { request, attempt, cause: chain(e.error()) })
-        })
+        let returned = error.take_message();
+        // Whether the task has answered a single request is unknown, because the requests share the connection.
+        let attempt = Attempt { is_sent: returned.is_none(), is_reused, has_answer: true, is_repeatable };
+        *request = returned.unwrap_or_default();
+        Err(SendError { attempt, cause: chain(error.error()) })
     }
 }
 
 /// Returns the error of a request that never left this host.
-fn unsent(request: ClientRequest, cause: String) -> Box<SendError> {
+fn unsent(error: &dyn std::error::Error) -> SendError {
     let attempt = Attempt { is_sent: false, is_reused: false, has_answer: false, is_repeatable: false };
-    Box::new(SendError { request: Some(request), attempt, cause })
+    SendError { attempt, cause: chain(error) }
 }
 
 /// Formats an error with its causes. hyper names the cause only in the source.
 fn chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |e| e.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
-}
-
-/// Stores a connection for later requests as soon as the response has been read.
-async fn keep(task: Weak<Task>, mut link: Link) {
-    // Fails if the connection was closed or carries another protocol now.
-    if link.sender.ready().await.is_ok()
-        && let Some(task) = task.upgrade()
-    {
-        task.add_idle(link);
-    }
-}
-
-fn set_options(stream: &TcpStream) -> io::Result<()> {
-    let (idle, interval, count) = KEEPALIVE;
-    sockopt::set_tcp_nodelay(stream, true)?;
-    sockopt::set_socket_keepalive(stream, true)?;
-    sockopt::set_tcp_keepidle(stream, idle)?;
-    sockopt::set_tcp_keepintvl(stream, interval)?;
-    sockopt::set_tcp_keepcnt(stream, count)?;
-    sockopt::set_tcp_user_timeout(stream, UNACKNOWLEDGED)?;
-    Ok(())
 }
 
 /// Counts a request for a task until it is dropped.
@@ -342,96 +280,14 @@ impl BusyTask {
         task.busy.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(task))
     }
+
+    pub(crate) fn task(&self) -> &Task {
+        &self.0
+    }
 }
 
 impl Drop for BusyTask {
     fn drop(&mut self) {
         self.0.busy.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// Records whether the task has sent anything, and shortens the wait for a task that was removed.
-#[derive(Debug)]
-struct ObservedStream {
-    stream: TcpStream,
-    state: Arc<LinkState>,
-    /// Bytes that were written since the task has last sent any.
-    unanswered: usize,
-    /// Current timeout in ms for unacknowledged data.
-    timeout: u32,
-}
-
-impl ObservedStream {
-    /// Applies the timeouts for a task that was removed. The kernel checks them when it would repeat a packet the next time.
-    fn notice_removal(&mut self) -> io::Result<()> {
-        let state = &self.state;
-        if !state.is_removed.load(Ordering::SeqCst) {
-            return Ok(());
-        }
-        let timeout = if state.may_repeat.load(Ordering::Relaxed) && !state.has_answer.load(Ordering::Relaxed) {
-            UNACKNOWLEDGED_AFTER_REMOVAL
-        } else if self.unanswered <= MAX_UNANSWERED {
-            UNREPEATABLE_AFTER_REMOVAL
-        } else {
-            UNACKNOWLEDGED
-        };
-        if timeout != self.timeout {
-            self.timeout = timeout;
-            sockopt::set_tcp_user_timeout(&self.stream, timeout)?;
-            sockopt::set_tcp_keepintvl(&self.stream, KEEPALIVE_AFTER_REMOVAL)?;
-            sockopt::set_tcp_keepidle(&self.stream, KEEPALIVE_AFTER_REMOVAL)?;
-        }
-        Ok(())
-    }
-
-    /// Counts the bytes of a write.
-    fn count(&mut self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if let Poll::Ready(Ok(written)) = polled {
-            self.unanswered = self.unanswered.saturating_add(written);
-            self.notice_removal()?;
-        }
-        polled
-    }
-}
-
-impl AsyncRead for ObservedStream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        // One task of the runtime reads the connection for as long as it carries HTTP.
-        this.state.waker.get_or_init(|| cx.waker().clone());
-        this.notice_removal()?;
-        let before = buf.filled().len();
-        let polled = Pin::new(&mut this.stream).poll_read(cx, buf);
-        if buf.filled().len() > before {
-            this.state.has_answer.store(true, Ordering::Relaxed);
-            this.unanswered = 0;
-        }
-        polled
-    }
-}
-
-impl AsyncWrite for ObservedStream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        let polled = Pin::new(&mut this.stream).poll_write(cx, buf);
-        this.count(polled)
-    }
-
-    fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        let polled = crate::socket::poll_write_buffers(&mut this.stream, cx, bufs);
-        this.count(polled)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(cx)
     }
 }

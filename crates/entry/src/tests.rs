@@ -1,5 +1,6 @@
 //! Tests with real connections over loopback: clients, the entry and tasks.
 
+mod connections;
 mod harness;
 mod http2;
 mod process;

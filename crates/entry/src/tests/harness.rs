@@ -88,6 +88,12 @@ impl TestTask {
         Self { address, state }
     }
 
+    /// Returns a task whose connections the test serves itself.
+    pub(super) async fn manual() -> (Self, TcpListener) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        (Self { address: listener.local_addr().unwrap(), state: Arc::default() }, listener)
+    }
+
     /// Returns a task that refuses connections.
     pub(super) async fn refusing() -> Self {
         // The socket reserves the port, but does not listen.
@@ -162,7 +168,7 @@ async fn serve(name: &'static str, behaviour: Behaviour, mut stream: TcpStream, 
 }
 
 /// Reads the headers of a request. Returns false if the connection ends first.
-async fn read_head(stream: &mut TcpStream) -> bool {
+pub(super) async fn read_head(stream: &mut TcpStream) -> bool {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         match stream.read_u8().await {
