@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use skep_e2e::entry::store_certificate;
+use skep_e2e::entry::{losses, store_certificate};
 use skep_e2e::load::Load;
 use skep_e2e::testbed::{Testbed, binary};
 use skep_e2e::web::{KeptConnection, OwnCertificate, field};
@@ -147,6 +147,13 @@ fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
         let task = bed.containers("worker1").pop().expect("a task");
         let _ = bed.docker("worker1", &["stop", &task]).ok();
     });
+}
+
+/// Scenario H5 with all of its requests, followed by the loss of a host.
+#[test]
+fn hundred_thousand_requests_survive_updates_and_a_lost_host() {
+    needs!();
+    assert!(losses::measure(100_000), "requests have failed");
 }
 
 /// Configuration of a web server that understands only HTTP/2 without encryption.
