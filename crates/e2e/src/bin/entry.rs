@@ -11,7 +11,7 @@ fn main() -> ExitCode {
     }
     let is_good = match std::env::args().nth(1).as_deref() {
         Some("cost") => {
-            cost::measure(9, 15_000);
+            cost::measure(21, 15_000);
             true
         }
         Some("losses") => losses::measure(100_000),

@@ -113,6 +113,12 @@ fn request(bed: &Testbed, port: u16, options: &[&str], count: u32) -> Result<(),
     that(run.out.contains(&format!("status codes: {count} 2xx")), format!("{run:?}"))
 }
 
+/// Formats the median and the range.
+fn summary(mut values: Vec<f64>, digits: usize) -> String {
+    values.sort_by(f64::total_cmp);
+    format!("{:.digits$} ({:.digits$}–{:.digits$})", values[values.len() / 2], values[0], values[values.len() - 1])
+}
+
 /// Prints the times. The proxies take turns, so that other load on the machine affects them equally.
 ///
 /// # Panics
@@ -139,12 +145,12 @@ pub fn measure(rounds: u32, requests: u32) {
                 proxy.times.push((ticks(proxy.pid) - before) as f64 * TICK_MICROS / f64::from(requests));
             }
         }
-        let cells = proxies.each_mut().map(|proxy| {
-            let mut times = std::mem::take(&mut proxy.times);
-            times.sort_by(f64::total_cmp);
-            format!("{:.1} µs ({:.1}–{:.1})", times[times.len() / 2], times[0], times[times.len() - 1])
-        });
-        println!("| {protocol} | {} |", cells.join(" | "));
+        let times = proxies.each_mut().map(|proxy| std::mem::take(&mut proxy.times));
+        println!("| {protocol}, µs | {} |", times.clone().map(|times| summary(times, 1)).join(" | "));
+        // Both times of a ratio are from the same round, because the speed of the machine changes between rounds.
+        let [own, peers @ ..] = times;
+        let ratios = peers.map(|peer| summary(peer.iter().zip(&own).map(|(peer, own)| peer / own).collect(), 2));
+        println!("| … ratio | – | {} |", ratios.join(" | "));
     }
     println!("| Memory afterwards | {} |\n", proxies.map(|proxy| memory(proxy.pid)).join(" | "));
 }
