@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use skep_plan::{Dirty, Due, plan};
+use skep_plan::{Baseline, Dirty, Due, plan};
 use skep_state::{Op, Store, Transaction};
 use skep_types::control::StatusReport;
 use skep_types::load::LoadReadings;
@@ -225,7 +225,9 @@ pub(crate) fn run(options: &[&str]) -> Result<(), String> {
     };
     let scale = if smoke { 100 } else { 1 };
     println!("| What | Measured | Must be |\n|---|---|---|");
-    for (name, part) in [("million", million as fn(u64)), ("constrained", constrained), ("rolling", rolling)] {
+    for (name, part) in
+        [("million", million as fn(u64)), ("constrained", constrained), ("rolling", rolling), ("losses", losses)]
+    {
         if only.is_none_or(|o| o == name) {
             part(scale);
         }
@@ -318,6 +320,25 @@ fn rolling(scale: u64) {
         &format!("{:.2} s in {} plans", c.planning.as_secs_f64(), c.plans),
         "≤ 1 s",
     );
+}
+
+/// Simulates the loss of each node, as `skep swarm status` does.
+fn losses(scale: u64) {
+    let nodes = 100 / scale.min(10);
+    let mut cluster = Cluster::new(nodes);
+    cluster.create(1_000 / scale, 10, |_| {});
+    cluster.settle();
+    cluster.run_all();
+    let (store, now, begin) = (cluster.store.clone(), cluster.now, Instant::now());
+    let ids = &mut || cluster.id();
+    let baseline = Baseline::new(&store, now, ids);
+    let mut moved = 0;
+    for node in (1..=u128::from(nodes)).map(NodeId) {
+        let loss = [Op::NodeState { node, state: NodeState::Down, message: String::new() }];
+        moved += baseline.forecast(&loss, now, ids).map_or(0, |effects| effects.len());
+    }
+    let took = format!("{:.2} s", begin.elapsed().as_secs_f64());
+    row(&format!("forecast the loss of each of {nodes} nodes, which moves {moved} tasks"), &took, "≤ 2 s");
 }
 
 fn growth(nodes: u64, services: u64) {
