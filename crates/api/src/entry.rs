@@ -12,8 +12,8 @@ use skep_types::{IpNet, Secret, Time};
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::cluster::unexpected;
-use crate::error::Handled;
-use crate::schema::ENTRY;
+use crate::error::{ApiError, Handled};
+use crate::schema::{ENTRY, ENTRY_RENEW};
 
 fn shown(status: &EntryStatus) -> Value {
     let host = |host: &HostStatus| {
@@ -28,15 +28,21 @@ fn shown(status: &EntryStatus) -> Value {
         "ReadTraefik": status.reads_traefik, "DNSHook": status.has_dns_hook,
         "TrustedProxies": status.trusted_proxies.iter().map(IpNet::to_string).collect::<Vec<_>>(),
         "Hosts": status.hosts.iter().map(host).collect::<Vec<_>>(),
+        "NodeConstraints": status.constraints,
         "Nodes": status.nodes.iter().map(|node| json!({"Hostname": node.name, "Error": node.error})).collect::<Vec<_>>(),
     })
 }
 
-async fn request(app: &ApiState, request: EntryRequest) -> Handled {
+/// Sends a request to the managers.
+pub(crate) async fn call(app: &ApiState, request: EntryRequest) -> Handled<Box<EntryStatus>> {
     match app.cluster.call(ControlRequest::Entry(request)).await? {
-        ControlResponse::Entry(status) => Ok(Json(shown(&status)).into_response()),
+        ControlResponse::Entry(status) => Ok(status),
         other => Err(unexpected(&other)),
     }
+}
+
+async fn request(app: &ApiState, request: EntryRequest) -> Handled {
+    Ok(Json(shown(&*call(app, request).await?)).into_response())
 }
 
 pub(crate) async fn get(State(app): State<ApiState>) -> Handled {
@@ -47,6 +53,15 @@ pub(crate) async fn configure(State(app): State<ApiState>, body: JsonBody) -> Ha
     let mut fields = body.fields(&ENTRY)?;
     let (email, url, root) = (fields.option("Email")?, fields.option("CA")?, fields.option("Root")?);
     let (reads_traefik, dns_hook) = (fields.option("ReadTraefik")?, fields.option::<String>("DNSHook")?.map(Secret));
-    let trusted_proxies = fields.option("TrustedProxies")?;
-    request(&app, EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies }).await
+    let (trusted_proxies, nodes) = (fields.option("TrustedProxies")?, fields.option("NodeConstraints")?);
+    request(&app, EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies, nodes }).await
+}
+
+pub(crate) async fn renew(State(app): State<ApiState>, body: JsonBody) -> Handled {
+    let mut fields = body.fields(&ENTRY_RENEW)?;
+    let (is_all, hosts): (bool, Vec<String>) = (fields.get("All")?, fields.get("Hosts")?);
+    if is_all != hosts.is_empty() {
+        return Err(ApiError::invalid("renew certificates: set either Hosts or All"));
+    }
+    request(&app, EntryRequest::Renew(hosts)).await
 }

@@ -103,6 +103,7 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/alerts/test", post(alerts::test))
         .route("/skep/v1/entry", get(entry::get).post(entry::configure))
         .route("/skep/v1/entry/check", post(url_check::check))
+        .route("/skep/v1/entry/renew", post(entry::renew))
         .route("/skep/v1/entry/logs", get(entry_logs::logs))
         .route("/skep/v1/stacks/{name}/history", get(history::history))
         .route("/skep/v1/services/{id}/rebalance", post(services::rebalance))

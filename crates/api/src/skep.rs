@@ -3,7 +3,7 @@
 //! | Route | Body or parameters | Response |
 //! |---|---|---|
 //! | `GET /skep/v1/swarm/status` | | [`SwarmStatus`] as JSON |
-//! | `GET /skep/v1/swarm/failures` | | for each node, what the swarm would lose with it: `{Nodes: [{NodeID, Hostname, Problems: [{Text, Advice}]}], Unchecked}`. `Unchecked` is the number of nodes beyond the limit |
+//! | `GET /skep/v1/swarm/failures` | | for each node, what the swarm would lose with it: `{Nodes: [{NodeID, Hostname, Problems: [{Kind, Service, Text, Advice}]}], Unchecked}`. `Kind` is `quorum`, `entry`, `data`, `image` or `waits`. `Unchecked` is the number of nodes beyond the limit |
 //! | `GET /skep/v1/swarm/images` | `filters`: `reference`, `node` | images that no registry has, and those of services: `[{Names, Digest, Size, Nodes: [{Hostname, Ready}]}]`, with `Registry` or with `Builder: {Hostname, Time}` and `Copies: {Kept, Wanted}`. `Size` is null if no manager knows it |
 //! | `GET /skep/v1/swarm/backup` | | the backup |
 //! | `POST /skep/v1/swarm/restore` | the backup; `listen-addr`, `advertise-addr`; header `X-Skep-Unlock-Key` if it is encrypted | ID of this node as a JSON string |
@@ -12,9 +12,10 @@
 //! | `GET /skep/v1/alerts` | | `{Server, Format, Delay, DeliveredAt, Pending: {Time, Attempts, NextAttempt, Error}, Problems: [{Kind, ID, Text, Since, Reported, GoneSince}]}` |
 //! | `POST /skep/v1/alerts` | `{Url, Format, Delay}`: an empty address turns alerts off; missing fields keep their value | the same |
 //! | `POST /skep/v1/alerts/test` | | the same, after a test message was delivered |
-//! | `GET /skep/v1/entry` | | host names of services: `{CA, Email, CustomRoot, Error, Hosts: [{Host, Path, Service, Tasks, OwnCertificate, ExpiresAt, RenewsAt, Error, NextAttempt}], Nodes: [{Hostname, Error}]}`. `CA` is empty until the user has chosen a certificate authority |
-//! | `POST /skep/v1/entry` | `{Email, CA, Root}`: an empty `CA` stands for Let's Encrypt; missing fields keep their value | the same |
-//! | `POST /skep/v1/entry/check` | `{Url}`: an address of a service | its response on this node: `{Status, Problem, Error, Duration, DNSError}`, with the duration in milliseconds. `Problem` is `connection`, `certificate` or `protocol` if there is no status. `DNSError` says why DNS has no address for the host name |
+//! | `GET /skep/v1/entry` | | host names of services: `{CA, Email, CustomRoot, Error, Hosts: [{Host, Path, Service, Tasks, OwnCertificate, ExpiresAt, RenewsAt, Error, NextAttempt}], NodeConstraints, Nodes: [{Hostname, Error}]}`. `CA` is empty until the user has chosen a certificate authority |
+//! | `POST /skep/v1/entry` | `{Email, CA, Root, DNSHook, ReadTraefik, TrustedProxies, NodeConstraints}`: an empty `CA` stands for Let's Encrypt; the last two are texts with commas; missing fields keep their value | the same |
+//! | `POST /skep/v1/entry/renew` | `{Hosts}` or `{All: true}`: requests new certificates and keys | the same |
+//! | `POST /skep/v1/entry/check` | `{Url}`: an address of a service | its response on this node, or on a node with an entry: `{Status, Problem, Error, Duration, DNSError}`, with the duration in milliseconds. `Problem` is `connection`, `certificate` or `protocol` if there is no status. `DNSError` says why DNS has no address for the host name |
 //! | `GET /skep/v1/timeline` | as `GET /events` | all recorded events of the swarm as JSON lines, then new ones |
 //! | `POST /skep/v1/ui/links` | `{Role, Lifetime}`: `viewer` (default) or `admin`, nanoseconds (default: eight hours) | `{ID, Url, Fingerprint, Role, CreatedAt, ExpiresAt}` |
 //! | `GET /skep/v1/ui/sessions` | | `[{ID, Role, CreatedAt, ExpiresAt, OpenedAt, Address}]`; `OpenedAt` is null for links that were not opened |

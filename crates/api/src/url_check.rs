@@ -1,7 +1,6 @@
 //! `POST /skep/v1/entry/check`: requests an address of a service once, as a visitor would, and returns the status and the duration.
 //!
-//! The request always goes to this node, wherever DNS leads: the routing mesh and the entry answer on every node. So it cannot reach
-//! other servers.
+//! The request goes to this node, wherever DNS leads, or to another node if only that one has an entry. So it cannot reach other servers.
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -20,15 +19,17 @@ use rustls::crypto::ring::default_provider;
 use rustls::pki_types::ServerName;
 use skep_json::json;
 use skep_tls::AcceptAny;
+use skep_types::entry::{HTTP, HTTPS};
+use skep_types::site::EntryRequest;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
 use crate::schema::ENTRY_CHECK;
+use crate::{ApiState, entry};
 
 /// Time for a response. The user waits for it.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
@@ -112,11 +113,24 @@ impl Address {
     }
 }
 
+/// Returns another node that answers for the address, if this one has no entry.
+async fn other_entry(app: &ApiState, address: &Address, own: IpAddr) -> Option<IpAddr> {
+    if ![HTTP, HTTPS].contains(&address.port) || address.host.parse::<IpAddr>().is_ok() {
+        return None;
+    }
+    let status = entry::call(app, EntryRequest::Get).await.ok()?;
+    if status.constraints.is_empty() || status.nodes.iter().any(|node| node.addr.map(IpAddr::from) == Some(own)) {
+        return None;
+    }
+    status.nodes.iter().min_by_key(|node| !node.error.is_empty())?.addr.map(IpAddr::from)
+}
+
 pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let url: String = body.fields(&ENTRY_CHECK)?.get("Url")?;
     let address = Address::parse(&url).map_err(ApiError::invalid)?;
     let node = app.cluster.info().await.node_addr.parse::<IpAddr>();
     let node = node.map_err(|_| ApiError::invalid(format!("check {url}: this host is not in a swarm")))?;
+    let node = other_entry(&app, &address, node).await.unwrap_or(node);
     let begin = Instant::now();
     let request = async {
         let result = timeout(REQUEST_LIMIT, address.request(node)).await;

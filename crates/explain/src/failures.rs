@@ -1,6 +1,6 @@
 //! Describes the losses of the swarm if one of its nodes failed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_json::json;
@@ -26,17 +26,36 @@ pub struct NodeLoss {
 /// Something that would no longer work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LossProblem {
+    /// Word for programs: `quorum`, `entry`, `data`, `image` or `waits`.
+    pub kind: &'static str,
+    /// Name of the service. Empty if the problem concerns the swarm.
+    pub service: String,
     /// The problem in one sentence.
     pub text: String,
     /// A command that prevents it. May be empty.
     pub advice: String,
 }
 
+impl LossProblem {
+    fn new(kind: &'static str, service: &str, text: String) -> Self {
+        Self { kind, service: service.to_owned(), text, advice: String::new() }
+    }
+}
+
+/// Parts of the swarm that exist on a single node.
+#[derive(Debug, Default)]
+pub struct SoleNodes {
+    /// Host name of the only node with the image of a service, by the ID of the service.
+    pub images: BTreeMap<String, String>,
+    /// ID of the only node that accepts requests for host names.
+    pub entry: Option<String>,
+}
+
 impl NodeLoss {
     /// Returns the loss as a row of `GET /skep/v1/swarm/failures`.
     #[must_use]
     pub fn json(&self) -> Value {
-        let problem = |p: &LossProblem| json!({"Text": p.text, "Advice": p.advice});
+        let problem = |p: &LossProblem| json!({"Kind": p.kind, "Service": p.service, "Text": p.text, "Advice": p.advice});
         json!({"NodeID": self.node, "Hostname": self.hostname, "Problems": self.problems.iter().map(problem).collect::<Vec<_>>()})
     }
 }
@@ -44,14 +63,19 @@ impl NodeLoss {
 /// Returns the consequences for each node in `forecasts`, which contains the response of `POST /skep/v1/forecast` to the failure of a
 /// node, by the ID of the node. `nodes` and `services` are all nodes and services of the swarm.
 #[must_use]
-pub fn failures(nodes: &[Value], services: &[Value], forecasts: &BTreeMap<String, Value>) -> Vec<NodeLoss> {
+pub fn failures(nodes: &[Value], services: &[Value], forecasts: &BTreeMap<String, Value>, sole: &SoleNodes) -> Vec<NodeLoss> {
     let names = Names::new(services.iter().map(|s| (text(s, "/ID").to_owned(), text(s, "/Spec/Name").to_owned())), nodes);
     let loss = |node: &Value| {
         let id = text(node, "/ID");
         let forecast = forecasts.get(id)?;
         let hostname = text(node, "/Description/Hostname");
         let mut problems: Vec<LossProblem> = quorum(node, nodes).into_iter().collect();
+        if sole.entry.as_deref() == Some(id) && nodes.len() > 1 {
+            let text = "no host name answers: no other node accepts their requests".to_owned();
+            problems.push(LossProblem { advice: "skep entry ls".to_owned(), ..LossProblem::new("entry", "", text) });
+        }
         problems.extend(lost_data(forecast, hostname, &names));
+        problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), services, &names));
         Some(NodeLoss { node: id.to_owned(), hostname: hostname.to_owned(), problems })
     };
@@ -84,7 +108,7 @@ fn quorum(node: &Value, nodes: &[Value]) -> Option<LossProblem> {
         _ if spare.len() == missing => format!("skep node promote {}", spare.join(" ")),
         _ => "skep swarm join-token manager".to_owned(),
     };
-    Some(LossProblem { text: format!("the swarm can no longer be changed: {reason}"), advice })
+    Some(LossProblem { advice, ..LossProblem::new("quorum", "", format!("the swarm can no longer be changed: {reason}")) })
 }
 
 /// Returns the services that start on other nodes without their files.
@@ -95,11 +119,22 @@ fn lost_data(forecast: &Value, hostname: &str, names: &Names) -> Vec<LossProblem
             volumes.insert((names.service(text(row, "/Service")), volume), ());
         }
     }
-    let problem = |(service, volume): &(&str, &str)| LossProblem {
-        text: format!("{service} starts elsewhere without its data: volume {volume} is only on {hostname}"),
-        advice: String::new(),
+    let problem = |(service, volume): &(&str, &str)| {
+        let text = format!("{service} starts elsewhere without its data: volume {volume} is only on {hostname}");
+        LossProblem::new("data", service, text)
     };
     volumes.keys().map(problem).collect()
+}
+
+/// Returns the services whose tasks would move to nodes that cannot get the image.
+fn lost_images(forecast: &Value, hostname: &str, sole: &SoleNodes, names: &Names) -> Vec<LossProblem> {
+    let mut moved = BTreeSet::new();
+    moved.extend(forecast["Moves"].as_array().into_iter().flatten().map(|row| text(row, "/Service")));
+    let problem = |id| {
+        let service = names.service(id);
+        LossProblem::new("image", service, format!("{service} cannot start elsewhere: its image is only on {hostname}"))
+    };
+    moved.into_iter().filter(|id| sole.images.get(*id).is_some_and(|holder| holder == hostname)).map(problem).collect()
 }
 
 /// Returns the services of which tasks would wait for a node.
@@ -123,7 +158,7 @@ fn waiting(forecast: &Value, (node, hostname): (&str, &str), services: &[Value],
             None => format!(" ({count} tasks)"),
         };
         let text = format!("{}{tasks} waits: {}", names.service(id), other_nodes(reason, hostname));
-        LossProblem { text, advice: String::new() }
+        LossProblem::new("waits", names.service(id), text)
     };
     waiting.iter().map(problem).collect()
 }
@@ -158,7 +193,7 @@ mod tests {
 
     fn texts(nodes: &[Value], services: &[Value], forecast: &Value) -> Vec<String> {
         let forecasts = BTreeMap::from([("a".to_owned(), forecast.clone())]);
-        let losses = failures(nodes, services, &forecasts);
+        let losses = failures(nodes, services, &forecasts, &SoleNodes::default());
         assert_eq!(losses.len(), 1);
         losses[0].problems.iter().map(|p| format!("{} → {}", p.text, p.advice)).collect()
     }
@@ -211,6 +246,19 @@ mod tests {
                 "one waits: there is no other node → ",
             ]
         );
+    }
+
+    #[test]
+    fn only_image_and_only_entry_are_named() {
+        let nodes = [node("a", "worker", ""), node("b", "worker", "")];
+        let services = ["web", "api", "copied"].map(|name| json!({"ID": name, "Spec": {"Name": name}}));
+        let moves = ["web", "web", "api", "copied"].map(|name| json!({"Service": name, "From": "a", "To": "b"}));
+        let forecasts = BTreeMap::from([("a".to_owned(), json!({"Moves": moves.to_vec()})), ("b".to_owned(), json!({}))]);
+        let images = [("web", "a"), ("api", "b")].map(|(service, node)| (service.to_owned(), node.to_owned())).into();
+        let losses = failures(&nodes, &services, &forecasts, &SoleNodes { images, entry: Some("b".to_owned()) });
+        let texts = |loss: &NodeLoss| loss.problems.iter().map(|problem| problem.text.clone()).collect::<Vec<_>>();
+        assert_eq!(texts(&losses[0]), ["web cannot start elsewhere: its image is only on a"]);
+        assert_eq!(texts(&losses[1]), ["no host name answers: no other node accepts their requests"]);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use skep_json::json;
 use skep_units::date::{Moment, parse, span};
 
 pub use describe::{service, task};
-pub use failures::{LossProblem, NodeLoss, failures};
+pub use failures::{LossProblem, NodeLoss, SoleNodes, failures};
 pub use names::{Names, name};
 pub use problems::problems;
 pub use scale::scale_changes;

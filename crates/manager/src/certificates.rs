@@ -13,17 +13,18 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use skep_pki::ServerCertificate;
 use skep_plan::certificates::{self as plan, CheckError, Step};
-use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::control::{Code, ControlError, ControlResponse};
+use skep_state::{Op, Store};
+use skep_types::control::{ControlError, ControlResponse};
 use skep_types::entry::{ChallengeAnswer, FORMAT};
 use skep_types::file::{FileKind, FileSpec, StoredFile};
-use skep_types::object::{Cluster, Meta};
-use skep_types::site::{EntryRequest, Issuer, LETS_ENCRYPT, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
-use skep_types::{FileId, IpNet, Secret, Time, hosts};
+use skep_types::object::{Meta, Node};
+use skep_types::site::{EntryRequest, Issuer, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
+use skep_types::{FileId, Secret, Time};
 
 use crate::ca;
-use crate::control::{DecisionError, entry_status, needs_dns_hook, require_managers};
-use crate::error::{WriteError, invalid, rpc};
+use crate::control::{entry_status, needs_dns_hook, require_managers};
+use crate::dispatch::has_entry;
+use crate::error::WriteError;
 use crate::shared::Shared;
 
 /// Interval at which the leader looks for steps that are due, in addition to changes of the tables.
@@ -44,10 +45,6 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(180);
 const NODES_TIMEOUT: Duration = Duration::from_secs(5);
 /// Max nodes in a message about DNS.
 const MAX_NAMED: usize = 3;
-/// Max length of addresses, which every manager stores.
-const MAX_ADDRESS: usize = 2048;
-/// Max size of the root certificates for connections to the authority.
-const MAX_ROOT: usize = 64 << 10;
 
 /// Reason why a step at the authority has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,18 +140,24 @@ fn alternatives(all: &[String]) -> String {
 
 /// Says how to make a host name lead to the swarm.
 fn advice(store: &Store, name: &str, found: &Misdirected) -> String {
-    let addresses = |node: &skep_types::object::Node| -> Vec<IpAddr> {
+    let addresses = |node: &Node| -> Vec<IpAddr> {
         let six = node.description.ipv6.iter().flatten().map(|addr| IpAddr::from(*addr));
         node.addr.map(IpAddr::from).into_iter().chain(six).collect()
     };
-    let own: Vec<String> = store.nodes().filter_map(|node| node.addr).take(MAX_NAMED).map(|addr| addr.to_string()).collect();
+    let entries = store.nodes().filter(|node| has_entry(store, node));
+    let own: Vec<String> = entries.filter_map(|node| node.addr).take(MAX_NAMED).map(|addr| addr.to_string()).collect();
     let Some(given) = &found.addresses else {
         return format!("the leader cannot look up {name} ({}): check the name servers in its /etc/resolv.conf", found.reason);
     };
     if given.is_empty() {
         return format!("DNS has no address for {name}. Point it to {}", alternatives(&own));
     }
-    match store.nodes().find(|node| addresses(node).iter().any(|addr| given.contains(addr))) {
+    let named = store.nodes().filter(|node| addresses(node).iter().any(|addr| given.contains(addr)));
+    match named.min_by_key(|node| has_entry(store, node)) {
+        Some(node) if !has_entry(store, node) => {
+            let host = &node.description.hostname;
+            format!("DNS leads to {host}, which skep entry set --nodes does not select. Point it to {}", alternatives(&own))
+        }
         Some(node) => {
             let host = &node.description.hostname;
             format!("http://{name} does not answer from outside ({}): open TCP port 80 of {host}", found.reason)
@@ -448,85 +451,6 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     }
 }
 
-/// Applies new settings.
-fn configure(
-    old: Option<&Issuer>,
-    email: Option<String>,
-    url: Option<String>,
-    root: Option<String>,
-) -> Result<Issuer, ControlError> {
-    let mut new = old.cloned().unwrap_or_default();
-    // Other settings accept no terms of service.
-    let chooses_authority = email.is_some() || url.is_some() || root.is_some();
-    if let Some(email) = email {
-        let is_valid = email.split_once('@').is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
-            && email.len() <= MAX_ADDRESS
-            && !email.contains(|c: char| c.is_whitespace() || c.is_control() || matches!(c, ',' | '?' | ':'));
-        if !email.is_empty() && !is_valid {
-            return Err(invalid(format!("invalid email address {email:?}: use one such as admin@example.com")));
-        }
-        new.email = email;
-    }
-    if let Some(url) = url {
-        let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'));
-        if !url.is_empty()
-            && (!is_valid || url.len() > MAX_ADDRESS || url.contains(|c: char| c.is_whitespace() || c.is_control()))
-        {
-            return Err(invalid(format!("invalid address {url:?}: use that of an ACME directory, such as {LETS_ENCRYPT}")));
-        }
-        new.url = url;
-    }
-    if let Some(root) = root {
-        if root.len() > MAX_ROOT {
-            return Err(invalid(format!("the root certificates have more than {MAX_ROOT} bytes")));
-        }
-        if !root.is_empty() {
-            skep_pki::certificates(&root).map_err(|error| invalid(format!("root certificate of the authority: {error}")))?;
-        }
-        new.root = root;
-    }
-    if new.url.is_empty() && chooses_authority {
-        LETS_ENCRYPT.clone_into(&mut new.url);
-    }
-    Ok(new)
-}
-
-/// Reads the addresses of trusted proxies. An empty text stands for none.
-fn read_proxies(text: &str) -> Result<Vec<IpNet>, ControlError> {
-    if text.trim().is_empty() {
-        return Ok(Vec::new());
-    }
-    let wrong = |why| invalid(format!("invalid trusted proxies: {why}"));
-    let ranges = hosts::ranges(text).map_err(wrong)?;
-    match ranges.iter().find(|range| range.prefix == 0) {
-        Some(all) => Err(invalid(format!("{all} would trust every client: use the addresses of your proxies"))),
-        None => Ok(ranges),
-    }
-}
-
-/// Returns the transaction for new settings. Those that are `None` keep their value.
-fn change_settings(store: &Store, request: &EntryRequest, now: Time) -> Result<Transaction, DecisionError> {
-    let mut transaction = Transaction { time: now, ..Transaction::default() };
-    let EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies } = request else {
-        return Ok(transaction);
-    };
-    let is_for_authority = [email, url, root].into_iter().any(Option::is_some);
-    // Trusted proxies alone do not mean that the user accepts the terms of an authority.
-    if trusted_proxies.is_none() || is_for_authority || reads_traefik.is_some() || dns_hook.is_some() {
-        let old = store.issuer().map(|issuer| &**issuer);
-        let mut new = configure(old, email.clone(), url.clone(), root.clone())?;
-        settings::configure(&mut new, *reads_traefik, dns_hook.clone())?;
-        transaction.ops = plan::configured(old, new, store.sites().map(|site| &**site), now);
-    }
-    if let Some(text) = trusted_proxies {
-        let trusted_proxies = read_proxies(text)?;
-        let cluster = store.cluster().ok_or_else(|| rpc(Code::Internal, "the swarm is not set up yet"))?;
-        transaction.reads.push((ObjectKey::Cluster, cluster.meta.version));
-        transaction.ops.push(Op::PutCluster(Box::new(Cluster { trusted_proxies, ..Cluster::clone(cluster) })));
-    }
-    Ok(transaction)
-}
-
 /// Checks that each manager supports host names.
 pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
     require_managers(store, FORMAT, "host names of services")
@@ -537,7 +461,7 @@ pub(crate) async fn answer(shared: &Shared, request: EntryRequest) -> Result<Con
     require_support(&shared.store())?;
     if request != EntryRequest::Get {
         let _turn = shared.certifying.lock().await;
-        let change = |store: &Store| change_settings(store, &request, shared.clock.now()).map(|transaction| (transaction, ()));
+        let change = |store: &Store| settings::change(store, &request, shared.clock.now()).map(|transaction| (transaction, ()));
         shared.decide(change).await?;
     }
     Ok(ControlResponse::Entry(Box::new(entry_status(&shared.store(), shared.clock.now()))))

@@ -227,6 +227,7 @@ impl Manager {
             limited_tokens: Vec::new(),
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
+            entry_nodes: Vec::new(),
             tls: TlsInfo::default(),
         };
         // The first ingress network always supports IPv4 and IPv6, because there is no way to configure it at this

@@ -206,6 +206,7 @@ pub(crate) mod tests {
             limited_tokens: Vec::new(),
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
+            entry_nodes: Vec::new(),
             tls: TlsInfo::default(),
         }
     }

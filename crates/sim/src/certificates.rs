@@ -142,8 +142,15 @@ pub fn certificates_with_changing_leaders(seed: u64) -> Result<(), String> {
         let world = World::new(seed, size, Instant::now());
         form(&world, size).await?;
         let (email, url) = (Some("admin@example.com".to_owned()), Some("https://ca.sim/directory".to_owned()));
-        let settings =
-            EntryRequest::Configure { email, url, root: None, reads_traefik: None, dns_hook: None, trusted_proxies: None };
+        let settings = EntryRequest::Configure {
+            email,
+            url,
+            root: None,
+            reads_traefik: None,
+            dns_hook: None,
+            trusted_proxies: None,
+            nodes: None,
+        };
         call(&world, ControlRequest::Entry(settings)).await?;
         let create = async {
             for number in 0..NAMES {

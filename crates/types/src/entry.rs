@@ -8,6 +8,8 @@ use crate::{FileId, IpNet, ServiceId};
 
 /// Object format of managers that know host names of services; see [`crate::object::OBJECT_FORMAT`].
 pub const FORMAT: u32 = 9;
+/// Object format of managers that can select the nodes with an entry, and renew certificates on request.
+pub const SELECTION_FORMAT: u32 = 11;
 /// Port for requests without encryption.
 pub const HTTP: u16 = 80;
 /// Port for encrypted requests.

@@ -84,6 +84,9 @@ pub struct ImageTicket {
 /// An image of the swarm: one that no registry has, or one of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SwarmImage {
+    /// ID of the image. Empty if it is from a registry.
+    #[serde(default)]
+    pub id: String,
     /// Names with a tag, in short form: `api:1`. Without any, the image is known by its digest only.
     #[serde(default)]
     pub names: Vec<String>,

@@ -86,6 +86,9 @@ pub struct Cluster {
     /// number of ranges is limited.
     #[serde(default)]
     pub trusted_proxies: Vec<IpNet>,
+    /// Constraints that select the nodes with an entry. Only these get the private keys of host names. Empty for all nodes.
+    #[serde(default)]
+    pub entry_nodes: Vec<String>,
     /// Trusted root and issuer of certificates. Filled in for API responses, not stored.
     #[serde(default)]
     pub tls: TlsInfo,
@@ -218,7 +221,9 @@ pub struct NodeDescription {
 ///   certificates ([`crate::hosts`], [`crate::site`]), logs of their requests ([`crate::logs::LogTarget::Requests`]), and moves of
 ///   volumes ([`Service::volume_move`]), which the two nodes must support, too
 /// - 10: standbys of volumes ([`Service::standbys`]) and backups on other nodes ([`crate::backup::NODE`]), which their two nodes must support, too
-pub const OBJECT_FORMAT: u32 = 10;
+/// - 11: selected nodes for host names ([`Cluster::entry_nodes`]) and renewals on request ([`crate::site::Site::is_renewal_requested`]), which
+///   only managers need
+pub const OBJECT_FORMAT: u32 = 11;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

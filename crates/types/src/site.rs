@@ -1,10 +1,12 @@
 //! Certificates that the swarm requests for the host names of services. Their whole state is part of the tables, so a new leader
 //! continues an order instead of placing another one.
 
+use std::net::Ipv4Addr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::entry::ChallengeAnswer;
-use crate::{ClusterId, FileId, IpNet, Secret, Time};
+use crate::{ClusterId, FileId, IpNet, NodeId, Secret, Time};
 
 /// Directory of Let's Encrypt, which is used unless the user chooses another certificate authority.
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -119,6 +121,9 @@ pub struct Site {
     /// Time since which no service has the host name.
     #[serde(default)]
     pub unused_since: Option<Time>,
+    /// A user wants a new certificate and key before the time of the renewal.
+    #[serde(default)]
+    pub is_renewal_requested: bool,
 }
 
 /// Returns what all entries answer at a fixed path, so that the leader can check whether a host name leads to this swarm.
@@ -150,7 +155,12 @@ pub enum EntryRequest {
         /// Addresses and ranges of trusted proxies, separated by commas. An empty text stands for none.
         #[serde(default)]
         trusted_proxies: Option<String>,
+        /// Constraints that select the nodes with an entry, separated by commas. An empty text stands for all nodes.
+        #[serde(default)]
+        nodes: Option<String>,
     },
+    /// Replace the certificates and keys of these host names, or of all if the list is empty.
+    Renew(Vec<String>),
 }
 
 /// Settings and state of the host names, for users.
@@ -175,7 +185,10 @@ pub struct EntryStatus {
     pub trusted_proxies: Vec<IpNet>,
     /// Host names, sorted.
     pub hosts: Vec<HostStatus>,
-    /// All nodes.
+    /// Constraints that select the nodes with an entry. Empty for all nodes.
+    #[serde(default)]
+    pub constraints: Vec<String>,
+    /// The selected nodes.
     pub nodes: Vec<EntryNode>,
 }
 
@@ -207,6 +220,12 @@ pub struct HostStatus {
 pub struct EntryNode {
     /// Name of the node.
     pub name: String,
+    /// ID of the node.
+    #[serde(default)]
+    pub id: Option<NodeId>,
+    /// Address at which other nodes reach it.
+    #[serde(default)]
+    pub addr: Option<Ipv4Addr>,
     /// Reason why it does not accept requests for host names. Empty if it does.
     pub error: String,
 }

@@ -17,8 +17,10 @@ const SET: &str = "
     --ca-root pem-file Root certificate for the connection to this authority (\"\" for those that this host trusts)
     --dns-hook string Address of a server that changes DNS records, for certificates of wildcards (\"\" for none)
     --email string Address to which the authority may write (\"\" for none)
+    --nodes string Constraints for the nodes that accept requests and get the private keys (\"\" for all)
     --read-traefik bool Read Traefik's labels when services are created or updated
     --trusted-proxies string Addresses and ranges of proxies in front of the nodes, which describe their clients (\"\" for none)";
+const RENEW: &str = "--all bool Replace the certificates of all host names";
 const LS: &str = "--format string Output format: table or json (default table)";
 
 /// The command group.
@@ -49,7 +51,17 @@ pub(super) const GROUP: Command = Command::group(
             "entry set --dns-hook https://user:password@dns.internal:8080",
             "entry set --read-traefik",
             "entry set --trusted-proxies 192.0.2.7,10.0.0.0/8",
+            "entry set --nodes node.labels.edge==true",
         ]),
+        Command::new(
+            "renew",
+            "[OPTIONS] [HOST...]",
+            "Replace certificates and their private keys now",
+            Arity::Any,
+            &[RENEW],
+            |a, m| Box::pin(renew(a, m)),
+        )
+        .with_examples(&["entry renew app.example.com", "entry renew --all"]),
         Command::new(
             "logs",
             "[OPTIONS] [HOST]",
@@ -74,7 +86,13 @@ async fn call(app: &App, method: &str, body: Option<&Value>) -> Result<Value, Fa
 /// Returns the request for the flags that were given.
 fn request(matches: &Matches) -> Result<Value, Failure> {
     let mut body = json!({});
-    for (flag, field) in [("email", "Email"), ("ca", "CA"), ("dns-hook", "DNSHook"), ("trusted-proxies", "TrustedProxies")] {
+    for (flag, field) in [
+        ("email", "Email"),
+        ("ca", "CA"),
+        ("dns-hook", "DNSHook"),
+        ("nodes", "NodeConstraints"),
+        ("trusted-proxies", "TrustedProxies"),
+    ] {
         if let Some(text) = matches.text(flag) {
             body[field] = text.into();
         }
@@ -96,6 +114,39 @@ async fn set(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let status = call(app, "POST", Some(&request)).await?;
     print(&summary(&request, &status))?;
     Ok(0)
+}
+
+async fn renew(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let (is_all, hosts) = (matches.on("all"), matches.args());
+    if is_all != hosts.is_empty() {
+        return Err(Failure::new("renew certificates: give either host names or --all"));
+    }
+    let body = json!({"All": is_all, "Hosts": hosts.to_vec()});
+    let status = app.unversioned().call("POST", "/skep/v1/entry/renew", Some(&body)).await?;
+    print(&renewals(&status, hosts))?;
+    Ok(0)
+}
+
+/// Describes the effect of a renewal on the given host names, or on all.
+fn renewals(status: &Value, given: &[String]) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for host in list(status, "Hosts") {
+        let name = text(&host["Host"]);
+        if !given.is_empty() && !given.iter().any(|given| given.eq_ignore_ascii_case(name)) {
+            continue;
+        }
+        lines.push(match (host["OwnCertificate"] == true, host["ExpiresAt"].is_null()) {
+            (true, _) => format!("{name} keeps your own certificate: replace its secret yourself\n"),
+            (false, true) => format!("{name} has no certificate yet\n"),
+            (false, false) => format!("{name} gets a new certificate\n"),
+        });
+    }
+    if lines.is_empty() {
+        return "No service has a host name.\n".to_owned();
+    }
+    // A host name with several paths has one certificate.
+    lines.dedup();
+    lines.concat() + "skep entry ls shows the progress. The former certificates are not revoked.\n"
 }
 
 /// Describes what applies after a change.
@@ -125,6 +176,16 @@ fn summary(request: &Value, status: &Value) -> String {
         out += &match proxies.as_slice() {
             [] => "No proxy is trusted.\n".to_owned(),
             proxies => format!("Trusted proxies: {}\n", proxies.join(", ")),
+        };
+    }
+    if !request["NodeConstraints"].is_null() {
+        let nodes: Vec<&str> = list(status, "Nodes").iter().map(|node| text(&node["Hostname"])).collect();
+        out += &match list(status, "NodeConstraints") {
+            [] => "All nodes accept requests for host names.\n".to_owned(),
+            _ => format!(
+                "Nodes that accept requests for host names: {}\nTo replace private keys that other nodes had: skep entry renew --all\n",
+                nodes.join(", ")
+            ),
         };
     }
     out
@@ -220,6 +281,11 @@ fn table(status: &Value, now: i128) -> String {
         rows += &format!("{name}{path}\t{service}\t{tasks}\t{state}\t{ready} of {}\n", nodes.len());
     }
     let mut notes = problems(status, now);
+    let constraints: Vec<&str> = list(status, "NodeConstraints").iter().map(text).collect();
+    if !constraints.is_empty() {
+        let who = if nodes.is_empty() { "No node accepts requests: none has" } else { "Requests are accepted by nodes with" };
+        notes.push(format!("{who} {}", constraints.join(", ")));
+    }
     let failed = nodes.iter().filter(|node| !text(&node["Error"]).is_empty());
     notes.extend(failed.map(|node| format!("{}: {}", text(&node["Hostname"]), text(&node["Error"]))));
     let mut out = columns(&rows);
@@ -296,6 +362,19 @@ mod tests {
         assert!(lines[2].contains("waits: see below") && lines[3].contains("requested"), "{shown}");
         assert_eq!(lines[5], format!("b.example.com: {dns}. Next attempt in 4 minutes."));
         assert_eq!(lines[6], "n2: port 443 is in use by nginx (pid 812)");
+    }
+
+    #[test]
+    fn selected_nodes_and_renewals_are_described() {
+        let mut own = host("own.test", Some("1970-03-11T00:00:00Z"), None, "");
+        own["OwnCertificate"] = true.into();
+        let valid = host("a.test", Some("1970-03-11T00:00:00Z"), None, "");
+        let hosts = vec![valid.clone(), valid, host("new.test", None, None, ""), own];
+        let status = json!({"CA": "https://ca/dir", "Hosts": hosts, "NodeConstraints": ["node.role==manager"], "Nodes": []});
+        assert!(table(&status, 0).ends_with("No node accepts requests: none has node.role==manager\n"));
+        let all = renewals(&status, &[]);
+        assert!(all.starts_with("a.test gets a new certificate\nnew.test has no certificate yet\nown.test keeps"), "{all}");
+        assert!(renewals(&status, &["A.test".to_owned()]).starts_with("a.test gets a new certificate\nskep entry ls"));
     }
 
     #[test]

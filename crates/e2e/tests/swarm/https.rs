@@ -9,6 +9,7 @@ use skep_testkit::skip;
 
 use crate::authority::{Authority, curl};
 use crate::needs;
+use crate::requests::entries;
 
 const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
 
@@ -92,6 +93,53 @@ fn one_order_gives_https_on_all_hosts() {
     let log = std::fs::read_to_string(file("pebble.log")).expect("the log of the authority");
     assert_eq!(log.matches("orders in the db").count(), 1, "{log}");
     assert!(!skep(&["secret", "ls"]).ok().contains("app.test"), "users do not see the private key");
+}
+
+#[test]
+fn only_selected_nodes_accept_requests_and_keys_are_replaced_on_request() {
+    needs!();
+    let bed = Testbed::swarm(3, 1);
+    let Some(authority) = Authority::start(&bed, &bed.address("worker1")) else { return skip("needs pebble") };
+    bed.load_demo("web:1", "1.0");
+    let skep = |line: &str| bed.skep("manager", &line.split(' ').collect::<Vec<_>>());
+    let _ = skep("service create -d --name web --label skep.host=app.test --label skep.host.port=8000 web:1").ok();
+    authority.choose(&bed, &[]);
+    let root = authority.fetch_root();
+    let certificate = |host: &str| {
+        let address = format!("app.test:443:{}", bed.address(host));
+        let page = curl(&["-fo/dev/null", "-w%{certs}", "--cacert", &root, "--resolve", &address, "https://app.test"]);
+        that(page.code == 0, format!("{page:?}")).map(|()| page.out)
+    };
+    let await_entries = |expected: &[&str]| {
+        for host in ["manager", "worker1", "worker2"] {
+            wait(&format!("entries on {expected:?}"), || {
+                let state = (!entries(&bed, host).is_empty(), certificate(host).is_ok());
+                that(state == (expected.contains(&host), expected.contains(&host)), format!("{host}: {state:?}"))
+            });
+        }
+    };
+    await_entries(&["manager", "worker1", "worker2"]);
+
+    skep("entry set --nodes node.labels.edge==true").fails("no node matches node.labels.edge==true");
+    let _ = skep("node update --label-add edge=true worker1").ok();
+    assert!(skep("entry set --nodes node.labels.edge==true").ok().contains("host names: worker1\n"));
+    await_entries(&["worker1"]);
+    assert!(skep("swarm status").ok().contains("worker1   no host name answers"));
+    let check = serde_json::json!({"Url": "https://app.test"});
+    assert_eq!(bed.api("manager", "POST", "/skep/v1/entry/check", Some(&check)).expect("a result")["Status"], 200);
+    let _ = skep("node update --label-add edge=true worker2").ok();
+    await_entries(&["worker1", "worker2"]);
+    let _ = skep("node update --label-rm edge worker2").ok();
+    await_entries(&["worker1"]);
+
+    skep("entry renew").fails("give either host names or --all");
+    skep("entry renew other.test").fails("no service has this host name");
+    let former = certificate("worker1").expect("a certificate");
+    assert!(skep("entry renew --all").ok().starts_with("app.test gets a new certificate"));
+    wait("another certificate", || that(certificate("worker1")? != former, "the former one"));
+    assert!(skep("entry ls").ok().contains("valid, renews in"));
+    let _ = skep("entry set --nodes=").ok();
+    await_entries(&["manager", "worker1", "worker2"]);
 }
 
 /// Requests of an order as Pebble logs them. At the second and the third, the authority has an order that the leader has not stored.

@@ -6,8 +6,11 @@ use std::time::SystemTime;
 use skep_state::Transaction;
 use skep_types::NodeId;
 use skep_types::object::Node;
+use skep_types::site::LETS_ENCRYPT;
 use skep_types::spec::{Availability, Role};
+use skep_types::{IpNet, hosts};
 
+use super::settings::configure;
 use super::*;
 use crate::rotation::tests::cluster;
 
@@ -67,9 +70,16 @@ fn proxies_are_trusted_without_an_authority() {
     store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutCluster(Box::new(cluster()))])).unwrap();
     let change = |store: &Store, text: &str, email: Option<&str>| {
         let (email, trusted_proxies) = (email.map(str::to_owned), Some(text.to_owned()));
-        let request =
-            EntryRequest::Configure { email, url: None, root: None, reads_traefik: None, dns_hook: None, trusted_proxies };
-        change_settings(store, &request, Time(2)).map_err(ControlError::from)
+        let request = EntryRequest::Configure {
+            email,
+            url: None,
+            root: None,
+            reads_traefik: None,
+            dns_hook: None,
+            trusted_proxies,
+            nodes: None,
+        };
+        settings::change(store, &request, Time(2)).map_err(ControlError::from)
     };
     let trusted = |store: &Store| store.cluster().unwrap().trusted_proxies.iter().map(IpNet::to_string).collect::<Vec<_>>();
     store.apply(3, &change(&store, "192.0.2.7, 10.1.2.3/8,2001:db8::/32", None).unwrap()).unwrap();
@@ -86,6 +96,67 @@ fn proxies_are_trusted_without_an_authority() {
     }
     store.apply(4, &change(&store, "", Some("a@example.com")).unwrap()).unwrap();
     assert!(trusted(&store).is_empty() && store.issuer().is_some());
+}
+
+/// Applies a request, or returns the text of its error.
+fn apply(store: &mut Store, request: &EntryRequest) -> Result<(), String> {
+    let transaction = settings::change(store, request, Time(2)).map_err(|error| ControlError::from(error).message)?;
+    store.apply(store.applied() + 1, &transaction).unwrap();
+    Ok(())
+}
+
+#[test]
+fn selected_nodes_must_exist_and_are_named_in_advice() {
+    let mut store = store();
+    store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutCluster(Box::new(cluster()))])).unwrap();
+    let select = |text: &str| EntryRequest::Configure {
+        email: None,
+        url: None,
+        root: None,
+        reads_traefik: None,
+        dns_hook: None,
+        trusted_proxies: None,
+        nodes: Some(text.to_owned()),
+    };
+    for (text, expected) in [
+        ("node2", "An example is node.labels.edge==true"),
+        ("node.label.edge==true", "is not a field of nodes"),
+        ("node.hostname==node2,", "invalid constraint \"\""),
+        ("node.labels.edge==true", "no node matches node.labels.edge==true"),
+        (&"node.hostname!=a,".repeat(100), "more than 1024 bytes"),
+    ] {
+        let error = apply(&mut store, &select(text)).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    apply(&mut store, &select("node.hostname!=node1, node.labels.internal!=true")).unwrap();
+    assert!(store.issuer().is_none(), "the user has not accepted any terms");
+    assert_eq!(entry_status(&store, Time(2)).nodes.iter().map(|node| &node.name).collect::<Vec<_>>(), ["node2"]);
+    let found = Misdirected { addresses: Some(vec!["198.51.100.1".parse().unwrap()]), reason: String::new() };
+    let expected = "DNS leads to node1, which skep entry set --nodes does not select. Point it to 198.51.100.2";
+    assert_eq!(advice(&store, "app.test", &found), expected);
+    apply(&mut store, &select("")).unwrap();
+    assert_eq!(entry_status(&store, Time(2)).nodes.len(), 2);
+}
+
+#[test]
+fn only_certificates_of_the_swarm_are_renewed() {
+    let mut store = store();
+    let labels = [(hosts::HOST.to_owned(), "a.test,b.test,own.test".to_owned())].into();
+    let spec = skep_types::spec::ServiceSpec { name: "web".into(), labels, ..Default::default() };
+    let mut ops = vec![Op::PutService(Box::new(skep_types::object::Service::new(skep_types::ServiceId(1), spec, Time(1))))];
+    let certificate = Some(SiteCertificate { file: FileId(1), from: Time(0), until: Time(9), issuer: String::new() });
+    for name in ["a.test", "b.test"] {
+        ops.extend(put(Site { name: name.into(), certificate: certificate.clone(), ..Site::default() }));
+    }
+    store.apply(2, &Transaction::new(Time(1), vec![], ops)).unwrap();
+    let renew = |names: &[&str]| EntryRequest::Renew(names.iter().map(|name| (*name).to_owned()).collect());
+    let requested = |store: &Store| store.sites().filter(|site| site.is_renewal_requested).count();
+    assert!(apply(&mut store, &renew(&["a.test", "c.test"])).unwrap_err().contains("renew c.test: no service has"));
+    assert!(apply(&mut store, &renew(&["own.test"])).unwrap_err().contains("a certificate of your own"));
+    apply(&mut store, &renew(&["A.test"])).unwrap();
+    assert_eq!(requested(&store), 1);
+    apply(&mut store, &renew(&[])).unwrap();
+    assert_eq!(requested(&store), 2);
 }
 
 #[test]

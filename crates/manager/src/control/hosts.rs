@@ -18,7 +18,7 @@ use skep_types::{ServiceId, Time, htpasswd};
 
 use super::validate::require_managers;
 use crate::ca;
-use crate::dispatch::accepts_requests;
+use crate::dispatch::{accepts_requests, has_entry};
 use crate::error::invalid;
 
 /// Checks that each manager knows host names. Another one would not pass them on to the nodes when it leads.
@@ -165,9 +165,9 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
         hosts_of_services.push(host_status(store, name, service, options, now));
     }
     let issuer = store.issuer().map(|issuer| (**issuer).clone()).unwrap_or_default();
-    let nodes = store.nodes().map(|node| {
+    let nodes = store.nodes().filter(|node| has_entry(store, node)).map(|node| {
         let name = node.spec.name.clone().unwrap_or_else(|| node.description.hostname.clone());
-        EntryNode { name, error: node_error(node) }
+        EntryNode { name, id: Some(node.id), addr: node.addr, error: node_error(node) }
     });
     EntryStatus {
         has_root: !issuer.root.is_empty(),
@@ -178,6 +178,7 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
         error: issuer.error,
         trusted_proxies: store.cluster().map(|cluster| cluster.trusted_proxies.clone()).unwrap_or_default(),
         hosts: hosts_of_services,
+        constraints: store.cluster().map(|cluster| cluster.entry_nodes.clone()).unwrap_or_default(),
         nodes: nodes.collect(),
     }
 }
@@ -202,7 +203,7 @@ fn host_status(store: &Store, name: &HostPath, service: &Service, options: &Host
     } else if let Some(site) = store.site(&name.host) {
         if let Some(certificate) = &site.certificate {
             status.expires = Some(certificate.until);
-            status.renews = Some(certificates::renewal(&site.name, certificate));
+            status.renews = Some(if site.is_renewal_requested { now } else { certificates::renewal(&site.name, certificate) });
         }
         status.error.clone_from(&site.error);
         status.next_attempt = Some(site.next).filter(|next| !site.error.is_empty() && *next > now);

@@ -144,7 +144,11 @@ impl AgentView {
                 Change::Service { id, .. } => services.push(*id),
                 Change::Node { id, old, new } => {
                     nodes |= visible_fields(old.as_deref()) != visible_fields(new.as_deref());
-                    certificates |= *id == self.node;
+                    if *id == self.node {
+                        certificates = true;
+                        // Its labels may decide whether it has an entry.
+                        plane |= store.cluster().is_some_and(|cluster| !cluster.entry_nodes.is_empty());
+                    }
                 }
                 Change::Cluster { .. } => certificates = true,
                 Change::Network { .. } | Change::File { .. } | Change::Site { .. } => {}

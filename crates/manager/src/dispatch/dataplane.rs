@@ -147,6 +147,8 @@ impl Views {
             self.ingress = store.ingress().map(|n| SharedPart::new(ingress(store, n, &mut self.ports)));
         }
         let peers = self.peers.get_or_insert_with(|| store.nodes().filter_map(|n| peer(n)).collect()).without(node);
+        // Other nodes, including workers of an earlier release, do not need the private keys.
+        let has_entry = store.node(node).is_some_and(|n| n.description.form >= FORMAT && entry::has_entry(store, n));
         DataPlane {
             node: Some(node),
             addr: store.node(node).and_then(|n| n.addr),
@@ -162,8 +164,7 @@ impl Views {
             networks,
             ingress: self.ingress.clone(),
             attached,
-            // Workers of an earlier release have no entry, so they do not need the private keys.
-            entry: if store.node(node).is_some_and(|n| n.description.form >= FORMAT) { self.entries.view(store) } else { None },
+            entry: if has_entry { self.entries.view(store) } else { None },
         }
     }
 }

@@ -4,17 +4,23 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_plan::constraint::fits_all;
 use skep_state::{Change, Store};
 use skep_types::dataplane::{IngressBackend, SharedPart};
 use skep_types::entry::{ChallengeAnswer, EntryCertificate, EntryView, Route, Rules};
 use skep_types::file::FileKind;
 use skep_types::hosts::{self, HostOptions, HostRules};
-use skep_types::object::Service;
+use skep_types::object::{Node, Service};
 use skep_types::site::{Site, own_answer};
 use skep_types::spec::Labels;
 use skep_types::{FileId, NetworkId, ServiceId};
 
 use super::dataplane::{backends, counts_connections};
+
+/// True if a node is among those that accept requests for host names.
+pub(crate) fn has_entry(store: &Store, node: &Node) -> bool {
+    store.cluster().is_none_or(|cluster| fits_all(&cluster.entry_nodes, node))
+}
 
 /// The options among a service's labels on which its routes depend.
 fn host_labels(labels: &Labels) -> impl PartialEq + '_ {

@@ -12,6 +12,7 @@ mod session;
 
 pub(crate) use attach::attach;
 pub(crate) use dataplane::{DataPlanes, serves as accepts_requests};
+pub(crate) use entry::has_entry;
 pub(crate) use progress::NetworkProgress;
 pub(crate) use register::register;
 pub(crate) use secrets::MAX_SECRET_REQUESTS;

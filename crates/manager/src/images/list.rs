@@ -44,6 +44,7 @@ fn describe(store: &Store, id: &str, reports: &[(NodeId, &HeldImage)], needed: O
     let keepers = if needed.is_some() { copies::managers(store, id) } else { Vec::new() };
     let kept = keepers.iter().filter(|keeper| reports.iter().any(|(node, _)| node == *keeper)).count();
     SwarmImage {
+        id: id.to_owned(),
         names: names.into_iter().collect(),
         digest: digest.unwrap_or_default(),
         size: reports.iter().map(|(_, image)| image.size).find(|size| *size > 0),
@@ -68,6 +69,7 @@ fn of_registries(store: &Store) -> Vec<SwarmImage> {
         entry.1.extend(nodes_with_image(store, service.id, |spec| spec.container.image == *image));
     }
     let image = |((name, digest), (registry, nodes))| SwarmImage {
+        id: String::new(),
         names: vec![name],
         digest,
         size: None,
@@ -156,6 +158,7 @@ mod tests {
         images
             .take(&store, vec![(NodeId(4), vec![held(&["api:1", &by_digest], 5)]), (NodeId(3), vec![held(&[&by_digest], 0)])]);
         let expected = |nodes: &[(&str, bool)], copies| SwarmImage {
+            id: "one".to_owned(),
             names: vec!["api:1".to_owned()],
             digest: DIGEST.to_owned(),
             size: Some(7),

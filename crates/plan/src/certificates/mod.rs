@@ -26,7 +26,10 @@ use skep_types::hosts;
 use skep_types::object::Service;
 use skep_types::site::{Issuer, Site, SiteCertificate, USERS};
 
-pub use step::{CheckError, account_created, account_failed, answered, checked, configured, failed, issued, pending, placed};
+pub use step::{
+    CheckError, account_created, account_failed, answered, checked, configured, failed, issued, pending, placed,
+    renewal_requested,
+};
 
 /// Max orders per hour in the swarm. Let's Encrypt accepts 100, also from other swarms of the user.
 const MAX_ORDERS: usize = 20;
@@ -118,7 +121,7 @@ fn urgency(issuer: &Issuer, site: &Site, now: Time) -> Option<(u8, Time)> {
     if left < certificate.until.since(certificate.from) / 6 {
         return Some((0, certificate.until));
     }
-    let is_due = renewal(&site.name, certificate) <= now || certificate.issuer != issuer.url;
+    let is_due = renewal(&site.name, certificate) <= now || certificate.issuer != issuer.url || site.is_renewal_requested;
     is_due.then_some((2, certificate.until))
 }
 

@@ -66,7 +66,9 @@ pub fn checked(issuer: &Issuer, site: &Site, result: Result<(), CheckError>, now
             site.next = now.after(SECOND_CHECK);
             return (issuer, site);
         }
-        if site.ordered_at != Time(0) && now.since(site.ordered_at) < HOUR {
+        // The name has a certificate, so the authority has reached it although the check does not.
+        let is_requested = site.is_renewal_requested && site.failures == 0;
+        if site.ordered_at != Time(0) && now.since(site.ordered_at) < HOUR && !is_requested {
             site.next = now.after(RECHECK);
             return (issuer, site);
         }
@@ -144,6 +146,12 @@ pub fn issued(site: &Site, certificate: SiteCertificate) -> Site {
         unused_since: site.unused_since,
         ..Site::default()
     }
+}
+
+/// Records that a user wants a new certificate and key. The present ones stay until then, and the limits of orders apply.
+#[must_use]
+pub fn renewal_requested(site: &Site, now: Time) -> Site {
+    Site { is_renewal_requested: true, next: now, ..site.clone() }
 }
 
 /// Records the account at the authority.

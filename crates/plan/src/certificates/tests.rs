@@ -166,6 +166,35 @@ fn many_short_certificates_are_renewed_in_time_and_within_the_limit() {
 }
 
 #[test]
+fn requested_renewals_replace_each_certificate_once_and_within_the_limit() {
+    let mut world = World::new(50, 90 * DAY);
+    let pass_a_day = |world: &mut World| {
+        for _ in 0..48 {
+            world.act(&|_| Ok(()), &|_| Ok(()));
+            world.now = world.now.after(30 * MINUTE);
+        }
+    };
+    pass_a_day(&mut world);
+    let requested = world.now;
+    world.write(world.store.sites().map(|site| Op::PutSite(Box::new(renewal_requested(site, requested)))).collect());
+    pass_a_day(&mut world);
+    assert!(world.store.sites().all(|site| site.certificate.as_ref().is_some_and(|new| new.from >= requested)));
+    assert_eq!((world.orders.len(), world.most_orders_per_hour()), (100, MAX_ORDERS));
+}
+
+#[test]
+fn requested_renewal_is_tried_at_once_although_the_check_fails() {
+    let mut world = World::new(1, 90 * DAY);
+    world.act(&|_| Ok(()), &|_| Ok(()));
+    world.write(vec![Op::PutSite(Box::new(renewal_requested(world.site(&host(0)), world.now)))]);
+    for _ in 0..50 {
+        world.act(&|_| Err("no answer".to_owned()), &|_| Err("rejected".to_owned()));
+        assert_eq!(world.orders.len(), 2, "after a rejection, once an hour");
+        world.now = world.now.after(MINUTE);
+    }
+}
+
+#[test]
 fn dns_records_prove_wildcards_and_names_that_lead_elsewhere() {
     let (now, check) = (Time(1).after(DAY), || Err(CheckError::Misdirected("DNS gives 203.0.113.9".to_owned())));
     let without = Issuer { url: "https://ca/dir".into(), ..Issuer::default() };

@@ -73,6 +73,7 @@ impl Testbed {
             limited_tokens: Vec::new(),
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
+            entry_nodes: Vec::new(),
             tls: Default::default(),
             worker_token: String::new(),
             manager_token: String::new(),
