@@ -1,8 +1,10 @@
 //! `skep up`, from a Compose file to running services, previews, and what would be lost with each host.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
+use skep_e2e::load::Load;
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, that, wait};
 use skep_testkit::images;
@@ -59,19 +61,37 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     assert!(dry.code == 2 && dry.out.contains("+ service shop_web") && dry.out.contains("+ network shop_default"), "{dry:?}");
     assert_eq!(bed.api("manager", "GET", "/services", None), Ok(Value::Array(Vec::new())));
 
-    let first = up(&bed, &shop, &[]).ok();
-    assert!(first.contains("+ service shop_db    on manager\n"), "{first}");
+    // Only files that the Dockerfile copies are worth a warning.
+    write("web/.env", "PASSWORD=1");
+    let first = up(&bed, &shop, &[]);
+    assert!(first.err.contains("WARNING: if manager fails, shop_db waits: ") && !first.err.contains(".env"), "{first:?}");
+    let first = first.ok();
+    for output in [&first, &dry.out] {
+        assert!(output.contains("+ service shop_db    on manager\n"), "{output}");
+    }
     let address = format!("http://{}:8080", bed.address("manager"));
     assert!(first.contains(&format!("shop_web: {address}   200 in ")), "{first}");
     assert!(first.contains("For HTTPS, add the label skep.host with a host name to shop_web"), "{first}");
     assert_eq!(bed.running("manager", "shop_web").len(), 2);
 
     // A second run finds nothing to do. A changed file replaces only its service.
-    let again = up(&bed, &shop, &["--dry-run"]).ok();
-    assert!(again.contains("Stack shop is up to date"), "{again}");
-    let database = bed.running("manager", "shop_db");
+    let (web, database) = (bed.running("manager", "shop_web"), bed.running("manager", "shop_db"));
+    for options in [&["--dry-run"][..], &[]] {
+        let again = up(&bed, &shop, options).ok();
+        assert!(again.contains("Stack shop is up to date"), "{again}");
+    }
+    assert_eq!(bed.running("manager", "shop_web"), web);
     write("web/index.html", "goodbye ");
-    let changed = up(&bed, &shop, &[]).ok();
+    write("web/Dockerfile", &DOCKERFILE.replace("COPY index.html", "COPY ."));
+    let load = Load::start(&[bed.address("manager")], 8080, 2, Duration::from_millis(20));
+    let changed = up(&bed, &shop, &[]);
+    let tally = load.stop();
+    assert!(tally.answered > 0 && tally.failed == 0, "{:#?}", tally.failures);
+    assert!(
+        changed.err.contains("web/.env may become part of the image of web") && !changed.err.contains("fails"),
+        "{changed:?}"
+    );
+    let changed = changed.ok();
     assert!(changed.contains("~ service shop_web   image, 2 tasks are replaced"), "{changed}");
     assert_eq!(bed.running("manager", "shop_db"), database);
 

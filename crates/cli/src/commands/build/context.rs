@@ -10,6 +10,7 @@ use skep_dockerfile::{Graph, Ignore, NamedContext, is_git};
 
 use super::needed::NeededPaths;
 use super::options::QueryParameters;
+use super::private;
 use crate::app::Failure;
 use crate::output::human::cause;
 
@@ -266,6 +267,16 @@ impl ContextFiles {
 }
 
 impl ArchiveParts {
+    /// Returns the paths of files with passwords or private keys.
+    pub(super) fn private_files(&self) -> Vec<PathBuf> {
+        let mut all = Vec::new();
+        for files in self.folders.iter().filter_map(|folder| folder.from.as_ref()) {
+            let found = private::find(&files.directory, |path, is_directory| files.choose(path, is_directory));
+            all.extend(found.into_iter().map(|path| files.directory.join(path)));
+        }
+        all
+    }
+
     /// Writes the archive.
     pub(super) fn write(&self, out: impl Write) -> io::Result<()> {
         let mut out = BufWriter::new(out);

@@ -8,6 +8,7 @@ mod lint;
 mod needed;
 mod options;
 mod output;
+mod private;
 mod secret;
 mod view;
 
@@ -269,6 +270,15 @@ pub(super) async fn image(app: &App, words: &[String], inline: Option<&str>) -> 
     let words = [&["build".to_owned()], words].concat();
     let (_, matches) = super::parse(&words)?;
     BuildCommand::read(app, &matches, inline)?.complete().await
+}
+
+/// Returns the files with passwords or private keys that a build with these options would get. The build itself reports mistakes.
+pub(super) fn private_files(app: &App, words: &[String], inline: Option<&str>) -> Option<Vec<std::path::PathBuf>> {
+    let (_, matches) = super::parse(&[&["build".to_owned()], words].concat()).ok()?;
+    let build = BuildCommand::read(app, &matches, inline).ok()?;
+    let graph = build.dockerfile.as_ref()?.sketch(&build.request, &Known::new()).ok()?;
+    let (parts, _) = build.inputs.parts(&build.chosen, &build.request.contexts, Some(&graph)).ok()?;
+    Some(parts.private_files())
 }
 
 async fn build(app: &App, matches: &Matches) -> Result<u8, Failure> {

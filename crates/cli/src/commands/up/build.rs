@@ -11,7 +11,7 @@ use crate::commands::build;
 use crate::commands::image::send;
 use crate::grammar::Matches;
 use crate::output::human::{cause, short_id};
-use crate::output::print;
+use crate::output::{print, warn};
 
 /// Rejects options that contradict each other.
 pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
@@ -29,6 +29,9 @@ pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
 pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -> Result<Vec<String>, Failure> {
     if matches.on("no-build") || builds.is_empty() {
         return Ok(Vec::new());
+    }
+    for build in builds {
+        warn_about_private_files(app, build);
     }
     if matches.on("dry-run") {
         return sources::outdated(app, builds).await;
@@ -57,10 +60,22 @@ pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -
     Ok(Vec::new())
 }
 
+/// Returns the arguments of the command `build`.
+fn words(build: &ServiceBuild) -> Vec<String> {
+    [&build.options[..], std::slice::from_ref(&build.context)].concat()
+}
+
+/// Warns about secrets that would reach all nodes with the image.
+fn warn_about_private_files(app: &App, build: &ServiceBuild) {
+    for path in build::private_files(app, &words(build), build.dockerfile.as_deref()).unwrap_or_default() {
+        let (path, service) = (path.display(), &build.service);
+        warn(&format!("WARNING: {path} may become part of the image of {service}: add it to .dockerignore, and use a secret"));
+    }
+}
+
 /// Returns the ID of the image.
 async fn with_skep(app: &App, build: &ServiceBuild) -> Result<String, Failure> {
-    let words = [&build.options[..], std::slice::from_ref(&build.context)].concat();
-    build::image(app, &words, build.dockerfile.as_deref()).await
+    build::image(app, &words(build), build.dockerfile.as_deref()).await
 }
 
 /// Builds with Skep or Docker. Docker's daemon needs its own client, which has the same options.

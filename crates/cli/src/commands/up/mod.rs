@@ -5,6 +5,7 @@
 pub(super) mod address;
 mod build;
 mod files;
+mod losses;
 mod plan;
 mod preview;
 mod sources;
@@ -134,6 +135,7 @@ async fn deploy(app: &App, matches: &Matches, stack: &Stack, outdated: Vec<Strin
     }
     let client = app.client().await?;
     let before = address::services(client, &stack.name).await?;
+    let known_losses = if change.is_empty() { None } else { losses::read(app).await };
     let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: true };
     let mut awaited = if change.is_empty() { Vec::new() } else { apply(app, stack, options).await? };
     // An earlier command or attempt may have ended before its services ran.
@@ -143,6 +145,9 @@ async fn deploy(app: &App, matches: &Matches, stack: &Stack, outdated: Vec<Strin
     if !awaited.is_empty() {
         wait(app, &stack.name, awaited).await?;
         check_rollbacks(app, &stack.name, &before).await?;
+    }
+    if let Some(known) = known_losses {
+        losses::warn_about_new(app, stack, &known).await;
     }
     Ok(None)
 }
