@@ -9,6 +9,7 @@ mod clock;
 mod counters;
 mod device_filter;
 mod disk_writes;
+pub mod entry_filter;
 pub mod environment;
 pub mod host;
 pub mod leftovers;

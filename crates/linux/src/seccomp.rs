@@ -237,6 +237,19 @@ fn compile_for(arches: &[Arch], profile: &str, caps: &BTreeSet<String>) -> Resul
     Ok(program)
 }
 
+/// Applies a filter to the calling thread and to those that it starts later.
+#[allow(unsafe_code)]
+pub(crate) fn load(filter: &[Insn]) -> std::io::Result<()> {
+    let len = u16::try_from(filter.len()).map_err(std::io::Error::other)?;
+    // SAFETY: `Insn` has the layout of `sock_filter` (u16, u8, u8, u32, repr C). The program outlives the call, which
+    // copies it.
+    let rc = unsafe {
+        let program = libc::sock_fprog { len, filter: filter.as_ptr().cast_mut().cast() };
+        libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program)
+    };
+    if rc == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
+}
+
 /// Converts a profile to the form of the OCI configuration, for other runtimes.
 ///
 /// # Errors

@@ -17,7 +17,7 @@ use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, Exec
 use super::init;
 use super::late::LateMounts;
 use super::rootfs::make_dir_inside;
-use crate::seccomp::Insn;
+use crate::seccomp::{Insn, load};
 
 /// Restrictions of a process.
 #[derive(Debug, Clone)]
@@ -111,18 +111,6 @@ impl Workload {
         caps::set(None, CapSet::Effective, &keep).map_err(|e| format!("set effective capabilities: {e}"))?;
         caps::set(None, CapSet::Permitted, &keep).map_err(|e| format!("set permitted capabilities: {e}"))
     }
-}
-
-#[allow(unsafe_code)]
-fn load(filter: &[Insn]) -> std::io::Result<()> {
-    let len = u16::try_from(filter.len()).map_err(std::io::Error::other)?;
-    // SAFETY: `Insn` has the layout of `sock_filter` (u16, u8, u8, u32, repr C). The program outlives the call, which
-    // copies it.
-    let rc = unsafe {
-        let program = libc::sock_fprog { len, filter: filter.as_ptr().cast_mut().cast() };
-        libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program)
-    };
-    if rc == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
 /// Restores the signal state that programs expect. This process ignores SIGPIPE, as all Rust programs do.
