@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use skep_agent::SharedImages;
 use skep_engine_api::{Archive, Containers, Result, SwarmImages, TaskImages};
-use skep_image::{HostImages, ImageStore};
+use skep_image::{HostImages, ImageStore, UploadLimit};
 use skep_node::SwarmNode;
 use skep_types::NodeId;
 use skep_types::image::{HeldImage, ImageDocuments, ImageHolder, LayerRequest};
@@ -24,6 +24,7 @@ const CLEAN: Duration = Duration::from_secs(10 * 60);
 pub(crate) struct HostedImages {
     pub(crate) images: Arc<HostImages>,
     pub(crate) store: Arc<ImageStore>,
+    pub(crate) limit: Option<Arc<UploadLimit>>,
 }
 
 #[async_trait]
@@ -37,7 +38,11 @@ impl SharedImages for HostedImages {
     }
 
     async fn layer(&self, request: LayerRequest) -> Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
-        self.images.layer(request).await
+        let pieces = self.images.layer(request).await?;
+        Ok(match &self.limit {
+            Some(limit) => Arc::clone(limit).apply(pieces),
+            None => pieces,
+        })
     }
 }
 

@@ -321,7 +321,8 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     // An error means that the free space is unknown.
     runner
         .check_disk(move || statvfs(&data_root).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_SPACE));
-    runner.share_images(Arc::new(images::HostedImages { images: Arc::clone(&images), store: Arc::clone(&store) }));
+    let limit = config.image_upload_limit.map(skep_image::UploadLimit::new);
+    runner.share_images(Arc::new(images::HostedImages { images: Arc::clone(&images), store: Arc::clone(&store), limit }));
     let entry = Arc::new(entry::NodeEntry::new(&config.exec_root));
     runner.use_entry(Arc::clone(&entry) as _);
     if !SwarmNode::is_member(&config.swarm_dir()) {

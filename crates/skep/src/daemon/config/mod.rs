@@ -15,6 +15,7 @@ mod table;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 use serde_json::Value;
@@ -23,7 +24,7 @@ use skep_cli::app::DOCKER_VERSION;
 use skep_engine::net::NetConfig;
 use skep_engine::{ContainerDefaults, Runtimes};
 use skep_host_api::shim::OciRuntime;
-use skep_image::RegistryOptions;
+use skep_image::{RegistryOptions, UploadLimit};
 use skep_runner::NodeSettings;
 use skep_types::logdriver::DEFAULT as DEFAULT_LOG;
 use skep_types::spec::{GenericResource, Seccomp};
@@ -87,6 +88,8 @@ pub(crate) struct DaemonConfig {
     pub(crate) downloads: Option<usize>,
     /// Layers of an image that are uploaded at the same time. `None` means Docker's default.
     pub(crate) uploads: Option<usize>,
+    /// Bytes per second of all layers that go to other nodes. `None` means no limit.
+    pub(crate) image_upload_limit: Option<NonZeroU64>,
     /// Attempts to download a layer. `None` means Docker's default.
     pub(crate) attempts: Option<u32>,
     /// Time in seconds that a daemon which ends its containers waits for them. Negative: without limit.
@@ -248,6 +251,14 @@ fn directory(values: &Values, key: &str, default: &str) -> Result<PathBuf, Confi
     if path.is_absolute() { Ok(path) } else { Err(values.refuse(key, "the path must be absolute")) }
 }
 
+fn image_upload_limit(values: &Values) -> Result<Option<NonZeroU64>, ConfigError> {
+    let key = "image-upload-limit";
+    match values.number(key)? {
+        Some(rate) if rate < UploadLimit::MIN => Err(values.refuse(key, "use at least 1m bytes per second, or 0 for no limit")),
+        rate => Ok(rate.and_then(NonZeroU64::new)),
+    }
+}
+
 /// Checks the values and puts the configuration together.
 fn config(values: &Values, socket: &str) -> Result<DaemonConfig, ConfigError> {
     let mut notes = values.check_effects()?;
@@ -321,6 +332,7 @@ fn config(values: &Values, socket: &str) -> Result<DaemonConfig, ConfigError> {
         stop_timeout: containers::stop_timeout(values)?,
         downloads: values.number("max-concurrent-downloads")?,
         uploads: values.number("max-concurrent-uploads")?,
+        image_upload_limit: image_upload_limit(values)?,
         attempts: values.number("max-download-attempts")?,
         shutdown_timeout: containers::shutdown_timeout(values),
         build_rules: builds::rules(values)?,
@@ -339,6 +351,14 @@ mod tests {
         let mut values = flags::parse(&args)?.expect("not a call for help");
         add_file(&mut values, file.as_bytes())?;
         config(&values, "unix:///run/skep/docker.sock")
+    }
+
+    #[test]
+    fn limit_for_images_is_a_size_with_a_minimum() {
+        let limit = |file: &str| with(&[], file).map(|config| config.image_upload_limit.map(u64::from)).map_err(|e| e.0);
+        assert_eq!(limit(r#"{"image-upload-limit": "50m"}"#), Ok(Some(50 << 20)));
+        assert_eq!(limit(r#"{"image-upload-limit": 0}"#), Ok(None));
+        assert!(limit(r#"{"image-upload-limit": 50}"#).is_err_and(|error| error.contains("at least 1m")));
     }
 
     #[test]

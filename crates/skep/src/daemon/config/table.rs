@@ -174,6 +174,7 @@ pub(super) const SETTINGS: &[ConfigOption] = &[
     row("http-proxy", "http-proxy", Text, "", Works, "Proxy for outgoing HTTP requests"),
     row("https-proxy", "https-proxy", Text, "", Works, "Proxy for outgoing HTTPS requests"),
     row("icc", "icc", Switch, "true", Works, "Allow communication between containers on the default bridge"),
+    row("image-upload-limit", "image-upload-limit", Size, "0", Works, "Max bytes per second of images that go to other nodes, at least 1m; 0 for no limit"),
     row("init", "init", Switch, "false", Works, "Run an init process in containers that forwards signals and reaps processes"),
     row("init-path", "init-path", Text, "", Needless("the init process is built in"), "Path of the init binary"),
     row("insecure-registry", "insecure-registries", List, "", Works, "Registry to contact without TLS, HOST:PORT or a subnet"),
