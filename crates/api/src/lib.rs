@@ -164,6 +164,8 @@ pub trait SwarmBackend: ObjectSource {
     async fn renew(&self, token: &str, remote: &str) -> ApiResult<()>;
     /// Returns the number of objects in the swarm, if this host is a manager.
     async fn counts(&self) -> Option<SwarmCounts>;
+    /// Returns the numbers of this node's responses for host names.
+    async fn responses(&self) -> skep_types::metrics::ResponseCounts;
     /// Returns the timeline of the swarm after the transaction `after`, and the index of the last transaction that it contains. Fails if this
     /// host is not a manager.
     async fn timeline(&self, after: u64) -> ApiResult<(u64, Vec<Event>)>;

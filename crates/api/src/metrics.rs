@@ -41,6 +41,7 @@ async fn page(app: &ApiState, format: MetricsFormat) -> String {
         // Without them, the other metrics are still useful.
         Err(e) => tracing::warn!(error = %e, "metrics: the counters of the containers are missing"),
     }
+    page.responses(&app.cluster.responses().await);
     let swarm = app.cluster.info().await;
     let counts = app.cluster.counts().await;
     let help = "Whether this node is a manager or not";

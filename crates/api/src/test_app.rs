@@ -286,6 +286,7 @@ implement!(SwarmBackend {
     fn restore(RestoreRequest) -> ApiResult<NodeId>;
     fn renew(&str, &str) -> ApiResult<()>;
     fn counts() -> Option<SwarmCounts>;
+    fn responses() -> skep_types::metrics::ResponseCounts;
     fn timeline(u64) -> ApiResult<(u64, Vec<Event>)>;
     fn images() -> ApiResult<Vec<SwarmImage>>;
     fn call(ControlRequest) -> ApiResult<ControlResponse>;

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use skep_types::entry::EntryView;
 use skep_types::file::Bytes;
+use skep_types::metrics::ResponseCounts;
 use skep_types::{FileId, ServiceId};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
@@ -82,6 +83,9 @@ pub(crate) struct Status {
     /// Services without tasks for which requests wait.
     #[serde(default)]
     pub(crate) requested: Vec<ServiceId>,
+    /// Numbers of responses since the process started.
+    #[serde(default)]
+    pub(crate) responses: ResponseCounts,
 }
 
 /// Writes the first of these bytes, together with the sockets. Returns the number of written bytes.

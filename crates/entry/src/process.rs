@@ -20,6 +20,7 @@ use rustix::thread::{
     set_thread_res_gid, set_thread_res_uid,
 };
 use skep_types::entry::{HTTP, HTTPS};
+use skep_types::metrics::ResponseCounts;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -35,16 +36,19 @@ use crate::wake;
 const USER: u32 = 65_527;
 /// Max threads that serve clients. More bring little, and take processor time from the tasks.
 const MAX_THREADS: usize = 8;
+/// Interval at which the daemon gets changed numbers of responses. Prometheus usually reads them every 15 s or less often.
+const COUNTING: Duration = Duration::from_secs(2);
 
-/// Runs the process until the daemon stops it. Returns the exit code.
+/// Runs the process until the daemon stops it. Returns the exit code. `filter` restricts the system calls of the only thread, as soon as it
+/// needs no more than sockets.
 #[must_use]
-pub fn main(args: &[String]) -> i32 {
+pub fn main(args: &[String], filter: fn() -> io::Result<()>) -> i32 {
     // The first argument only shows to which daemon the process belongs.
     let [_exec_root, version] = args else {
         eprintln!("skep: this command is for internal use by the daemon");
         return 1;
     };
-    match run(version) {
+    match run(version, filter) {
         Ok(()) => 0,
         Err(e) => {
             eprintln!("skep entry: {e}");
@@ -53,7 +57,7 @@ pub fn main(args: &[String]) -> i32 {
     }
 }
 
-fn run(version: &str) -> io::Result<()> {
+fn run(version: &str, filter: fn() -> io::Result<()>) -> io::Result<()> {
     let listener = StdListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     listener.set_nonblocking(true)?;
     // Otherwise the socket would still listen after the process has closed it.
@@ -62,7 +66,11 @@ fn run(version: &str) -> io::Result<()> {
     let _ = setsid();
     raise_limits()?;
     drop_privileges().map_err(|e| io::Error::new(e.kind(), format!("drop the privileges of root: {e}")))?;
-    let threads = Threads::start(thread_count(std::thread::available_parallelism().map_or(2, std::num::NonZero::get)))?;
+    let cores = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
+    if let Err(e) = filter() {
+        eprintln!("skep entry: system calls are not restricted: {e}");
+    }
+    let threads = Threads::start(thread_count(cores))?;
     // This thread only accepts connections and commands.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -199,6 +207,7 @@ async fn report(
             is_stopping: server.is_closed(),
             requested: wanted.borrow_and_update().keys().copied().collect(),
             requests,
+            responses: server.serving.current().response_counts(),
         };
         let attached: Vec<BorrowedFd<'_>> = sockets.values().map(|socket| socket.as_fd()).filter(|_| is_new).collect();
         if control::send(stream, &status, &attached).await.is_err() {
@@ -212,6 +221,17 @@ async fn report(
             _ = ports.changed() => {}
             () = wake::next_report(&mut wanted, last) => {}
             () = server.serving.requests.more(position) => {}
+            () = more_responses(server, &status.responses) => {}
+        }
+    }
+}
+
+/// Waits until the numbers of responses differ from those that the daemon has.
+async fn more_responses(server: &Server, sent: &ResponseCounts) {
+    loop {
+        tokio::time::sleep(COUNTING).await;
+        if server.serving.current().response_counts() != *sent {
+            return;
         }
     }
 }

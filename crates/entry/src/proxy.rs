@@ -73,18 +73,12 @@ async fn route(
     let Some(site) = current.routes.find(&host, path) else {
         return text(StatusCode::NOT_FOUND, &format!("No service has the address {host}{}.", shown(path)));
     };
-    if let Some(refusal) = check_address(&site.rules, client.address) {
-        return refusal;
-    }
-    if !client.is_encrypted && site.redirects && current.certificates.find(&host).is_some() {
-        return redirect(&host, request.uri());
-    }
-    if let Some(page) = current.files.pause(&site.rules) {
-        return page;
-    }
-    let user = match sign_in(serving, current, site, client, &host, request.headers()).await {
+    let user = match admit(serving, current, site, client, &host, &request).await {
         Ok(user) => user,
-        Err(refusal) => return *refusal,
+        Err(refusal) => {
+            site.count(refusal.status());
+            return *refusal;
+        }
     };
     let origin = Origin {
         client: client.address,
@@ -97,7 +91,30 @@ async fn route(
     };
     // Only permitted requests start a service.
     let started = if site.has_tasks() { None } else { Box::pin(wake::started(serving, site, &host, path)).await };
-    forward(serving, started.as_ref().unwrap_or(site), connection, origin, request).await
+    let answer = forward(serving, started.as_ref().unwrap_or(site), connection, origin, request).await;
+    site.count(answer.status());
+    answer
+}
+
+/// Applies the rules of a service. Returns the user of the request, or the answer that it gets instead of that of a task.
+async fn admit(
+    serving: &Serving,
+    current: &Configuration,
+    site: &Site,
+    client: &RequestClient,
+    host: &str,
+    request: &Request<RequestBody>,
+) -> Result<Option<String>, Box<Answer>> {
+    if let Some(refusal) = check_address(&site.rules, client.address) {
+        return Err(Box::new(refusal));
+    }
+    if !client.is_encrypted && site.redirects && current.certificates.find(host).is_some() {
+        return Err(Box::new(redirect(host, request.uri())));
+    }
+    if let Some(page) = current.files.pause(&site.rules) {
+        return Err(Box::new(page));
+    }
+    sign_in(serving, current, site, client, host, request.headers()).await
 }
 
 /// Returns the user of the request if the service has users, or an answer for those without permission.

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use hyper::StatusCode;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use skep_types::entry::{BackendProtocol, EntryView, LoggedRequests, Route, Rules};
 use skep_types::file::Bytes;
+use skep_types::metrics::ResponseCounts;
 use skep_types::{FileId, IpNet, TaskId};
 use tokio::sync::watch;
 
@@ -31,9 +33,18 @@ pub(crate) struct Site {
     pub(crate) path: String,
     pub(crate) rules: Rules,
     tasks: Vec<Arc<Task>>,
+    responses: Arc<Responses>,
 }
 
+/// Numbers of a service's responses, by the first digit of their status.
+type Responses = [AtomicU64; 5];
+
 impl Site {
+    /// Counts a response. A status above 599 counts as an error of the server.
+    pub(crate) fn count(&self, status: StatusCode) {
+        self.responses[usize::from(status.as_u16() / 100).clamp(1, 5) - 1].fetch_add(1, Ordering::Relaxed);
+    }
+
     pub(crate) fn has_tasks(&self) -> bool {
         !self.tasks.is_empty()
     }
@@ -75,9 +86,19 @@ pub(crate) struct Configuration {
     pub(crate) trusted_proxies: Vec<IpNet>,
     /// At least one route logs all of its requests.
     pub(crate) logs_successes: bool,
+    /// Counters by the name of the service.
+    responses: BTreeMap<String, Arc<Responses>>,
 }
 
 impl Configuration {
+    pub(crate) fn response_counts(&self) -> ResponseCounts {
+        let mut counts = ResponseCounts::new();
+        for (service, responses) in &self.responses {
+            counts.insert(service.clone(), responses.each_ref().map(|count| count.load(Ordering::Relaxed)));
+        }
+        counts
+    }
+
     /// Returns the IDs of the files that have been loaded.
     pub(crate) fn file_ids(&self) -> Vec<FileId> {
         self.certificates.files().into_iter().chain(self.files.ids()).collect()
@@ -143,7 +164,7 @@ impl Serving {
         let mut known: BTreeMap<TaskKey, Arc<Task>> =
             former.routes.services().flat_map(|site| &site.tasks).map(|task| (task.key, Arc::clone(task))).collect();
         let mut used: BTreeMap<TaskKey, Arc<Task>> = BTreeMap::new();
-        let mut routes = RouteTable::default();
+        let (mut routes, mut counters) = (RouteTable::default(), BTreeMap::new());
         let (rule_files, mut errors) = RuleFiles::load(&view.routes, files, &former.files);
         for route in view.routes {
             let keys = route.backends.iter().map(|b| (SocketAddr::from((b.addr, route.port)), b.task, route.protocol));
@@ -152,15 +173,25 @@ impl Serving {
                 Arc::clone(task)
             };
             let tasks = keys.map(&mut task).collect();
-            let Route { host, path, protocol, redirects, rules, .. } = route;
-            routes.insert(host, path.clone(), Arc::new(Site { protocol, redirects, path, rules, tasks }));
+            let Route { host, path, service, protocol, redirects, rules, .. } = route;
+            let continued = |service: &String| former.responses.get(service).cloned().unwrap_or_default();
+            let responses = Arc::clone(counters.entry(service).or_insert_with_key(continued));
+            routes.insert(host, path.clone(), Arc::new(Site { protocol, redirects, path, rules, tasks, responses }));
         }
         let (certificates, unusable) = Certificates::load(&view.certificates, files, &former.certificates);
         errors.extend(unusable);
         let answers = view.answers.into_iter().map(|answer| (answer.token, answer.answer)).collect();
         let trusted_proxies = view.trusted_proxies;
         let logs_successes = routes.services().any(|site| site.rules.log == LoggedRequests::All);
-        let next = Configuration { routes, certificates, files: rule_files, answers, trusted_proxies, logs_successes };
+        let next = Configuration {
+            routes,
+            certificates,
+            files: rule_files,
+            answers,
+            trusted_proxies,
+            logs_successes,
+            responses: counters,
+        };
         self.current.store(Arc::new(next));
         self.changed.send_replace(true);
         known.values().for_each(|task| task.remove());

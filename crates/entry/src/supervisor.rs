@@ -24,6 +24,7 @@ use std::time::Duration;
 use skep_types::entry::EntryView;
 use skep_types::file::Bytes;
 use skep_types::host::{LogOptions, LogRecord};
+use skep_types::metrics::ResponseCounts;
 use skep_types::{FileId, ServiceId};
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -74,6 +75,7 @@ struct State {
     failure: String,
     ports: PortErrors,
     rejected: Vec<String>,
+    responses: ResponseCounts,
 }
 
 /// The process of the entry, as seen by the daemon. It continues when this value is dropped.
@@ -130,6 +132,12 @@ impl EntryProcess {
     #[must_use]
     pub fn requests(&self, host: &str, options: LogOptions) -> mpsc::Receiver<LogRecord> {
         Arc::clone(&self.requests).read(host.to_owned(), options)
+    }
+
+    /// Returns the numbers of responses, which are a few seconds old.
+    #[must_use]
+    pub fn responses(&self) -> ResponseCounts {
+        self.state.borrow().responses.clone()
     }
 
     /// Sets the configuration, and waits until it is in effect. `None` ends the process after its current requests. The
@@ -342,7 +350,13 @@ impl State {
         warn(self, &status);
         // A process that has just started reports 0.
         let applied = self.applied.max(status.applied);
-        *self = Self { applied, failure: String::new(), ports: status.ports, rejected: status.rejected };
+        *self = Self {
+            applied,
+            failure: String::new(),
+            ports: status.ports,
+            rejected: status.rejected,
+            responses: status.responses,
+        };
     }
 }
 

@@ -57,6 +57,24 @@ async fn routes_and_certificates_change_while_connections_stay() {
 }
 
 #[tokio::test]
+async fn responses_are_counted_for_as_long_as_their_service_exists() {
+    let task = TestTask::start("one", Behaviour::Echo).await;
+    let mut entry = Entry::start().await;
+    entry.route("a.test", "/", &[&task]);
+    let mut client = Client::plain(&entry).await;
+    client.send(get("http://a.test/")).await;
+    entry.route("b.test", "/", &[]);
+    for host in ["a.test", "b.test", "unknown.test"] {
+        client.send(get(&format!("http://{host}/"))).await;
+    }
+    entry.certificate(1, "a.test");
+    client.send(get("http://a.test/")).await;
+    assert_eq!(entry.server.serving.current().response_counts(), [("web".to_owned(), [0, 2, 1, 0, 1])].into());
+    entry.clear();
+    assert!(entry.server.serving.current().response_counts().is_empty());
+}
+
+#[tokio::test]
 async fn running_response_continues_after_its_task_was_removed() {
     let task = TestTask::start("one", Behaviour::Stream).await;
     let mut entry = Entry::start().await;

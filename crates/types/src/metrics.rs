@@ -48,6 +48,9 @@ pub struct EngineMeasurements {
     pub repairs: u64,
 }
 
+/// Responses of a node's entry since it started, by the name of the service: the numbers of those with a status from 100, 200, 300, 400 and 500.
+pub type ResponseCounts = BTreeMap<String, [u64; 5]>;
+
 /// Operations on a disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DiskCounters {

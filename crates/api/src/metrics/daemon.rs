@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_engine_api::{ContainerCount, HostInfo};
-use skep_types::metrics::{Durations, EngineMeasurements, ServiceCounts, SwarmCounts};
+use skep_types::metrics::{Durations, EngineMeasurements, ResponseCounts, ServiceCounts, SwarmCounts};
 
 use super::text::{MetricKind, MetricsPage};
 use crate::system::ENGINE_VERSION;
@@ -56,6 +56,20 @@ impl MetricsPage {
         self.single("engine_daemon_health_checks_failed_total", MetricKind::Counter, help, engine.failed_checks);
         let help = "Number of times that Skep restored its network state after another program had changed it";
         self.single("skep_mesh_drift_total", MetricKind::Counter, help, engine.repairs);
+    }
+
+    /// Adds the responses of this node's entry.
+    pub(super) fn responses(&mut self, responses: &ResponseCounts) {
+        if responses.is_empty() {
+            return;
+        }
+        let name = "skep_entry_requests_total";
+        self.metric(name, MetricKind::Counter, "Number of requests for host names that this node has answered");
+        for (service, counts) in responses {
+            for (code, count) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(counts) {
+                self.value(name, &[("service", service), ("code", code)], *count);
+            }
+        }
     }
 
     /// Adds what a manager knows about the swarm.

@@ -36,6 +36,22 @@ fn counters(page: &str) -> BTreeMap<String, f64> {
 }
 
 #[test]
+fn each_node_counts_its_requests_for_host_names() {
+    needs!();
+    let bed = Testbed::bare(1, &[format!("--metrics-addr=0.0.0.0:{PORT}")]);
+    bed.form(1);
+    bed.load_demo("web:1", "1.0");
+    let _ = bed.d("manager", "service create -d --name web --label skep.host=app.test --label skep.host.port=8000 web:1").ok();
+    let get = || web::KeptConnection::default().get(&bed.address("manager"), 80, "app.test");
+    wait("the page", get);
+    get().and_then(|_| get()).expect("two more pages");
+    wait("three requests", || {
+        let page = page(&bed, "manager")?;
+        that(page.contains("\nskep_entry_requests_total{service=\"web\",code=\"2xx\"} 3\n"), page)
+    });
+}
+
+#[test]
 fn load_of_services_is_shown_and_served_to_prometheus() {
     needs!();
     let Some(promtool) = program("promtool") else { return skep_testkit::skip("needs promtool") };

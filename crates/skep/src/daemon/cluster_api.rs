@@ -21,7 +21,7 @@ use skep_types::forecast::{ForecastRequest, TaskForecast};
 use skep_types::host::LogOptions;
 use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
-use skep_types::metrics::SwarmCounts;
+use skep_types::metrics::{ResponseCounts, SwarmCounts};
 use skep_types::page::PageRole;
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 use tokio::sync::broadcast::error::RecvError;
@@ -30,6 +30,7 @@ use tokio::sync::{broadcast, mpsc};
 use super::AnyError;
 use super::acme::Acme;
 use super::alerts::HttpAlerts;
+use super::entry::NodeEntry;
 use super::numbers::Numbers;
 use super::page;
 use super::reload::Live;
@@ -44,6 +45,7 @@ pub(crate) struct ClusterApi {
     engine: Arc<Engine>,
     live: Arc<Live>,
     images: Arc<ImageStore>,
+    entry: Arc<NodeEntry>,
 }
 
 impl ClusterApi {
@@ -53,6 +55,7 @@ impl ClusterApi {
         runner: Arc<TaskRunner>,
         engine: Arc<Engine>,
         images: Arc<ImageStore>,
+        entry: Arc<NodeEntry>,
     ) -> Result<Self, AnyError> {
         let interfaces = skep_linux::runtime::interface_addresses();
         let extensions = ManagerExtensions {
@@ -63,7 +66,7 @@ impl ClusterApi {
         };
         let node = SwarmNode::open_at(&live.get().swarm_dir(), runner, &interfaces, extensions).await?;
         skep_spawn::future(forward_events(node.events(), Arc::clone(&engine)));
-        Ok(Self { node, engine, live, images })
+        Ok(Self { node, engine, live, images, entry })
     }
 
     /// Sends this host's description to the managers if it has changed.
@@ -189,6 +192,10 @@ impl skep_api::SwarmBackend for ClusterApi {
 
     async fn counts(&self) -> Option<SwarmCounts> {
         self.node.counts()
+    }
+
+    async fn responses(&self) -> ResponseCounts {
+        self.entry.responses()
     }
 
     async fn timeline(&self, after: u64) -> ApiResult<(u64, Vec<Event>)> {

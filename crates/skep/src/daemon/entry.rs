@@ -10,6 +10,7 @@ use skep_entry::{EntryInput, EntryProcess, Launch};
 use skep_runner::{HostEntry, HostEntryInput};
 use skep_types::ServiceId;
 use skep_types::host::{LogOptions, LogRecord};
+use skep_types::metrics::ResponseCounts;
 use tokio::sync::mpsc;
 
 /// Release and commit of this program. After an upgrade, the daemon replaces the process of the former release.
@@ -26,6 +27,10 @@ pub(crate) struct NodeEntry(EntryProcess);
 impl NodeEntry {
     pub(crate) fn new(exec_root: &Path) -> Self {
         Self(EntryProcess::new(exec_root.join("entry"), VERSION.to_owned(), launch(exec_root)))
+    }
+
+    pub(crate) fn responses(&self) -> ResponseCounts {
+        self.0.responses()
     }
 
     /// Ends the process after its current requests. Returns when it accepts no more connections.
@@ -72,5 +77,5 @@ pub(crate) fn run(args: &[String]) -> ExitCode {
     if let Err(e) = skep_linux::share::separate_entry() {
         eprintln!("skep entry: the process shares the processor time of the daemon: {e}");
     }
-    ExitCode::from(u8::from(skep_entry::main(args) != 0))
+    ExitCode::from(u8::from(skep_entry::main(args, skep_linux::entry_filter::apply) != 0))
 }

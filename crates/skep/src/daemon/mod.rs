@@ -332,7 +332,9 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let moves = VolumeMoves::new(Arc::clone(&engine), Arc::clone(&images) as _, volumes::free_space);
     runner.move_volumes(Arc::new(volumes::HostedVolumes(Arc::clone(&moves))));
     skep_spawn::future(Arc::clone(&moves).expire());
-    let opened = ClusterApi::open(Arc::clone(&live), Arc::clone(&runner), Arc::clone(&engine), Arc::clone(&store)).await;
+    let opened =
+        ClusterApi::open(Arc::clone(&live), Arc::clone(&runner), Arc::clone(&engine), Arc::clone(&store), Arc::clone(&entry))
+            .await;
     let cluster = Arc::new(opened?);
     images.connect(Arc::new(images::NodeImages(cluster.node.clone())));
     moves.connect(Arc::new(volumes::NodeVolumes(cluster.node.clone())));
