@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use h2::RecvStream;
 use hyper::Request;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use skep_types::TaskId;
@@ -18,18 +19,30 @@ use crate::tasks::BusyTask;
 /// A request on its way to a task. It is boxed because each level of a future would contain another copy of it.
 pub(crate) type ClientRequest = Box<Request<RequestBody>>;
 
+/// The connection or stream from which the body of a request comes.
+#[derive(Debug)]
+enum Source {
+    Http1(Incoming),
+    /// With the number of remaining bytes, if it is known.
+    Http2(RecvStream, Option<u64>),
+}
+
 /// Body of a request for a task.
 #[derive(Debug, Default)]
 pub(crate) struct RequestBody {
     /// `None` if the body is empty.
-    body: Option<Incoming>,
+    body: Option<Source>,
     /// Dropped with the body, as soon as all of it has been sent.
     _end: Option<oneshot::Sender<Infallible>>,
 }
 
 impl RequestBody {
-    pub(crate) fn new(body: Incoming) -> Self {
-        Self { body: (!body.is_end_stream()).then_some(body), _end: None }
+    pub(crate) fn http1(body: Incoming) -> Self {
+        Self { body: (!body.is_end_stream()).then_some(Source::Http1(body)), _end: None }
+    }
+
+    pub(crate) fn http2(body: RecvStream, length: Option<u64>) -> Self {
+        Self { body: (length != Some(0)).then_some(Source::Http2(body, length)), _end: None }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -47,21 +60,37 @@ impl RequestBody {
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Box<dyn Error + Send + Sync>;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         match &mut self.get_mut().body {
-            Some(body) => Pin::new(body).poll_frame(cx),
             None => Poll::Ready(None),
+            Some(Source::Http1(body)) => Pin::new(body).poll_frame(cx).map_err(Into::into),
+            Some(Source::Http2(stream, left)) => {
+                let Some(data) = ready!(stream.poll_data(cx)).transpose()? else {
+                    return Poll::Ready(ready!(stream.poll_trailers(cx))?.map(|trailers| Ok(Frame::trailers(trailers))));
+                };
+                stream.flow_control().release_capacity(data.len())?;
+                *left = left.map(|left| left.saturating_sub(data.len() as u64));
+                Poll::Ready(Some(Ok(Frame::data(data))))
+            }
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.as_ref().is_none_or(Body::is_end_stream)
+        match &self.body {
+            None => true,
+            Some(Source::Http1(body)) => body.is_end_stream(),
+            Some(Source::Http2(stream, _)) => stream.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        match &self.body {
+            None => SizeHint::with_exact(0),
+            Some(Source::Http1(body)) => body.size_hint(),
+            Some(Source::Http2(_, left)) => left.map_or_else(SizeHint::new, SizeHint::with_exact),
+        }
     }
 }
 

@@ -19,6 +19,8 @@ use crate::timer::SpareTimer;
 /// Max time for the headers of a request. Browsers send them in one packet. Without this limit, a few slow clients could occupy
 /// all connections.
 pub(crate) const HEADERS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Max size of a request's headers in bytes. Browsers send up to 16 KiB of cookies, and most servers accept less than this.
+pub(crate) const MAX_HEADERS: usize = 64 << 10;
 /// Time without requests after which a connection is closed. Clients that send a request every minute keep their connection.
 const IDLE: Duration = Duration::from_secs(90);
 /// The same when the process ends. Clients that send requests all the time learn from a response that the connection ends.

@@ -5,7 +5,7 @@
 //! | [`EntryProcess`] | starts and configures the process, in the daemon |
 //! | `successor` | replaces the process after an upgrade |
 //! | [`main`] | the process itself, `skep entry run` |
-//! | `server`, `threads`, `client`, `timer` | connections of clients and their limits |
+//! | `server`, `http2`, `threads`, `client`, `socket`, `timer`, `wakers` | connections of clients and their limits |
 //! | `proxy`, `serving` | the answer to a request, from the current configuration |
 //! | `proxied`, `trusted` | clients behind trusted proxies |
 //! | `wake` | requests that start a service without tasks |
@@ -25,6 +25,7 @@ mod framing;
 mod headers;
 mod holder;
 mod http1;
+mod http2;
 mod passwords;
 mod ports;
 mod process;
@@ -36,6 +37,7 @@ mod routes;
 mod rules;
 mod server;
 mod serving;
+mod socket;
 mod sticky;
 mod successor;
 mod supervisor;
@@ -47,6 +49,7 @@ mod threads;
 mod timer;
 mod trusted;
 mod wake;
+mod wakers;
 
 pub use process::main;
 pub use supervisor::{EntryInput, EntryProcess, Launch};

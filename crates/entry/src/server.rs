@@ -2,14 +2,14 @@
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpStream as StdStream};
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Request;
 use hyper::body::Incoming;
-use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use rustls::ServerConfig;
 use rustls::crypto::ring::{Ticketer, default_provider};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -20,25 +20,19 @@ use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
 use crate::body::RequestBody;
-use crate::client::{CheckedStream, ClientConnection, HEADERS_TIMEOUT};
+use crate::client::{CheckedStream, ClientConnection, HEADERS_TIMEOUT, MAX_HEADERS};
 use crate::proxied::ProxiedStream;
-use crate::proxy::{self, Answer};
 use crate::serving::Serving;
+use crate::socket::{Keepalive, set_options};
 use crate::threads::Threads;
 use crate::trusted::is_in;
+use crate::{http2, proxy};
 
 /// Max connections of clients. Each needs up to 50 KiB, so all together stay below the memory of small servers. More clients wait
 /// in the kernel's queue.
 const MAX_CONNECTIONS: usize = 10_000;
-/// Max size of a request's headers in bytes. Browsers send up to 16 KiB of cookies, and most servers accept less than this.
-const MAX_HEADERS: usize = 64 << 10;
-/// Max requests at the same time on an HTTP/2 connection. The standard advises against less (RFC 9113, 6.5.2). More would let a
-/// single client start thousands of requests.
-const MAX_STREAMS: u32 = 100;
-/// Interval and timeout of the pings that detect lost HTTP/2 clients.
-const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(15));
-/// Time for the handshake of an HTTP/2 connection that was opened just before the server stops.
-const HTTP2_HANDSHAKE: Duration = Duration::from_secs(1);
+/// A lost client is noticed after 90 s, also during a silent WebSocket. Phones are often without a connection for some seconds.
+const KEEPALIVE: Keepalive = (Duration::from_secs(30), Duration::from_secs(10), 6);
 /// Delay after an error while accepting, for example because the process has too many open files.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// Time for current requests when the entry stops. Downloads of several minutes are common.
@@ -103,7 +97,7 @@ impl Server {
     async fn serve(self: Arc<Self>, stream: StdStream, client: SocketAddr, is_encrypted: bool, permit: OwnedSemaphorePermit) {
         let Ok(stream) = TcpStream::from_std(stream) else { return };
         // Fails only if the client is gone.
-        let _ = stream.set_nodelay(true);
+        let _ = set_options(&stream, KEEPALIVE);
         let is_trusted = is_in(&self.serving.current().trusted_proxies, client.ip());
         let opened = tokio::time::timeout(HEADERS_TIMEOUT, ProxiedStream::open(stream, is_trusted));
         // An error means that the client is gone, or that its proxy sends an invalid header.
@@ -115,89 +109,58 @@ impl Server {
         // An error means that the client is gone, or that there is no certificate for the name.
         let Ok(Ok(stream)) = tokio::time::timeout(HEADERS_TIMEOUT, self.tls.accept(stream)).await else { return };
         match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => self.serve_http2(stream, connection).await,
+            Some(b"h2") => {
+                let (serving, client) = (Arc::clone(&self.serving), Arc::clone(&connection));
+                // On the heap, so that connections with HTTP/1.1 need no memory for it.
+                Box::pin(http2::serve(stream, serving, client, self.last_moment(&connection, true))).await;
+            }
             _ => self.serve_http1(stream, connection).await,
         }
     }
 
-    /// Returns the function that answers the requests of a connection.
-    fn service(
-        &self,
-        client: &Arc<ClientConnection>,
-    ) -> impl Service<Request<Incoming>, Response = Answer, Error = Infallible, Future: Send> + use<> {
-        // Requests count their references here, where no other thread does.
-        let shared = Arc::new((Arc::clone(&self.serving), Arc::clone(client)));
-        service_fn(move |request: Request<Incoming>| {
-            let (shared, request) = (Arc::clone(&shared), Box::new(request.map(RequestBody::new)));
-            // hyper moves the future several times.
-            Box::pin(async move { Ok(proxy::answer(&shared.0, &shared.1, request).await) })
-        })
-    }
-
+    /// Runs a connection. Ends it after its current request when it has been idle for too long, or when the server stops.
     async fn serve_http1(
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         client: Arc<ClientConnection>,
     ) {
         let stream = TokioIo::new(CheckedStream::new(stream, Arc::clone(&client)));
-        let service = self.service(&client);
+        // Requests count their references here, where no other thread does.
+        let shared = Arc::new((Arc::clone(&self.serving), Arc::clone(&client)));
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (shared, request) = (Arc::clone(&shared), Box::new(request.map(RequestBody::http1)));
+            // hyper moves the future several times.
+            Box::pin(async move { Ok::<_, Infallible>(proxy::answer(&shared.0, &shared.1, request).await) })
+        });
         let mut builder = hyper::server::conn::http1::Builder::new();
         // `CheckedStream` has its own time limit, which does not include the pauses between requests.
         builder.header_read_timeout(None::<Duration>).max_header_size(MAX_HEADERS);
-        let served = builder.serve_connection(stream, service).with_upgrades();
-        self.watch(served, &client, false, |served| served.graceful_shutdown()).await;
-    }
-
-    async fn serve_http2(
-        self: Arc<Self>,
-        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        client: Arc<ClientConnection>,
-    ) {
-        let service = self.service(&client);
-        let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-        builder.timer(TokioTimer::new()).keep_alive_interval(PING.0).keep_alive_timeout(PING.1);
-        builder.max_concurrent_streams(MAX_STREAMS).max_header_list_size(u32::try_from(MAX_HEADERS).unwrap_or(u32::MAX));
-        let served = builder.serve_connection(TokioIo::new(stream), service);
-        self.watch(served, &client, true, |served| served.graceful_shutdown()).await;
-    }
-
-    /// Runs a connection. Ends it after its current requests when it has been idle for too long, or when the server stops.
-    async fn watch<C: Future>(
-        self: &Arc<Self>,
-        served: C,
-        client: &Arc<ClientConnection>,
-        is_http2: bool,
-        end: impl Fn(Pin<&mut C>),
-    ) {
-        let mut served = pin!(served);
-        let (server, client) = (Arc::clone(self), Arc::clone(client));
+        let mut served = pin!(builder.serve_connection(stream, service).with_upgrades());
         // As a task of its own, it is not polled for each request. It ends with the set.
         let mut last_moment = JoinSet::new();
-        last_moment.spawn(async move { server.last_moment(&client, is_http2).await });
-        tokio::select! {
+        last_moment.spawn(async move { self.last_moment(&client, false).await });
+        let limit = tokio::select! {
             biased;
-            _ = last_moment.join_next() => {}
+            limit = last_moment.join_next() => limit.and_then(Result::ok).unwrap_or_default(),
             // Errors are those of the client.
             _ = served.as_mut() => return,
-        }
-        end(served.as_mut());
-        let limit = if *self.is_stopping.borrow() { STOP_LIMIT } else { HEADERS_TIMEOUT };
+        };
+        served.as_mut().graceful_shutdown();
         let _ = tokio::time::timeout(limit, served).await;
     }
 
-    /// Returns when a connection must end. If the server stops, an active client learns about it before, so that no request gets lost.
-    async fn last_moment(&self, client: &ClientConnection, is_http2: bool) {
-        let mut stopping = self.is_stopping.subscribe();
+    /// Waits until a connection must end, and returns the time for its current requests. If the server stops, an active client learns about
+    /// it before, so that no request gets lost. HTTP/2 has a message for this.
+    async fn last_moment(&self, client: &ClientConnection, is_http2: bool) -> Duration {
         tokio::select! {
-            () = client.idle() => return,
-            () = is_set(&mut stopping) => {}
+            () = client.idle() => return HEADERS_TIMEOUT,
+            () = self.stopping() => {}
         }
-        if is_http2 {
-            // The protocol has a message for this, which needs a complete handshake.
-            return tokio::time::sleep(HTTP2_HANDSHAKE).await;
+        if !is_http2 {
+            client.end_soon();
+            client.idle().await;
         }
-        client.end_soon();
-        client.idle().await;
+        STOP_LIMIT
     }
 
     /// Closes old connections to tasks from time to time.

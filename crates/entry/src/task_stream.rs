@@ -13,11 +13,12 @@ use rustix::net::{Shutdown, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
+use crate::socket::{Keepalive, set_options};
+
 /// Timeout for connecting. The kernel repeats a lost packet after one second, so this includes one repetition.
 const CONNECT: Duration = Duration::from_millis(2500);
-/// Time after which a silent connection is tested, and the interval and number of the tests. A node that is lost is noticed after
-/// 30 s, also while a response is awaited.
-pub(crate) const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(15), Duration::from_secs(5), 3);
+/// A node that is lost is noticed after 30 s, also while a response is awaited.
+pub(crate) const KEEPALIVE: Keepalive = (Duration::from_secs(15), Duration::from_secs(5), 3);
 /// Timeout in ms for data that the task's host does not acknowledge.
 const UNACKNOWLEDGED: u32 = 30_000;
 /// The same for a request that can be repeated, after its task was removed. The host of a stopping task acknowledges at once. If the task
@@ -96,12 +97,7 @@ impl TaskStream {
     pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "no answer to the connection request");
         let stream = tokio::time::timeout(CONNECT, TcpStream::connect(address)).await.map_err(late)??;
-        let (idle, interval, count) = KEEPALIVE;
-        sockopt::set_tcp_nodelay(&stream, true)?;
-        sockopt::set_socket_keepalive(&stream, true)?;
-        sockopt::set_tcp_keepidle(&stream, idle)?;
-        sockopt::set_tcp_keepintvl(&stream, interval)?;
-        sockopt::set_tcp_keepcnt(&stream, count)?;
+        set_options(&stream, KEEPALIVE)?;
         sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED)?;
         Ok(Self(Arc::new(Socket {
             stream,

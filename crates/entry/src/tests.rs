@@ -3,6 +3,7 @@
 mod connections;
 mod harness;
 mod http2;
+mod multiplexing;
 mod process;
 mod proxies;
 mod rules;

@@ -165,3 +165,18 @@ async fn wrong_port_is_explained() {
     let answer = read_until(&mut between.client, "Check the labels skep.host.port and skep.host.protocol.").await;
     assert!(answer.starts_with("HTTP/1.1 502 "), "{answer}");
 }
+
+#[tokio::test]
+async fn kernel_probes_the_connection_of_a_silent_client() {
+    let mut between = Between::start().await;
+    let _task = between.on_new_connection(GET).await;
+    let ports = [between.client.peer_addr(), between.client.local_addr()].map(|at| format!(":{:04X}", at.unwrap().port()));
+    // The table changes while it is read, so a line can be missing.
+    let timer = (0..100).find_map(|_| {
+        let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let mut sockets = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let of_entry = sockets.find(|fields| fields[1].ends_with(&ports[0]) && fields[2].ends_with(&ports[1]))?;
+        Some(of_entry[5].to_owned())
+    });
+    assert!(timer.as_ref().is_some_and(|timer| timer.starts_with("02:")), "no timer for keepalive: {timer:?}");
+}
