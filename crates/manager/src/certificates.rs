@@ -15,7 +15,7 @@ use skep_pki::ServerCertificate;
 use skep_plan::certificates::{self as plan, CheckError, Step};
 use skep_state::{Op, Store};
 use skep_types::control::{ControlError, ControlResponse};
-use skep_types::entry::{ChallengeAnswer, FORMAT};
+use skep_types::entry::{ChallengeAnswer, FORMAT, SELECTION_FORMAT};
 use skep_types::file::{FileKind, FileSpec, StoredFile};
 use skep_types::object::{Meta, Node};
 use skep_types::site::{EntryRequest, Issuer, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
@@ -451,14 +451,19 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     }
 }
 
-/// Checks that each manager supports host names.
-pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "host names of services")
+/// Checks that each manager supports a request. A leader of an earlier release would ignore unknown settings.
+pub(crate) fn require_support(store: &Store, request: &EntryRequest) -> Result<(), ControlError> {
+    let (format, what) = match request {
+        EntryRequest::Configure { nodes: Some(_), .. } => (SELECTION_FORMAT, "selected nodes for host names"),
+        EntryRequest::Renew(_) => (SELECTION_FORMAT, "renewals on request"),
+        EntryRequest::Get | EntryRequest::Configure { .. } => (FORMAT, "host names of services"),
+    };
+    require_managers(store, format, what)
 }
 
 /// Answers a request on the leader.
 pub(crate) async fn answer(shared: &Shared, request: EntryRequest) -> Result<ControlResponse, ControlError> {
-    require_support(&shared.store())?;
+    require_support(&shared.store(), &request)?;
     if request != EntryRequest::Get {
         let _turn = shared.certifying.lock().await;
         let change = |store: &Store| settings::change(store, &request, shared.clock.now()).map(|transaction| (transaction, ()));

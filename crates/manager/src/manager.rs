@@ -355,8 +355,8 @@ impl Manager {
         if matches!(request, ControlRequest::Alerts(_)) {
             crate::alerts::require_support(&self.shared.store())?;
         }
-        if matches!(request, ControlRequest::Entry(_)) {
-            crate::certificates::require_support(&self.shared.store())?;
+        if let ControlRequest::Entry(request) = &request {
+            crate::certificates::require_support(&self.shared.store(), request)?;
         }
         crate::control::require_options(&self.shared.store(), &request)?;
         let call = crate::client::call(&self.shared.store(), request, client, &self.shared.hostname());

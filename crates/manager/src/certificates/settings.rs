@@ -6,12 +6,11 @@ use skep_plan::certificates as plan;
 use skep_plan::constraint::{Constraint, fits_all};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError};
-use skep_types::entry::SELECTION_FORMAT;
 use skep_types::object::Cluster;
 use skep_types::site::{EntryRequest, Issuer, LETS_ENCRYPT};
 use skep_types::{IpNet, Secret, Time, hosts};
 
-use crate::control::{DecisionError, require_managers};
+use crate::control::DecisionError;
 use crate::error::{invalid, rpc};
 
 /// Max length of addresses, which every manager stores.
@@ -56,7 +55,6 @@ pub(super) fn change(store: &Store, request: &EntryRequest, now: Time) -> Result
 
 /// Returns the operations that request new certificates for these host names, or for all if there is none.
 fn renew(store: &Store, names: &[String], now: Time) -> Result<Vec<Op>, ControlError> {
-    require_managers(store, SELECTION_FORMAT, "renewals on request")?;
     let names: BTreeSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
     for name in &names {
         if !store.hosts().any(|(used, _)| used.host == *name) {
@@ -77,7 +75,6 @@ fn read_constraints(store: &Store, text: &str) -> Result<Vec<String>, ControlErr
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }
-    require_managers(store, SELECTION_FORMAT, "selected nodes for host names")?;
     if text.len() > MAX_CONSTRAINTS {
         return Err(invalid(format!("the constraints have more than {MAX_CONSTRAINTS} bytes: give the nodes a label")));
     }

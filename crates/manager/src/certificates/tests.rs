@@ -105,19 +105,23 @@ fn apply(store: &mut Store, request: &EntryRequest) -> Result<(), String> {
     Ok(())
 }
 
-#[test]
-fn selected_nodes_must_exist_and_are_named_in_advice() {
-    let mut store = store();
-    store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutCluster(Box::new(cluster()))])).unwrap();
-    let select = |text: &str| EntryRequest::Configure {
+fn select(constraints: &str) -> EntryRequest {
+    let nodes = Some(constraints.to_owned());
+    EntryRequest::Configure {
         email: None,
         url: None,
         root: None,
         reads_traefik: None,
         dns_hook: None,
         trusted_proxies: None,
-        nodes: Some(text.to_owned()),
-    };
+        nodes,
+    }
+}
+
+#[test]
+fn selected_nodes_must_exist_and_are_named_in_advice() {
+    let mut store = store();
+    store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutCluster(Box::new(cluster()))])).unwrap();
     for (text, expected) in [
         ("node2", "An example is node.labels.edge==true"),
         ("node.label.edge==true", "is not a field of nodes"),
@@ -136,6 +140,18 @@ fn selected_nodes_must_exist_and_are_named_in_advice() {
     assert_eq!(advice(&store, "app.test", &found), expected);
     apply(&mut store, &select("")).unwrap();
     assert_eq!(entry_status(&store, Time(2)).nodes.len(), 2);
+}
+
+#[test]
+fn manager_of_an_earlier_release_prevents_only_the_new_requests() {
+    let mut store = store();
+    let mut old = Node::clone(store.node(NodeId(2)).unwrap());
+    (old.description.form, old.description.engine_version) = (SELECTION_FORMAT - 1, "0.1.0".into());
+    store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(old))])).unwrap();
+    assert_eq!(require_support(&store, &EntryRequest::Get), Ok(()));
+    for request in [select("node.role==manager"), EntryRequest::Renew(Vec::new())] {
+        assert!(require_support(&store, &request).unwrap_err().message.contains("node2"), "{request:?}");
+    }
 }
 
 #[test]
