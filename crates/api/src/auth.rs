@@ -6,6 +6,7 @@ use axum::http::HeaderMap;
 use axum::http::header::USER_AGENT;
 use skep_engine_api::{decode_auth, decode_auths};
 use skep_types::host::RegistryAuth;
+use skep_units::InsertAll;
 
 /// Returns the raw header, or `None` if it is missing or empty.
 pub(crate) fn header(headers: &HeaderMap) -> Option<String> {
@@ -30,7 +31,7 @@ pub(crate) fn of_registries(headers: &HeaderMap) -> BTreeMap<String, RegistryAut
     decode_auths(text)
         .into_iter()
         .map(|(key, auth)| (registry(&key).to_owned(), RegistryAuth { client: client.clone(), ..auth }))
-        .collect()
+        .insert_all()
 }
 
 /// Returns the registry to which credentials belong. Clients store those for Docker Hub under an old address.

@@ -13,6 +13,7 @@ use skep_types::host::{Addressing, LocalNetworkInfo};
 use skep_types::net::Subnet;
 use skep_types::spec::{FurtherSubnet, Labels, NetworkSpec, NodeLocalDriver};
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, wireguard};
+use skep_units::InsertAll;
 
 use crate::ApiState;
 use crate::body::JsonBody;
@@ -248,7 +249,7 @@ fn add_subnet(spec: &mut NetworkSpec, subnet: Subnet) -> Handled<()> {
                 subnet: Ipv4Net::new(addr, net.prefix),
                 gateway: gateway.and_then(four),
                 ip_range: range.and_then(|range| Some(Ipv4Net::new(four(range.addr)?, range.prefix))),
-                auxiliary: auxiliary.into_iter().filter_map(|(name, addr)| Some((name, four(addr)?))).collect(),
+                auxiliary: auxiliary.into_iter().filter_map(|(name, addr)| Some((name, four(addr)?))).insert_all(),
             };
             if spec.subnet.is_some() {
                 spec.more_subnets.push(new);
@@ -264,7 +265,7 @@ fn add_subnet(spec: &mut NetworkSpec, subnet: Subnet) -> Handled<()> {
             spec.subnet6 = Some(Ipv6Net::new(addr, net.prefix));
             spec.gateway6 = gateway.and_then(six);
             spec.ip_range6 = range.and_then(|range| Some(Ipv6Net::new(six(range.addr)?, range.prefix)));
-            spec.auxiliary6 = auxiliary.into_iter().filter_map(|(name, addr)| Some((name, six(addr)?))).collect();
+            spec.auxiliary6 = auxiliary.into_iter().filter_map(|(name, addr)| Some((name, six(addr)?))).insert_all();
         }
     }
     Ok(())

@@ -10,6 +10,7 @@ use skep_types::dataplane::{DataPlane, OverlayView};
 use skep_types::net::Subnet;
 use skep_types::object::Network;
 use skep_types::{IpNet, Ipv4Net, NodeId};
+use skep_units::InsertAll;
 
 use crate::create_json::automatic_mac;
 
@@ -35,7 +36,7 @@ pub(crate) fn status(subnets: &[Subnet], used: &BTreeSet<IpAddr>) -> Value {
         let own = (!is_pair).then_some(net.network().addr);
         let broadcast = (!is_pair && net.addr.is_ipv4()).then(|| net.last());
         let reserved = own.into_iter().chain(broadcast).chain(subnet.gateway).chain(subnet.auxiliary.values().copied());
-        let taken: BTreeSet<IpAddr> = reserved.chain(used.iter().copied()).filter(|addr| net.contains(*addr)).collect();
+        let taken: BTreeSet<IpAddr> = reserved.chain(used.iter().copied()).filter(|addr| net.contains(*addr)).insert_all();
         let range = subnet.range.unwrap_or(net);
         let in_range = taken.iter().filter(|addr| range.contains(**addr)).count() as u64;
         let left = match count(&range) {
@@ -52,7 +53,7 @@ pub(crate) fn status(subnets: &[Subnet], used: &BTreeSet<IpAddr>) -> Value {
 pub(crate) fn add_swarm(out: &mut Value, network: &Network, plane: &DataPlane, verbose: bool) {
     let Some((own, address)) = plane.node.zip(plane.addr) else { return };
     let others = plane.peers.iter().map(|peer| (peer.node, peer.addr));
-    let nodes: BTreeMap<NodeId, Ipv4Addr> = others.chain([(own, address)]).collect();
+    let nodes: BTreeMap<NodeId, Ipv4Addr> = others.chain([(own, address)]).insert_all();
     let mut members: BTreeSet<NodeId> = BTreeSet::new();
     if network.spec.ingress {
         members.extend(nodes.keys());

@@ -14,6 +14,7 @@ use skep_types::Time;
 use skep_types::container::{ContainerInfo, VolumeInfo};
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::volume::is_on_disk;
+use skep_units::InsertAll;
 use tokio::time::{Instant, timeout_at};
 
 use crate::body::JsonBody;
@@ -100,7 +101,7 @@ pub(crate) async fn choose(State(app): State<ApiState>, Path(volume): Path<Strin
 fn row(volume: &VolumeInfo, containers: &[ContainerInfo], size: Option<u64>) -> Value {
     let uses = |c: &&ContainerInfo| c.mounts.iter().any(|m| m.kind == "volume" && m.name == volume.name);
     let users: Vec<&ContainerInfo> = containers.iter().filter(uses).collect();
-    let services: BTreeSet<&String> = users.iter().filter_map(|c| c.config.labels.get(SERVICE)).collect();
+    let services: BTreeSet<&String> = users.iter().filter_map(|c| c.config.labels.get(SERVICE)).insert_all();
     json!({
         "Name": volume.name, "Driver": volume.driver(), "Size": size, "Services": services,
         "InUse": users.iter().any(|c| c.pid != 0),

@@ -13,7 +13,7 @@ use skep_types::object::{Node, Service, Task, TaskState};
 use skep_types::spec::ServiceMode;
 use skep_types::watch::SwarmObjects;
 use skep_types::{ServiceId, TaskId, Time};
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use crate::ApiState;
 use crate::cluster::unexpected;
@@ -104,8 +104,8 @@ fn sum(
 
 /// Returns the load of all services, the busiest first. `loads` are the readings at the leader's time `now`.
 fn by_load(objects: &SwarmObjects, loads: Vec<(TaskId, TaskLoad)>, now: Time) -> Vec<ServiceLoad> {
-    let loads: BTreeMap<_, _> = loads.into_iter().filter(|(_, load)| now.since(load.at) <= MAX_AGE).collect();
-    let nodes = objects.nodes.iter().map(|node| (node.id, &**node)).collect();
+    let loads: BTreeMap<_, _> = loads.into_iter().filter(|(_, load)| now.since(load.at) <= MAX_AGE).insert_all();
+    let nodes = objects.nodes.iter().map(|node| (node.id, &**node)).insert_all();
     let mut tasks: BTreeMap<ServiceId, Vec<&Task>> = BTreeMap::new();
     for listed in &objects.tasks {
         let task = &*listed.task;

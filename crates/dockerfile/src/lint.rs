@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use crate::fault::{Fault, Warning};
 
@@ -191,7 +191,7 @@ impl Lint {
         let fails = self.settings.fails;
         let findings = self.into_findings();
         if fails && let Some(first) = findings.first() {
-            let rules: BTreeSet<&str> = findings.iter().map(|finding| finding.rule).collect();
+            let rules: BTreeSet<&str> = findings.iter().map(|finding| finding.rule).insert_all();
             let rules: Vec<&str> = rules.into_iter().collect();
             return Err(Fault::new(format!("lint violation found for rules: {}", rules.join(", "))).at(first.lines));
         }

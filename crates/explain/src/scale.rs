@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_units::date::{Moment, parse, span, split};
-use skep_units::duration;
+use skep_units::{InsertAll, duration};
 
 use crate::{Names, text};
 
@@ -43,7 +43,7 @@ fn reason(service: &Value, running: &[&Value], names: &Names, now: Moment) -> Op
         "watching" => format!("would have {wanted} tasks, but only watches (skep.scale.mode): {cause}"),
         "no-readings" => {
             let age = parse(text(note, "/Since")).map_or(0, |since| (now - since).max(0));
-            let nodes: BTreeSet<&str> = running.iter().map(|task| names.node(text(task, "/NodeID"))).collect();
+            let nodes: BTreeSet<&str> = running.iter().map(|task| names.node(text(task, "/NodeID"))).insert_all();
             let nodes: Vec<&str> = nodes.into_iter().collect();
             let metric = text(note, "/Metric");
             let reason = match cause {

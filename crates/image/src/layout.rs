@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use skep_dockerfile::Platform;
 use skep_types::reference::Reference;
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use crate::archive::{BLOBS, SavedImage, descriptor, header};
 use crate::collect::Lease;
@@ -59,7 +59,7 @@ fn append(archive: &mut tar::Builder<impl Write>, path: &str, bytes: &[u8]) -> i
 impl ImageStore {
     /// True if a layout describes all images that an archive contains in Docker's older format.
     pub(crate) fn is_complete(&self, layout: &Index, saved: &[SavedImage]) -> bool {
-        let names: BTreeSet<String> = layout.manifests.iter().filter_map(name_of).map(|name| name.to_string()).collect();
+        let names: BTreeSet<String> = layout.manifests.iter().filter_map(name_of).map(|name| name.to_string()).insert_all();
         let named = |tag: &String| Reference::parse(tag).is_ok_and(|tag| names.contains(&tag.with_default_tag().to_string()));
         let has_names = saved.iter().flat_map(|image| image.repo_tags.iter().flatten()).all(named);
         has_names && !layout.manifests.is_empty() && layout.manifests.iter().all(|entry| self.blobs.has(&entry.digest))
@@ -193,7 +193,7 @@ impl ImageStore {
             .filter(|group| group.name.is_some())
             .flat_map(|group| &group.images)
             .map(|(id, _)| id.clone())
-            .collect();
+            .insert_all();
         groups.retain(|group| group.name.is_some() || !group.images.iter().any(|(id, _)| named.contains(id)));
 
         let (mut archive, mut written) = (tar::Builder::new(out), BTreeSet::new());

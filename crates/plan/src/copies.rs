@@ -11,6 +11,7 @@ use skep_types::image::{FORMAT, ImagePin};
 use skep_types::object::{Node, NodeState};
 use skep_types::reference::Reference;
 use skep_types::spec::Role;
+use skep_units::SharedSort;
 
 /// Number of copies of each image, besides those of the nodes that run it.
 pub const COPIES: usize = 2;
@@ -32,7 +33,7 @@ fn score(node: NodeId, image: &str) -> u64 {
 pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
     let may_keep = |n: &Node| n.role == Role::Manager && n.state == NodeState::Ready && n.description.form >= FORMAT;
     let mut all: Vec<NodeId> = store.nodes().filter(|n| may_keep(n)).map(|n| n.id).collect();
-    all.sort_by_key(|id| (std::cmp::Reverse(score(*id, image)), *id));
+    all.shared_sort_by_key(|id| (std::cmp::Reverse(score(*id, image)), *id));
     all.truncate(COPIES);
     all
 }

@@ -26,7 +26,7 @@ mod typos;
 pub use architecture::architecture;
 pub use cpus::parse as parse_cpus;
 pub use encoding::utf16_units;
-pub use sort::SharedSort;
+pub use sort::{InsertAll, SharedSort};
 pub use typos::{closest, typos};
 
 #[cfg(test)]

@@ -30,6 +30,18 @@ impl<T> SharedSort<T> for [T] {
     }
 }
 
+/// Builds ordered maps and sets without sorting.
+pub trait InsertAll: Iterator + Sized {
+    /// Like [`Iterator::collect`], which would sort the items first, with another copy of the algorithm.
+    fn insert_all<C: Default + Extend<Self::Item>>(self) -> C {
+        let mut all = C::default();
+        all.extend(self);
+        all
+    }
+}
+
+impl<I: Iterator> InsertAll for I {}
+
 /// Returns the swaps that sort `count` elements.
 #[inline(never)]
 fn swaps(count: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<(usize, usize)> {

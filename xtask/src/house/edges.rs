@@ -19,7 +19,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("spawn", &[]),
     ("json", &[]),
     ("wire", &["types", "msgpack", "pki", "tls", "spawn"]),
-    ("entry", &["types", "msgpack"]),
+    ("entry", &["types", "msgpack", "units"]),
     ("archive", &[]),
     ("backup", &["units", "archive"]),
     ("dockerfile", &["types", "units"]),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::Value;
 use skep_explain::{FULL_DISK, Names, Swarm, needs_all_tasks};
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use super::{entry, service};
 use crate::app::{App, Failure};
@@ -67,7 +67,7 @@ impl WhyContext {
 async fn full_disks(app: &App, tasks: &[Value]) -> String {
     let is_stuck =
         |task: &&Value| matches!(task["Status"]["State"].as_str(), Some("assigned" | "accepted" | "preparing" | "starting"));
-    let nodes: BTreeSet<&str> = tasks.iter().filter(is_stuck).filter_map(|task| task["NodeID"].as_str()).collect();
+    let nodes: BTreeSet<&str> = tasks.iter().filter(is_stuck).filter_map(|task| task["NodeID"].as_str()).insert_all();
     let ask = async |node: &&str| {
         let remote = app.at_node(node);
         let info = tokio::time::timeout(NODE_LIMIT, remote.unversioned().call("GET", "/info", None)).await.ok()?.ok()?;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use super::{Planner, Purpose};
 use crate::answer::{Offer, Outline, Parameter};
@@ -95,7 +95,7 @@ impl Planner<'_> {
         for at in self.by_distance().into_iter().filter(|at| !self.stages.links[at].is_replaced) {
             let declared = || self.declared.iter().filter(move |declared| declared.stage == at);
             let own: BTreeMap<&str, &Parameter> =
-                declared().filter(|d| !d.is_inherited).map(|d| (d.parameter.name.as_str(), &d.parameter)).collect();
+                declared().filter(|d| !d.is_inherited).map(|d| (d.parameter.name.as_str(), &d.parameter)).insert_all();
             let from = &self.file.stages[at].from;
             let texts = [Some(&from.base), from.platform.as_ref()].into_iter().flatten();
             let named = texts.filter_map(|text| self.stages.expand(self.file, text).ok()).flat_map(|expanded| expanded.found);

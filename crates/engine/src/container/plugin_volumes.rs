@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use skep_host_api::shim::MOUNT_FAILED;
 use skep_types::container::VolumeInfo;
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 use tokio::time::MissedTickBehavior;
 
 use super::{Container, ContainerRecord};
@@ -190,7 +190,7 @@ impl Engine {
             .iter()
             .filter(|m| m.kind == "volume" && !m.driver.is_empty())
             .map(|m| (m.name.clone(), m.driver.clone()))
-            .collect();
+            .insert_all();
         for (name, driver) in names {
             let mount = PluginMount { id: crate::random_hex::<32>()?, container: container.id.clone(), refusals: 0 };
             let _guard = self.volumes.starting(&name).await;

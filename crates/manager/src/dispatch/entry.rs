@@ -14,6 +14,7 @@ use skep_types::object::{Node, Service};
 use skep_types::site::{Site, own_answer};
 use skep_types::spec::Labels;
 use skep_types::{FileId, NetworkId, ServiceId};
+use skep_units::SharedSort;
 
 use super::dataplane::{backends, counts_connections};
 
@@ -156,8 +157,8 @@ fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<I
         view.answers.push(own_answer(cluster.id));
         view.trusted_proxies.clone_from(&cluster.trusted_proxies);
     }
-    view.answers.sort_by(|a, b| a.token.cmp(&b.token));
-    view.certificates.sort_by(|a, b| a.names.cmp(&b.names));
+    view.answers.shared_sort_by(|a, b| a.token.cmp(&b.token));
+    view.certificates.shared_sort_by(|a, b| a.names.cmp(&b.names));
     view
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skep_dockerfile::{BuildRequest, NamedContext, Platform, is_git};
+use skep_units::InsertAll;
 
 use crate::app::Failure;
 use crate::grammar::Matches;
@@ -149,13 +150,13 @@ pub(super) fn read(
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<BuildOptions, Failure> {
     let mut parameters = QueryParameters::new();
-    let mut args: BTreeMap<String, Option<String>> = proxies.into_iter().map(|(name, value)| (name, Some(value))).collect();
+    let mut args: BTreeMap<String, Option<String>> = proxies.into_iter().map(|(name, value)| (name, Some(value))).insert_all();
     args.extend(arguments(matches, &environment));
     let labels: BTreeMap<String, String> = matches
         .list("label")
         .iter()
         .map(|label| label.split_once('=').map_or((label.clone(), String::new()), |(k, v)| (k.to_owned(), v.to_owned())))
-        .collect();
+        .insert_all();
     let platform = match matches.list("platform") {
         [] => environment("DOCKER_DEFAULT_PLATFORM").unwrap_or_default(),
         [one] if !one.contains(',') => one.clone(),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
 use skep_json::json;
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use super::inventory::{Inventory, container_name, text};
 use crate::output::human::short_id;
@@ -139,8 +139,11 @@ fn name_volumes(host: &mut Map<String, Value>, container: &Value) {
 /// Returns the mounts that no other field describes: anonymous volumes, and mounts from `--volumes-from`.
 fn implicit_binds(container: &Value) -> Vec<String> {
     let host = &container["HostConfig"];
-    let described: BTreeSet<PathBuf> =
-        strings(&host["Binds"]).map(bind_target).chain(mounts(host).map(|mount| text(&mount["Target"]))).map(clean).collect();
+    let described: BTreeSet<PathBuf> = strings(&host["Binds"])
+        .map(bind_target)
+        .chain(mounts(host).map(|mount| text(&mount["Target"])))
+        .map(clean)
+        .insert_all();
     let bind = |mount: &Value| {
         let source = if mount["Type"] == "volume" { text(&mount["Name"]) } else { text(&mount["Source"]) };
         let options = if mount["RW"] == false { ":ro" } else { "" };
@@ -344,7 +347,7 @@ fn needed(container: &Value, around: &DaemonNames) -> BTreeSet<String> {
 pub(super) fn in_order<'a>(containers: &[&'a Value], around: &DaemonNames) -> Vec<&'a Value> {
     let (mut sorted, mut rest) = (Vec::new(), containers.to_vec());
     while !rest.is_empty() {
-        let waiting: BTreeSet<&str> = rest.iter().map(|container| container_name(container)).collect();
+        let waiting: BTreeSet<&str> = rest.iter().map(|container| container_name(container)).insert_all();
         let is_ready = |container: &&Value| needed(container, around).iter().all(|name| !waiting.contains(name.as_str()));
         let (ready, later): (Vec<&Value>, Vec<&Value>) = rest.iter().copied().partition(is_ready);
         if ready.is_empty() {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use skep_archive::TreeChangeKind;
+use skep_units::InsertAll;
 use tar::{Archive, Builder, Entry, EntryType, Header};
 
 use super::inventory::text;
@@ -75,7 +76,7 @@ impl LayerChanges {
             .flat_map(|path| path.ancestors().skip(1))
             .filter(|parent| !parent.as_os_str().is_empty())
             .map(Path::to_owned)
-            .collect();
+            .insert_all();
         for parent in parents {
             self.present.entry(parent).or_insert(true);
         }

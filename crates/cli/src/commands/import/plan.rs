@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_json::json;
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use super::container::{self, DaemonNames};
 use super::inventory::{Inventory, container_name, text};
@@ -147,9 +147,9 @@ impl ImportPlan {
     }
 
     fn add_images(&mut self, docker: &Inventory, skep: &Inventory) {
-        let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).collect();
+        let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).insert_all();
         let tags: BTreeMap<&str, &str> =
-            skep.images.iter().flat_map(|image| tags(image).map(|tag| (tag, text(&image["Id"])))).collect();
+            skep.images.iter().flat_map(|image| tags(image).map(|tag| (tag, text(&image["Id"])))).insert_all();
         let mut listed = BTreeSet::new();
         for image in &docker.images {
             let id = text(&image["Id"]);
@@ -357,7 +357,7 @@ fn differing(fields: &[String]) -> Status {
 fn compared(expected: &Value, existing: &Value) -> Status {
     let (expected, existing) = (container::normalized(expected), container::normalized(existing));
     let keys: BTreeSet<&String> =
-        expected.as_object().into_iter().chain(existing.as_object()).flat_map(serde_json::Map::keys).collect();
+        expected.as_object().into_iter().chain(existing.as_object()).flat_map(serde_json::Map::keys).insert_all();
     let fields: Vec<String> = keys.into_iter().filter(|key| expected[*key] != existing[*key]).cloned().collect();
     differing(&fields)
 }

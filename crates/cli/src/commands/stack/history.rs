@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use skep_json::json;
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use super::plan::{self, Current, EXPIRES};
 use super::{deploy, fetch};
@@ -148,7 +148,7 @@ pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
     print(&format!("Rolling back stack {stack} to deploy {}\n", deploy.number))?;
     let current = Current { services: fetch::services(client, stack).await?, ..Current::default() };
     if matches.on("prune") {
-        let kept: BTreeSet<&str> = deploy.services.keys().map(String::as_str).collect();
+        let kept: BTreeSet<&str> = deploy.services.keys().map(String::as_str).insert_all();
         for (name, id) in plan::leftover(&kept, &current) {
             print(&format!("Removing service {name}\n"))?;
             client.call("DELETE", &format!("/services/{}", escape(&id)), None).await?;

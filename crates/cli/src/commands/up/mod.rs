@@ -17,7 +17,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use skep_compose::Stack;
-use skep_units::SharedSort;
+use skep_units::{InsertAll, SharedSort};
 
 use self::address::CheckedAddress;
 use self::plan::StackChange;
@@ -248,11 +248,11 @@ async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>
     address::add_traefik_hosts(app, &mut services).await;
     let checked = address::check_all(app, address::addresses(&services, node)).await;
     print(&address::report(&checked, node, preview.map(|preview| preview.name.as_str())))?;
-    let uncertified: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::uncertified_service).collect();
+    let uncertified: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::uncertified_service).insert_all();
     for service in services.iter().filter(|service| uncertified.contains(text(&service["Spec"]["Name"]))) {
         print(&super::entry::problems_of(app, service).await)?;
     }
-    let failed: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::failed_service).collect();
+    let failed: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::failed_service).insert_all();
     for service in failed {
         show_log(app, service).await;
     }
