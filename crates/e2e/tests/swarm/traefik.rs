@@ -148,8 +148,12 @@ fn check_log(bed: &Testbed, authority: &Authority) {
         };
         that(HOSTS.into_iter().all(of) && !log.contains("secret"), log.clone())
     });
-    let json = skep(&["entry", "logs", "--format", "json", "--tail", "1", "log.test"]).ok();
-    let line: Value = serde_json::from_str(&json).expect("one JSON value");
+    let last = skep(&["entry", "logs", "--format", "json", "--tail", "1", "log.test"]).ok();
+    assert_eq!(serde_json::from_str::<Value>(&last).expect("one JSON value")["Host"], "log.test");
+    // The certificate authority may have sent its request after those of this test.
+    let json = skep(&["entry", "logs", "--format", "json", "log.test"]).ok();
+    let own = json.lines().rfind(|line| !line.contains("/acme-challenge/")).expect("a request of this test");
+    let line: Value = serde_json::from_str(own).expect("JSON");
     assert_eq!((&line["Status"], &line["Path"], &line["Task"]), (&json!(200), &json!("/health"), &json!("log.1")), "{line}");
     // A node answers with an error until it knows a task.
     let log = skep(&["entry", "logs", "--format", "json", "prometheus.test"]).ok();

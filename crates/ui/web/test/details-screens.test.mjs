@@ -221,9 +221,11 @@ test("log lines are read and opened with the keyboard", async () => {
   await moves("k", -1);
   await moves("ArrowUp", -1);
   await moves("j", 1);
-  const text = await cursor.innerText();
+  // The second column changes from the slot to the ID if the task is removed meanwhile.
+  const timeAndText = async () => (await cursor.innerText()).split("\n").filter((_, column) => column !== 1);
+  const text = await timeAndText();
   await page.getByRole("button", { name: /new line/ }).waitFor();
-  assert.equal(await cursor.innerText(), text);
+  assert.deepEqual(await timeAndText(), text);
   assert.ok((await cursor.getAttribute("aria-label")).startsWith(await cursor.locator(".d-text").innerText()), "screen readers read the text first");
   await page.keyboard.press("Enter");
   await page.locator(".d-open").waitFor();
