@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_compose::Stack;
+use skep_units::InsertAll;
 
 use super::text;
 use crate::app::App;
@@ -39,8 +40,8 @@ fn new_problems(known: &Value, current: &Value, is_own: impl Fn(&str) -> bool) -
     if current["Nodes"].as_array().is_none_or(|nodes| nodes.len() < 2) {
         return Vec::new();
     }
-    let (mut seen, mut lines) = (BTreeSet::new(), Vec::new());
-    seen.extend(problems(known).into_iter().map(|(_, problem)| text(&problem["Service"])));
+    let mut seen: BTreeSet<&str> = problems(known).into_iter().map(|(_, problem)| text(&problem["Service"])).insert_all();
+    let mut lines = Vec::new();
     for (host, problem) in problems(current) {
         let service = text(&problem["Service"]);
         if is_own(service) && seen.insert(service) {
