@@ -14,8 +14,10 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use skep_archive::remove_tree;
+use skep_types::OriginId;
 use skep_types::container::VolumeInfo;
 use skep_types::spec::Labels;
+use skep_types::stamp::Stamp;
 use skep_types::volume::{self, Filesystem};
 use tokio::sync::OwnedMutexGuard;
 
@@ -160,6 +162,7 @@ impl VolumeStore {
             labels,
             anonymous,
             options,
+            stamp: Stamp { origin: OriginId(u128::from_le_bytes(crate::random()?)), generation: 0 },
             ..VolumeInfo::default()
         };
         std::fs::create_dir_all(&data)

@@ -15,6 +15,7 @@ use crate::spec::{Labels, Mount, Protocol, Seccomp, Ulimit};
 use crate::{Ipv6Net, Time};
 
 pub use crate::exec::{ExecConfig, ExecInfo};
+pub use crate::volume::VolumeInfo;
 
 /// Process settings of a container. After the container was created, they include the image's values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -524,58 +525,6 @@ pub struct ContainerInfo {
     pub log_path: String,
     /// Directory with the generated `hosts`, `hostname` and `resolv.conf`.
     pub etc_dir: String,
-}
-
-/// Label of the volumes of a preview, with the name of its stack.
-const PREVIEW: &str = "com.skep.preview";
-
-/// A volume of this host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-pub struct VolumeInfo {
-    /// Name of the volume.
-    pub name: String,
-    /// Path on the host.
-    pub mountpoint: String,
-    /// Creation time.
-    pub created: Time,
-    /// Labels.
-    pub labels: Labels,
-    /// The volume was created for a single container, by `-v /path` or by its image.
-    #[serde(default)]
-    pub anonymous: bool,
-    /// Driver options. For `local`, they describe the filesystem to mount; see [`crate::volume`].
-    #[serde(default)]
-    pub options: BTreeMap<String, String>,
-    /// Driver. Empty means `local`; see [`VolumeInfo::driver()`].
-    #[serde(default)]
-    pub driver: String,
-    /// The driver reports the scope `global`: the volume is available on every host.
-    #[serde(default)]
-    pub global: bool,
-    /// Status reported by the driver, as JSON. Empty if it reports none.
-    #[serde(default)]
-    pub status: String,
-}
-
-impl VolumeInfo {
-    /// True if the files are in a directory of Skep.
-    #[must_use]
-    pub fn is_plain(&self) -> bool {
-        self.driver() == "local" && self.options.is_empty()
-    }
-
-    /// Name of the driver, with `local` as the default.
-    #[must_use]
-    pub fn driver(&self) -> &str {
-        if self.driver.is_empty() { "local" } else { &self.driver }
-    }
-
-    /// Returns the stack of the preview that the volume belongs to. Nodes delete such volumes on their own. Volumes of other drivers may
-    /// be shared with other nodes, so they do not count.
-    #[must_use]
-    pub fn preview(&self) -> Option<&String> {
-        self.labels.get(PREVIEW).filter(|_| self.driver() == "local")
-    }
 }
 
 /// An event of this host, or of the swarm if the host is a manager.

@@ -198,6 +198,11 @@ id! {
     MoveId
 }
 id! {
+    /// Origin of a volume's files; see [`crate::stamp::Stamp`]. 0 for files and backups of earlier releases.
+    #[derive(PartialOrd, Ord)]
+    OriginId
+}
+id! {
     /// Id of a stream that a manager requests from a node, for logs or for a tunnel. It is valid until the stream ends.
     #[derive(PartialOrd, Ord)]
     StreamId

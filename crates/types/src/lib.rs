@@ -53,6 +53,7 @@ pub mod session;
 pub mod sharing;
 pub mod site;
 pub mod spec;
+pub mod stamp;
 pub mod standby;
 pub mod task;
 pub mod template;
@@ -65,7 +66,7 @@ pub mod volume_call;
 pub mod watch;
 pub mod wireguard;
 
-pub use id::{ClusterId, FileId, MoveId, NetworkId, NodeId, ServiceId, StreamId, TaskId};
+pub use id::{ClusterId, FileId, MoveId, NetworkId, NodeId, OriginId, ServiceId, StreamId, TaskId};
 pub use net::{IpNet, Ipv4Net, Ipv6Net};
 pub use secret::Secret;
 pub use skep_units::hostport;

@@ -223,7 +223,9 @@ pub struct NodeDescription {
 /// - 10: standbys of volumes ([`Service::standbys`]) and backups on other nodes ([`crate::backup::NODE`]), which their two nodes must support, too
 /// - 11: selected nodes for host names ([`Cluster::entry_nodes`]) and renewals on request ([`crate::site::Site::is_renewal_requested`]), which
 ///   only managers need
-pub const OBJECT_FORMAT: u32 = 11;
+/// - 12: records of volumes and stamps of their files ([`crate::stamp`]), backups of several volumes at one moment, restores that the
+///   managers carry out, and announced stops of daemons
+pub const OBJECT_FORMAT: u32 = 12;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

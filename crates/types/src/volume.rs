@@ -1,12 +1,16 @@
-//! Options of `local` volumes. They describe a filesystem that is mounted while containers use the volume. The rules
+//! Volumes of a host, and the options of `local` ones. These describe a filesystem that is mounted while containers use the volume. The rules
 //! are those of dockerd (`volume/local/local_unix.go` in moby).
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{ContainerSpec, Mount, MountKind};
+use crate::Time;
+use crate::spec::{ContainerSpec, Labels, Mount, MountKind};
+use crate::stamp::Stamp;
 
+/// Label of the volumes of a preview, with the name of its stack.
+const PREVIEW: &str = "com.skep.preview";
 /// Supported options.
 const KNOWN: [&str; 4] = ["type", "o", "device", "size"];
 /// Network filesystems. The kernel accepts only numeric addresses for their servers.
@@ -28,6 +32,58 @@ pub fn on_node(container: &ContainerSpec) -> impl Iterator<Item = &str> {
         mount.kind == MountKind::Volume && !mount.source.is_empty() && is_on_disk(driver, kind)
     };
     container.mounts.iter().filter(is_kept).map(|mount| mount.source.as_str())
+}
+
+/// A volume of this host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+pub struct VolumeInfo {
+    /// Name of the volume.
+    pub name: String,
+    /// Path on the host.
+    pub mountpoint: String,
+    /// Creation time.
+    pub created: Time,
+    /// Labels.
+    pub labels: Labels,
+    /// The volume was created for a single container, by `-v /path` or by its image.
+    #[serde(default)]
+    pub anonymous: bool,
+    /// Driver options. For `local`, they describe the filesystem to mount; see [`read`].
+    #[serde(default)]
+    pub options: BTreeMap<String, String>,
+    /// Driver. Empty means `local`; see [`VolumeInfo::driver()`].
+    #[serde(default)]
+    pub driver: String,
+    /// The driver reports the scope `global`: the volume is available on every host.
+    #[serde(default)]
+    pub global: bool,
+    /// Status reported by the driver, as JSON. Empty if it reports none.
+    #[serde(default)]
+    pub status: String,
+    /// Identifies the files.
+    #[serde(default)]
+    pub stamp: Stamp,
+}
+
+impl VolumeInfo {
+    /// True if the files are in a directory of Skep.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.driver() == "local" && self.options.is_empty()
+    }
+
+    /// Name of the driver, with `local` as the default.
+    #[must_use]
+    pub fn driver(&self) -> &str {
+        if self.driver.is_empty() { "local" } else { &self.driver }
+    }
+
+    /// Returns the stack of the preview that the volume belongs to. Nodes delete such volumes on their own. Volumes of other drivers may
+    /// be shared with other nodes, so they do not count.
+    #[must_use]
+    pub fn preview(&self) -> Option<&String> {
+        self.labels.get(PREVIEW).filter(|_| self.driver() == "local")
+    }
 }
 
 /// A filesystem to mount. The fields correspond to the arguments of mount(8).

@@ -78,7 +78,9 @@ impl Engine {
         let status = found.as_ref().map(|f| f.status.clone()).unwrap_or_default();
         let mountpoint = found.as_ref().map(|f| f.mountpoint.clone()).unwrap_or_default();
         let created = crate::now();
-        let info = VolumeInfo { name: name.clone(), mountpoint, created, labels, anonymous, options, driver, global, status };
+        let stamp = skep_types::stamp::Stamp::default();
+        let info =
+            VolumeInfo { name: name.clone(), mountpoint, created, labels, anonymous, options, driver, global, status, stamp };
         Ok((self.volumes.adopt(info)?, found.is_none()))
     }
 
