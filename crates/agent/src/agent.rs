@@ -10,7 +10,7 @@ use async_recursion::async_recursion as boxed;
 use skep_types::NodeId;
 use skep_types::clock::Clock;
 use skep_types::gossip::Gossip;
-use skep_types::object::TaskState;
+use skep_types::object::{DaemonStop, TaskState};
 use skep_types::spec::{Availability, Role};
 use skep_wire::{GossipHandler, Identity};
 use tokio::runtime::Handle;
@@ -31,6 +31,8 @@ use crate::{gossip, load, logs, tunnel};
 const MANAGERS: &str = "managers.json";
 /// Max buffered events. The process handles them one by one. A missed role change is repeated in the next session.
 const EVENTS: usize = 16;
+/// Max time for announcing a stop. It includes the election of a leader, which may have stopped just before.
+const ANNOUNCING: Duration = Duration::from_secs(3);
 
 /// Configuration of an agent.
 #[derive(Clone)]
@@ -85,6 +87,8 @@ pub(crate) struct AgentState {
     pub(crate) ports: LatestPorts,
     pub(crate) services: LatestServices,
     pub(crate) goodbye: watch::Sender<bool>,
+    /// The leader has stored that this daemon stops.
+    pub(crate) has_announced: watch::Sender<bool>,
     /// Attachments of standalone containers to overlay networks.
     pub(crate) attachments: Arc<Attachments>,
     /// Slots for clients that read logs.
@@ -189,6 +193,7 @@ impl Agent {
             ports: watch::channel(Vec::new()).0,
             services: watch::channel(Vec::new()).0,
             goodbye: watch::channel(false).0,
+            has_announced: watch::channel(false).0,
             readers: Arc::new(Semaphore::new(logs::CLIENTS)),
             tunnels: Arc::new(Semaphore::new(tunnel::CLIENTS)),
             stop: watch::channel(false).0,
@@ -255,6 +260,20 @@ impl Agent {
             // directly.
             self.plane.wait_until_drained(before).await;
             self.plane.wait_until_announced(&all).await;
+        }
+    }
+
+    /// Reports that this daemon stops, and waits until the leader has stored that. Without an answer, the stop counts as a failure.
+    pub async fn announce_stop(&self, stop: DaemonStop) {
+        if !*self.inner.connected.borrow() && self.inner.files.tasks().is_empty() {
+            return;
+        }
+        self.inner.description.stop.get_or_init(|| stop);
+        // A manager of any release accepts a session only after the leader has stored its description.
+        self.reconnect();
+        let mut has_announced = self.inner.has_announced.subscribe();
+        if tokio::time::timeout(ANNOUNCING, has_announced.wait_for(|done| *done)).await.is_err() {
+            tracing::warn!("agent: no manager has received that this daemon stops");
         }
     }
 

@@ -1,10 +1,10 @@
 //! The description of this host for the managers. The executor may take long to compute it while the host is busy, so this
 //! happens in a separate task. Sessions use the latest result.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use skep_types::object::NodeDescription;
+use skep_types::object::{DaemonStop, NodeDescription};
 use tokio::sync::watch;
 
 use crate::{Executor, Uplink};
@@ -18,11 +18,13 @@ pub(crate) struct Description {
     latest: watch::Sender<Option<NodeDescription>>,
     /// Number of requests for an immediate check.
     requests: watch::Sender<u64>,
+    /// Set when the daemon stops.
+    pub(crate) stop: OnceLock<DaemonStop>,
 }
 
 impl Description {
     pub(crate) fn new(uplink: Arc<dyn Uplink>) -> Self {
-        Self { uplink, latest: watch::channel(None).0, requests: watch::channel(0).0 }
+        Self { uplink, latest: watch::channel(None).0, requests: watch::channel(0).0, stop: OnceLock::new() }
     }
 
     /// Keeps the description up to date until the future is dropped.
@@ -62,6 +64,6 @@ impl Description {
 
     fn with_certificate(&self, description: NodeDescription) -> NodeDescription {
         let (tls, certificate) = self.uplink.tls().unzip();
-        NodeDescription { tls, certificate, ..description }
+        NodeDescription { tls, certificate, stop: self.stop.get().copied(), ..description }
     }
 }

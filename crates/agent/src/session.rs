@@ -117,6 +117,7 @@ pub(crate) async fn run(inner: Arc<AgentState>, mut worker: Worker) {
                     Ok(Some(open)) => {
                         pause = MIN_PAUSE;
                         inner.connected.send_replace(true);
+                        inner.has_announced.send_replace(open.description.stop.is_some());
                         worker.plane.set_online(true);
                         inner.attachments.begin();
                         worker.plane.compare_attachments(&inner.attachments);

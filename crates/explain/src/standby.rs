@@ -57,14 +57,17 @@ fn describe(task: &str, standby: &Value, is_down: bool, names: &Names, now: Mome
 fn failover(task: &str, failover: &Value, names: &Names, now: Moment) -> String {
     let (from, to) = (names.node(text(failover, "/From")), names.node(text(failover, "/To")));
     let loss = match failover["Missing"].as_u64().unwrap_or(0).div_ceil(1_000_000_000) {
-        0 => "No changes are missing.".to_owned(),
+        // Such a failover is usually planned.
+        0 => format!(", from {from}. No changes are missing."),
         seconds => {
             let (_, time, _) = split(parse(text(failover, "/CopiedAt")).unwrap_or(now));
             let time = time.get(..8).unwrap_or(&time);
-            format!("Its data are from {time} UTC: the last {seconds} s before the failure are missing.")
+            format!(
+                ", because {from} failed. Its data are from {time} UTC: at most the last {seconds} s before the failure are missing."
+            )
         }
     };
-    format!("  {task} moved to its standby {to} at {}, because {from} failed. {loss}", clock(text(failover, "/Time"), now))
+    format!("  {task} moved to its standby {to} at {}{loss}", clock(text(failover, "/Time"), now))
 }
 
 /// Returns the lines about the standbys of a service. There are none for other services.
@@ -119,7 +122,7 @@ mod tests {
         }]);
         assert_eq!(
             of(&service)[0],
-            "  db.1 moved to its standby node3 at 14:02 UTC, because node1 failed. Its data are from 14:01:38 UTC: the last 34 s before \
+            "  db.1 moved to its standby node3 at 14:02 UTC, because node1 failed. Its data are from 14:01:38 UTC: at most the last 34 s before \
              the failure are missing."
         );
     }

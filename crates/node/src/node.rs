@@ -433,6 +433,13 @@ impl SwarmNode {
         }
     }
 
+    /// Reports to the managers that this daemon stops. Takes at most a few seconds. Call [`SwarmNode::stop`] next.
+    pub async fn announce_stop(&self, stop: skep_types::object::DaemonStop) {
+        if let Some(r) = &*self.shared.running.lock().await {
+            r.agent.announce_stop(stop).await;
+        }
+    }
+
     /// Stops the agent and the manager. Files and containers are kept, and [`SwarmNode::open`] resumes them.
     #[boxed]
     pub async fn stop(&self) {

@@ -309,6 +309,7 @@ impl Executor for TaskRunner {
             form: OBJECT_FORMAT,
             has_full_disk: self.has_full_disk().await,
             has_standbys: self.volumes.get().is_some_and(|volumes| volumes.has_standbys()),
+            stop: None,
             entry_error: match self.entry.get() {
                 Some(entry) => entry.error().await,
                 None => String::new(),

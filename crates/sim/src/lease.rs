@@ -2,7 +2,7 @@
 //! models, and the managers are one record that can lose its quorum. This is fast enough for a thousand hours in a test.
 //!
 //! A volume is the time of its last write. Faults: broken links, lost and late messages, loss of power, daemons that crash or stall while
-//! their containers run, and clocks that differ by up to 2 %.
+//! their containers run, daemons that stop on purpose, and clocks that differ by up to 2 %.
 
 use std::time::Duration;
 
@@ -46,12 +46,15 @@ enum Message {
         sent: Duration,
         answer: LeaseAnswer,
     },
+    Release(MoveId),
+    Released(MoveId, Duration),
     /// The files, and the real time at which they were read.
     Copy {
         id: MoveId,
         written: Duration,
         at: Duration,
         is_last_of: Option<u64>,
+        released: Option<Duration>,
     },
     Copied(MoveId),
     Order(Standby),
@@ -81,6 +84,10 @@ struct Host {
     written: Duration,
     /// The container, with the end of the lease that its shim knows.
     container: Option<Option<Duration>>,
+    /// End of the time for which its shim holds the container frozen.
+    hold: Duration,
+    /// The standby's answer to a daemon that has given up its lease.
+    released: Option<Duration>,
     next_heartbeat: Duration,
     next_copy: Duration,
 }
@@ -91,16 +98,20 @@ impl Host {
     }
 
     fn writes(&self, now: Duration) -> bool {
-        self.container.is_some_and(|lease| lease.is_none_or(|until| self.clock(now) < until))
+        self.clock(now) >= self.hold && self.container.is_some_and(|lease| lease.is_none_or(|until| self.clock(now) < until))
     }
 
     fn start_daemon(&mut self, own: usize, now: Duration) {
         let clock = self.clock(now);
-        (self.has_power, self.has_daemon) = (true, true);
+        (self.has_power, self.has_daemon, self.released) = (true, true, None);
         self.role = self.stored.as_ref().map(|(record, promised)| match record.primary == NodeId(own as u128) {
             true => Role::Primary(PrimaryLease::new(record.step, record.version, *promised, clock)),
             false => Role::Standby(StandbyLease::new(record.step, record.version, clock)),
         });
+    }
+
+    fn is_stopping(&self) -> bool {
+        matches!(&self.role, Some(Role::Primary(lease)) if lease.is_released())
     }
 
     fn id(&self) -> Option<MoveId> {
@@ -137,7 +148,9 @@ impl Host {
                 StandbyReport { id, version: lease.version(), request, copy: None, error: None }
             }
             Role::Standby(lease) => {
-                let copy = self.copy.map(|(_, at)| CopyAge { age: now - at, missing: lease.missing(now - at, clock) });
+                // In real time, for the comparison with the loss.
+                let missing = |at| lease.missing(clock - self.clock(at), clock) * 1000 / self.rate;
+                let copy = self.copy.map(|(_, at)| CopyAge { age: now - at, missing: missing(at) });
                 let (step, version) = lease.step();
                 let is_installed = step == StandbyStep::Installing;
                 let request = if is_installed { Some(StepRequest::Switch) } else { lease.request(copy.is_some(), clock) };
@@ -183,6 +196,8 @@ impl Model {
             copy: None,
             written: zero,
             container: None,
+            hold: zero,
+            released: None,
             next_heartbeat: zero,
             next_copy: zero,
         });
@@ -217,20 +232,25 @@ impl Model {
     fn fault(&mut self) {
         let (index, now) = (self.rng.below(2), self.now);
         let host = &mut self.hosts[index];
-        match self.rng.below(12) {
+        match self.rng.below(13) {
             0..=3 => self.links[self.rng.below(3)] ^= true,
             4 => self.has_quorum ^= true,
             5 => (host.has_power, host.has_daemon, host.role, host.container) = (false, false, None, None),
             6 => (host.has_daemon, host.role) = (false, None),
             7 if host.has_power => host.start_daemon(index, now),
             8 => host.stalled = now + Duration::from_millis(self.rng.range(0..12_000)),
+            9 => {
+                if let Some(Role::Primary(lease)) = &mut host.role {
+                    lease.release();
+                }
+            }
             _ => self.heal(),
         }
     }
 
     fn heal(&mut self) {
         (self.links, self.has_quorum) = ([true; 3], true);
-        for (index, host) in self.hosts.iter_mut().enumerate().filter(|(_, host)| !host.has_daemon) {
+        for (index, host) in self.hosts.iter_mut().enumerate().filter(|(_, host)| !host.has_daemon || host.is_stopping()) {
             host.start_daemon(index, self.now);
         }
     }
@@ -253,14 +273,27 @@ impl Model {
             (container, limit) if limit.is_none_or(|until| until > clock) => *container = Some(limit),
             _ => {}
         }
+        let last = lease.last_copy(clock);
+        match last {
+            Some(last) => host.hold = last.until,
+            None if lease.may_resume(clock) => host.hold = Duration::ZERO,
+            None => {}
+        }
         if clock < host.next_heartbeat {
             return;
         }
         host.next_heartbeat = clock + HEARTBEAT;
-        let (id, written, is_last_of) = (record.id, host.written, lease.last_copy(clock));
+        let (id, written, is_last_of) = (record.id, host.written, last.and_then(|last| last.refused));
+        let released = host.released.filter(|_| last.is_some());
+        if lease.is_released() {
+            let Some(_) = host.released else { return self.send(own, 1 - own, Message::Release(id)) };
+            // The daemon ends without an answer, so the copy can arrive after the next one has started.
+            (host.has_daemon, host.role) = (false, None);
+            return self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of, released });
+        }
         if clock >= host.next_copy || is_last_of.is_some() || lease.needs_copy(clock) {
             host.next_copy = clock + COPY_INTERVAL;
-            self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of });
+            self.send(own, 1 - own, Message::Copy { id, written, at: now, is_last_of, released });
         }
         self.send(own, 1 - own, Message::Heartbeat { id, sent: clock });
     }
@@ -283,13 +316,20 @@ impl Model {
             (Message::Heartbeat { id, sent }, Some(Role::Standby(lease))) if own == Some(id) => {
                 Message::Answer { id, sent, answer: lease.heartbeat(clock) }
             }
-            (Message::Copy { id, written, at, is_last_of }, Some(Role::Standby(lease)))
+            (Message::Release(id), Some(Role::Standby(lease))) if own == Some(id) => {
+                Message::Released(id, lease.release(clock))
+            }
+            (Message::Released(id, grant), Some(Role::Primary(lease))) if own == Some(id) && lease.is_released() => {
+                host.released = Some(grant);
+                return;
+            }
+            (Message::Copy { id, written, at, is_last_of, released }, Some(Role::Standby(lease)))
                 if own == Some(id)
                     && lease.step().0 != StandbyStep::Installing
                     && host.copy.is_none_or(|(_, known)| known < at) =>
             {
                 host.copy = Some((written, at));
-                lease.copied(is_last_of);
+                lease.copied(is_last_of, released);
                 Message::Copied(id)
             }
             (Message::Answer { id, sent, answer }, Some(Role::Primary(lease))) if own == Some(id) => {
@@ -321,7 +361,7 @@ impl Model {
             StandbyVerdict::Switch(shown) => {
                 let (written, at) = self.hosts[standby].copy.ok_or("a standby without a copy has taken over")?;
                 let lost = self.hosts[primary].written.saturating_sub(written.max(at));
-                if lost > shown.age || (shown.missing.is_zero() && !lost.is_zero()) {
+                if lost > shown.missing + Duration::from_micros(1) {
                     return Err(format!("the failover has lost {lost:?}, but it shows {shown:?}"));
                 }
                 self.outcome.failovers += 1;

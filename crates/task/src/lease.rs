@@ -13,6 +13,8 @@
 //! A primary without an answer requests that the managers mark the standby as outdated, and then runs without a lease. Each request
 //! names a version of the standby's record, so only one of two contradicting requests succeeds.
 //!
+//! A daemon that stops gives up its lease, and sends a copy of the frozen files. That copy contains every write until the next grant.
+//!
 //! Times are readings of a clock of the own host that never jumps. The clocks of the two hosts may differ in speed by up to 20 %.
 
 use std::time::Duration;
@@ -28,7 +30,7 @@ const WAIT: Duration = Duration::from_secs(6);
 /// Time without a grant after which a primary gives up its standby. The managers then have three seconds to confirm that.
 const SILENCE: Duration = Duration::from_secs(2);
 /// Max time for which a standby waits for the last changes of a primary that still sends heartbeats. The task does not run meanwhile.
-pub const LAST_COPY: Duration = Duration::from_secs(30);
+const LAST_COPY: Duration = Duration::from_secs(30);
 
 /// The primary's side.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +50,23 @@ pub struct PrimaryLease {
     asked: Duration,
     /// The standby has confirmed a copy since it became outdated.
     has_copied: bool,
+    /// Time of the last answer of any kind.
+    heard: Option<Duration>,
+    /// This daemon stops, and uses no more grants.
+    is_released: bool,
+    /// This daemon stops, and the standby lacks changes.
+    has_given_up: bool,
+}
+
+/// The circumstances of a copy that contains every write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LastCopy {
+    /// The version in which the standby refuses the lease.
+    pub refused: Option<u64>,
+    /// The primary has given up its lease.
+    pub is_released: bool,
+    /// End of the last lease that a container can have. The containers must be held frozen until then.
+    pub until: Duration,
 }
 
 impl PrimaryLease {
@@ -64,6 +83,9 @@ impl PrimaryLease {
             refused: None,
             asked: now,
             has_copied: false,
+            heard: None,
+            is_released: false,
+            has_given_up: false,
         }
     }
 
@@ -84,7 +106,7 @@ impl PrimaryLease {
     #[must_use]
     pub fn limit(&self) -> Option<Duration> {
         let is_free = self.step == StandbyStep::Outdated && self.version > self.promised;
-        (!is_free).then_some(self.until)
+        (!is_free).then_some(if self.is_released { Duration::ZERO } else { self.until })
     }
 
     /// Notes the answer to a heartbeat that was sent at `sent`. An answer can be late, so the lease counts from that time.
@@ -92,11 +114,35 @@ impl PrimaryLease {
         if sent < self.asked {
             return;
         }
-        self.asked = sent;
+        (self.asked, self.heard) = (sent, Some(now));
         match answer {
+            LeaseAnswer::Granted if self.is_released => {}
             LeaseAnswer::Granted => (self.until, self.granted, self.refused) = (self.until.max(sent + LEASE), Some(now), None),
             LeaseAnswer::Refused(version) => self.refused = Some(version),
         }
+    }
+
+    /// Gives up the lease for as long as this daemon runs.
+    pub fn release(&mut self) {
+        self.is_released = true;
+    }
+
+    /// True after [`release`](Self::release).
+    #[must_use]
+    pub fn is_released(&self) -> bool {
+        self.is_released
+    }
+
+    /// Gives up the standby, because this daemon stops without a last copy. A takeover would lose changes.
+    pub fn give_up(&mut self) {
+        self.has_given_up = true;
+    }
+
+    /// True if the hold with which the previous daemon has given up its lease may end. Before a grant, the standby would not know that the
+    /// containers continue.
+    #[must_use]
+    pub fn may_resume(&self, now: Duration) -> bool {
+        self.granted.is_some() || self.limit().is_none() || now >= self.started + LEASE
     }
 
     /// Notes that the standby has confirmed a copy.
@@ -119,7 +165,8 @@ impl PrimaryLease {
     /// Returns the version for [`promise`](Self::promise) if the standby can become current.
     #[must_use]
     pub fn next_promise(&self, now: Duration) -> Option<u64> {
-        (self.limit().is_none() && self.has_copied && self.is_answered(now)).then_some(self.version)
+        let is_stopping = self.is_released || self.has_given_up;
+        (self.limit().is_none() && self.has_copied && self.is_answered(now) && !is_stopping).then_some(self.version)
     }
 
     /// Returns to the lease. The version must be on disk, because the managers may act on the request after this node has restarted.
@@ -127,19 +174,31 @@ impl PrimaryLease {
         self.promised = self.promised.max(version);
     }
 
-    /// Returns the version in which the standby takes over, if the lease has ended. A copy that begins now contains all changes.
+    /// Returns a value if the containers get no further lease. A copy that begins now contains all changes.
     #[must_use]
-    pub fn last_copy(&self, now: Duration) -> Option<u64> {
+    pub fn last_copy(&self, now: Duration) -> Option<LastCopy> {
+        self.limit()?;
         // The containers may still have a lease of the previous daemon.
-        let has_ended = self.limit().is_some_and(|until| until.max(self.started + LEASE) <= now);
-        self.refused.filter(|_| has_ended)
+        let until = self.until.max(self.started + LEASE);
+        let is_last = self.is_released || (self.refused.is_some() && until <= now);
+        is_last.then_some(LastCopy { refused: self.refused, is_released: self.is_released, until })
+    }
+
+    /// True if the containers have had no lease since [`last_copy`](Self::last_copy) returned `last`.
+    #[must_use]
+    pub fn has_stayed_frozen(&self, last: LastCopy) -> bool {
+        self.limit().is_some() && self.until <= last.until
     }
 
     /// Returns the request for the managers. `is_enforced` means that each container has received the limit.
     #[must_use]
     pub fn request(&self, is_enforced: bool, now: Duration) -> Option<StepRequest> {
         self.limit()?;
-        if now.saturating_sub(self.granted.unwrap_or(self.started)) >= SILENCE {
+        // In a planned handover, this node reaches both the managers and the standby that refuses its lease.
+        let is_handing_over =
+            self.refused >= Some(self.version) && self.heard.is_some_and(|heard| now.saturating_sub(heard) < LEASE);
+        let is_silent = now.saturating_sub(self.granted.unwrap_or(self.started)) >= SILENCE;
+        if self.has_given_up || (is_silent && !is_handing_over && !self.is_released) {
             return Some(StepRequest::MarkOutdated);
         }
         (self.step == StandbyStep::Outdated && is_enforced && self.is_answered(now)).then_some(StepRequest::MarkCurrent)
@@ -155,22 +214,27 @@ pub struct StandbyLease {
     granted: Duration,
     /// Time of the last heartbeat.
     heard: Option<Duration>,
-    /// The primary has sent a copy after the end of its lease.
+    /// The primary has sent a copy after the end of its lease, and has got no other one.
     has_last_copy: bool,
+    /// The primary is known to run only with a lease.
+    is_bound: bool,
 }
 
 impl StandbyLease {
     /// Creates the state from the values on disk.
     #[must_use]
     pub fn new(step: StandbyStep, version: u64, now: Duration) -> Self {
-        Self { step, version, granted: now, heard: None, has_last_copy: false }
+        Self { step, version, granted: now, heard: None, has_last_copy: false, is_bound: step == StandbyStep::Current }
     }
 
     /// Takes over the state of the managers, unless it is older than the known one. It must be on disk, so that a restarted daemon
     /// refuses leases, too.
     pub fn follow(&mut self, step: StandbyStep, version: u64) {
         if version > self.version {
-            self.has_last_copy &= step == StandbyStep::Installing;
+            // A version that this node has missed may have been `Outdated`.
+            let stays_bound = version == self.version + 1 && step != StandbyStep::Outdated;
+            self.has_last_copy &= stays_bound;
+            self.is_bound = step == StandbyStep::Current || (self.is_bound && stays_bound);
             (self.step, self.version) = (step, version);
         }
     }
@@ -187,24 +251,33 @@ impl StandbyLease {
         if matches!(self.step, StandbyStep::TakingOver | StandbyStep::Installing) {
             return LeaseAnswer::Refused(self.version);
         }
-        self.granted = now;
+        // Each grant has another time, because that identifies it.
+        (self.granted, self.has_last_copy) = (now.max(self.granted + Duration::from_nanos(1)), false);
         LeaseAnswer::Granted
     }
 
-    /// Notes a complete copy; see [`PrimaryLease::last_copy`].
-    pub fn copied(&mut self, is_last_of: Option<u64>) {
-        self.has_last_copy |= self.step == StandbyStep::TakingOver && is_last_of == Some(self.version);
+    /// Answers a primary that has given up its lease. Returns the time of the last grant.
+    pub fn release(&mut self, now: Duration) -> Duration {
+        self.heard = Some(now);
+        self.granted
     }
 
-    /// Returns the time for which the primary has run since it made a copy of this age.
+    /// Notes a complete copy. `refused` is from [`PrimaryLease::last_copy`], and `released` from [`release`](Self::release): the copy may
+    /// arrive after the next daemon has got a lease.
+    pub fn copied(&mut self, refused: Option<u64>, released: Option<Duration>) {
+        self.has_last_copy |= self.step == StandbyStep::TakingOver && refused == Some(self.version);
+        self.has_last_copy |= self.step != StandbyStep::Outdated && released == Some(self.granted);
+    }
+
+    /// Returns the max time for which the primary has run since it made a copy of this age. Zero only if the copy contains every write.
     #[must_use]
     pub fn missing(&self, age: Duration, now: Duration) -> Duration {
         if self.has_last_copy {
             return Duration::ZERO;
         }
-        // The primary failed before its next heartbeat.
-        let silence = self.heard.map_or(Duration::ZERO, |heard| now.saturating_sub(heard + HEARTBEAT));
-        age.saturating_sub(silence).max(HEARTBEAT)
+        // A primary that is silent may still have used all of its lease.
+        let frozen = if self.is_bound { now.saturating_sub(self.granted + WAIT) } else { Duration::ZERO };
+        age.saturating_sub(frozen).max(HEARTBEAT)
     }
 
     /// Returns the request for the managers. `has_copy` means that there is a complete copy.
@@ -249,16 +322,54 @@ mod tests {
     }
 
     #[test]
+    fn primary_that_is_refused_sends_a_last_copy_and_keeps_its_standby() {
+        let mut primary = PrimaryLease::new(StandbyStep::Current, 2, 1, at(0));
+        primary.answer(LeaseAnswer::Granted, at(1), at(1));
+        primary.follow(StandbyStep::TakingOver, 3);
+        primary.answer(LeaseAnswer::Refused(3), at(5), at(5));
+        assert_eq!((primary.request(true, at(5)), primary.last_copy(at(5))), (None, None));
+        let last = primary.last_copy(at(6)).expect("the lease has ended");
+        assert_eq!((last.refused, primary.has_stayed_frozen(last)), (Some(3), true));
+        assert_eq!(primary.request(true, at(10)), Some(StepRequest::MarkOutdated), "the standby is silent");
+        primary.answer(LeaseAnswer::Granted, at(11), at(11));
+        assert!(!primary.has_stayed_frozen(last));
+    }
+
+    #[test]
+    fn copy_of_a_stopped_daemon_is_complete_until_the_next_grant() {
+        let (mut primary, mut standby) =
+            (PrimaryLease::new(StandbyStep::Current, 2, 1, at(0)), StandbyLease::new(StandbyStep::Current, 2, at(0)));
+        primary.answer(standby.heartbeat(at(10)), at(10), at(10));
+        primary.release();
+        assert_eq!((primary.limit(), primary.request(true, at(20))), (Some(Duration::ZERO), None));
+        assert_eq!(primary.last_copy(at(10)).map(|last| last.until), Some(at(15)));
+        let is_complete = |standby: &StandbyLease| standby.missing(Duration::from_secs(1), at(12)).is_zero();
+        let released = Some(standby.release(at(11)));
+        standby.copied(None, released);
+        let follow = |step, version| {
+            let mut standby = standby.clone();
+            standby.follow(step, version);
+            is_complete(&standby)
+        };
+        assert!(follow(StandbyStep::TakingOver, 3) && !follow(StandbyStep::TakingOver, 4) && !follow(StandbyStep::Outdated, 3));
+        standby.heartbeat(at(12));
+        standby.copied(None, released);
+        assert!(!is_complete(&standby), "the next daemon has resumed the containers");
+        primary.give_up();
+        assert_eq!(primary.request(true, at(12)), Some(StepRequest::MarkOutdated));
+    }
+
+    #[test]
     fn standby_waits_for_the_last_copy_only_while_the_primary_lives() {
         let mut standby = StandbyLease::new(StandbyStep::Current, 2, at(0));
         assert_eq!(standby.heartbeat(at(1)), LeaseAnswer::Granted);
         standby.follow(StandbyStep::TakingOver, 3);
         assert_eq!((standby.request(true, at(6)), standby.request(true, at(7))), (None, Some(StepRequest::TakeOver)));
-        assert_eq!(standby.missing(Duration::from_secs(40), at(7)), Duration::from_millis(34_500));
+        assert_eq!(standby.missing(Duration::from_secs(40), at(9)), Duration::from_secs(38), "it includes the lease");
         assert_eq!(standby.heartbeat(at(7)), LeaseAnswer::Refused(3));
-        standby.copied(Some(2));
+        standby.copied(Some(2), None);
         assert_eq!(standby.request(true, at(7)), None);
-        standby.copied(Some(3));
+        standby.copied(Some(3), None);
         assert_eq!(standby.request(true, at(7)), Some(StepRequest::TakeOver));
         assert_eq!(standby.missing(Duration::from_secs(1), at(7)), Duration::ZERO);
         assert_eq!(standby.request(false, at(7)), Some(StepRequest::MarkOutdated));

@@ -194,6 +194,18 @@ pub struct NodeDescription {
     /// The node has a part in a standby, which may have ended while the node was away.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_standbys: bool,
+    /// The daemon has announced that it stops. The next one reports `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<DaemonStop>,
+}
+
+/// The way in which a daemon stops on purpose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DaemonStop {
+    /// Its containers keep running, as in an upgrade.
+    KeepsContainers,
+    /// It stops its containers, as when the host shuts down.
+    WithContainers,
 }
 
 /// Newest object format that this release can read. It is raised for each change that older releases would misread.
@@ -305,7 +317,7 @@ pub struct Node {
     #[serde(default)]
     pub busy: bool,
     /// Time from which the tasks of a node that is down are replaced. `None` means at once. Managers delay the replacement
-    /// if many nodes are lost together.
+    /// if many nodes are lost together, or the daemon is expected to return.
     #[serde(default)]
     pub replace_at: Option<Time>,
 }

@@ -103,7 +103,7 @@ pub struct Failover {
 pub struct CopyAge {
     /// Time since the primary had these files.
     pub age: Duration,
-    /// Time for which the primary is known to have run after that.
+    /// Max time for which the primary has run after that. Zero only if the copy is known to contain every write.
     pub missing: Duration,
 }
 

@@ -25,6 +25,8 @@ pub struct VolumeCall {
 pub enum VolumeRequest {
     /// Renew the lease.
     Heartbeat,
+    /// Sent in place of heartbeats by a daemon that stops, and needs no more lease. Releases before object format 12 reject it.
+    Release,
     /// Return a piece of the list of a copy's files with their hashes. The next pass is based on this list.
     List {
         /// Name of the volume.
@@ -42,6 +44,9 @@ pub enum VolumeRequest {
         digests: Vec<[u8; 32]>,
         /// The version for which the standby refused the lease, if the lease had ended before this moment.
         is_last_of: Option<u64>,
+        /// The answer to [`Release`](Self::Release), if the primary had given up its lease before this moment.
+        #[serde(default)]
+        released: Option<Duration>,
     },
     /// Access the objects of a backup.
     Storage(StorageRequest),
@@ -52,6 +57,8 @@ pub enum VolumeRequest {
 pub enum VolumeAnswer {
     /// Response to a heartbeat.
     Lease(LeaseAnswer),
+    /// Response to [`VolumeRequest::Release`]: the time of the last grant, on the clock of the standby.
+    Released(Duration),
     /// A piece of a list or of an object, with at most [`MAX_PIECE`] bytes.
     Piece(Bytes),
     /// Names of objects.

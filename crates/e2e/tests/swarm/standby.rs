@@ -163,16 +163,26 @@ fn primary_without_managers_hands_over_without_loss() {
 }
 
 #[test]
-fn daemon_sends_a_copy_before_it_stops() {
+fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
     needs!();
     let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current");
     wait("the image on the standby", || that(!db.d(second, "image ls -aq").ok().is_empty(), "it has none"));
     db.await_lines(first, 20);
-    let written = db.lines(first);
     let frozen = db.await_running("manager", "db", 1)[0].pid;
     db.stop_daemon(first);
-    assert!(db.await_task(second) >= written);
+    wait("the node to be down", || {
+        let status = &db.api("manager", "GET", &format!("/nodes/{first}"), None)?["Status"];
+        that(status["Message"].as_str().is_some_and(|text| text.contains("its containers keep running")), status)
+    });
+    db.start_daemon(first);
+    db.await_lines(first, 20);
+    assert_eq!(db.await_running("manager", "db", 1)[0].pid, frozen, "the task was replaced");
+    assert_eq!(db.await_standby("current"), [first, second]);
+
+    db.stop_daemon(first);
+    assert_eq!(db.await_task(second), db.lines(first));
+    db.await_why("No changes are missing.");
     db.power_off(first);
     let state = std::fs::read_to_string(format!("/proc/{frozen}/stat")).unwrap_or_default();
     assert!(state.is_empty() || state.contains(") Z "), "the frozen container has survived the loss of power: {state}");

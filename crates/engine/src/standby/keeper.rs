@@ -165,6 +165,7 @@ impl Keeper {
                 let mut state = crate::lock(&self.state);
                 Ok(VolumeAnswer::Lease(state.lease.heartbeat(self.now())))
             }
+            VolumeRequest::Release => Ok(VolumeAnswer::Released(crate::lock(&self.state).lease.release(self.now()))),
             VolumeRequest::Storage(_) => Err(conflict("a standby has no backups")),
             VolumeRequest::List { volume, block, offset } => {
                 self.accept_changes()?;
@@ -175,7 +176,7 @@ impl Keeper {
                 };
                 Ok(VolumeAnswer::Piece(self.work(list).await?.into()))
             }
-            VolumeRequest::Commit { age, digests, is_last_of } => {
+            VolumeRequest::Commit { age, digests, is_last_of, released } => {
                 self.accept_changes()?;
                 let time = Time(crate::now().0.saturating_sub(i64::try_from(age.as_nanos()).unwrap_or(i64::MAX)));
                 let commit = move |keeper: &Self, copies: &mut VolumeCopies| {
@@ -185,7 +186,7 @@ impl Keeper {
                         // The passes are on disk, so the copy counts from now on.
                         let mut state = crate::lock(&keeper.state);
                         state.time = copies.time();
-                        state.lease.copied(is_last_of);
+                        state.lease.copied(is_last_of, released);
                     }
                     copies.apply().map_err(|e| keeper.failure("update the copy", e))
                 };

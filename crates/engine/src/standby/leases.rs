@@ -91,6 +91,12 @@ impl Engine {
         join_all(self.writers(volumes).into_iter().map(renew)).await.into_iter().collect()
     }
 
+    /// Ends the freeze for a copy that these volumes' containers may still be in. Those without a lease stay frozen.
+    pub(super) async fn end_holds(&self, volumes: &[String]) {
+        // This fails for a container that is not held. Otherwise its shim ends the hold a few seconds later.
+        join_all(self.writers(volumes).iter().map(|container| tell(container, ShimRequest::Freeze { until: None }))).await;
+    }
+
     /// True if a container must stay frozen, because its lease has ended.
     pub(crate) fn is_fenced(&self, container: &Container) -> bool {
         self.leases.of(container).is_some_and(|until| until <= self.runtime.uptime())

@@ -45,8 +45,9 @@ const DUTY_FILE: &str = "duty.json";
 const MAX_DUTIES: usize = 60;
 /// Number of ended standbys that are remembered, so that a late order of a former leader does not begin them again.
 const MAX_ENDED: usize = 256;
-/// Max time for the last copies before the daemon ends. systemd waits for 90 seconds.
-const LAST_COPIES: Duration = Duration::from_secs(20);
+/// Max time for the last copies before the daemon ends. The managers then have time to mark a standby as outdated, before systemd kills the
+/// daemon after 90 seconds.
+const LAST_COPIES: Duration = Duration::from_secs(60);
 
 /// The content of [`DUTY_FILE`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -246,13 +247,18 @@ impl Standbys {
         self.follow(StandbyOrders { ended, ..StandbyOrders::default() }).await;
     }
 
-    /// Sends a last copy to each standby before the daemon ends. They take over if it does not return in time.
-    pub async fn hand_over(&self) {
+    /// Sends all changes to each standby before the daemon ends, so that a takeover loses nothing. Containers that still run are frozen
+    /// until the next daemon gets a lease. If their copy fails, they keep running, and their standby does not take over: that needs the
+    /// connection to the managers.
+    pub async fn hand_over(&self, has_containers: bool) {
         let primary = |role: &Role| if let Role::Primary(primary) = role { Some(Arc::clone(primary)) } else { None };
         let all: Vec<Arc<Primary>> = crate::lock(&self.roles).values().filter_map(primary).collect();
-        if tokio::time::timeout(LAST_COPIES, join_all(all.iter().map(|primary| primary.copy_now()))).await.is_err() {
-            tracing::warn!("standbys: the last changes were not copied in time; stopping without that");
-        }
+        let hand_over = async |primary: Arc<Primary>| {
+            if !primary.hand_over(LAST_COPIES).await && has_containers {
+                primary.give_up().await;
+            }
+        };
+        join_all(all.into_iter().map(hand_over)).await;
     }
 
     /// Returns the standby that this host keeps for a node.

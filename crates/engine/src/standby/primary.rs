@@ -5,15 +5,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_engine_api::VolumeLink;
-use skep_task::lease::{HEARTBEAT, LAST_COPY, PrimaryLease};
+use skep_task::lease::{HEARTBEAT, LEASE, PrimaryLease};
 use skep_types::MoveId;
-use skep_types::standby::{StandbyDuty, StandbyReport};
+use skep_types::standby::{StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::rounds::Rounds;
+use super::rounds::{Freeze, Rounds};
 use super::{StoredDuty, Surroundings};
 use crate::error::{Code, EngineError, Result};
 
@@ -25,6 +25,19 @@ const RETRY: Duration = Duration::from_secs(2);
 const REPORTED_FAILURES: u32 = 2;
 /// A copy is due this long before the end of the interval, in case it takes longer than the previous one.
 const MARGIN: Duration = Duration::from_secs(5);
+/// Interval at which a last copy is sent again. A standby that restarts forgets that it has one.
+const AGAIN: Duration = Duration::from_secs(10);
+/// Interval at which the start and the end of a daemon check the lease. Containers may be frozen meanwhile.
+const POLL: Duration = Duration::from_millis(20);
+
+/// The last copy of a daemon that stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Handover {
+    Unrequested,
+    Requested,
+    Complete,
+    Failed,
+}
 
 struct State {
     stored: StoredDuty,
@@ -34,8 +47,6 @@ struct State {
     /// The reasons why containers get no lease, and why copies fail.
     errors: [Option<String>; 2],
     link: Option<(Ipv4Addr, Arc<dyn VolumeLink>)>,
-    /// Number of copies that were requested outside of the schedule.
-    requested: u64,
     tasks: Vec<AbortHandle>,
     has_ended: bool,
 }
@@ -49,8 +60,7 @@ pub(super) struct Primary {
     writing: Mutex<()>,
     /// Wakes the task that sends the lease to the containers.
     renewed: Notify,
-    /// The last request for a copy that was carried out, with or without success.
-    served: watch::Sender<u64>,
+    handover: watch::Sender<Handover>,
 }
 
 impl Primary {
@@ -58,9 +68,10 @@ impl Primary {
         let (id, volumes) = (stored.duty.standby.id, stored.duty.standby.volumes.clone());
         let lease = stored.primary_lease(around.engine.runtime.uptime());
         let (errors, tasks) = ([None, None], Vec::new());
-        let state = State { stored, lease, is_enforced: false, errors, link: None, requested: 0, tasks, has_ended: false };
-        let (state, writing, renewed, served) = (Mutex::new(state), Mutex::default(), Notify::new(), watch::Sender::new(0));
-        let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, served });
+        let state = State { stored, lease, is_enforced: false, errors, link: None, tasks, has_ended: false };
+        let (state, writing, renewed) = (Mutex::new(state), Mutex::default(), Notify::new());
+        let handover = watch::Sender::new(Handover::Unrequested);
+        let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, handover });
         let tasks = [
             skep_spawn::future(Arc::clone(&primary).send_heartbeats()),
             skep_spawn::future(Arc::clone(&primary).enforce()),
@@ -136,7 +147,15 @@ impl Primary {
         loop {
             ticks.tick().await;
             let sent = self.now();
-            let call = async { self.link()?.call(VolumeCall { id: self.id, request: VolumeRequest::Heartbeat }).await };
+            let call = async {
+                let (link, is_released) = (self.link()?, crate::lock(&self.state).lease.is_released());
+                // A standby of the previous release knows only heartbeats.
+                if is_released && let Ok(answer) = link.call(VolumeCall { id: self.id, request: VolumeRequest::Release }).await
+                {
+                    return Ok(answer);
+                }
+                link.call(VolumeCall { id: self.id, request: VolumeRequest::Heartbeat }).await
+            };
             if let Ok(Ok(VolumeAnswer::Lease(answer))) = tokio::time::timeout(ANSWER, call).await {
                 self.change(|state| state.lease.answer(answer, sent, self.now()));
             }
@@ -184,40 +203,53 @@ impl Primary {
     /// Sends a copy at each interval, and whenever the standby needs one.
     async fn send_copies(self: Arc<Self>) {
         let mut rounds = Rounds::new(Arc::clone(&self.around.engine), self.id, &self.volumes);
+        while !crate::lock(&self.state).lease.may_resume(self.now()) {
+            tokio::time::sleep(POLL).await;
+        }
+        self.around.engine.end_holds(&self.volumes).await;
         let (mut due, mut failures, mut known) = (Duration::ZERO, 0u32, (false, false, None));
+        let mut handover = self.handover.subscribe();
         loop {
-            tokio::time::sleep(HEARTBEAT / 2).await;
+            let request = async { handover.wait_for(|state| *state == Handover::Requested).await.is_ok() };
+            if tokio::time::timeout(HEARTBEAT / 2, request).await.is_ok() {
+                self.handover.send_replace(self.send_last_copy(&mut rounds).await);
+                return;
+            }
             let began = self.now();
-            let (times, requested, lease) = {
+            let (times, step, lease) = {
                 let state = crate::lock(&self.state);
-                (state.stored.duty.times, state.requested, state.lease.clone())
+                (state.stored.duty.times, state.stored.duty.standby.step, state.lease.clone())
             };
-            let (is_answered, is_needed, is_last_of) =
-                (lease.is_answered(began), lease.needs_copy(began), lease.last_copy(began));
+            let (is_answered, is_needed, last) = (lease.is_answered(began), lease.needs_copy(began), lease.last_copy(began));
             // The standby has returned, has become outdated, or takes over.
-            let is_new =
-                (is_answered && !known.0) || (is_needed && !known.1) || (is_last_of.is_some() && is_last_of != known.2);
-            known = (is_answered, is_needed, is_last_of);
+            let is_new = (is_answered && !known.0) || (is_needed && !known.1) || (last.is_some() && last != known.2);
+            known = (is_answered, is_needed, last);
             // The interval may have become shorter.
             due = due.min(began + times.interval);
-            if began < due && !is_new && requested <= *self.served.borrow() {
+            if (began < due && !is_new) || step == StandbyStep::Installing {
                 continue;
             }
-            // Without a lease, the containers are frozen anyway.
-            let freeze = if is_last_of.is_some() { LAST_COPY } else { times.freeze };
-            let result = async { rounds.send(self.link()?, freeze, is_last_of).await }.await;
-            self.served.send_replace(requested);
+            let result = async {
+                let link = self.link()?;
+                rounds.catch_up(&*link, last.is_some()).await?;
+                self.commit(&mut rounds, &*link, last.map_or(Freeze::Briefly(times.freeze), Freeze::ForGood)).await
+            };
+            let result = result.await;
             let error = match result {
                 Ok(frozen) => {
                     // The next copy arrives before this one is too old. The first ones take much longer than later ones.
                     let lead = (self.now() - began + MARGIN).min(times.interval / 3);
                     (due, failures, known.1) = (frozen + times.interval - lead, 0, false);
+                    if last.is_some() {
+                        due = due.min(self.now() + AGAIN);
+                    }
                     self.change(|state| state.lease.copied());
                     None
                 }
                 Err(error) => {
                     let error = error.message;
-                    due = self.now() + RETRY.saturating_mul(1 << failures.min(16)).min(times.interval);
+                    let doublings = if last.is_some() { 0 } else { failures.min(16) };
+                    due = self.now() + RETRY.saturating_mul(1 << doublings).min(times.interval);
                     failures = failures.saturating_add(1);
                     if failures.is_power_of_two() {
                         tracing::warn!(
@@ -234,18 +266,62 @@ impl Primary {
         }
     }
 
-    /// Sends a copy outside of the schedule, if the standby could take over.
-    pub(super) async fn copy_now(&self) {
-        let number = {
-            let mut state = crate::lock(&self.state);
-            if state.lease.limit().is_none() {
-                return;
+    async fn commit(&self, rounds: &mut Rounds, link: &dyn VolumeLink, freeze: Freeze) -> Result<Duration> {
+        rounds.commit(link, freeze, |last| crate::lock(&self.state).lease.has_stayed_frozen(last)).await
+    }
+
+    /// Gives up the lease when few changes are left, and sends those.
+    async fn send_last_copy(&self, rounds: &mut Rounds) -> Handover {
+        for _ in 0..REPORTED_FAILURES {
+            let attempt = async {
+                let link = self.link()?;
+                let is_frozen = crate::lock(&self.state).lease.last_copy(self.now()).is_some();
+                rounds.catch_up(&*link, is_frozen).await?;
+                self.change(|state| state.lease.release());
+                let last = crate::lock(&self.state).lease.last_copy(self.now());
+                // Otherwise the standby has become outdated, and does not take over.
+                let Some(last) = last else { return Ok(()) };
+                self.commit(rounds, &*link, Freeze::ForGood(last)).await.map(drop)
+            };
+            match attempt.await {
+                Ok(()) => return Handover::Complete,
+                Err(error) => tracing::warn!(volumes = self.volumes.join(", "), %error, "standbys: the last copy failed"),
             }
-            state.requested += 1;
-            state.requested
-        };
-        // The sender lives as long as `self`.
-        let _ = self.served.subscribe().wait_for(|served| *served >= number).await;
+        }
+        Handover::Failed
+    }
+
+    /// Freezes the containers until the next daemon gets a lease, and sends their last changes within `limit`. Returns true if a takeover
+    /// would lose nothing.
+    pub(super) async fn hand_over(&self, limit: Duration) -> bool {
+        let limit = self.now() + limit;
+        // An outdated standby does not take over, so the containers would stay frozen for nothing.
+        while crate::lock(&self.state).stored.duty.standby.step != StandbyStep::Outdated && self.now() < limit {
+            let handover = *self.handover.borrow();
+            match handover {
+                Handover::Unrequested => drop(self.handover.send_replace(Handover::Requested)),
+                Handover::Requested => tokio::time::sleep(POLL).await,
+                Handover::Complete => return true,
+                Handover::Failed => break,
+            }
+        }
+        false
+    }
+
+    /// Requests that the standby does not take over, and lets the containers run without a lease.
+    pub(super) async fn give_up(&self) {
+        self.change(|state| state.lease.give_up());
+        let (engine, limit) = (&self.around.engine, self.now() + LEASE);
+        while crate::lock(&self.state).lease.limit().is_some() {
+            if self.now() >= limit {
+                let volumes = self.volumes.join(", ");
+                return tracing::warn!(volumes, "standbys: no manager answers; a takeover would lose the last changes");
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        if let Err(error) = engine.renew_leases(&self.volumes).await {
+            tracing::warn!(%error, "standbys: a container stays frozen until the next daemon starts");
+        }
     }
 
     /// Lets the containers run without a lease. If the standby has taken over, they are killed instead.

@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use skep_archive::pass::{FileList, SETTLING, TreeSender, block_size};
 use skep_engine_api::VolumeLink;
 use skep_host_api::shim::ShimRequest;
+use skep_task::lease::LastCopy;
 use skep_types::MoveId;
 use skep_types::moving::PassHeader;
 use skep_types::standby::FREEZE;
@@ -29,6 +30,17 @@ use crate::moving::{MAX_PASSES, blocking, is_short_enough, send_pass};
 
 /// Max size of a list of files in bytes: that of the most files and blocks that a copy can have, with short names.
 const MAX_LIST: usize = 1 << 30;
+/// Time for the containers to freeze before a last copy. Their lease keeps them frozen afterwards.
+const FREEZING: Duration = Duration::from_secs(2);
+
+/// How the containers are frozen for a copy.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Freeze {
+    /// For at most this time.
+    Briefly(Duration),
+    /// Until they get another lease.
+    ForGood(LastCopy),
+}
 
 /// A volume and what its standby has of it.
 struct Tree {
@@ -55,38 +67,57 @@ impl Rounds {
         Self { engine, id, trees, sent: Arc::default() }
     }
 
-    /// Sends a copy. Containers are frozen for at most `freeze`. Returns the time of the copied files.
-    pub(super) async fn send(
-        &mut self,
-        link: Arc<dyn VolumeLink>,
-        freeze: Duration,
-        is_last_of: Option<u64>,
-    ) -> Result<Duration> {
+    /// Sends passes until few changes are left.
+    pub(super) async fn catch_up(&mut self, link: &dyn VolumeLink, is_frozen: bool) -> Result<()> {
         let mut last = u64::MAX;
         for _ in 0..MAX_PASSES {
             let began = tokio::time::Instant::now();
             self.sent.store(0, Ordering::Relaxed);
             for index in 0..self.trees.len() {
-                self.pass(&*link, index).await?;
+                self.pass(link, index).await?;
             }
             let sent = self.sent.load(Ordering::Relaxed);
-            if is_short_enough(last, sent) {
+            if is_frozen || is_short_enough(last, sent) {
                 break;
             }
             last = sent;
             // Otherwise the last pass would read these blocks again.
             tokio::time::sleep_until(began + SETTLING + SETTLING / 4).await;
         }
+        Ok(())
+    }
+
+    /// Sends the last changes after [`catch_up`](Self::catch_up), and completes the copy. `has_stayed_frozen` checks the lease after they
+    /// were read. Returns the time of the copied files.
+    pub(super) async fn commit(
+        &mut self,
+        link: &dyn VolumeLink,
+        freeze: Freeze,
+        has_stayed_frozen: impl FnOnce(LastCopy) -> bool,
+    ) -> Result<Duration> {
         let (time, passes) = self.frozen_passes(freeze).await?;
+        let last = if let Freeze::ForGood(last) = freeze { Some(last) } else { None };
+        if !last.is_none_or(has_stayed_frozen) {
+            return Err(conflict("the containers have continued during the copy"));
+        }
         let mut digests = Vec::new();
         for (index, (next, mut file)) in passes.into_iter().enumerate() {
             digests.push(next.digest());
             let forward = move |out: &mut dyn Write| file.rewind().and_then(|()| io::copy(&mut file, out)).map(|_| next);
-            if !self.forward(&*link, index, forward).await? {
+            if !self.forward(link, index, forward).await? {
                 return Err(EngineError::new(Code::Unavailable, "the standby has lost a pass"));
             }
         }
-        let request = VolumeRequest::Commit { age: self.engine.runtime.uptime().saturating_sub(time), digests, is_last_of };
+        let mut released = None;
+        // A standby of the previous release rejects this call. It uses the copy as any other one.
+        if last.is_some_and(|last| last.is_released)
+            && let Ok(VolumeAnswer::Released(grant)) =
+                link.call(VolumeCall { id: self.id, request: VolumeRequest::Release }).await
+        {
+            released = Some(grant);
+        }
+        let (age, is_last_of) = (self.engine.runtime.uptime().saturating_sub(time), last.and_then(|last| last.refused));
+        let request = VolumeRequest::Commit { age, digests, is_last_of, released };
         link.call(VolumeCall { id: self.id, request }).await.map(|_| time)
     }
 
@@ -161,12 +192,17 @@ impl Rounds {
     }
 
     /// Reads the last changes of all volumes into files while the containers are frozen. Returns the time of this state.
-    async fn frozen_passes(&self, freeze: Duration) -> Result<(Duration, Vec<(TreeSender, File)>)> {
+    async fn frozen_passes(&self, freeze: Freeze) -> Result<(Duration, Vec<(TreeSender, File)>)> {
         let names: Vec<String> = self.trees.iter().map(|tree| tree.name.clone()).collect();
         let mut work = Vec::new();
         for tree in &self.trees {
             let file = self.engine.volumes.scratch().map_err(|e| internal("create a file for the last changes", e))?;
             work.push((tree.sender.clone().ok_or_else(unexpected)?, self.dir(&tree.name)?, file));
+        }
+        if matches!(freeze, Freeze::ForGood(_)) {
+            // Only a container that has got its lease stays frozen.
+            self.engine.leases.wait_for_starts().await;
+            self.engine.renew_leases(&names).await?;
         }
         let containers = self.engine.writers(&names);
         // Keeps users and backups from pausing or resuming them meanwhile.
@@ -178,9 +214,13 @@ impl Rounds {
         };
         let runtime = Arc::clone(&self.engine.runtime);
         let time = runtime.uptime();
-        let (frozen, has_limit) = (tell_all(Some(time + freeze)).await, !running.is_empty());
+        let (until, has_limit) = match freeze {
+            Freeze::Briefly(limit) => (time + limit, !running.is_empty()),
+            Freeze::ForGood(last) => (last.until.max(time + FREEZING), false),
+        };
+        let frozen = tell_all(Some(until)).await;
         let read = move || {
-            let is_over = || has_limit && runtime.uptime() > time + freeze;
+            let is_over = || has_limit && runtime.uptime() > until;
             let pass = |(sender, dir, file): (Arc<TreeSender>, PathBuf, File)| {
                 let next = sender.pass_until(&dir, &is_over, &mut BufWriter::new(&file))?;
                 Ok((next, file))
@@ -189,7 +229,7 @@ impl Rounds {
             Ok(passes.and_then(|passes| if is_over() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(passes) }))
         };
         let passes = blocking(read).await;
-        let thawed = tell_all(None).await;
+        let thawed = if matches!(freeze, Freeze::Briefly(_)) { tell_all(None).await } else { Ok(()) };
         let took = self.engine.runtime.uptime() - time;
         tracing::debug!(
             volumes = names.join(", "),
@@ -202,10 +242,13 @@ impl Rounds {
         }
         match passes?.and_then(|passes| thawed.map(|()| passes)) {
             Ok(passes) => Ok((time, passes)),
-            Err(e) if e.kind() == io::ErrorKind::TimedOut => Err(conflict(format!(
-                "reading the last changes takes longer than {} ms: permit more with the label {FREEZE}",
-                freeze.as_millis()
-            ))),
+            Err(e) if e.kind() == io::ErrorKind::TimedOut => Err(conflict(match freeze {
+                Freeze::Briefly(limit) => format!(
+                    "reading the last changes takes longer than {} ms: permit more with the label {FREEZE}",
+                    limit.as_millis()
+                ),
+                Freeze::ForGood(_) => "a container is not frozen yet: it may be waiting for its disk".to_owned(),
+            })),
             Err(e) => Err(internal("read the last changes while the container is frozen", e)),
         }
     }

@@ -210,8 +210,9 @@ fn view(shared: &Shared, n: &Arc<Node>, full: Option<&Arc<Network>>) -> NodeView
         Arc::make_mut(&mut node).message = message;
     }
     if let Some(at) = n.replace_at.filter(|at| *at > shared.clock.now()) {
-        let reason = "more than half of the nodes are silent, so its tasks are replaced later, at";
-        Arc::make_mut(&mut node).message = format!("{}; {reason} {}", n.message, at.rfc3339());
+        let reason = crate::liveness::reason_of_delay(&shared.store(), n);
+        Arc::make_mut(&mut node).message =
+            format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
     }
     NodeView { node, health: if n.manager.is_some() { health } else { None } }
 }

@@ -1,5 +1,7 @@
 //! Node liveness: the leader marks a node as down if no manager has received anything from it for a while, by default for
 //! [`SILENCE`]. A node whose connections still deliver data is only busy. Nodes are not blamed for delays of this process.
+//!
+//! A daemon that announces its stop gets [`RESTART`] to return if its containers keep running, and less time than usual if they do not.
 
 mod judge;
 mod lateness;
@@ -9,8 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::object::{Node, NodeState};
+use skep_types::object::{DaemonStop, Node, NodeState, Task};
 use skep_types::spec::ClusterSpec;
+use skep_types::volume::on_node;
 use skep_types::{NodeId, Time};
 use tokio::time::Instant;
 
@@ -28,6 +31,10 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_millis(500);
 pub(crate) const SILENCE: Duration = Duration::from_millis(3000);
 /// Docker's message for a node that stopped responding.
 const FAILURE: &str = "heartbeat failure";
+/// Time for which the tasks of a node that is down are not replaced, if its daemon has left them running.
+const RESTART: Duration = Duration::from_secs(60);
+/// Object format of the first release that announces its stops.
+const ANNOUNCES: u32 = 12;
 /// Message of a busy node.
 const BUSY: &str = "overloaded: it sends no heartbeats, but its connections are alive; it gets no new tasks until it recovers";
 /// Minimum and maximum time between two checks. While all nodes send messages, checks are only needed to notice that this
@@ -40,6 +47,26 @@ const PAUSED: Duration = Duration::from_millis(1000);
 /// proportion, for hosts that need more time to restart a daemon.
 fn silence_limit(period: Duration) -> Duration {
     SILENCE.mul_f64((period.as_secs_f64() / ClusterSpec::default().heartbeat_period.as_secs_f64()).max(1.0))
+}
+
+/// True if the daemon of a silent node is expected to return to its containers. A stop of an earlier release looks like a failure, so it is
+/// assumed to be an upgrade if a replacement could lose files.
+fn is_restarting(store: &Store, node: &Node) -> bool {
+    let has_volumes = |task: &Arc<Task>| {
+        let spec = store.revision(task.service, task.revision).filter(|_| task.is_desired());
+        spec.is_some_and(|spec| on_node(&spec.container).next().is_some())
+    };
+    node.description.stop == Some(DaemonStop::KeepsContainers)
+        || (node.description.form < ANNOUNCES && store.tasks_of_node(node.id).any(has_volumes))
+}
+
+/// Returns the reason why the tasks of a node that is down are replaced later.
+pub(crate) fn reason_of_delay(store: &Store, node: &Node) -> &'static str {
+    match node.description.stop {
+        Some(DaemonStop::KeepsContainers) => "its daemon was stopped while its containers keep running",
+        _ if is_restarting(store, node) => "its daemon may be restarting for an upgrade",
+        _ => "more than half of the nodes are silent",
+    }
 }
 
 impl Shared {
@@ -91,7 +118,11 @@ impl<'a> LivenessView<'a> {
     }
 
     /// Time without a message after which a node is lost.
-    fn limit(&self) -> Duration {
+    fn limit(&self, node: &Node) -> Duration {
+        if node.description.stop == Some(DaemonStop::WithContainers) {
+            // Not at once: if all hosts shut down together, no task should be replaced.
+            return RECENT;
+        }
         let limit = self.store.cluster().map_or(SILENCE, |cluster| silence_limit(cluster.spec.heartbeat_period));
         self.lateness.extend(limit)
     }
@@ -120,14 +151,14 @@ impl<'a> LivenessView<'a> {
 
     /// Returns the nodes whose condition has changed, with their new values.
     fn changes(&self, time: Time) -> Vec<Node> {
-        let limit = self.limit();
         let judged = self.store.nodes().filter_map(|node| {
             let before = Self::condition(node)?;
-            let after = judge(before, self.evidence(node), limit);
+            let after = judge(before, self.evidence(node), self.limit(node));
             (after != before).then_some((node, after))
         });
         let judged: Vec<_> = judged.collect();
-        let delayed: Vec<_> = self.store.nodes().filter(|n| n.replace_at.is_some_and(|at| at > time)).collect();
+        let is_paced = |n: &&Arc<Node>| n.replace_at.is_some_and(|at| at > time) && !is_restarting(self.store, n);
+        let delayed: Vec<_> = self.store.nodes().filter(is_paced).collect();
         if judged.is_empty() && delayed.is_empty() {
             return Vec::new();
         }
@@ -144,7 +175,8 @@ impl<'a> LivenessView<'a> {
 
     /// Returns the nodes in their new conditions.
     fn apply(&self, judged: &[(&Arc<Node>, Condition)], time: Time, is_mass_failure: bool) -> Vec<Node> {
-        let lost = || self.store.nodes().filter(|n| Self::condition(n) == Some(Condition::Down));
+        let lost =
+            || self.store.nodes().filter(|n| Self::condition(n) == Some(Condition::Down) && !is_restarting(self.store, n));
         let (mut down, mut last) = (lost().count(), lost().map(|n| n.replace_at.unwrap_or(n.state_since)).max());
         let mut changed = Vec::with_capacity(judged.len());
         for (node, after) in judged {
@@ -158,9 +190,13 @@ impl<'a> LivenessView<'a> {
             (new.state, new.message) = (state, message.into());
             // A node without tasks does not delay others.
             if *after == Condition::Down && self.store.tasks_of_node(node.id).any(|task| task.is_desired()) {
-                down += 1;
-                new.replace_at = replacement(time, last, is_mass_failure, down);
-                last = Some(new.replace_at.unwrap_or(time));
+                if is_restarting(self.store, node) {
+                    new.replace_at = Some(time.after(RESTART));
+                } else {
+                    down += 1;
+                    new.replace_at = replacement(time, last, is_mass_failure, down);
+                    last = Some(new.replace_at.unwrap_or(time));
+                }
             }
             changed.push(new);
         }
@@ -169,8 +205,7 @@ impl<'a> LivenessView<'a> {
 
     /// Returns the time until the next check: when the next node can become busy or down.
     fn pause(&self) -> Duration {
-        let limit = self.limit();
-        let next = |n: &Arc<Node>| next_change(Self::condition(n)?, self.evidence(n), limit);
+        let next = |n: &Arc<Node>| next_change(Self::condition(n)?, self.evidence(n), self.limit(n));
         let first = self.store.nodes().filter_map(next).min().unwrap_or(PAUSE.1);
         // A node is down after more than this time, and timers have a resolution of a millisecond.
         (first + Duration::from_millis(1)).clamp(PAUSE.0, PAUSE.1)
@@ -178,14 +213,14 @@ impl<'a> LivenessView<'a> {
 }
 
 /// Records changes in the log of this process.
-fn log(changed: &[Node]) {
+fn log(store: &Store, changed: &[Node]) {
     for node in changed {
         let (id, hostname) = (node.id, &node.description.hostname);
         match node.state {
             NodeState::Down => match node.replace_at {
                 Some(at) => tracing::warn!(
                     node = %id, hostname, at = at.rfc3339(),
-                    "node is down: {FAILURE}; its tasks are replaced later, because more than half of the nodes are silent"
+                    "node is down: {FAILURE}; its tasks are replaced later, because {}", reason_of_delay(store, node)
                 ),
                 None => tracing::info!(node = %id, hostname, "node is down: {FAILURE}"),
             },
@@ -227,7 +262,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             Ok((Transaction::new(time, reads, ops), changed))
         });
         match written.await {
-            Ok(changed) => log(&changed),
+            Ok(changed) => log(&store, &changed),
             Err(e) => tracing::warn!(error = %e, "liveness: write failed"),
         }
         // A slow write does not make the next check late.

@@ -86,6 +86,18 @@ fn longer_heartbeat_periods_tolerate_more_silence() {
 }
 
 #[test]
+fn announced_stop_decides_when_tasks_are_replaced() {
+    let mut bed = Testbed::new(5);
+    for (id, stop) in [(2, DaemonStop::KeepsContainers), (3, DaemonStop::WithContainers)] {
+        let mut node = (**bed.store.node(NodeId(id)).unwrap()).clone();
+        node.description.stop = Some(stop);
+        bed.write(vec![node]);
+    }
+    assert_eq!(bed.run(20, &[1, 4, 5], &[]), [(1, 3, NodeState::Down, false), (3, 2, NodeState::Down, false)]);
+    assert_eq!(bed.replaced_at(), [None, Some(63), None, None, None]);
+}
+
+#[test]
 fn silent_node_is_down_in_time() {
     let mut bed = Testbed::new(3);
     assert_eq!(bed.view().pause(), PAUSE.1, "checks are rare while all nodes respond");

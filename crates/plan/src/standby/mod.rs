@@ -28,6 +28,8 @@ pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
 /// Time after which a standby that is down is replaced. A reboot takes less, and a new standby needs all files.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
+/// Time for which a primary whose daemon has stopped is awaited. Its task is frozen, and the standby has every write.
+const RESTART: Duration = Duration::from_secs(10);
 /// Max failovers that a service remembers. A former primary needs its entry when it returns.
 const MAX_FAILOVERS: usize = 32;
 /// Max length of an error in characters.
@@ -79,7 +81,10 @@ pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryStat
     match store.node(standby.primary) {
         None => PrimaryState::Lost,
         Some(node) if node.state == NodeState::Ready => PrimaryState::Ready,
-        Some(node) if node.state == NodeState::Unknown || is_returning(node) || node.replace_at > Some(now) => {
+        Some(node) if node.state == NodeState::Unknown || is_returning(node) => PrimaryState::Away,
+        Some(node)
+            if node.replace_at > Some(now) && (node.description.stop.is_none() || now.since(node.state_since) < RESTART) =>
+        {
             PrimaryState::Away
         }
         Some(_) => PrimaryState::Lost,

@@ -41,6 +41,7 @@ use skep_linux::runtime::LinuxRuntime;
 use skep_node::SwarmNode;
 use skep_runner::{AgentAttachments, TaskRunner};
 use skep_types::host::MIN_FREE_SPACE;
+use skep_types::object::DaemonStop;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -406,18 +407,23 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     tracing::info!("received {name}: stopping the daemon {outcome}");
     if with_containers || with_host {
         cluster.withdraw().await;
+        cluster.node.announce_stop(DaemonStop::WithContainers).await;
     } else {
-        moves.standbys.hand_over().await;
+        moves.standbys.hand_over(true).await;
+        cluster.node.announce_stop(DaemonStop::KeepsContainers).await;
     }
     builds.close().await;
     cluster.stop().await;
     if with_containers || with_host {
         entry.stop().await;
+        let stop = async {
+            engine.shut_down(live.get().shutdown_timeout).await;
+            moves.standbys.hand_over(false).await;
+        };
         tokio::select! {
-            () = engine.shut_down(live.get().shutdown_timeout) => {}
+            () = stop => {}
             never = notify::ask_for_time() => match never {},
         }
-        moves.standbys.hand_over().await;
     }
     for path in sockets.iter().chain(&config.pidfile) {
         // The file may already have been removed.
