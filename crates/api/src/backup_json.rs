@@ -2,9 +2,11 @@
 
 use serde_json::{Map, Value};
 use skep_json::json;
-use skep_types::backup::{BackupItem, BackupSchedule};
+use skep_types::backup::{BACKUP, BackupItem, BackupSchedule};
+use skep_types::spec::ServiceSpec;
 
 use crate::schedule_json::local;
+use crate::spec_write;
 
 fn item(item: &BackupItem) -> Value {
     let mut out = json!({"IsOverdue": item.is_overdue});
@@ -28,6 +30,15 @@ pub(crate) fn shown(state: &BackupSchedule) -> Value {
         out["NextRun"] = json!(local(next));
     }
     out
+}
+
+/// Returns a warning for each mount that a service can write to and its backups do not contain.
+pub(crate) fn warnings(spec: &ServiceSpec) -> Vec<String> {
+    if !spec.labels.contains_key(BACKUP) {
+        return Vec::new();
+    }
+    let missing = skep_explain::not_backed_up(&spec_write::service(spec, false));
+    missing.iter().map(|text| format!("not in the backups of {}: {text}", spec.name)).collect()
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::containers::no_content;
 use crate::error::Handled;
 use crate::query::QueryFields;
 use crate::schema::VOLUME_USE;
-use crate::volumes::{find, select};
+use crate::volumes::{ListQuery, find, select};
 use crate::{ApiState, admission, nodes};
 
 /// Time for measuring the sizes of all volumes. A volume with a million files takes longer, and the client waits.
@@ -66,6 +66,26 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
         }
     }
     Ok(Json(rows).into_response())
+}
+
+/// Lists the replaced files that this host keeps.
+pub(crate) async fn kept(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+    let mut rows = Vec::new();
+    for (kept, size) in app.volumes.kept(MEASURING).await {
+        let volume = VolumeInfo { name: kept.name, ..VolumeInfo::default() };
+        if !select(&app, vec![volume.clone()], query.filters.as_deref()).await?.is_empty() {
+            let mut row = row(&volume, &[], size);
+            row["Kept"] = json!({"ID": kept.id, "Until": kept.until.rfc3339()});
+            rows.push(row);
+        }
+    }
+    Ok(Json(rows).into_response())
+}
+
+/// Deletes replaced files of a volume.
+pub(crate) async fn remove_kept(State(app): State<ApiState>, Path((volume, id)): Path<(String, String)>) -> Handled {
+    app.volumes.remove_kept(&volume, &id).await?;
+    Ok(no_content())
 }
 
 /// Query of `DELETE /skep/v1/preview-volumes`.

@@ -119,6 +119,8 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/load/recorded", get(load::recorded))
         .route("/skep/v1/shell/{target}", get(shell::shell))
         .route("/skep/v1/volumes", get(node_volumes::list))
+        .route("/skep/v1/kept-volumes", get(node_volumes::kept))
+        .route("/skep/v1/kept-volumes/{name}/{id}", delete(node_volumes::remove_kept))
         .route("/skep/v1/preview-volumes", delete(node_volumes::remove_preview))
         .route("/skep/v1/volumes/{name}/use", post(node_volumes::choose))
         .route("/skep/v1/volumes/{name}/move", get(volume_moves::get).post(volume_moves::begin).delete(volume_moves::cancel))

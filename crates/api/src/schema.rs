@@ -158,7 +158,7 @@ pub(crate) static VOLUME_USE: Schema = plain("Node AcceptAge");
 pub(crate) static VOLUME_MOVE: Schema = plain("From Node Repin Replace");
 /// `POST /skep/v1/volumes/{name}/backup`, `POST /skep/v1/backups` and `POST /skep/v1/backups/restore`.
 pub(crate) static BACKUP: Schema = Schema {
-    supported: "Directory Keep Key Target Until Volume",
+    supported: "Directory FormerKeys Keep Key Target Until Volume",
     objects: &[("S3", &plain("Endpoint ID Region Secret Token"))],
     unsupported: "",
 };

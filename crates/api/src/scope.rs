@@ -1,5 +1,5 @@
 //! Restricted views of the Engine API for clients on other nodes: the calls for one task's container, read access to a
-//! node's network, load, volumes and events, and the removal of a preview's volumes.
+//! node's network, load, volumes and events, and the calls that remove, back up and restore its volumes.
 //!
 //! Any container name in a path refers to the task's container. Calls that could affect other containers, or the task
 //! itself, are rejected.
@@ -38,7 +38,7 @@ const CONTAINER_CALLS: [(Method, &str); 12] = [
 const EXEC_CALLS: [(Method, &str); 3] = [(Method::POST, "start"), (Method::POST, "resize"), (Method::GET, "json")];
 
 /// Calls that only read the state of a node.
-const NODE_READS: [&str; 9] = [
+const NODE_READS: [&str; 10] = [
     "/_ping",
     "/version",
     "/info",
@@ -48,9 +48,8 @@ const NODE_READS: [&str; 9] = [
     "/skep/v1/load/now",
     "/skep/v1/load/recorded",
     "/skep/v1/volumes",
+    "/skep/v1/kept-volumes",
 ];
-/// The only call that changes a node. It reaches only volumes that the node would delete on its own a day later.
-const PREVIEW_VOLUMES: &str = "/skep/v1/preview-volumes";
 
 /// Serves the API of one container to another node, on a connection until it closes.
 pub async fn serve_container(app: ApiState, container: String, io: DuplexStream) {
@@ -76,10 +75,17 @@ pub(crate) async fn serve_network_to(client: ClientIdentity, app: ApiState, io: 
     serve_connection(io, scoped, app, client).await;
 }
 
-/// True if a call only reads the description, the events, the load, the volumes or the network's state of a node, or removes the volumes
-/// of a preview.
+/// True if a call only reads the description, the events, the load, the volumes or the network's state of a node, or is one of the
+/// commands for volumes. Only managers get this connection, and their tasks can reach the same files.
 fn is_node_call(method: &Method, path: &str) -> bool {
-    method == Method::GET && NODE_READS.contains(&path) || method == Method::DELETE && path == PREVIEW_VOLUMES
+    let parts: Vec<&str> = path.split('/').skip(1).collect();
+    let is_for_volumes = matches!(
+        (method.as_str(), &parts[..]),
+        ("GET" | "DELETE", ["volumes", _])
+            | ("DELETE", ["skep", "v1", "preview-volumes"] | ["skep", "v1", "kept-volumes", _, _])
+            | ("POST", ["skep", "v1", "volumes", _, "backup"] | ["skep", "v1", "backups"] | ["skep", "v1", "backups", _])
+    );
+    is_for_volumes || method == Method::GET && NODE_READS.contains(&path)
 }
 
 async fn allow_node_calls(request: Request, next: Next) -> Response {
@@ -87,7 +93,7 @@ async fn allow_node_calls(request: Request, next: Next) -> Response {
         return next.run(request).await;
     }
     let text = format!(
-        "{} {} is not allowed: this connection only reads the events, the load, the volumes and the network state of the node",
+        "{} {} is not allowed: this connection is only for the events, the load, the volumes and the network state of the node",
         request.method(),
         request.uri().path()
     );
@@ -158,6 +164,10 @@ mod tests {
                 && !is_node_call(&Method::DELETE, "/skep/v1/volumes")
                 && !is_node_call(&Method::POST, "/skep/v1/network/doctor")
         );
+        assert!(is_node_call(&Method::DELETE, "/volumes/pg") && is_node_call(&Method::POST, "/skep/v1/backups/restore"));
+        for path in ["/volumes/create", "/volumes/prune", "/skep/v1/volumes/pg/move", "/skep/v1/swarm/restore"] {
+            assert!(!is_node_call(&Method::POST, path), "{path}");
+        }
         assert!(!is_node_call(&Method::GET, "/networks") && !is_node_call(&Method::GET, "/v1.43/containers/json"));
     }
 }

@@ -246,7 +246,7 @@ async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl ToString) ->
     let service = service.to_string();
     let schedule = schedule_json::warning(app, spec, &service).await;
     let scale = scale_json::warning(app, spec, &service).await;
-    let all: Vec<String> = selinux.into_iter().chain(schedule).chain(scale).collect();
+    let all: Vec<String> = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).collect();
     (!all.is_empty()).then_some(all)
 }
 

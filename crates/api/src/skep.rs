@@ -22,7 +22,7 @@
 //! | `DELETE /skep/v1/ui/sessions/{id}` | | empty |
 //! | `POST /skep/v1/build` | as `POST /build`, and the parameters in `builds`; the archive has a folder for each context | events as JSON lines |
 //! | `POST /skep/v1/tasks/{id}/tunnel` | connection upgrade | a connection to the task's node that serves the API of its container |
-//! | `POST /skep/v1/nodes/{id}/tunnel` | connection upgrade | a connection to the node that serves `/skep/v1/network/…`, `/skep/v1/load/…`, `/skep/v1/volumes` and `/skep/v1/preview-volumes` |
+//! | `POST /skep/v1/nodes/{id}/tunnel` | connection upgrade | a connection to the node that serves `/skep/v1/network/…`, `/skep/v1/load/…`, and the calls that list, inspect, remove, back up and restore its volumes |
 //! | `GET /skep/v1/why/{service or task}` | | `{Lines, Errors: [{Time, Task, Node, State, Error, Count}]}`: why it does not run |
 //! | `POST /skep/v1/forecast` | a change, see `forecast` | its effect on the tasks; nothing is written |
 //! | `GET /skep/v1/watch/all` | | all objects of the swarm as rows for lists |
@@ -34,6 +34,8 @@
 //! | `GET /skep/v1/load/services` | | current load of all services, the busiest first: `[{ID, Name, Running, Desired, Measured, Cpu, Memory, Connections, Accepts, Busiest: {ID, Name, Cpu}}]`. `Measured` is the number of running tasks whose load is known |
 //! | `GET /skep/v1/load/recorded` | `task` or `service` (default: the host) | the same as `load`, from this host only |
 //! | `GET /skep/v1/volumes` | `filters` as for `GET /volumes` | volumes of this host: `[{Name, Driver, Size, Services, InUse}]`. `Size` is null if it takes long to measure |
+//! | `GET /skep/v1/kept-volumes` | `filters` | replaced files on this host, in the same form, with `Kept: {ID, Until}` |
+//! | `DELETE /skep/v1/kept-volumes/{name}/{ID or all}` | | empty |
 //! | `DELETE /skep/v1/preview-volumes` | `stack` | removes the volumes of a preview on this host: `{InUse: [name]}`, those that containers still use |
 //! | `POST /skep/v1/volumes/{name}/use` | `{Node}`: a node with other files of the volume | empty; the task that uses the volume moves there |
 //! | `POST /skep/v1/volumes/{name}/move` | `{Node, From, Replace}`: the target, the source if several nodes have the volume, and whether a volume of the target is put aside | `{Service, ServiceID, Volumes, From, To, Size, Sent, Step, Since, Error}`. `Step` is `copying`, `preparing`, `stopping`, `last-pass`, `switched`, `done` or `cancelled` |

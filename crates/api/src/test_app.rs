@@ -231,6 +231,8 @@ implement!(Volumes {}
     fn remove(&str, bool) -> ApiResult<()>;
     fn size(&str) -> ApiResult<u64>;
     fn standbys(Duration) -> Vec<(skep_types::standby::StandbyVolume, Option<u64>)>;
+    fn kept(Duration) -> Vec<(skep_types::volume::KeptFiles, Option<u64>)>;
+    fn remove_kept(&str, &str) -> ApiResult<()>;
     fn back_up(&str, BackupTarget, &str) -> ApiResult<mpsc::Receiver<Progress>>;
     fn backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;
     fn restore(RestoreOrder) -> ApiResult<mpsc::Receiver<Progress>>;

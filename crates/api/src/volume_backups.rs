@@ -25,7 +25,7 @@ fn target(fields: &mut JsonFields) -> Handled<BackupTarget> {
         secret: s3.get::<Secret>("Secret")?,
         token: s3.get::<Secret>("Token")?,
     };
-    Ok(BackupTarget { location: fields.get("Target")?, key: fields.get("Key")?, s3 })
+    Ok(BackupTarget { location: fields.get("Target")?, key: fields.get("Key")?, former_keys: fields.get("FormerKeys")?, s3 })
 }
 
 pub(crate) async fn back_up(State(app): State<ApiState>, Path(name): Path<String>, body: JsonBody) -> Handled {

@@ -8,6 +8,7 @@ use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
 use skep_types::spec::Labels;
 use skep_types::standby::StandbyVolume;
+use skep_types::volume::KeptFiles;
 use skep_types::{Secret, Time};
 use tokio::sync::mpsc;
 
@@ -28,6 +29,10 @@ pub trait Volumes: Send + Sync + 'static {
     async fn size(&self, name: &str) -> Result<u64>;
     /// Returns the copies that this host keeps as a standby. Each has its size in bytes, unless measuring takes longer than `time`.
     async fn standbys(&self, time: Duration) -> Vec<(StandbyVolume, Option<u64>)>;
+    /// Returns the replaced files that this host keeps, with their sizes as for [`standbys`](Self::standbys).
+    async fn kept(&self, time: Duration) -> Vec<(KeptFiles, Option<u64>)>;
+    /// Deletes replaced files of a volume: those whose ID begins with `id`, or `all`.
+    async fn remove_kept(&self, name: &str, id: &str) -> Result<()>;
     /// Makes a backup, and deletes old ones if `keep` is not empty. Dropping the receiver cancels the backup. The last progress is
     /// `done`, with the sent bytes and the size of the volume, or an error.
     async fn back_up(&self, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>>;
@@ -44,6 +49,8 @@ pub struct BackupTarget {
     pub location: String,
     /// Text from which the key of the backups is derived.
     pub key: Secret,
+    /// Other keys that the previous release took from the same file. Backups that were made with one of them keep it.
+    pub former_keys: Vec<Secret>,
     /// Access to the object store.
     pub s3: S3Access,
 }

@@ -7,6 +7,7 @@
 
 mod kept;
 mod previews;
+pub(crate) mod replaced;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,7 @@
 //! Scheduled backups of a service: the last one, the next one, and failures.
 
 use serde_json::Value;
+use skep_types::backup::{BACKUP, DUMP};
 use skep_units::date::{Moment, parse};
 
 use crate::schedule::next_time;
@@ -45,12 +46,45 @@ fn line(name: &str, item: &Value, now: Moment) -> String {
     format!("  Backup of {name}: {last}{state}")
 }
 
+/// Returns what the containers of a service can write to and its backups do not contain. `spec` is that of the service. With a dump,
+/// the user has chosen the content.
+#[must_use]
+pub fn not_backed_up(spec: &Value) -> Vec<String> {
+    let has = |label: &str| spec["Labels"][label].as_str().is_some_and(|value| !value.trim().is_empty());
+    if !has(BACKUP) || has(DUMP) {
+        return Vec::new();
+    }
+    let mounts = spec.pointer("/TaskTemplate/ContainerSpec/Mounts").and_then(Value::as_array).into_iter().flatten();
+    mounts.filter(|mount| mount["ReadOnly"] != true).filter_map(uncovered).collect()
+}
+
+/// Describes a mount that backups do not contain, with the remedy.
+fn uncovered(mount: &Value) -> Option<String> {
+    let (source, target) = (text(mount, "/Source"), text(mount, "/Target"));
+    let driver = &mount["VolumeOptions"]["DriverConfig"];
+    let has_options = driver["Options"].as_object().is_some_and(|options| !options.is_empty());
+    // Sockets, devices and the files of the kernel have no data that a backup could restore.
+    let is_special = source.ends_with(".sock")
+        || ["/dev", "/proc", "/sys", "/run", "/var/run"].iter().any(|top| std::path::Path::new(source).starts_with(top));
+    let cause = match text(mount, "/Type") {
+        "bind" if !is_special => format!("is a bind mount of {source}: use a named volume, or mount it read-only"),
+        "volume" if source.is_empty() => "is a volume without a name: give it one".to_owned(),
+        "volume" if text(driver, "/Options/type") == "tmpfs" => return None,
+        "volume" if has_options || !matches!(text(driver, "/Name"), "" | "local") => {
+            format!("is the volume {source}, whose driver or options place its files elsewhere: back them up there")
+        }
+        _ => return None,
+    };
+    Some(format!("{target} {cause}"))
+}
+
 /// Returns the lines about the backups of a service. There are none for services without a schedule for them.
 pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
     if !service["Backup"].is_object() {
         return Vec::new();
     }
     let mut lines: Vec<String> = items(service).map(|(name, item)| line(name, item, now)).collect();
+    lines.extend(not_backed_up(&service["Spec"]).iter().map(|text| format!("  Not in the backups: {text}")));
     let zone = service["Spec"]["Labels"]["skep.backup.zone"].as_str().unwrap_or("UTC");
     lines.extend(next_time(text(service, "/Backup/NextRun"), zone, now).map(|next| format!("  Next backup {next}")));
     lines
@@ -61,6 +95,29 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn writable_mounts_outside_of_the_backups_are_named() {
+        let options = |kind: &str| json!({"DriverConfig": {"Options": {"type": kind, "device": "x"}}});
+        let mounts = json!([
+            {"Type": "volume", "Source": "pg", "Target": "/pg"},
+            {"Type": "bind", "Source": "/srv/uploads", "Target": "/uploads"},
+            {"Type": "bind", "Source": "/etc/app", "Target": "/config", "ReadOnly": true},
+            {"Type": "bind", "Source": "/var/run/docker.sock", "Target": "/socket"},
+            {"Type": "volume", "Target": "/anonymous"},
+            {"Type": "volume", "Source": "nas", "Target": "/nas", "VolumeOptions": options("nfs")},
+            {"Type": "volume", "Source": "memory", "Target": "/memory", "VolumeOptions": options("tmpfs")},
+            {"Type": "tmpfs", "Target": "/tmp"},
+        ]);
+        let mut spec = json!({"Labels": {BACKUP: "@daily"}, "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}});
+        let found = not_backed_up(&spec);
+        let targets: Vec<&str> = found.iter().filter_map(|text| text.split(' ').next()).collect();
+        assert_eq!(targets, ["/uploads", "/anonymous", "/nas"]);
+        let why = lines(&json!({"Spec": spec, "Backup": {}}), 0);
+        assert!(why[0].starts_with("  Not in the backups: /uploads is a bind mount of /srv/uploads"), "{why:?}");
+        spec["Labels"][DUMP] = "pg_dump".into();
+        assert_eq!(not_backed_up(&spec), [""; 0]);
+    }
 
     #[test]
     fn age_of_the_last_backup_and_failures_are_described() {

@@ -18,6 +18,7 @@ use serde_json::Value;
 use skep_json::json;
 use skep_units::date::{Moment, parse, span};
 
+pub use backups::not_backed_up;
 pub use describe::{service, task};
 pub use failures::{LossProblem, NodeLoss, SoleNodes, failures};
 pub use names::{Names, name};

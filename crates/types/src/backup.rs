@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use skep_units::key_file::KeyFile;
 
 use crate::file::FileKind;
 use crate::schedule::{NextRun, OffsetChange};
@@ -31,9 +32,6 @@ pub const ZONE: &str = "skep.backup.zone";
 pub const NODE: &str = "node:";
 /// Object format of nodes that know [`NODE`] and [`LOCK`].
 pub const NODE_FORMAT: u32 = 10;
-
-/// Min length of a key in characters, as in the crate `backup`.
-const MIN_KEY: usize = 32;
 
 /// Returns the first option for backups among the labels of a service.
 #[must_use]
@@ -164,6 +162,9 @@ pub struct ContainerCommand {
 pub struct BackupAccess {
     /// Text from which the key of the backups is derived.
     pub key: Secret,
+    /// Other keys that the previous release took from the same secret. Backups that were made with one of them keep it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_keys: Vec<Secret>,
     /// URL of the object store. Empty means that of AWS.
     #[serde(default)]
     pub endpoint: String,
@@ -188,36 +189,15 @@ impl BackupAccess {
     /// # Errors
     /// Returns a text that names the wrong line, but not its content.
     pub fn read(content: &[u8], to: &str) -> Result<Self, String> {
-        let text = std::str::from_utf8(content).map_err(|_| "it is not text".to_owned())?;
-        let mut access = Self::default();
-        let lines = text.lines().map(str::trim).enumerate();
-        let lines: Vec<_> = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
-        for (number, line) in &lines {
-            let (name, value) = line.split_once('=').map_or((*line, ""), |(name, value)| (name.trim(), value.trim()));
-            let value =
-                ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote)).unwrap_or(value);
-            let value = value.to_owned();
-            match name {
-                "SKEP_BACKUP_KEY" => access.key = value.into(),
-                "AWS_ACCESS_KEY_ID" => access.id = value,
-                "AWS_SECRET_ACCESS_KEY" => access.secret = value.into(),
-                "AWS_SESSION_TOKEN" => access.token = value.into(),
-                "AWS_REGION" | "AWS_DEFAULT_REGION" => access.region = value,
-                "AWS_ENDPOINT_URL" | "AWS_ENDPOINT_URL_S3" => access.endpoint = value,
-                _ if lines.len() == 1 => access.key = (*line).to_owned().into(),
-                _ => return Err(format!("line {} is neither SKEP_BACKUP_KEY=… nor a known setting of AWS", number + 1)),
+        let file = KeyFile::read(content)?;
+        for (name, value) in [("AWS_ACCESS_KEY_ID", &file.id), ("AWS_SECRET_ACCESS_KEY", &file.secret)] {
+            if to.starts_with("s3://") && value.is_empty() {
+                return Err(format!("{name} is missing"));
             }
         }
-        let missing = |name: &str| Err(format!("{name} is missing"));
-        match () {
-            () if access.key.is_empty() => missing("SKEP_BACKUP_KEY"),
-            () if access.key.len() < MIN_KEY => {
-                Err(format!("the key has only {} characters: create one with 'openssl rand -hex 32'", access.key.len()))
-            }
-            () if to.starts_with("s3://") && access.id.is_empty() => missing("AWS_ACCESS_KEY_ID"),
-            () if to.starts_with("s3://") && access.secret.is_empty() => missing("AWS_SECRET_ACCESS_KEY"),
-            () => Ok(access),
-        }
+        let former_keys = file.former_keys(content).into_iter().map(Secret).collect();
+        let KeyFile { key, endpoint, region, id, secret, token } = file;
+        Ok(Self { key: key.into(), former_keys, endpoint, region, id, secret: secret.into(), token: token.into() })
     }
 }
 

@@ -86,6 +86,21 @@ impl VolumeInfo {
     }
 }
 
+/// Files that a move, a failover or a restore has replaced, or the copy of a standby that has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeptFiles {
+    /// Name of the volume.
+    pub name: String,
+    /// The move, standby or restore. Volumes that were put aside together have the same one.
+    pub id: crate::MoveId,
+    /// Time at which the files are deleted.
+    pub until: Time,
+    /// Their stamp, if it was put aside with them.
+    pub stamp: Option<Stamp>,
+    /// Directory with the files.
+    pub path: std::path::PathBuf,
+}
+
 /// A filesystem to mount. The fields correspond to the arguments of mount(8).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Filesystem {

@@ -17,6 +17,7 @@ mod decimal;
 pub mod duration;
 mod encoding;
 pub mod hostport;
+pub mod key_file;
 pub mod retention;
 pub mod signal;
 pub mod size;

@@ -2,6 +2,7 @@
 
 mod backup;
 pub(in crate::commands) mod moving;
+pub(in crate::commands) mod place;
 mod swarm;
 
 use serde_json::Value;
@@ -18,6 +19,7 @@ use crate::grammar::{Arity, Command, Matches};
 use crate::options::{filters, map};
 use crate::output::list::{self, List};
 use crate::output::{natural, print, warn};
+use place::{Place, Swarm};
 
 const CREATE: &str = "
     --availability string Cluster Volume availability (active, pause, drain)
@@ -38,7 +40,10 @@ const LS: &str = "
     --cluster bool Display only cluster volumes, and use cluster volume list formatting
     -q --quiet bool Only display volume names
     --swarm bool List the volumes of all nodes with their sizes and services";
-const RM: &str = "-f --force bool Force the removal of one or more volumes";
+const RM: &str = "
+    -f --force bool Force the removal of one or more volumes
+    --kept string Delete the replaced files with this ID, or \"all\", instead of the volume";
+const NODE: &str = "--node string Use the volume on this node of the swarm";
 const USE: &str = "--accept-age string Use the copy of a standby if it is not older than this, such as 2h";
 const MOVE: &str = "
     --cancel bool Cancel the move of the volume
@@ -76,12 +81,17 @@ pub const GROUP: Command = Command::group(
             "[OPTIONS] VOLUME [VOLUME...]",
             "Display detailed information on one or more volumes",
             Arity::AtLeast(1),
-            &[INSPECT_FORMAT],
+            &[INSPECT_FORMAT, NODE],
             |a, m| Box::pin(inspect_volumes(a, m)),
         ),
-        Command::new("rm", "[OPTIONS] VOLUME [VOLUME...]", "Remove one or more volumes", Arity::AtLeast(1), &[RM], |a, m| {
-            Box::pin(rm(a, m))
-        })
+        Command::new(
+            "rm",
+            "[OPTIONS] VOLUME [VOLUME...]",
+            "Remove one or more volumes",
+            Arity::AtLeast(1),
+            &[RM, NODE],
+            |a, m| Box::pin(rm(a, m)),
+        )
         .alias(&["remove"]),
         Command::new(
             "use",
@@ -101,14 +111,9 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(moving::run(a, m)),
         )
         .with_examples(&["volume move shop_pgdata node3", "volume move --cancel shop_pgdata"]),
-        Command::new(
-            "backup",
-            "[OPTIONS] VOLUME",
-            "Back up a volume of this host",
-            Arity::Exactly(1),
-            &[BACKUP, TARGET],
-            |a, m| Box::pin(backup::back_up(a, m)),
-        )
+        Command::new("backup", "[OPTIONS] VOLUME", "Back up a volume", Arity::Exactly(1), &[BACKUP, NODE, TARGET], |a, m| {
+            Box::pin(backup::back_up(a, m))
+        })
         .with_examples(&["volume backup pgdata --to /mnt/nas/backups --key backup.key --keep \"7d 4w 12m\""]),
         Command::new(
             "backups",
@@ -224,15 +229,56 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     Ok(0)
 }
 
+/// True if a command may use the volumes of other nodes. Scripts for Docker expect those of one host.
+fn reaches_nodes(app: &App, matches: &Matches) -> bool {
+    app.program != "docker" || matches.given("node")
+}
+
 async fn inspect_volumes(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
-    let fetch = async |name: &str| Ok(client.text(&format!("/volumes/{}", escape(name))).await?);
+    let swarm = if reaches_nodes(app, matches) { Some(Swarm::of(app).await?) } else { None };
+    let fetch = async |name: &str| {
+        let path = format!("/volumes/{}", escape(name));
+        let Some(swarm) = &swarm else { return Ok(client.text(&path).await?) };
+        let place = swarm.locate(matches, name).await?;
+        if let Some(node) = &place.node {
+            warn(&format!("{name} is on {}", place::hostname(node)));
+        }
+        place.client.text(&path).await.map_err(|e| place.failure(e))
+    };
     inspect::show(matches.args(), matches.text("format"), fetch).await
 }
 
 async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let force = if matches.on("force") { "1" } else { "" };
-    each(app, matches.args(), "DELETE", None, |name| query(&format!("/volumes/{name}"), &[("force", force)])).await
+    let path = |name: &str| query(&format!("/volumes/{name}"), &[("force", force)]);
+    if !reaches_nodes(app, matches) && !matches.given("kept") {
+        return each(app, matches.args(), "DELETE", None, path).await;
+    }
+    let swarm = Swarm::of(app).await?;
+    let remove = async |name: &str| {
+        let (place, path) = match matches.text("kept") {
+            Some("") => return Err(Failure::invalid_flag("kept", "", "use an ID from skep volume ls --swarm, or all")),
+            Some(id) => {
+                (swarm.locate_kept(matches, name, id).await?, format!("/skep/v1/kept-volumes/{}/{}", escape(name), escape(id)))
+            }
+            // The holder has no priority here: a user who removes old files of this host must not delete the newest ones.
+            None => match swarm.chosen(matches).await? {
+                Some(place) => (place, path(&escape(name))),
+                None => (swarm.search(name).await?.unwrap_or_else(|| Place::here(app)), path(&escape(name))),
+            },
+        };
+        place.client.call("DELETE", &path, None).await.map_err(|e| place.failure(e))?;
+        if place.node.is_some() {
+            warn(&format!("Removed{}:", place.on()));
+        }
+        print(&format!("{name}\n"))
+    };
+    let mut failed = Vec::new();
+    for name in matches.args() {
+        failed.extend(remove(name).await.err());
+    }
+    Failure::all(failed)
 }
 
 async fn prune(app: &App, matches: &Matches) -> Result<u8, Failure> {

@@ -7,6 +7,7 @@ use skep_engine_api::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, Result,
 use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
 use skep_types::standby::StandbyVolume;
+use skep_types::volume::KeptFiles;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -46,6 +47,19 @@ impl Volumes for LocalObjects {
             all.push((copy, size));
         }
         all
+    }
+
+    async fn kept(&self, time: Duration) -> Vec<(KeptFiles, Option<u64>)> {
+        let (mut all, deadline) = (Vec::new(), Instant::now() + time);
+        for kept in self.0.volumes.all_kept() {
+            let size = volumes::size_until(kept.path.clone(), deadline).await;
+            all.push((kept, size));
+        }
+        all
+    }
+
+    async fn remove_kept(&self, name: &str, id: &str) -> Result<()> {
+        self.0.volumes.remove_kept(name, id)
     }
 
     async fn back_up(&self, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>> {

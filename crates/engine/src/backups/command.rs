@@ -12,6 +12,20 @@ use crate::error::{EngineError, Result, conflict};
 /// Max bytes of error messages that are reported: the last ones.
 const MAX_ERRORS: usize = 300;
 
+/// Runs the command in `$1` with the first shell that has `pipefail`. Older versions of dash lack it, but most of their images have bash.
+const WITH_PIPEFAIL: &str = r#"for shell in /bin/sh bash; do
+    "$shell" -o pipefail -c : 2>/dev/null && exec "$shell" -o pipefail -c "$1"
+done
+/bin/sh -c "$1" || exit
+echo "no shell in the image has pipefail, so only the last command of the pipe was checked" >&2"#;
+
+/// Returns the arguments that run a command. `pg_dump | gzip` must fail if `pg_dump` does.
+fn arguments(command: &str) -> Vec<String> {
+    let has_pipe = command.replace("||", "").contains('|');
+    let script: &[&str] = if has_pipe { &[WITH_PIPEFAIL, "sh", command] } else { &[command] };
+    ["/bin/sh", "-c"].iter().chain(script).map(|word| (*word).to_owned()).collect()
+}
+
 /// A command that was started. Dropping it ends the command, because nothing reads its output any more.
 pub(super) struct RunningCommand {
     engine: Arc<Engine>,
@@ -25,7 +39,7 @@ pub(super) struct RunningCommand {
 
 impl RunningCommand {
     pub(super) async fn start(engine: &Arc<Engine>, label: &'static str, order: &ContainerCommand) -> Result<Self> {
-        let cmd = ["/bin/sh", "-c", &order.command].map(str::to_owned).into();
+        let cmd = arguments(&order.command);
         let config = ExecConfig { cmd, attach_stdin: true, attach_stdout: true, attach_stderr: true, ..ExecConfig::default() };
         let id = engine.exec_create(&order.container, config).await?;
         let stream = engine.exec_start(&id).await?;
@@ -59,10 +73,14 @@ impl RunningCommand {
         }
     }
 
+    /// Returns the end of the command's error output.
+    pub(super) fn errors(&self) -> String {
+        String::from_utf8_lossy(&self.errors).trim().to_owned()
+    }
+
     /// Returns an error with the command's own messages.
     pub(super) fn failure(&self, cause: &str) -> EngineError {
-        let errors = String::from_utf8_lossy(&self.errors);
-        let errors = errors.trim();
+        let errors = self.errors();
         let separator = if errors.is_empty() { "" } else { ": " };
         conflict(format!("the command of {} {cause}{separator}{errors}", self.label))
     }
@@ -81,5 +99,22 @@ impl Drop for RunningCommand {
                 tracing::warn!(%error, "backups: a command in a container was not ended");
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pipe_fails_if_any_of_its_commands_does() {
+        let run = |command: &str| {
+            let words = arguments(command);
+            let ended = std::process::Command::new(&words[0]).args(&words[1..]).output().expect("a shell");
+            (ended.status.code(), String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned())
+        };
+        assert_eq!(run("(echo refused >&2; exit 3) | cat"), (Some(3), "refused\n".to_owned()));
+        assert_eq!(run("echo 'a  b' | cat"), (Some(0), "a  b\n".to_owned()));
+        assert_eq!(arguments("a || b"), ["/bin/sh", "-c", "a || b"]);
     }
 }

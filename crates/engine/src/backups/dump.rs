@@ -23,6 +23,8 @@ const SILENCE: Duration = Duration::from_secs(600);
 /// A directory with the output of a command. It is deleted on drop, or by the next daemon if this one is killed.
 pub(super) struct Dump {
     at: PathBuf,
+    /// The end of the error output. A command that succeeds may still report that it has skipped something.
+    pub(super) errors: String,
 }
 
 impl Drop for Dump {
@@ -41,9 +43,9 @@ impl Dump {
     pub(super) async fn run(engine: &Arc<Engine>, order: &ContainerCommand) -> Result<Self> {
         let at = engine.volumes.scratch_path().map_err(not_stored)?;
         DirBuilder::new().mode(0o700).create(&at).map_err(not_stored)?;
-        let dump = Self { at };
+        let mut dump = Self { at, errors: String::new() };
         let mut file = File::create(dump.at.join(FILE)).await.map_err(not_stored)?;
-        write_output(engine, order, &mut file).await?;
+        dump.errors = write_output(engine, order, &mut file).await?;
         file.flush().await.map_err(not_stored)?;
         Ok(dump)
     }
@@ -57,13 +59,14 @@ fn not_stored(error: std::io::Error) -> EngineError {
     internal("store the output of skep.backup.dump", error)
 }
 
-async fn write_output(engine: &Arc<Engine>, order: &ContainerCommand, file: &mut File) -> Result<()> {
+/// Returns the end of the error output.
+async fn write_output(engine: &Arc<Engine>, order: &ContainerCommand, file: &mut File) -> Result<String> {
     let mut command = RunningCommand::start(engine, DUMP, order).await?;
     command.end_input().await;
     loop {
         match tokio::time::timeout(SILENCE, command.output()).await {
             Ok(Some(bytes)) => file.write_all(&bytes).await.map_err(not_stored)?,
-            Ok(None) => return command.result(),
+            Ok(None) => return command.result().map(|()| command.errors()),
             Err(_) => return Err(command.failure(&format!("printed nothing for {} minutes", SILENCE.as_secs() / 60))),
         }
     }

@@ -38,8 +38,8 @@ struct Ordered {
 pub(crate) struct OrderedBackups(Mutex<BTreeMap<MoveId, Ordered>>);
 
 fn target(order: &BackupOrder) -> BackupTarget {
-    let BackupAccess { key, endpoint, region, id, secret, token } = order.access.clone();
-    BackupTarget { location: order.to.clone(), key, s3: S3Access { endpoint, region, id, secret, token } }
+    let BackupAccess { key, former_keys, endpoint, region, id, secret, token } = order.access.clone();
+    BackupTarget { location: order.to.clone(), key, former_keys, s3: S3Access { endpoint, region, id, secret, token } }
 }
 
 impl OrderedBackups {
@@ -102,6 +102,9 @@ async fn make(engine: &Arc<Engine>, name: &str, order: BackupOrder, way: BackupW
         None => (super::back_up_volume(engine, name, way, &order.keep), None),
         Some(dump) => match Dump::run(engine, dump).await {
             Ok(dump) => {
+                if !dump.errors.is_empty() {
+                    tracing::warn!(name, output = dump.errors, "backups: the command of a dump has printed errors");
+                }
                 let operation = format!("back up {name} to {}", order.to);
                 (super::back_up_files(engine, operation, (name, dump.path()), way, &order.keep), Some(dump))
             }

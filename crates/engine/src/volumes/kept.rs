@@ -25,7 +25,7 @@ const MOVING: &str = ".moving";
 /// Directory of the standbys; see [`crate::standby`].
 const STANDBY: &str = ".standby";
 /// Directory of replaced files.
-const KEPT: &str = ".kept";
+pub(super) const KEPT: &str = ".kept";
 /// Name of the file with the id of the move that brought a volume's files.
 const MOVED: &str = "moved";
 /// Time in seconds for which replaced files are kept.
@@ -84,7 +84,8 @@ impl VolumeStore {
         if !files.exists() {
             return Ok(());
         }
-        self.put_aside(id, name, files).map_err(|e| internal(&format!("put the copy of volume {name} aside"), e))
+        let kept = self.put_aside(id, name, files).and_then(|()| self.limit_copies(id, name));
+        kept.map_err(|e| internal(&format!("put the copy of volume {name} aside"), e))
     }
 
     fn put_aside(&self, id: MoveId, name: &str, files: &Path) -> io::Result<()> {
@@ -94,7 +95,7 @@ impl VolumeStore {
     }
 
     /// Moves a directory away at once, and deletes it in the background. There may be many files.
-    fn discard(&self, path: &Path) -> io::Result<()> {
+    pub(super) fn discard(&self, path: &Path) -> io::Result<()> {
         let aside = self.root.join(REMOVED).join(crate::random_hex::<16>().map_err(io::Error::other)?);
         match fs::rename(path, &aside) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),

@@ -41,7 +41,8 @@ pub(super) fn volumes(container: &ContainerSpec) -> impl Iterator<Item = &str> {
 
 /// Returns a volume that tasks on several nodes have, each with its own files.
 fn shared_name(spec: &ServiceSpec) -> Option<&str> {
-    let is_single = matches!(spec.mode, ServiceMode::Replicated { replicas: 0 | 1 }) && !spec.labels.contains_key(SCALE_MAX);
+    let may_grow = spec.labels.get(SCALE_MAX).is_some_and(|max| max.trim().parse() != Ok(1u64));
+    let is_single = matches!(spec.mode, ServiceMode::Replicated { replicas: 0 | 1 }) && !may_grow;
     let binds = |text: &String| {
         let key = text.split_once("==").map(|(key, _)| key.trim().to_ascii_lowercase());
         key.is_some_and(|key| matches!(key.as_str(), "node.id" | "node.hostname"))

@@ -295,4 +295,5 @@ fn tasks_with_equal_names_of_volumes_need_one_node() {
         spec.task.container.mounts[0].source = "db-{{.Task.Slot}}".into();
     };
     assert_eq!((read(&pinned), read(&named)), (Ok(()), Ok(())));
+    assert_eq!(read(&|spec| drop(spec.labels.insert(SCALE_MAX.into(), "1".into()))), Ok(()), "it only sleeps");
 }

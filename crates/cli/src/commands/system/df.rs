@@ -4,9 +4,11 @@ use serde_json::Value;
 use skep_json::json;
 
 use crate::app::{App, Failure};
+use crate::commands::volume;
 use crate::grammar::Matches;
 use crate::output::human::size;
 use crate::output::list::{Column, List};
+use crate::output::print;
 
 const COLUMNS: &[Column] =
     &[("Type", "TYPE"), ("TotalCount", "TOTAL"), ("Active", "ACTIVE"), ("Size", "SIZE"), ("Reclaimable", "RECLAIMABLE")];
@@ -16,6 +18,16 @@ pub(super) async fn df(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let found = app.client().await?.call("GET", "/system/df", None).await?;
     let list = List { table: TABLE, quiet: "", columns: COLUMNS, rows: rows(&found) };
     list.show(app.format(matches.text("format"), "", false), false)?;
+    if app.program != "docker" && !matches.given("format") {
+        let kept = volume::place::kept(app.unversioned(), "").await?;
+        if !kept.is_empty() {
+            let sum: Option<i64> = kept.iter().map(|files| files["Size"].as_i64()).sum();
+            let sum = sum.map_or_else(|| "more space".to_owned(), size);
+            print(&format!(
+                "Replaced files of volumes use {sum} for up to a day. To delete them: skep volume rm --kept all VOLUME\n"
+            ))?;
+        }
+    }
     Ok(0)
 }
 

@@ -4,17 +4,20 @@ use std::io::Read;
 
 use serde_json::Value;
 use skep_json::json;
+use skep_units::key_file::{KeyFile, former_file_key};
 
+use super::place::{Place, Swarm, hostname};
 use crate::app::{App, Failure};
 use crate::client::escape;
 use crate::grammar::Matches;
 use crate::output::human::{cause, size};
 use crate::output::list::{Column, List};
 use crate::output::time::{Moment, parse_local, rfc3339_seconds};
+use crate::output::warn;
 use crate::progress::show::Screen;
 
-/// Max size of a key file in bytes. Keys have about 64 characters.
-const MAX_KEY: u64 = 4096;
+/// Max size of a key file in bytes. A token of AWS has a few thousand characters.
+const MAX_KEY: u64 = 64 << 10;
 const COLUMNS: &[Column] =
     &[("Volume", "VOLUME"), ("Time", "TIME"), ("Host", "HOST"), ("Files", "FILES"), ("Size", "SIZE"), ("Sent", "SENT")];
 const TABLE: &str = "{{.Volume}}\t{{.Time}}\t{{.Host}}\t{{.Files}}\t{{.Size}}\t{{.Sent}}";
@@ -31,12 +34,23 @@ fn absolute(path: &str) -> Result<String, Failure> {
     Ok(path.display().to_string())
 }
 
-fn key(file: &str) -> Result<String, Failure> {
-    let mut text = String::new();
-    let read = std::fs::File::open(file).and_then(|file| file.take(MAX_KEY).read_to_string(&mut text));
+/// Reads a key file as the managers read the secret. Returns the other keys that the previous release took from it, too.
+fn key(file: &str, is_reading: bool) -> Result<(KeyFile, Vec<String>), Failure> {
+    let mut content = Vec::new();
+    let read = std::fs::File::open(file).and_then(|file| file.take(MAX_KEY).read_to_end(&mut content));
     let advice = format!("create a key with 'openssl rand -hex 32 > {file}', and keep a copy of it on another host");
     read.map_err(|e| Failure::new(format!("read the key in {file}: {}: {advice}", cause(&e))))?;
-    Ok(text)
+    let read = match (KeyFile::read(&content), former_file_key(&content)) {
+        (Ok(read), _) => read,
+        // The previous release accepted any text, and its backups must stay readable.
+        (Err(e), Some(key)) if is_reading => {
+            warn(&format!("{file}: {e}. Trying all of its text as the key."));
+            KeyFile { key, ..KeyFile::default() }
+        }
+        (Err(e), _) => return Err(Failure::new(format!("read the key in {file}: {e}"))),
+    };
+    let former = read.former_keys(&content);
+    Ok((read, former))
 }
 
 /// Builds the part of the request body that describes a target. `flag` names the option with its location.
@@ -44,7 +58,11 @@ fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
     let missing = |flag: &str, value: &str| Failure::new(format!("--{flag} is missing: for example --{flag} {value}"));
     let location = matches.text(flag).filter(|at| !at.is_empty()).ok_or_else(|| missing(flag, "/mnt/nas/backups"))?;
     let file = matches.text("key").filter(|file| !file.is_empty()).ok_or_else(|| missing("key", "backup.key"))?;
-    let mut body = json!({"Key": key(file)?});
+    let (file, former) = key(file, flag == "from")?;
+    let mut body = json!({"Key": file.key});
+    if !former.is_empty() {
+        body["FormerKeys"] = former.into();
+    }
     if !location.starts_with("s3://") {
         if matches.given("endpoint") {
             return Err(Failure::new(format!("--endpoint is for targets such as s3://BUCKET/PREFIX, not for {location}")));
@@ -53,23 +71,30 @@ fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
         body["Target"] = if location.starts_with("node:") { location.to_owned() } else { absolute(location)? }.into();
         return Ok(body);
     }
-    let endpoint =
-        matches.text("endpoint").map_or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]), str::to_owned);
+    let or_variable = |value: String, names: &[&str]| if value.is_empty() { variable(names) } else { value };
+    let endpoint = matches.text("endpoint").map_or(file.endpoint, str::to_owned);
+    // The three parts of the access belong together.
+    let [id, secret, token] = match file.id.is_empty() && file.secret.is_empty() {
+        true => ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].map(|name| variable(&[name])),
+        false => [file.id, file.secret, file.token],
+    };
     body["Target"] = location.into();
     body["S3"] = json!({
-        "Endpoint": endpoint, "Region": variable(&["AWS_REGION", "AWS_DEFAULT_REGION"]), "ID": variable(&["AWS_ACCESS_KEY_ID"]),
-        "Secret": variable(&["AWS_SECRET_ACCESS_KEY"]), "Token": variable(&["AWS_SESSION_TOKEN"]),
+        "Endpoint": or_variable(endpoint, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
+        "Region": or_variable(file.region, &["AWS_REGION", "AWS_DEFAULT_REGION"]), "ID": id, "Secret": secret, "Token": token,
     });
     Ok(body)
 }
 
 /// Shows the progress of a request. Returns its last numbers.
-async fn follow(app: &App, path: &str, body: &Value, what: &str) -> Result<(i64, i64), Failure> {
-    let mut lines = app.unversioned().start(path, body).await?;
+async fn follow(place: &Place, path: &str, body: &Value, what: &str) -> Result<(i64, i64), Failure> {
+    let mut lines = place.client.start(path, body).await.map_err(|e| place.failure(e))?;
     let mut screen = Screen::new(false);
     while let Some(line) = lines.json().await? {
         if let Some(error) = line["error"].as_str() {
-            return Err(Failure::new(error));
+            return Err(Failure::new(
+                place.node.as_ref().map_or(error.to_owned(), |node| format!("{}: {error}", hostname(node))),
+            ));
         }
         let number = |key: &str| line["progressDetail"][key].as_i64().unwrap_or(0);
         let (current, total) = (number("current"), number("total"));
@@ -90,8 +115,10 @@ pub(super) async fn back_up(app: &App, matches: &Matches) -> Result<u8, Failure>
     let mut body = target(matches, "to")?;
     body["Keep"] = matches.text("keep").unwrap_or_default().into();
     let path = format!("/skep/v1/volumes/{}/backup", escape(volume));
-    let (sent, all) = follow(app, &path, &body, &format!("Reading {volume}")).await?;
-    crate::output::print(&format!("{volume} is backed up: {}, of which {} were sent.\n", size(all), size(sent)))?;
+    let place = Swarm::of(app).await?.locate(matches, volume).await?;
+    let (sent, all) = follow(&place, &path, &body, &format!("Reading {volume}")).await?;
+    let on = place.on();
+    crate::output::print(&format!("{volume}{on} is backed up: {}, of which {} were sent.\n", size(all), size(sent)))?;
     Ok(0)
 }
 
@@ -138,7 +165,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
         body["Until"] = i64::try_from(until(at)?).unwrap_or(0).max(0).into();
     }
     let what = if to.is_empty() { volume } else { to };
-    let (_, all) = follow(app, "/skep/v1/backups/restore", &body, &format!("Restoring {what}")).await?;
+    let (_, all) = follow(&Place::here(app), "/skep/v1/backups/restore", &body, &format!("Restoring {what}")).await?;
     let kept = if to.is_empty() { " Replaced files are kept for a day." } else { "" };
     crate::output::print(&format!("{what} is restored: {}.{kept}\n", size(all)))?;
     Ok(0)
@@ -148,6 +175,26 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
 mod tests {
     use super::*;
     use crate::commands::tests::read;
+
+    const KEY: &str = "0123456789abcdef0123456789abcdef";
+
+    #[test]
+    fn key_file_is_read_like_the_secret() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("backup.env");
+        let text =
+            format!("SKEP_BACKUP_KEY='{KEY}'\r\nAWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=s\nAWS_ENDPOINT_URL=http://a");
+        std::fs::write(&file, &text).unwrap();
+        let of =
+            |more: &str| target(&read(&format!("volume backup v --to s3://b --key {} {more}", file.display())), "to").unwrap();
+        let body = of("");
+        assert_eq!((&body["Key"], &body["FormerKeys"]), (&json!(KEY), &json!([text])));
+        assert_eq!(
+            (&body["S3"]["ID"], &body["S3"]["Secret"], &body["S3"]["Endpoint"]),
+            (&json!("id"), &json!("s"), &json!("http://a"))
+        );
+        assert_eq!(of("--endpoint http://b")["S3"]["Endpoint"], "http://b");
+    }
 
     #[test]
     fn date_stands_for_the_end_of_the_day() {
@@ -176,9 +223,9 @@ mod tests {
     fn relative_target_becomes_absolute() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("key");
-        std::fs::write(&file, "k").unwrap();
+        std::fs::write(&file, KEY).unwrap();
         let body = target(&read(&format!("volume backup v --to a/b --key {}", file.display())), "to").unwrap();
         let here = std::env::current_dir().unwrap();
-        assert_eq!(body, json!({"Key": "k", "Target": here.join("a/b").display().to_string()}));
+        assert_eq!(body, json!({"Key": KEY, "Target": here.join("a/b").display().to_string()}));
     }
 }

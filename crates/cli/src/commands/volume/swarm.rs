@@ -6,16 +6,17 @@ use skep_json::json;
 use skep_units::SharedSort;
 
 use crate::app::{App, Failure};
-use crate::client::{escape, query};
+use crate::client::{Client, ClientError, escape, query};
 use crate::commands::node;
 use crate::grammar::Matches;
 use crate::options::filters;
-use crate::output::human::{ago_text, size};
+use crate::output::human::{ago_text, short_id, size};
 use crate::output::list::{Column, List};
+use crate::output::time::{parse_local, rfc3339_seconds};
 use crate::output::{natural, print, warn};
 
 /// Max nodes that are queried at the same time, so that a large swarm does not open thousands of connections.
-const PARALLEL: usize = 16;
+pub(super) const PARALLEL: usize = 16;
 const COLUMNS: &[Column] = &[
     ("Name", "VOLUME"),
     ("Node", "NODE"),
@@ -29,19 +30,20 @@ const TABLE: &str = "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}
 /// The table of a swarm with scheduled backups.
 const WITH_BACKUPS: &str = "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}\t{{.Backup}}";
 
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let nodes = app.client().await?.call("GET", "/nodes", None).await?;
-    let path = query("/skep/v1/volumes", &[("filters", &filters(matches.list("filter"))?), ("standbys", "1")]);
+    let filters = filters(matches.list("filter"))?;
+    let path = query("/skep/v1/volumes", &[("filters", &filters), ("standbys", "1")]);
     let ask = async |node: &Value| {
         let name = text(&node["Description"]["Hostname"]).to_owned();
         let found = match text(&node["Status"]["State"]) {
             "ready" => {
                 let remote = app.at_node(text(&node["ID"]));
-                remote.unversioned().call("GET", &path, None).await.map_err(|e| Failure::from(e).message)
+                with_kept(remote.unversioned(), &path, &filters, matches).await.map_err(|e| Failure::from(e).message)
             }
             state => Err(format!("the node is {state}")),
         };
@@ -68,6 +70,17 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let table = if services.is_empty() { TABLE } else { WITH_BACKUPS };
     List { table, quiet: "{{.Name}}", columns: COLUMNS, rows }.show(app.format(matches.text("format"), "", quiet), quiet)?;
     Ok(0)
+}
+
+/// Returns the volumes of a node, and its replaced files. These are not volumes, so a list of names lacks them.
+async fn with_kept(client: &Client, path: &str, filters: &str, matches: &Matches) -> Result<Value, ClientError> {
+    let mut found = client.call("GET", path, None).await?;
+    if let Some(all) = found.as_array_mut()
+        && !matches.on("quiet")
+    {
+        all.extend(super::place::kept(client, filters).await?);
+    }
+    Ok(found)
 }
 
 /// Lets the task that uses a volume run on another node, if there are files of the volume.
@@ -105,6 +118,10 @@ async fn require_files(app: &App, volume: &str, name: &str, node: &Value) -> Res
 }
 
 fn status(volume: &Value) -> String {
+    if let Some(id) = volume["Kept"]["ID"].as_str() {
+        let until = parse_local(text(&volume["Kept"]["Until"])).map(rfc3339_seconds).unwrap_or_default();
+        return format!("kept as {} until {until}", short_id(id));
+    }
     match volume["Standby"]["Time"].as_str() {
         Some(time) => format!("standby, from {}", ago_text(time).to_lowercase()),
         None if volume["Standby"].is_object() => "standby, incomplete".to_owned(),

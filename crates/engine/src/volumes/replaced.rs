@@ -1,0 +1,154 @@
+//! Lists, deletes and copies the files that [`super::kept`] has put aside.
+
+use std::fs;
+use std::io::{self, BufReader, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use skep_archive::pass::{TreeReceiver, TreeSender, block_size};
+use skep_types::volume::{KeptFiles, VolumeInfo};
+use skep_types::{MoveId, Time};
+
+use super::VolumeStore;
+use super::kept::KEPT;
+use crate::error::{Result, internal, invalid, not_found};
+use crate::files::read_json;
+
+/// Name of the file that marks the copy of a standby that has ended.
+const COPY: &str = "standby";
+/// Stands for all replaced files of a volume.
+const ALL: &str = "all";
+
+/// Reads a directory with replaced files. Without files, it was left by a daemon that was killed.
+fn read(dir: &Path) -> Option<KeptFiles> {
+    let mut parts = dir.file_name()?.to_str()?.split('@');
+    let (name, until, id) = (parts.next()?.to_owned(), parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let stamp = read_json::<VolumeInfo>(&dir.join("volume.json")).ok().map(|info| info.stamp);
+    let until = Time::default().after(Duration::from_secs(until));
+    Some(KeptFiles { name, id, until, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())
+}
+
+fn directory(kept: &KeptFiles) -> PathBuf {
+    kept.path.parent().unwrap_or(&kept.path).to_owned()
+}
+
+impl VolumeStore {
+    /// Returns the replaced files of all volumes, oldest first.
+    pub(crate) fn all_kept(&self) -> Vec<KeptFiles> {
+        let entries = fs::read_dir(self.root.join(KEPT)).into_iter().flatten().flatten();
+        let mut all: Vec<KeptFiles> = entries.filter_map(|entry| read(&entry.path())).collect();
+        // The names have whole seconds.
+        all.sort_by_cached_key(|kept| (kept.until, fs::metadata(directory(kept)).and_then(|dir| dir.modified()).ok()));
+        all
+    }
+
+    /// Finds replaced files of a volume by the start of their id.
+    ///
+    /// # Errors
+    /// 404 if there are none, 400 if the id fits several.
+    pub(crate) fn kept_files(&self, name: &str, id: &str) -> Result<KeptFiles> {
+        let mut found = self.all_kept();
+        found.retain(|kept| kept.name == name && !id.is_empty() && kept.id.to_string().starts_with(id));
+        match found.pop() {
+            Some(last) if found.iter().all(|other| other.id == last.id) => Ok(last),
+            Some(_) => {
+                Err(invalid(format!("several replaced files of {name} have an ID that begins with {id}: give all of it")))
+            }
+            None => Err(not_found(format!("{name} has no replaced files with the ID {id}: see skep volume ls --swarm"))),
+        }
+    }
+
+    /// Deletes replaced files of a volume: those with an id, or `all`.
+    ///
+    /// # Errors
+    /// Those of [`kept_files`](Self::kept_files), and 500 when the disk reports an error.
+    pub(crate) fn remove_kept(&self, name: &str, id: &str) -> Result<()> {
+        let mut found: Vec<KeptFiles> = self.all_kept().into_iter().filter(|kept| id == ALL && kept.name == name).collect();
+        if found.is_empty() {
+            found.push(self.kept_files(name, id)?);
+        }
+        let removed = found.iter().try_for_each(|kept| self.discard(&directory(kept)));
+        removed.map_err(|e| internal(&format!("delete the replaced files of volume {name}"), e))
+    }
+
+    /// Notes that the files just put aside are the copy of a standby, and deletes all such copies but the oldest and the newest. Each
+    /// scaling to 0 leaves one. The oldest may be the only one from before a mistake.
+    pub(super) fn limit_copies(&self, id: MoveId, name: &str) -> io::Result<()> {
+        let mut copies: Vec<KeptFiles> = self.all_kept().into_iter().filter(|kept| kept.name == name).collect();
+        let Some(new) = copies.iter().rposition(|kept| kept.id == id) else { return Ok(()) };
+        fs::write(directory(&copies.remove(new)).join(COPY), "")?;
+        let older = copies.iter().map(directory).filter(|dir| dir.join(COPY).exists());
+        older.skip(1).try_for_each(|dir| self.discard(&dir))
+    }
+}
+
+/// Copies replaced files and returns their size. They stay where they are, so that a restore that is cancelled cannot lose them. Blocks.
+///
+/// # Errors
+/// The disk reports an error, or `is_cancelled` returns true.
+#[cfg_attr(not(test), expect(dead_code))]
+pub(crate) fn copy_kept(kept: &KeptFiles, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
+    let size = skep_archive::size(&kept.path)?;
+    let (reader, writer) = io::pipe()?;
+    std::thread::scope(|scope| {
+        let sending = scope.spawn(move || {
+            let mut out = BufWriter::new(writer);
+            TreeSender::new(block_size(size)).pass_until(&kept.path, is_cancelled, &mut out)?;
+            out.flush()
+        });
+        // Each side fails when the other one has dropped its end of the pipe.
+        let received = to.apply(&mut BufReader::new(reader), u64::MAX);
+        match sending.join().unwrap_or_else(|_| Err(io::Error::other("reading the files failed"))) {
+            Err(e) if e.kind() != io::ErrorKind::BrokenPipe => Err(e),
+            _ => received.map(drop),
+        }
+    })?;
+    // Files that expire or are deleted meanwhile would give a copy with only a part of them.
+    match kept.path.is_dir() && kept.until > crate::now() {
+        true => Ok(size),
+        false => Err(io::Error::other("the replaced files were deleted meanwhile")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::VolumeParameters;
+    use super::*;
+
+    fn contents(volumes: &VolumeStore) -> Vec<String> {
+        volumes.all_kept().iter().map(|kept| fs::read_to_string(kept.path.join("file")).expect("a file")).collect()
+    }
+
+    #[test]
+    fn copies_of_ended_standbys_do_not_pile_up() {
+        let root = tempfile::tempdir().expect("a directory");
+        let volumes = VolumeStore::open(root.path()).expect("opened");
+        let (info, _) = volumes.create(VolumeParameters { name: "v".to_owned(), ..Default::default() }).expect("created");
+        fs::write(Path::new(&info.mountpoint).join("file"), "moved away").expect("written");
+        volumes.retire(MoveId(9), "v").expect("put aside");
+        for number in 1..=5 {
+            let copy = root.path().join("copy");
+            fs::create_dir(&copy).expect("created");
+            fs::write(copy.join("file"), number.to_string()).expect("written");
+            volumes.keep(MoveId(number), "v", &copy).expect("put aside");
+            // Times of directories have the resolution of a timer tick.
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let mut left = contents(&volumes);
+        left.sort();
+        assert_eq!(left, ["1", "5", "moved away"]);
+
+        let first = volumes.kept_files("v", &MoveId(1).to_string()).expect("found");
+        let back = root.path().join("back");
+        copy_kept(&first, TreeReceiver::new(back.clone()), &|| false).expect("copied");
+        assert_eq!(fs::read_to_string(back.join("file")).expect("a file"), "1");
+        assert_eq!(volumes.kept_files("v", &MoveId(9).to_string()).expect("found").stamp, Some(info.stamp));
+
+        assert!(volumes.remove_kept("v", "0").is_err() && volumes.remove_kept("v", "").is_err());
+        assert!(volumes.remove_kept("other", ALL).is_err());
+        volumes.remove_kept("v", &MoveId(1).to_string()).expect("deleted");
+        assert_eq!(contents(&volumes).len(), 2);
+        volumes.remove_kept("v", ALL).expect("deleted");
+        assert_eq!(contents(&volumes), [""; 0]);
+    }
+}
