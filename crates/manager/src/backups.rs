@@ -14,10 +14,10 @@ use skep_types::control::{Code, ControlError};
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::object::{NodeState, Service};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
-use skep_wire::VolumeClient;
 use tokio::time::Instant;
 
 use crate::control::{backup_access, backup_keeper};
+use crate::links::VolumeClient;
 use crate::moving::{client, send};
 use crate::shared::Shared;
 

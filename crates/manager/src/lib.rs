@@ -55,7 +55,7 @@ pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, Placed
 pub use control::shown;
 pub use dispatch::SecretDrivers;
 pub use error::ManagerError;
-pub use links::{Links, TlsLinks, raft_error};
+pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};
 pub use manager::{Bootstrap, Manager, ManagerConfig};
 pub use numbers::NumberSources;
 pub use observer::Observer;

@@ -10,7 +10,8 @@ use async_trait::async_trait;
 use skep_raft::{MemberAddress, MessageKind, Transport, TransportError};
 use skep_types::NodeId;
 use skep_types::gossip::PORT;
-use skep_wire::{ControlAnswer, ControlCall, ManagerClient, Payload, RaftMessage, Tls, VolumeClient, WireError};
+use skep_types::moving::{VolumeOrder, VolumeReport};
+use skep_wire::{ControlAnswer, ControlCall, ManagerClient, Payload, RaftMessage, Tls, WireError};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -30,6 +31,26 @@ pub(crate) const REMOVED: &str = "this manager was removed from the swarm";
 pub fn raft_error(addr: String, cause: String) -> TransportError {
     if cause == REMOVED { TransportError::Removed { addr } } else { TransportError::Refused { addr, cause } }
 }
+
+/// A connection to the volumes of a node.
+#[async_trait]
+pub trait VolumeOrders: Send + Sync + 'static {
+    /// Sends an order, or queries its state.
+    ///
+    /// # Errors
+    /// [`WireError`] if the node does not answer before the timeout `within`, or rejects the order.
+    async fn order(&self, order: VolumeOrder, within: Duration) -> Result<VolumeReport, WireError>;
+}
+
+#[async_trait]
+impl VolumeOrders for skep_wire::VolumeClient {
+    async fn order(&self, order: VolumeOrder, within: Duration) -> Result<VolumeReport, WireError> {
+        skep_wire::VolumeClient::order(self, order, within).await
+    }
+}
+
+/// A shared connection to the volumes of a node.
+pub type VolumeClient = Arc<dyn VolumeOrders>;
 
 /// Connections to other managers.
 #[async_trait]
@@ -105,7 +126,8 @@ impl Links for TlsLinks {
 
     fn volumes(&self, node: NodeId, addr: Ipv4Addr) -> Result<Option<VolumeClient>, WireError> {
         let _context = self.runtime.as_ref().map(Handle::enter);
-        VolumeClient::new(&SocketAddr::from((addr, PORT)).to_string(), node, &self.tls).map(Some)
+        let client = skep_wire::VolumeClient::new(&SocketAddr::from((addr, PORT)).to_string(), node, &self.tls)?;
+        Ok(Some(Arc::new(client)))
     }
 }
 

@@ -14,10 +14,11 @@ use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeOrder, VolumeRe
 use skep_types::object::{Service, SlotKey, Task, TaskState};
 use skep_types::options::VOLUME_BEFORE;
 use skep_types::{MoveId, NodeId, ServiceId};
-use skep_wire::{VolumeClient, WireError};
+use skep_wire::WireError;
 use tokio::sync::Notify;
 
 use crate::error::WriteError;
+use crate::links::VolumeClient;
 use crate::shared::Shared;
 use crate::task_command;
 

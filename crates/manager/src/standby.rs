@@ -13,10 +13,10 @@ use skep_types::moving::{VolumeAction, VolumeOrder};
 use skep_types::object::{NodeState, Service};
 use skep_types::standby::{CopyAge, Standby, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::{MoveId, NodeId};
-use skep_wire::VolumeClient;
 use tokio::time::Instant;
 
 use crate::error::WriteError;
+use crate::links::VolumeClient;
 use crate::moving::{client, send};
 use crate::shared::Shared;
 
