@@ -131,6 +131,7 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     never.fails("tasks ended: task: non-zero exit (3)");
 
     up(&bed, &shop, &["--down"]).ok();
+    assert_eq!(up(&bed, &shop, &["--down", "--dry-run"]).ok(), "Stack shop has nothing to remove");
     wait("no service", || {
         let services = bed.api("manager", "GET", "/services", None)?;
         that(services.as_array().is_some_and(Vec::is_empty), services)
@@ -221,6 +222,17 @@ fn preview_runs_beside_its_stack_and_ends_on_its_own() {
     let _ = up(&bed, &shop, &["--preview", "pr-1", "--for", "5h"]).ok();
     assert!(bed.skep("manager", &["preview", "ls"]).ok().contains("in 5 hours"));
     assert_eq!(bed.running("manager", "shop-pr-1_web"), task);
+
+    // `--dry-run` lists what `--down` would remove.
+    let dry = up(&bed, &shop, &["--down", "--dry-run"]);
+    let expected = "Stack shop:\n  - service shop_web\n  - network shop_default\nIts volumes stay\n";
+    assert_eq!((dry.code, dry.out.as_str()), (2, expected), "{dry:?}");
+    let dry = up(&bed, &shop, &["--preview", "pr-1", "--down", "--dry-run"]);
+    for line in ["- service shop-pr-1_web\n", "- secret shop-pr-1_password", "- volume shop-pr-1_data on worker1\n"] {
+        assert!(dry.code == 2 && dry.out.contains(line) && !dry.out.contains("shop_data"), "{line}: {dry:?}");
+    }
+    up(&bed, &shop, &["--down", "--no-build"]).fails("--no-build has no effect with --down");
+    assert_eq!((bed.running("manager", "shop_web"), bed.running("manager", "shop-pr-1_web")), (web.clone(), task));
 
     // `--down` also removes the volumes, on every node.
     let volumes = || bed.skep("manager", &["volume", "ls", "--swarm", "--quiet"]).ok();

@@ -33,13 +33,13 @@ pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -
     for build in builds {
         warn_about_private_files(app, build);
     }
-    if matches.on("dry-run") {
-        return sources::outdated(app, builds).await;
-    }
     let engine = match matches.on("build-here") {
         true => Some(send::local_engine(app, matches.text("from")).await?),
         false => None,
     };
+    if matches.on("dry-run") {
+        return sources::outdated(app, builds).await;
+    }
     for build in builds {
         let ServiceBuild { service, image, context, position, .. } = build;
         let failed = |what: &str, e: Failure| {

@@ -4,6 +4,7 @@
 
 pub(super) mod address;
 mod build;
+mod down;
 mod files;
 mod losses;
 mod plan;
@@ -37,7 +38,7 @@ use crate::terminal::confirm;
 const FLAGS: &str = "
     --build-here bool Build with Docker or Skep on this computer, and send the missing layers
     --down bool Remove the stack. Its volumes stay, except for those of a preview
-    --dry-run bool Build and change nothing. Exit code 2 if there is something to change
+    --dry-run bool Only show the changes. Exit code 2 if there is something to change
     -f --file strings* Path to a Compose file (default: compose.yaml here or in a parent directory)
     --for string Time after which the preview ends, such as 12h (default 3d, at most 30d)
     --from string Address of the engine for --build-here
@@ -73,6 +74,7 @@ const LOG_LINES: &str = "20";
 const ATTEMPTS: usize = 3;
 
 async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    down::check_options(matches)?;
     build::check_options(matches)?;
     let preview = PreviewRequest::read(matches)?;
     let mut files = files::find(matches.list("file"), |path| path.is_file())?;
@@ -82,14 +84,15 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let (mut project, directory) = source::read_files(files, true)?;
     let main = files::stack_name(matches.args().first().map(String::as_str), project.name(), &directory)?;
     let name = preview.as_ref().map_or_else(|| main.clone(), |preview| preview.stack(&main));
-    if matches.on("down") {
-        let result = run(app, &["stack", "rm", "--detach=false", &name]).await?;
-        if preview.is_some() {
-            preview::remove_volumes(app, &name).await?;
-        }
-        return Ok(result);
-    }
     let info = check_manager(app).await?;
+    if preview.is_some() {
+        preview::check_stack(&name, &address::services(app.client().await?, &name).await?)?;
+    }
+    match (matches.on("down"), matches.on("dry-run")) {
+        (true, true) => return down::dry_run(app, &name, preview.is_some()).await,
+        (true, false) => return down::remove(app, &name, preview.is_some()).await,
+        (false, _) => {}
+    }
     let shared = preview.as_ref().map(|preview| preview.change(&mut project)).transpose()?.unwrap_or_default();
     let builds = project.take_builds(&name, &directory)?;
     let mut stack = source::convert(&app.program, &project, &name)?;

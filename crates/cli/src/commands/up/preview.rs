@@ -15,6 +15,7 @@ use crate::app::{App, Failure};
 use crate::client::{ClientError, query};
 use crate::commands::stack::plan::{EXPIRES, NAMESPACE};
 use crate::grammar::Matches;
+use crate::options::filter;
 use crate::output::warn;
 
 /// Compose file with changes for previews, beside the main file.
@@ -140,6 +141,35 @@ pub(super) fn add_labels(stack: &mut Stack, end: Moment) {
     }
 }
 
+/// Fails if the name of a preview is that of an ordinary stack, which the preview would replace and later remove.
+pub(super) fn check_stack(stack: &str, services: &[Value]) -> Result<(), Failure> {
+    if services.is_empty() || services.iter().any(|service| service["Spec"]["Labels"][EXPIRES].is_string()) {
+        return Ok(());
+    }
+    Err(Failure::new(format!("the stack {stack} exists and is not a preview: choose another name for the preview")))
+}
+
+/// Lists the volumes that [`remove_volumes`] would remove, each as `volume NAME on NODE`.
+pub(super) async fn volumes(app: &App, stack: &str) -> Result<Vec<String>, Failure> {
+    let nodes = app.client().await?.call("GET", "/nodes", None).await?;
+    let path = query("/skep/v1/volumes", &[("filters", &filter("label", &[&format!("{VOLUME}={stack}")]))]);
+    let list = async |node: &Value| {
+        let name = text(&node["Description"]["Hostname"]);
+        let remote = app.at_node(text(&node["ID"]));
+        let found = match text(&node["Status"]["State"]) {
+            "ready" => remote.unversioned().call("GET", &path, None).await.map_err(|e| Failure::from(e).message),
+            state => Err(format!("the node is {state}")),
+        };
+        let found = found.unwrap_or_else(|reason| {
+            warn(&format!("Volumes of {stack} on {name} are not listed: {reason}"));
+            Value::Null
+        });
+        found.as_array().into_iter().flatten().map(|volume| format!("volume {} on {name}", text(&volume["Name"]))).collect()
+    };
+    let lists: Vec<Vec<String>> = iter(nodes.as_array().into_iter().flatten()).map(list).buffered(PARALLEL).collect().await;
+    Ok(lists.concat())
+}
+
 /// Removes the volumes of a preview on all nodes, as soon as no container uses them.
 pub(super) async fn remove_volumes(app: &App, stack: &str) -> Result<(), Failure> {
     let nodes = app.client().await?.call("GET", "/nodes", None).await?;
@@ -196,6 +226,14 @@ mod tests {
         assert_eq!(request("--for 1h").unwrap_err(), "--for needs --preview NAME");
         assert!(request("--preview Feature/Login").unwrap_err().ends_with("such as feature-login"));
         assert!(request("--preview=-").unwrap_err().ends_with("such as pr-42"));
+    }
+
+    #[test]
+    fn preview_never_takes_the_name_of_an_ordinary_stack() {
+        let service = |labels: Value| json!({"Spec": {"Labels": labels}});
+        assert!(check_stack("shop-test", &[]).is_ok());
+        assert!(check_stack("shop-test", &[service(json!({(EXPIRES): "2030-01-01T00:00:00Z"}))]).is_ok());
+        assert!(check_stack("shop-test", &[service(json!({}))]).unwrap_err().message.contains("is not a preview"));
     }
 
     #[test]

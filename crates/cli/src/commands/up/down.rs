@@ -1,0 +1,62 @@
+//! `up --down`: removes a stack, or with `--dry-run` lists what would be removed.
+
+use super::{HAS_CHANGES, preview, run};
+use crate::app::{App, Failure};
+use crate::commands::stack::remove::StackObjects;
+use crate::grammar::Matches;
+use crate::output::print;
+
+/// Options that only affect a deploy.
+const DEPLOY_FLAGS: [&str; 6] = ["build-here", "for", "from", "no-build", "with-external", "with-registry-auth"];
+
+/// Rejects options that would have no effect together with `--down`.
+pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
+    match DEPLOY_FLAGS.into_iter().find(|flag| matches.given(flag)) {
+        Some(flag) if matches.on("down") => {
+            Err(Failure::new(format!("conflicting options: --{flag} has no effect with --down. Nothing was removed")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Removes the stack, and the volumes of a preview.
+pub(super) async fn remove(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
+    let result = run(app, &["stack", "rm", "--detach=false", stack]).await?;
+    if is_preview {
+        preview::remove_volumes(app, stack).await?;
+    }
+    Ok(result)
+}
+
+/// Prints the objects that [`remove`] would remove. Returns the exit code of `--dry-run`.
+pub(super) async fn dry_run(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
+    skep_compose::check_name(stack)?;
+    let mut objects = StackObjects::read(app.client().await?, stack).await?.names();
+    if is_preview {
+        objects.extend(preview::volumes(app, stack).await?);
+    }
+    if objects.is_empty() {
+        print(&format!("Stack {stack} has nothing to remove\n"))?;
+        return Ok(0);
+    }
+    let lines: String = objects.iter().map(|object| format!("  - {object}\n")).collect();
+    let volumes = if is_preview { "" } else { "Its volumes stay\n" };
+    print(&format!("Stack {stack}:\n{lines}{volumes}"))?;
+    Ok(HAS_CHANGES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fails for a new option of `up` until someone has decided what it means for `--down`.
+    #[test]
+    fn each_option_affects_down_or_is_rejected() {
+        let effective = ["down", "dry-run", "file", "preview", "yes"];
+        for flag in crate::grammar::flags::Flag::table(super::super::FLAGS) {
+            let matches = crate::commands::tests::read(&format!("up --down --{}=1", flag.name));
+            assert_eq!(check_options(&matches).is_ok(), effective.contains(&flag.name), "--{}", flag.name);
+        }
+        assert!(check_options(&crate::commands::tests::read("up --no-build")).is_ok());
+    }
+}
