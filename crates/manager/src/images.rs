@@ -14,7 +14,7 @@ use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::image::{FORMAT, HeldImage, ImageHolder, ImagePin, MAX_REPORTED};
 use skep_types::object::{Node, NodeState, Service, TaskState};
-use skep_types::reference::Reference;
+use skep_types::reference::{Reference, is_same_image};
 use skep_types::spec::TaskSpec;
 use skep_units::SharedSort;
 use skep_wire::{ControlAnswer, ControlCall, FindImages};
@@ -135,7 +135,7 @@ impl Images {
         }
         let image = &task.container.image;
         let has_digest = image.contains('@');
-        let is_same = |old: &TaskSpec| old.container.image == *image;
+        let is_same = |old: &TaskSpec| is_same_image(&old.container.image, image);
         if let Some(old) = old.map(|old| &old.spec.task).filter(|old| is_same(old))
             && (old.force_update == task.force_update || has_digest && old.image_pin.is_some())
         {

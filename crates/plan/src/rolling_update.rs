@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::object::{Service, SlotKey, Task, TaskState, UpdateState, UpdateStatus};
+use skep_types::reference::is_same_image;
 use skep_types::spec::{EndpointSpec, PublishMode, TaskSpec, UpdateConfig, UpdateOrder};
 use skep_types::{ServiceId, Time, options};
 
@@ -168,9 +169,10 @@ fn differ_in_constraints_only(a: &TaskSpec, b: &TaskSpec) -> bool {
         let mut t = t.clone();
         t.placement.constraints.clear();
         t.registry_auth = None;
+        t.container.image.clear();
         t
     };
-    a.placement.constraints != b.placement.constraints && strip(a) == strip(b)
+    a.placement.constraints != b.placement.constraints && is_same_image(&a.container.image, &b.container.image) && strip(a) == strip(b)
 }
 
 /// Whether a task of an old revision does not need to be replaced: only constraints differ, and its node satisfies the

@@ -97,6 +97,13 @@ impl Reference {
     }
 }
 
+/// True if two texts name the same image, such as `tools` and `tools:latest`. Docker's client adds the tag in each update of a service.
+#[must_use]
+pub fn is_same_image(one: &str, other: &str) -> bool {
+    let parse = |text| Reference::parse(text).map(Reference::with_default_tag);
+    one == other || matches!((parse(one), parse(other)), (Ok(one), Ok(other)) if one == other)
+}
+
 impl fmt::Display for Reference {
     /// Writes the short form that users write.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -300,3 +300,21 @@ fn update_with_host_ports_never_collides() {
     let live = bed.await_running("manager", "ws", 2);
     assert!(live.iter().all(|l| before.iter().all(|b| b.id != l.id)), "{live:?}");
 }
+
+/// Docker's client adds `:latest` to the image in each update.
+#[test]
+fn default_tag_of_an_image_replaces_no_task() {
+    needs!();
+    let Some(bed) = Testbed::with_busybox() else { return };
+    bed.form(1);
+    let create = "service create -d --no-resolve-image --stop-grace-period 0s --name";
+    for (name, change) in [("labelled", "--label-add a=b"), ("constrained", "--constraint-add node.role==manager")] {
+        let line = format!("{create} {name} busybox sleep 100000");
+        let _ = bed.skep("manager", &line.split(' ').collect::<Vec<_>>()).ok();
+        let task = bed.await_running("manager", name, 1);
+        // The command waits until the update is complete.
+        let _ = bed.d("manager", &format!("service update --quiet --update-monitor 1ms {change} {name}")).ok();
+        let image = bed.d("manager", &format!("service inspect -f {{{{.Spec.TaskTemplate.ContainerSpec.Image}}}} {name}")).ok();
+        assert_eq!((image.as_str(), bed.running("manager", name)), ("busybox:latest", task));
+    }
+}

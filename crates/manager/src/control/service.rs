@@ -7,6 +7,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::hosts;
 use skep_types::object::{JobStatus, Service, UpdateState, UpdateStatus, Version};
+use skep_types::reference::is_same_image;
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceSpec, TaskSpec};
 use skep_types::{ServiceId, Time, names, options};
 
@@ -111,9 +112,13 @@ pub(crate) fn add(
 /// Whether the tasks of `old` can stay. Changed registry credentials do not affect running tasks, nor does the node that had the
 /// image.
 fn same_task(old: &TaskSpec, new: &TaskSpec) -> bool {
-    let strip = |t: &TaskSpec| TaskSpec { registry_auth: None, image_pin: None, ..t.clone() };
+    let strip = |t: &TaskSpec| {
+        let mut t = TaskSpec { registry_auth: None, image_pin: None, ..t.clone() };
+        t.container.image.clear();
+        t
+    };
     let image = |t: &TaskSpec| t.image_pin.as_ref().map(|pin| pin.id.clone());
-    image(old) == image(new) && strip(old) == strip(new)
+    image(old) == image(new) && is_same_image(&old.container.image, &new.container.image) && strip(old) == strip(new)
 }
 
 pub(crate) async fn update(
