@@ -12,6 +12,8 @@ use crate::{Names, standby, text};
 const SAFE_MANAGERS: usize = 3;
 /// Max nodes that a reason names. The others usually lack the same.
 const MAX_REASONS: usize = 3;
+/// Directories that belong to the running system of a node. A bind mount of them, such as the daemon's socket, holds no data.
+const SYSTEM_PATHS: [&str; 7] = ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
 
 /// The consequences of the failure of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +29,7 @@ pub struct NodeLoss {
 /// Something that would no longer work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LossProblem {
-    /// Word for programs: `quorum`, `entry`, `data`, `image` or `waits`.
+    /// Word for programs: `quorum`, `entry`, `data`, `image`, `standby` or `waits`.
     pub kind: &'static str,
     /// Name of the service. Empty if the problem concerns the swarm.
     pub service: String,
@@ -71,11 +73,15 @@ pub fn failures(nodes: &[Value], services: &[Value], forecasts: &BTreeMap<String
         let forecast = forecasts.get(id)?;
         let hostname = text(node, "/Description/Hostname");
         let mut problems: Vec<LossProblem> = quorum(node, nodes).into_iter().collect();
+        if !problems.is_empty() {
+            problems.extend(standbys_without_quorum(id, services, &names));
+        }
         if sole.entry.as_deref() == Some(id) && nodes.len() > 1 {
             let text = "no host name answers: no other node accepts their requests".to_owned();
             problems.push(LossProblem { advice: "skep entry ls".to_owned(), ..LossProblem::new("entry", "", text) });
         }
         problems.extend(lost_data(forecast, hostname, &names));
+        problems.extend(lost_bind_mounts(forecast, hostname, services));
         problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), services, &names));
         Some(NodeLoss { node: id.to_owned(), hostname: hostname.to_owned(), problems })
@@ -110,6 +116,46 @@ fn quorum(node: &Value, nodes: &[Value]) -> Option<LossProblem> {
         _ => "skep swarm join-token manager".to_owned(),
     };
     Some(LossProblem { advice, ..LossProblem::new("quorum", "", format!("the swarm can no longer be changed: {reason}")) })
+}
+
+/// Returns the tasks with a standby that stop if the loss of this node also ends the quorum. A task runs only while the managers or its
+/// standby renew its lease, and only the managers start a failover.
+fn standbys_without_quorum(node: &str, services: &[Value], names: &Names) -> Vec<LossProblem> {
+    let mut problems = Vec::new();
+    for service in services {
+        let name = text(service, "/Spec/Name");
+        for standby in service["Standbys"].as_array().into_iter().flatten() {
+            let (primary, keeper) = (text(standby, "/Primary"), text(standby, "/Node"));
+            let effect = if keeper == node {
+                format!("is frozen on {}: it loses its standby and the managers at once", names.node(primary))
+            } else if primary == node {
+                format!("stops: its standby on {} cannot take over without the managers", names.node(keeper))
+            } else {
+                continue;
+            };
+            problems.push(LossProblem::new("standby", name, format!("{name}.{} {effect}", standby["Slot"])));
+        }
+    }
+    problems
+}
+
+/// Returns the services that start on other nodes without the directories of this node to which they write.
+fn lost_bind_mounts(forecast: &Value, hostname: &str, services: &[Value]) -> Vec<LossProblem> {
+    let moved: BTreeSet<&str> = forecast["Moves"].as_array().into_iter().flatten().map(|row| text(row, "/Service")).collect();
+    let holds_data = |mount: &&Value| {
+        let source = std::path::Path::new(text(mount, "/Source"));
+        mount["Type"] == "bind" && mount["ReadOnly"] != true && !SYSTEM_PATHS.iter().any(|system| source.starts_with(system))
+    };
+    let mut problems = Vec::new();
+    for service in services.iter().filter(|service| moved.contains(text(service, "/ID"))) {
+        let name = text(service, "/Spec/Name");
+        let mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
+        for source in mounts.filter(holds_data).map(|mount| text(mount, "/Source")) {
+            let text = format!("{name} starts elsewhere without its files in {source} of {hostname}, unless the nodes share that path");
+            problems.push(LossProblem::new("data", name, text));
+        }
+    }
+    problems
 }
 
 /// Returns the services that start on other nodes without their files.
@@ -247,6 +293,33 @@ mod tests {
                 "one waits: there is no other node → ",
             ]
         );
+    }
+
+    #[test]
+    fn writable_bind_mounts_of_moving_services_are_named() {
+        let nodes = [node("a", "worker", ""), node("b", "worker", "")];
+        let bind = |source: &str, read_only: bool| json!({"Type": "bind", "Source": source, "ReadOnly": read_only});
+        let mounts = vec![bind("/srv/pg", false), bind("/srv/conf", true), bind("/var/run/docker.sock", false)];
+        let service = |name: &str| json!({"ID": name, "Spec": {"Name": name, "TaskTemplate": {"ContainerSpec": {"Mounts": mounts.clone()}}}});
+        let forecast = json!({"Moves": [{"Service": "db", "From": "a", "To": "b"}, {"Service": "db", "From": "a", "To": "b"}]});
+        assert_eq!(
+            texts(&nodes, &[service("db"), service("elsewhere")], &forecast),
+            ["db starts elsewhere without its files in /srv/pg of a, unless the nodes share that path → "]
+        );
+    }
+
+    #[test]
+    fn standby_does_not_help_if_its_loss_ends_the_quorum() {
+        let service = |primary: &str, keeper: &str| {
+            json!({"ID": "db", "Spec": {"Name": "db"}, "Standbys": [{"Slot": 1, "Primary": primary, "Node": keeper, "State": "current"}]})
+        };
+        let one = [node("a", "manager", "reachable"), node("b", "worker", ""), node("c", "worker", "")];
+        let after_quorum = |service: Value| texts(&one, &[service], &json!({}))[1..].to_vec();
+        assert_eq!(after_quorum(service("b", "a")), ["db.1 is frozen on b: it loses its standby and the managers at once → "]);
+        assert_eq!(after_quorum(service("a", "b")), ["db.1 stops: its standby on b cannot take over without the managers → "]);
+        assert_eq!(after_quorum(service("b", "c")), [""; 0]);
+        let three = ["a", "b", "c"].map(|name| node(name, "manager", "reachable"));
+        assert_eq!(texts(&three, &[service("b", "a")], &json!({})), [""; 0]);
     }
 
     #[test]
