@@ -172,7 +172,9 @@ fn differ_in_constraints_only(a: &TaskSpec, b: &TaskSpec) -> bool {
         t.container.image.clear();
         t
     };
-    a.placement.constraints != b.placement.constraints && is_same_image(&a.container.image, &b.container.image) && strip(a) == strip(b)
+    a.placement.constraints != b.placement.constraints
+        && is_same_image(&a.container.image, &b.container.image)
+        && strip(a) == strip(b)
 }
 
 /// Whether a task of an old revision does not need to be replaced: only constraints differ, and its node satisfies the
