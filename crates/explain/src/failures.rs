@@ -151,7 +151,9 @@ fn lost_bind_mounts(forecast: &Value, hostname: &str, services: &[Value]) -> Vec
         let name = text(service, "/Spec/Name");
         let mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
         for source in mounts.filter(holds_data).map(|mount| text(mount, "/Source")) {
-            let text = format!("{name} starts elsewhere without its files in {source} of {hostname}, unless the nodes share that path");
+            let text = format!(
+                "{name} starts elsewhere without its files in {source} of {hostname}, unless the nodes share that path"
+            );
             problems.push(LossProblem::new("data", name, text));
         }
     }
@@ -310,9 +312,7 @@ mod tests {
 
     #[test]
     fn standby_does_not_help_if_its_loss_ends_the_quorum() {
-        let service = |primary: &str, keeper: &str| {
-            json!({"ID": "db", "Spec": {"Name": "db"}, "Standbys": [{"Slot": 1, "Primary": primary, "Node": keeper, "State": "current"}]})
-        };
+        let service = |primary: &str, keeper: &str| json!({"ID": "db", "Spec": {"Name": "db"}, "Standbys": [{"Slot": 1, "Primary": primary, "Node": keeper, "State": "current"}]});
         let one = [node("a", "manager", "reachable"), node("b", "worker", ""), node("c", "worker", "")];
         let after_quorum = |service: Value| texts(&one, &[service], &json!({}))[1..].to_vec();
         assert_eq!(after_quorum(service("b", "a")), ["db.1 is frozen on b: it loses its standby and the managers at once → "]);
