@@ -159,7 +159,7 @@ pub(crate) static VOLUME_MOVE: Schema = plain("From Node Repin Replace");
 /// `POST /skep/v1/volumes/{name}/backup`, `POST /skep/v1/backups` and `POST /skep/v1/backups/restore`.
 pub(crate) static BACKUP: Schema = Schema {
     supported: "Directory FormerKeys Keep Key Target Until Volume",
-    objects: &[("S3", &plain("Endpoint ID Region Secret Token"))],
+    objects: &[("S3", &plain("CABundle Endpoint ID Region Secret Token"))],
     unsupported: "",
 };
 /// `POST /skep/v1/alerts`.

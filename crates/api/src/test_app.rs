@@ -235,6 +235,7 @@ implement!(Volumes {}
     fn remove_kept(&str, &str) -> ApiResult<()>;
     fn back_up(&str, BackupTarget, &str) -> ApiResult<mpsc::Receiver<Progress>>;
     fn backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;
+    fn check_backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;
     fn restore(RestoreOrder) -> ApiResult<mpsc::Receiver<Progress>>;
 );
 

@@ -24,6 +24,7 @@ fn target(fields: &mut JsonFields) -> Handled<BackupTarget> {
         id: s3.get("ID")?,
         secret: s3.get::<Secret>("Secret")?,
         token: s3.get::<Secret>("Token")?,
+        ca_bundle: s3.get("CABundle")?,
     };
     Ok(BackupTarget { location: fields.get("Target")?, key: fields.get("Key")?, former_keys: fields.get("FormerKeys")?, s3 })
 }
@@ -52,6 +53,6 @@ pub(crate) async fn restore(State(app): State<ApiState>, body: JsonBody) -> Hand
     let mut fields = body.fields(&BACKUP)?;
     let until = fields.option::<u64>("Until")?.map(|seconds| Time::default().after(Duration::from_secs(seconds)));
     let (volume, directory) = (fields.get("Volume")?, fields.get("Directory")?);
-    let order = RestoreOrder { volume, directory, until, target: target(&mut fields)? };
+    let order = RestoreOrder { volume, directory, until, origin: None, target: target(&mut fields)? };
     Ok(progress(app.volumes.restore(order).await?))
 }

@@ -25,7 +25,13 @@ fn ends(path: &[u8]) -> bool {
 pub(crate) fn write(list: &FileList, mut store: impl FnMut(&[u8]) -> io::Result<BlockHash>) -> io::Result<Vec<BlockHash>> {
     let (mut hashes, mut block) = (Vec::new(), vec![LIST]);
     for (path, entry) in &list.entries {
+        let start = block.len();
         Frame::Put(path.clone(), entry.clone()).write(&mut block)?;
+        // The limits of the reader apply, whatever they are.
+        Frame::read(&mut &block[start..]).map_err(|e| {
+            let path: String = String::from_utf8_lossy(path).chars().take(200).collect();
+            io::Error::other(format!("{path:?} could not be restored ({e}): rename or remove it"))
+        })?;
         if let Kind::File { blocks, .. } = &entry.kind {
             if blocks.len() <= HASHES {
                 block.extend(blocks.as_flattened());

@@ -1,12 +1,14 @@
 //! Which backups to keep. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::str::FromStr;
 
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+
+use crate::repository::Backup;
 
 /// Number of daily, weekly, monthly and yearly backups to keep, such as `7d 4w 12m`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +38,24 @@ fn period(unit: char, date: Date) -> (i16, i16) {
 }
 
 impl Keep {
+    /// Returns the origins and times of the backups to keep. Each origin is counted on its own, so an empty volume never displaces
+    /// the files that it has replaced. Nor does a damaged backup displace an intact one, or a single backup one of a group.
+    pub(crate) fn among(&self, backups: &[&Backup]) -> BTreeSet<(String, i64)> {
+        let mut series: BTreeMap<(&str, bool, bool), Vec<i64>> = BTreeMap::new();
+        for backup in backups {
+            for only_intact in BTreeSet::from([false, backup.is_intact()]) {
+                for only_groups in BTreeSet::from([false, !backup.group.is_empty()]) {
+                    series.entry((&backup.origin, only_intact, only_groups)).or_default().push(backup.time);
+                }
+            }
+        }
+        let mut kept = BTreeSet::new();
+        for ((origin, ..), times) in series {
+            kept.extend(self.choose(&times).into_iter().map(|time| (origin.to_owned(), time)));
+        }
+        kept
+    }
+
     /// Returns the times of the backups to keep: the last one of each period with a backup. Periods are in UTC. The newest backup is
     /// always kept.
     #[must_use]
@@ -61,6 +81,23 @@ mod tests {
     use super::*;
 
     const DAY: i64 = 86_400;
+
+    #[test]
+    fn backup_is_displaced_only_by_an_equal_one() {
+        let backup = |time, origin: &str| Backup { time, origin: origin.to_owned(), ..Backup::default() };
+        let kept = |backups: &[Backup]| -> Vec<i64> {
+            let kept = "1d".parse::<Keep>().expect("valid").among(&backups.iter().collect::<Vec<_>>());
+            kept.into_iter().map(|(_, time)| time).collect()
+        };
+        assert_eq!(
+            kept(&[backup(1, ""), backup(2, ""), backup(3, "a"), backup(4, "a"), backup(9 * DAY, "b")]),
+            [2, 4, 9 * DAY]
+        );
+        let damaged = |time| Backup { damaged_packs: vec!["pack".to_owned()], ..backup(time, "a") };
+        assert_eq!(kept(&[damaged(1), backup(2, "a"), damaged(3), damaged(4)]), [2, 4]);
+        let grouped = |time| Backup { group: vec!["log".to_owned()], ..backup(time, "a") };
+        assert_eq!(kept(&[backup(1, "a"), grouped(2), grouped(3), backup(4, "a")]), [3, 4]);
+    }
 
     #[test]
     fn last_backup_of_each_period_is_kept() {

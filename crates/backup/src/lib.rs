@@ -5,11 +5,12 @@
 //! VOLUME/lock           the daemon that writes at present
 //! VOLUME/packs/NAME     blocks, up to 16 MiB in one object
 //! VOLUME/backups/NAME   a backup: its time, the blocks of its file list, and the packs that it needs
+//! VOLUME/damaged/NAME   mark of a pack that was found damaged
 //! VOLUME/unused         packs that no backup needs, with the time since when
 //! ```
 //!
 //! Objects are written once, except for `lock` and `unused`. The object below `backups` is written last. An interrupted backup
-//! therefore leaves only packs, which the next one uses.
+//! therefore leaves only packs, which the next one uses. `docs/internals/backups.md` specifies the format.
 //!
 //! The list of files consists of the frames of a pass ([`skep_archive::pass`]), so a backup is restored like a volume that moves. The
 //! list is stored as blocks, too: directories and parts of large files that did not change are not stored again.
@@ -17,21 +18,27 @@
 #![forbid(unsafe_code)]
 
 mod blocks;
+mod check;
+mod format;
+mod index;
 mod keep;
 mod lock;
+mod lost;
 mod pack;
 mod read;
 mod repository;
+mod reuse;
 mod seal;
 mod storage;
 mod write;
 
+pub use check::CheckedBackup;
 pub use keep::Keep;
 pub use lock::Writer;
-pub use read::RestoreStream;
+pub use lost::Losses;
 pub use repository::{Backup, Repository};
 pub use storage::{DirectoryStorage, MAX_OBJECT, Part, Storage};
-pub use write::{BackupWriter, Counters};
+pub use write::{BackupWriter, Counters, Source, VerifiedBackup};
 
 use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -48,6 +55,11 @@ fn now() -> i64 {
 /// Returns the error for an object that this program did not write, or that has changed since.
 fn damaged(name: &str, cause: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{name} is damaged: {cause}"))
+}
+
+/// True if an error shows that an object is lost. Other errors, such as those of the network, say nothing about it.
+fn is_damage(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -3,7 +3,9 @@
 //! A lock cannot be certain: not all stores can create an object only if it is missing. It only prevents wasted work. A writer that has
 //! lost its lock does not publish its backup, and packs are deleted only a week after their last use.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,12 @@ use crate::{hex, now, random};
 const RENEWAL: Duration = Duration::from_secs(60);
 /// Age in seconds at which a lock is replaced. Clocks of different hosts may differ by some minutes.
 const STALE: i64 = 15 * 60;
+
+/// Returns the ids of the locks that this process holds. Its other locks were left because the target could not be reached.
+fn held() -> MutexGuard<'static, BTreeSet<String>> {
+    static HELD: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    HELD.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The daemon that makes a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -50,14 +58,15 @@ impl<'a> Lock<'a> {
     /// `ResourceBusy` if there is another writer.
     pub(crate) fn take(storage: &'a dyn Storage, volume: &str, writer: &Writer) -> io::Result<Self> {
         let name = format!("{volume}/lock");
-        if let Some(Content { writer: other, renewed, .. }) = read(storage, &name)? {
+        if let Some(Content { id, writer: other, renewed }) = read(storage, &name)? {
             let is_fresh = now().abs_diff(renewed) < STALE.unsigned_abs();
-            if is_fresh && (other.host != writer.host || other.process == writer.process) {
+            if is_fresh && (other.host != writer.host || (other.process == writer.process && held().contains(&id))) {
                 let text = format!("{} makes a backup of {volume} to this target at present: wait for its end", other.host);
                 return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
             }
         }
         let content = Content { id: hex(&random::<16>()?), writer: writer.clone(), renewed: now() };
+        held().insert(content.id.clone());
         let mut lock = Self { storage, name, content, renewed: Instant::now() };
         lock.write()?;
         lock.check()?;
@@ -74,9 +83,14 @@ impl<'a> Lock<'a> {
     pub(crate) fn check(&self) -> io::Result<()> {
         match read(self.storage, &self.name)? {
             Some(content) if content.id == self.content.id => Ok(()),
-            other => {
-                let host = other.map_or_else(|| "another host".to_owned(), |other| other.writer.host);
-                Err(io::Error::new(io::ErrorKind::ResourceBusy, format!("{host} has begun another backup to this target")))
+            Some(other) => {
+                let text = format!("{} has begun another backup to this target", other.writer.host);
+                Err(io::Error::new(io::ErrorKind::ResourceBusy, text))
+            }
+            None => {
+                let text =
+                    format!("{} is gone: another host has made a backup meanwhile, or the target loses objects", self.name);
+                Err(io::Error::new(io::ErrorKind::ResourceBusy, text))
             }
         }
     }
@@ -93,10 +107,12 @@ impl<'a> Lock<'a> {
 
 impl Drop for Lock<'_> {
     fn drop(&mut self) {
-        // If this fails, the lock becomes stale.
-        if self.check().is_ok() {
-            let _ = self.storage.delete(&self.name);
+        if self.check().is_ok() && self.storage.delete(&self.name).is_err() {
+            // Access keys may lack the right to delete. If this fails, too, the lock becomes stale.
+            let released = Content { renewed: 0, ..self.content.clone() };
+            let _ = serde_json::to_vec(&released).map(|bytes| self.storage.write(&self.name, &bytes));
         }
+        held().remove(&self.content.id);
     }
 }
 

@@ -107,29 +107,66 @@ fn take(bytes: &mut &[u8]) -> Option<u32> {
     Some(u32::from_le_bytes(*number))
 }
 
-/// Reads the directory of a pack: its segments with the hashes of their blocks.
-pub(crate) fn directory(storage: &dyn Storage, name: &str, key: &ObjectKey) -> io::Result<Vec<(Segment, Vec<BlockHash>)>> {
-    let short = || damaged(name, "it is incomplete");
+/// The directory of a pack.
+pub(crate) struct Directory {
+    /// The segments with the hashes of their blocks.
+    pub(crate) segments: Vec<(Segment, Vec<BlockHash>)>,
+    /// Size in bytes that the pack had when it was written.
+    pub(crate) size: u64,
+}
+
+/// Returns the number of bytes of the directory and its length, given the end of a pack.
+fn directory_length(tail: &[u8], name: &str) -> io::Result<usize> {
+    let length = tail.last_chunk::<4>().map(|length| u32::from_le_bytes(*length)).filter(|length| *length <= MAX_DIRECTORY);
+    length.map(|length| length as usize + 4).ok_or_else(|| damaged(name, "it is incomplete"))
+}
+
+/// Reads the directory of a pack.
+pub(crate) fn directory(storage: &dyn Storage, name: &str, key: &ObjectKey) -> io::Result<Directory> {
     let mut tail = storage.read(name, Part::Last(TAIL))?;
-    let length = tail.last_chunk::<4>().map(|length| u32::from_le_bytes(*length)).ok_or_else(short)?;
-    if length > MAX_DIRECTORY {
-        return Err(short());
+    let length = directory_length(&tail, name)?;
+    if length > tail.len() {
+        tail = storage.read(name, Part::Last(length as u64))?;
     }
-    let all = length as usize + 4;
-    if all > tail.len() {
-        tail = storage.read(name, Part::Last(all as u64))?;
-    }
+    decode(&tail, name, key)
+}
+
+/// Decodes the directory at the end of some bytes.
+fn decode(tail: &[u8], name: &str, key: &ObjectKey) -> io::Result<Directory> {
+    let short = || damaged(name, "it is incomplete");
+    let all = directory_length(tail, name)?;
     let from = tail.len().checked_sub(all).ok_or_else(short)?;
     let plain = key.open(DIRECTORY, &tail[from..tail.len() - 4], MAX_DIRECTORY as usize, name)?;
-    let (mut bytes, mut found, mut start) = (plain.as_slice(), Vec::new(), 0);
+    let (mut bytes, mut segments, mut start) = (plain.as_slice(), Vec::new(), 0);
     while !bytes.is_empty() {
         let (length, count) = take(&mut bytes).zip(take(&mut bytes)).ok_or_else(short)?;
         let (hashes, rest) = bytes.split_at_checked(count as usize * size_of::<BlockHash>()).ok_or_else(short)?;
         bytes = rest;
-        found.push((Segment { start, length }, hashes.as_chunks().0.to_vec()));
+        segments.push((Segment { start, length }, hashes.as_chunks().0.to_vec()));
         start += u64::from(length);
     }
-    Ok(found)
+    Ok(Directory { segments, size: start + all as u64 })
+}
+
+/// Reads a whole pack, and compares each block with its hash. Returns the size in bytes.
+pub(crate) fn verify(storage: &dyn Storage, name: &str, key: &ObjectKey) -> io::Result<u64> {
+    let bytes = storage.read(name, Part::All)?;
+    let (found, mut rest) = (decode(&bytes, name, key)?, bytes.as_slice());
+    if found.size != bytes.len() as u64 {
+        return Err(damaged(name, "it has another size"));
+    }
+    for (number, (segment, hashes)) in (0..).zip(&found.segments) {
+        let blocks = Blocks::open(key, number, rest.split_off(..segment.length as usize).unwrap_or_default(), name)?;
+        if hashes.iter().any(|hash| blocks.get(hash).is_none()) {
+            return Err(damaged(name, "a block has another content"));
+        }
+    }
+    Ok(found.size)
+}
+
+/// True if a pack has this size, for a storage that lists none: from its last byte on, there is exactly one.
+pub(crate) fn has_size(storage: &dyn Storage, name: &str, size: u64) -> io::Result<bool> {
+    Ok(storage.read(name, Part::Range { start: size.saturating_sub(1), length: 2 })?.len() == 1)
 }
 
 /// A decrypted segment.

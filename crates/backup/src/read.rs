@@ -1,237 +1,198 @@
-//! Restores a backup: a stream of frames for a [`TreeReceiver`](skep_archive::pass::TreeReceiver), which creates the files.
+//! Restores a backup: a stream of frames for a [`TreeReceiver`], which creates the files. Files with a lost block are left out.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeSet;
 use std::io::{self, Read};
+use std::ops::Bound;
+use std::sync::atomic::Ordering;
 
-use skep_archive::pass::{BlockHash, Digest, Frame, HOLE, Kind, MAX_BLOCKS, NOTHING};
+use rustix::process::{getegid, geteuid};
+use skep_archive::pass::{BlockHash, Entry, FileList, Frame, HOLE, Kind, MAX_BLOCKS, MAX_FILES, NOTHING, TreeReceiver};
 
 use crate::blocks::{self, HASHES, Item};
-use crate::pack::{Blocks, Segment, directory};
+use crate::index::BlockIndex;
+use crate::lost::Losses;
 use crate::repository::{Backup, Repository};
-use crate::seal::ObjectKey;
-use crate::storage::Part;
-use crate::{damaged, unhex};
+use crate::write::Counters;
+use crate::{hex, unhex};
 
-/// Max number of blocks in the packs of a backup. Each takes 35 bytes of memory.
-const MAX_INDEX: u64 = 2 * MAX_BLOCKS;
-/// Max size of decrypted segments in memory, in bytes. A file that changed a little each day has neighbouring blocks in hundreds of packs.
-const CACHE: usize = 128 << 20;
-/// Max number of segments that are read at once: a pack of 16 MiB.
-const MAX_AHEAD: usize = 64;
-
-/// A pack with its segments.
-struct Pack {
-    name: String,
-    key: ObjectKey,
-    segments: Vec<Segment>,
+fn malformed(text: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("the backup cannot be restored: {text}"))
 }
 
-/// Position of a segment: the numbers of the pack and of the segment.
-type Place = (u32, u32);
-
-/// The blocks of a backup.
-struct Store {
-    repository: Repository,
-    packs: Vec<Pack>,
-    index: BTreeMap<BlockHash, Place>,
-    cache: BTreeMap<Place, Blocks>,
-    /// Cached segments in the order in which they were read.
-    order: VecDeque<Place>,
-    cached: usize,
-    /// The segment after the last one that was read, and how many were read at once.
-    next: (Place, usize),
+/// Returns the hashes of a file's blocks, or `None` if some of them are lost.
+fn hashes(index: &mut BlockIndex, count: usize, listed: Vec<BlockHash>) -> io::Result<Option<Vec<BlockHash>>> {
+    if count <= HASHES {
+        return Ok(Some(listed));
+    }
+    let mut all = Vec::with_capacity(count);
+    for hash in listed {
+        let expected = (all.len() + HASHES).min(count);
+        if hash == HOLE {
+            all.resize(expected, HOLE);
+            continue;
+        }
+        let Some(part) = index.get(&hash)? else { return Ok(None) };
+        all.extend(part.as_chunks().0);
+        if all.len() != expected {
+            return Err(malformed("wrong number of hashes"));
+        }
+    }
+    Ok(Some(all))
 }
 
-impl Store {
-    fn open(repository: &Repository, backup: &Backup) -> io::Result<Self> {
-        let (mut packs, mut index, mut count) = (Vec::new(), BTreeMap::new(), 0);
-        for name in backup.packs.keys() {
-            let name = repository.pack(name);
-            let key = repository.key.object(&name)?;
-            let mut segments = Vec::new();
-            for (segment, hashes) in directory(&*repository.storage, &name, &key)? {
-                count += hashes.len() as u64;
-                if count > MAX_INDEX {
-                    return Err(io::Error::other("the backup has too many blocks"));
-                }
-                let place = (number(packs.len())?, number(segments.len())?);
-                index.extend(hashes.into_iter().map(|hash| (hash, place)));
-                segments.push(segment);
+/// Adds the directories above a path whose descriptions are lost. Only this user can enter them.
+fn add_parents(list: &mut FileList, path: &[u8], time: i64) {
+    let owner = (geteuid().as_raw(), getegid().as_raw());
+    let slashes = path.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
+    for end in std::iter::once(0).chain(slashes) {
+        let directory = || Entry { kind: Kind::Directory, mode: 0o700, owner, time: (time, 0), attributes: Vec::new() };
+        list.entries.entry(path[..end].to_vec()).or_insert_with(directory);
+    }
+}
+
+/// Reads the list of files, within the limits of a receiver. Returns what is left of it.
+fn file_list(index: &mut BlockIndex, backup: &Backup) -> io::Result<(FileList, Losses)> {
+    let parts = unhex(&backup.list).filter(|parts| parts.len() % HOLE.len() == 0);
+    let parts = parts.ok_or_else(|| malformed("malformed list of blocks"))?;
+    let mut begin = Vec::new();
+    Frame::Begin { base: NOTHING, block: backup.block }.write(&mut begin)?;
+    Frame::read(&mut begin.as_slice())?;
+    let (mut list, mut losses, mut all) = (FileList::new(backup.block), Losses::default(), 0);
+    for part in parts.as_chunks().0 {
+        // Earlier releases have stored paths that cannot be read.
+        let Some(Ok(items)) = index.get(part)?.map(|bytes| blocks::read(bytes, backup.block)) else {
+            losses.is_list_damaged = true;
+            add_parents(&mut list, b"", backup.time);
+            continue;
+        };
+        for Item { path, mut entry, count, hashes: listed } in items {
+            all += count as u64;
+            if all > MAX_BLOCKS || list.entries.len() >= MAX_FILES {
+                return Err(malformed(&format!("it has more than {MAX_FILES} files or {MAX_BLOCKS} blocks")));
             }
-            packs.push(Pack { name, key, segments });
+            if let Kind::File { blocks, .. } = &mut entry.kind {
+                let Some(found) = hashes(index, count, listed)? else {
+                    losses.add(&path);
+                    continue;
+                };
+                *blocks = found;
+            }
+            if losses.is_list_damaged {
+                add_parents(&mut list, &path, backup.time);
+            }
+            list.entries.insert(path, entry);
         }
-        let (cache, order) = (BTreeMap::new(), VecDeque::new());
-        Ok(Self { repository: repository.clone(), packs, index, cache, order, cached: 0, next: ((0, 0), 0) })
     }
-
-    fn get(&mut self, hash: &BlockHash) -> io::Result<&[u8]> {
-        let missing = || io::Error::new(io::ErrorKind::InvalidData, "the backup is damaged: a block is missing");
-        let place = *self.index.get(hash).ok_or_else(missing)?;
-        if !self.cache.contains_key(&place) {
-            self.load(place)?;
-        }
-        let name = self.packs.get(place.0 as usize).map_or("", |pack| &pack.name);
-        let blocks = self.cache.get(&place).ok_or_else(missing)?;
-        blocks.get(hash).ok_or_else(|| damaged(name, "a block has another content"))
+    if losses.is_empty() && hex(&list.digest()) != backup.digest {
+        return Err(malformed("its list of files has another digest"));
     }
+    Ok((list, losses))
+}
 
-    /// Reads a segment. If the previous one was read before, reads more of the pack at once.
-    fn load(&mut self, place: Place) -> io::Result<()> {
-        let missing = || io::Error::other("the backup has no such segment");
-        let pack = self.packs.get(place.0 as usize).ok_or_else(missing)?;
-        let ahead = if self.next.0 == place { (self.next.1 * 2).clamp(1, MAX_AHEAD) } else { 1 };
-        let first = place.1 as usize;
-        let last = (first + ahead).min(pack.segments.len());
-        let segments = pack.segments.get(first..last).filter(|segments| !segments.is_empty()).ok_or_else(missing)?;
-        let length = segments.iter().map(|segment| u64::from(segment.length)).sum();
-        let part = Part::Range { start: segments[0].start, length };
-        let bytes = self.repository.storage.read(&pack.name, part)?;
-        let mut rest = bytes.as_slice();
-        for (number, segment) in (place.1..).zip(segments) {
-            let (sealed, after) =
-                rest.split_at_checked(segment.length as usize).ok_or_else(|| damaged(&pack.name, "it is incomplete"))?;
-            rest = after;
-            let place = (place.0, number);
-            if !self.cache.contains_key(&place) {
-                let blocks = Blocks::open(&pack.key, number, sealed, &pack.name)?;
-                self.cached += blocks.size();
-                self.cache.insert(place, blocks);
-                self.order.push_back(place);
+/// Returns what a restore would lack. Blocks in the `intact` packs are not read.
+pub(crate) fn losses(index: &mut BlockIndex, backup: &Backup, intact: &BTreeSet<String>) -> io::Result<Losses> {
+    let (list, mut losses) = file_list(index, backup)?;
+    let mut lost = BTreeSet::new();
+    for (path, entry) in &list.entries {
+        let mut is_lost = matches!(&entry.kind, Kind::Link(first) if lost.contains(first) || !list.entries.contains_key(first));
+        if let Kind::File { blocks, .. } = &entry.kind {
+            for hash in blocks.iter().filter(|hash| **hash != HOLE) {
+                is_lost = is_lost || !index.has(hash, intact)?;
             }
         }
-        self.next = ((place.0, number(last)?), last - first);
-        // The new segments stay.
-        while self.cached > CACHE && self.order.len() > last - first {
-            let Some(old) = self.order.pop_front() else { break };
-            self.cached -= self.cache.remove(&old).map_or(0, |blocks| blocks.size());
+        if is_lost {
+            lost.insert(path);
+            losses.add(path);
         }
-        Ok(())
     }
+    losses.cause = index.damage.clone().unwrap_or_default();
+    Ok(losses)
 }
 
-fn number(count: usize) -> io::Result<u32> {
-    u32::try_from(count).map_err(|_| io::Error::other("the backup has too many packs"))
-}
-
-/// The file whose content is being restored.
-struct Content {
-    /// Hashes of its blocks, or of the blocks with their hashes.
-    hashes: std::vec::IntoIter<BlockHash>,
-    /// Hashes that were read from such a block.
-    part: VecDeque<BlockHash>,
-    index: u64,
-    count: usize,
+impl Repository {
+    /// Creates the intact files of a backup. Returns the others: unless there are none, the caller must report a failure.
+    ///
+    /// # Errors
+    /// Those of the storage and the receiver, and a cancellation. The files are incomplete then.
+    pub fn restore(&self, backup: &Backup, files: &mut TreeReceiver, counters: &Counters) -> io::Result<Losses> {
+        let mut index = BlockIndex::open(self, backup)?;
+        let (list, losses) = file_list(&mut index, backup)?;
+        let mut out = Vec::new();
+        Frame::Begin { base: NOTHING, block: backup.block }.write(&mut out)?;
+        let mut stream = RestoreStream { index, list, losses, counters, path: None, next: 0, out, at: 0, has_ended: false };
+        files.apply(&mut stream, u64::MAX)?;
+        Ok(Losses { cause: stream.index.damage.unwrap_or_default(), ..stream.losses })
+    }
 }
 
 /// The frames that create the files of a backup.
-pub struct RestoreStream {
-    store: Store,
-    digest: Digest,
-    block: u64,
-    lists: VecDeque<BlockHash>,
-    items: std::vec::IntoIter<Item>,
-    content: Option<Content>,
+struct RestoreStream<'a> {
+    index: BlockIndex,
+    /// The files. Lost ones are removed, so that the receiver can compare the digest of the others.
+    list: FileList,
+    losses: Losses,
+    counters: &'a Counters,
+    /// The latest path, and the number of its next block.
+    path: Option<Vec<u8>>,
+    next: usize,
     /// The frame that is being read.
     out: Vec<u8>,
     at: usize,
     has_ended: bool,
 }
 
-impl std::fmt::Debug for RestoreStream {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RestoreStream").field("repository", &self.store.repository).finish_non_exhaustive()
-    }
-}
-
-impl RestoreStream {
-    /// Prepares to restore a backup.
-    ///
-    /// # Errors
-    /// Those of the storage, and `InvalidData` if the backup is damaged.
-    pub fn open(repository: &Repository, backup: &Backup) -> io::Result<Self> {
-        let malformed = || io::Error::new(io::ErrorKind::InvalidData, "the backup is damaged: malformed list of blocks");
-        let digest = unhex(&backup.digest).and_then(|digest| digest.try_into().ok()).ok_or_else(malformed)?;
-        let lists = unhex(&backup.list).ok_or_else(malformed)?;
-        let (lists, rest) = lists.as_chunks();
-        if !rest.is_empty() || backup.block == 0 {
-            return Err(malformed());
+impl RestoreStream<'_> {
+    /// Returns the next block of the latest file, or its removal if the block is lost.
+    fn content(&mut self) -> io::Result<Option<Frame>> {
+        let Some(path) = &self.path else { return Ok(None) };
+        let Some(Entry { kind: Kind::File { blocks, .. }, .. }) = self.list.entries.get(path) else { return Ok(None) };
+        // A new file consists of holes.
+        let Some((number, hash)) = blocks.iter().enumerate().skip(self.next).find(|(_, hash)| **hash != HOLE) else {
+            return Ok(None);
+        };
+        self.next = number + 1;
+        if let Some(bytes) = self.index.get(hash)? {
+            self.counters.read.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            return Ok(Some(Frame::Data { index: number as u64, bytes: bytes.to_vec() }));
         }
-        let mut out = Vec::new();
-        Frame::Begin { base: NOTHING, block: backup.block }.write(&mut out)?;
-        let (lists, items) = (lists.iter().copied().collect(), Vec::new().into_iter());
-        let store = Store::open(repository, backup)?;
-        Ok(Self { store, digest, block: backup.block, lists, items, content: None, out, at: 0, has_ended: false })
+        self.list.entries.remove(path);
+        self.losses.add(path);
+        Ok(Some(Frame::Remove(path.clone())))
     }
 
-    /// Prepares the next frame. Returns false at the end.
-    fn advance(&mut self) -> io::Result<bool> {
-        self.at = 0;
-        self.out.clear();
-        if let Some(content) = &mut self.content {
-            while let Some((index, hash)) = content.next(&mut self.store)? {
-                // A new file consists of holes.
-                if hash != HOLE {
-                    let bytes = self.store.get(&hash)?.to_vec();
-                    Frame::Data { index, bytes }.write(&mut self.out)?;
-                    return Ok(true);
-                }
-            }
-            self.content = None;
+    fn next_frame(&mut self) -> io::Result<Frame> {
+        if let Some(frame) = self.content()? {
+            return Ok(frame);
         }
         loop {
-            if let Some(Item { path, entry, count, hashes }) = self.items.next() {
-                if matches!(entry.kind, Kind::File { .. }) {
-                    self.content = Some(Content { hashes: hashes.into_iter(), part: VecDeque::new(), index: 0, count });
-                }
-                Frame::Put(path, entry).write(&mut self.out)?;
-                return Ok(true);
-            }
-            if let Some(list) = self.lists.pop_front() {
-                self.items = blocks::read(self.store.get(&list)?, self.block)?.into_iter();
-            } else if self.has_ended {
-                return Ok(false);
-            } else {
+            let after = self.path.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+            let Some((path, entry)) = self.list.entries.range::<[u8], _>((after, Bound::Unbounded)).next() else {
                 self.has_ended = true;
-                Frame::End(self.digest).write(&mut self.out)?;
-                return Ok(true);
+                return Ok(Frame::End(self.list.digest()));
+            };
+            let (path, entry) = (path.clone(), entry.clone());
+            self.path = Some(path.clone());
+            self.next = 0;
+            if !matches!(&entry.kind, Kind::Link(first) if !self.list.entries.contains_key(first)) {
+                return Ok(Frame::Put(path, entry));
             }
+            self.list.entries.remove(&path);
+            self.losses.add(&path);
         }
     }
 }
 
-impl Content {
-    /// Returns the next block of the file.
-    fn next(&mut self, store: &mut Store) -> io::Result<Option<(u64, BlockHash)>> {
-        let left = self.count.saturating_sub(usize::try_from(self.index).unwrap_or(usize::MAX));
-        if left == 0 {
-            return Ok(None);
-        }
-        let hash = if self.count <= HASHES {
-            self.hashes.next()
-        } else {
-            if self.part.is_empty() {
-                let hash = self.hashes.next().unwrap_or(HOLE);
-                let expected = left.min(HASHES);
-                self.part = match hash {
-                    HOLE => vec![HOLE; expected].into(),
-                    _ => store.get(&hash)?.as_chunks().0.to_vec().into(),
-                };
-                if self.part.len() != expected {
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, "the backup is damaged: wrong number of hashes"));
-                }
-            }
-            self.part.pop_front()
-        };
-        let index = self.index;
-        self.index += 1;
-        Ok(hash.map(|hash| (index, hash)))
-    }
-}
-
-impl Read for RestoreStream {
+impl Read for RestoreStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.at == self.out.len() && !self.advance()? {
-            return Ok(0);
+        if self.at == self.out.len() && !self.has_ended {
+            if self.counters.is_cancelled.load(Ordering::Relaxed) {
+                // Not `Interrupted`, after which readers try again.
+                return Err(io::Error::other("the restore was cancelled"));
+            }
+            let frame = self.next_frame()?;
+            self.at = 0;
+            self.out.clear();
+            frame.write(&mut self.out)?;
         }
         let length = buffer.len().min(self.out.len() - self.at);
         buffer[..length].copy_from_slice(&self.out[self.at..self.at + length]);

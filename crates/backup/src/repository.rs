@@ -10,25 +10,12 @@ use crate::keep::Keep;
 use crate::lock::{Lock, Writer};
 use crate::seal::MasterKey;
 use crate::storage::{Part, Storage};
-use crate::{damaged, hex, now, random, time_of, unhex};
+use crate::{damaged, new_name, now, time_of};
 
-/// Version of the format.
-const FORMAT: u32 = 1;
-/// Max size in bytes of an object below `backups`. The longest part are the names of the packs, for 64 TiB 160 MiB.
+/// Max size in bytes of an object below `backups`. The longest part are the names and sizes of the packs, for 64 TiB 230 MiB.
 const MAX_BACKUP: usize = 256 << 20;
 /// Time in seconds after which a pack that no backup needs is deleted.
 const UNUSED: i64 = 7 * 86_400;
-
-/// Content of the object `format`.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Format {
-    format: u32,
-    /// Random bytes in hexadecimal, so that each volume has its own key.
-    salt: String,
-    /// Bytes in hexadecimal that only the right key produces.
-    check: String,
-}
 
 /// A backup.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,6 +25,10 @@ pub struct Backup {
     pub time: i64,
     /// Name of the host that made the backup.
     pub host: String,
+    /// Identifies the files: a volume that has started empty has another origin. Empty for volumes and backups of earlier releases.
+    pub origin: String,
+    /// The other volumes that were read at the same moment.
+    pub group: Vec<String>,
     /// Number of files and directories.
     pub files: u64,
     /// Size of all files in bytes.
@@ -52,9 +43,35 @@ pub struct Backup {
     pub(crate) list: String,
     /// Names of the packs that the backup needs. The numbers are the percentages of their blocks that it uses.
     pub(crate) packs: BTreeMap<String, u8>,
+    /// Sizes of these packs in bytes, in the order of their names. Empty in backups of earlier releases.
+    pub(crate) sizes: Vec<u64>,
+    /// Time in seconds since 1970 until which the packs have had their turn to be read; see [`crate::check`].
+    pub(crate) checked: Option<i64>,
     /// True if the backup cannot be read. Then only its time is known.
     #[serde(skip)]
     pub is_damaged: bool,
+    /// The packs that it needs and that are missing, have another size, or were found damaged.
+    #[serde(skip)]
+    pub damaged_packs: Vec<String>,
+}
+
+impl Backup {
+    /// True unless the backup is known to be damaged.
+    #[must_use]
+    pub fn is_intact(&self) -> bool {
+        !self.is_damaged && self.damaged_packs.is_empty()
+    }
+
+    /// True if a release has made it that did not record origins.
+    #[must_use]
+    pub fn is_of_earlier_release(&self) -> bool {
+        self.checked.is_none()
+    }
+
+    /// Returns the packs with their sizes, where known.
+    pub(crate) fn sized_packs(&self) -> impl Iterator<Item = (&String, Option<u64>)> {
+        self.packs.keys().enumerate().map(|(number, name)| (name, self.sizes.get(number).copied()))
+    }
 }
 
 /// The backups of a volume in a target.
@@ -63,6 +80,8 @@ pub struct Repository {
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) volume: String,
     pub(crate) key: MasterKey,
+    /// Salt of the key in hexadecimal.
+    pub(crate) salt: String,
 }
 
 impl std::fmt::Debug for Repository {
@@ -72,59 +91,44 @@ impl std::fmt::Debug for Repository {
 }
 
 impl Repository {
-    /// Returns the names of the volumes that a target may have backups of.
+    /// Returns the names of the volumes that a target has backups of. It may contain other things.
     ///
     /// # Errors
     /// Those of the storage.
     pub fn volumes(storage: &dyn Storage) -> io::Result<Vec<String>> {
-        storage.list("")
-    }
-
-    /// Opens the backups of a volume with the text of a key file.
-    ///
-    /// # Errors
-    /// `NotFound` if there are none, `InvalidInput` for another key or a newer format.
-    pub fn open(storage: Arc<dyn Storage>, volume: &str, key: &str) -> io::Result<Self> {
-        let name = format!("{volume}/format");
-        let bytes = storage.read(&name, Part::All).map_err(|e| match e.kind() {
-            io::ErrorKind::NotFound => io::Error::new(e.kind(), format!("there are no backups of {volume}")),
-            _ => e,
-        })?;
-        let invalid = |text| Err(io::Error::new(io::ErrorKind::InvalidInput, text));
-        let Format { format, salt, check } = serde_json::from_slice(&bytes).map_err(|e| damaged(&name, e))?;
-        if format != FORMAT {
-            return invalid(format!("the backups have format {format}, and this release supports {FORMAT}: use a newer one"));
+        let mut found = Vec::new();
+        for name in storage.list("")? {
+            let objects = match storage.list(&name) {
+                // A directory of another user, such as `lost+found`.
+                Err(e) if e.kind() == io::ErrorKind::PermissionDenied => continue,
+                objects => objects?,
+            };
+            let has = |wanted: &str| objects.iter().any(|object| object == wanted);
+            if has("format") || (has("backups") && has("packs")) {
+                found.push(name);
+            }
         }
-        let salt = unhex(&salt).ok_or_else(|| damaged(&name, "invalid salt"))?;
-        let key = MasterKey::new(key, &salt)?;
-        if hex(&key.check()?) != check {
-            return invalid(format!("the backups of {volume} were made with another key"));
-        }
-        Ok(Self { storage, volume: volume.to_owned(), key })
-    }
-
-    /// Opens the backups of a volume for writing. The first time, creates them. The caller holds the lock.
-    pub(crate) fn create(storage: Arc<dyn Storage>, volume: &str, key: &str) -> io::Result<Self> {
-        match Self::open(Arc::clone(&storage), volume, key) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-            opened => return opened,
-        }
-        let salt = random::<16>()?;
-        let check = hex(&MasterKey::new(key, &salt)?.check()?);
-        let format = serde_json::to_vec(&Format { format: FORMAT, salt: hex(&salt), check })?;
-        storage.write(&format!("{volume}/format"), &format)?;
-        Self::open(storage, volume, key)
+        Ok(found)
     }
 
     pub(crate) fn pack(&self, name: &str) -> String {
         format!("{}/packs/{name}", self.volume)
     }
 
-    fn backup(&self, name: &str) -> String {
+    pub(crate) fn backup(&self, name: &str) -> String {
         format!("{}/backups/{name}", self.volume)
     }
 
-    /// Returns all backups, oldest first. Damaged ones do not hide the others.
+    /// Returns the names of all packs, with their sizes if the storage lists them.
+    pub(crate) fn packs(&self) -> io::Result<BTreeMap<String, Option<u64>>> {
+        self.storage.sizes(&format!("{}/packs", self.volume))
+    }
+
+    pub(crate) fn names(&self) -> io::Result<Vec<String>> {
+        self.storage.list(&format!("{}/backups", self.volume))
+    }
+
+    /// Returns all backups, oldest first, with the damage that is known without reading packs. Damaged ones do not hide the others.
     ///
     /// # Errors
     /// Those of the storage.
@@ -133,15 +137,25 @@ impl Repository {
     }
 
     fn named(&self) -> io::Result<Vec<(String, Backup)>> {
-        let names = self.storage.list(&format!("{}/backups", self.volume))?;
-        names.into_iter().map(|name| Ok((name.clone(), self.read_or_mark(&name)?))).collect()
+        // A backup that is published meanwhile would have packs that are not listed, so the backups are listed first.
+        let names = self.names()?;
+        let (stored, marked) = (self.packs()?, self.marked()?);
+        let is_bad = |(name, size): &(&String, Option<u64>)| match stored.get(*name) {
+            Some(found) => marked.contains(*name) || found.zip(*size).is_some_and(|(found, size)| found != size),
+            None => true,
+        };
+        let mut backups = Vec::new();
+        for name in names {
+            let mut backup = self.read_or_mark(&name)?;
+            backup.damaged_packs = backup.sized_packs().filter(is_bad).map(|(name, _)| name.clone()).collect();
+            backups.push((name, backup));
+        }
+        Ok(backups)
     }
 
-    fn read_or_mark(&self, name: &str) -> io::Result<Backup> {
+    pub(crate) fn read_or_mark(&self, name: &str) -> io::Result<Backup> {
         match self.read(name) {
-            Err(e) if e.kind() == io::ErrorKind::InvalidData => {
-                Ok(Backup { time: time_of(name), is_damaged: true, ..Backup::default() })
-            }
+            Err(e) if crate::is_damage(&e) => Ok(Backup { time: time_of(name), is_damaged: true, ..Backup::default() }),
             read => read,
         }
     }
@@ -152,9 +166,9 @@ impl Repository {
         serde_json::from_slice(&plain).map_err(|e| damaged(&object, e))
     }
 
-    /// Returns the newest backup that is not damaged, with its name.
+    /// Returns the newest backup that can be read, with its name.
     pub(crate) fn newest(&self) -> io::Result<Option<(String, Backup)>> {
-        for name in self.storage.list(&format!("{}/backups", self.volume))?.into_iter().rev() {
+        for name in self.names()?.into_iter().rev() {
             let backup = self.read_or_mark(&name)?;
             if !backup.is_damaged {
                 return Ok(Some((name, backup)));
@@ -163,11 +177,22 @@ impl Repository {
         Ok(None)
     }
 
-    /// Makes a backup visible. Everything that it needs is stored already.
+    /// Returns the name of a new backup.
+    pub(crate) fn new_backup_name(&self) -> io::Result<String> {
+        Ok(format!("{}-{}", new_name()?, self.salt))
+    }
+
+    /// Makes a backup visible, and finds it as a restore would. Everything that it needs is stored already. Returns the sent bytes.
     pub(crate) fn publish(&self, name: &str, backup: &Backup) -> io::Result<u64> {
         let object = self.backup(name);
         let sealed = self.key.object(&object)?.seal(0, &serde_json::to_vec(backup)?)?;
         self.storage.write(&object, &sealed)?;
+        if !self.names()?.iter().any(|listed| listed == name) {
+            return Err(io::Error::other(format!("the target accepted {object}, but does not list it: check its address")));
+        }
+        if self.read_or_mark(name)? != *backup {
+            return Err(io::Error::other(format!("the target accepted {object}, but does not return it unchanged")));
+        }
         Ok(sealed.len() as u64)
     }
 
@@ -177,19 +202,23 @@ impl Repository {
     /// Those of the storage, and `InvalidData` for a damaged backup. Nothing that another backup needs is deleted then.
     pub fn prune(&self, keep: &Keep, writer: &Writer) -> io::Result<usize> {
         let mut lock = Lock::take(&*self.storage, &self.volume, writer)?;
-        let (mut backups, now) = (self.named()?, now());
+        let mut backups = self.named()?;
         if let Some((name, _)) = backups.iter().find(|(_, backup)| backup.is_damaged) {
             // Its packs are unknown, and the disk may only have failed to read it this time.
             return Err(damaged(&self.backup(name), "delete it if this does not change"));
         }
-        let kept = keep.choose(&backups.iter().map(|(_, backup)| backup.time).collect::<Vec<_>>());
-        let old: Vec<String> =
-            backups.extract_if(.., |(_, backup)| !kept.contains(&backup.time)).map(|(name, _)| name).collect();
+        let kept = keep.among(&backups.iter().map(|(_, backup)| backup).collect::<Vec<_>>());
+        let is_old = |(_, backup): &mut (String, Backup)| !kept.contains(&(backup.origin.clone(), backup.time));
+        let old: Vec<String> = backups.extract_if(.., is_old).map(|(name, _)| name).collect();
         for name in &old {
             self.storage.delete(&self.backup(name))?;
         }
-        let needed: BTreeSet<&String> = backups.iter().flat_map(|(_, backup)| backup.packs.keys()).collect();
-        let record = format!("{}/unused", self.volume);
+        self.delete_unused(&backups.iter().flat_map(|(_, backup)| backup.packs.keys()).collect(), &mut lock)?;
+        Ok(old.len())
+    }
+
+    fn delete_unused(&self, needed: &BTreeSet<&String>, lock: &mut Lock<'_>) -> io::Result<()> {
+        let (record, now) = (format!("{}/unused", self.volume), now());
         let before: BTreeMap<String, i64> = match self.storage.read(&record, Part::All) {
             // Without the record, the week begins again.
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_default(),
@@ -197,10 +226,7 @@ impl Repository {
             Err(e) => return Err(e),
         };
         let mut unused = BTreeMap::new();
-        for name in self.storage.list(&format!("{}/packs", self.volume))? {
-            if needed.contains(&name) {
-                continue;
-            }
+        for name in self.packs()?.into_keys().filter(|name| !needed.contains(name)) {
             let since = before.get(&name).copied().unwrap_or(now).min(now);
             if now - since >= UNUSED {
                 lock.renew()?;
@@ -212,6 +238,7 @@ impl Repository {
         if unused != before {
             self.storage.write(&record, &serde_json::to_vec(&unused)?)?;
         }
-        Ok(old.len())
+        let is_gone = |name: &&String| !needed.contains(name) && !unused.contains_key(*name);
+        self.marked()?.iter().filter(is_gone).try_for_each(|name| self.storage.delete(&self.mark(name)))
     }
 }

@@ -1,11 +1,13 @@
 //! Where backups are stored: a directory, or any other store of objects with names.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
+use rustix::io::Errno;
 
 /// Max size in bytes of an object that is read at once. The largest are the descriptions of backups of 64 TiB.
 pub const MAX_OBJECT: usize = 256 << 20;
@@ -33,13 +35,27 @@ pub trait Storage: Send + Sync {
     /// Reads an object or a part of it.
     ///
     /// # Errors
-    /// `NotFound` if the object does not exist.
+    /// `NotFound` only if the store itself reports that the object does not exist, `InvalidData` if its content is lost.
     fn read(&self, name: &str, part: Part) -> io::Result<Vec<u8>>;
     /// Creates or replaces an object. Readers see it completely or not at all.
     ///
     /// # Errors
     /// Those of the disk or the server.
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
+    /// Creates an object that was found missing. A store whose answers can be wrong refuses to replace it.
+    ///
+    /// # Errors
+    /// `AlreadyExists`, and those of the disk or the server.
+    fn create(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.write(name, bytes)
+    }
+    /// Returns the same names as [`list`](Self::list), with the sizes in bytes where the store reports them.
+    ///
+    /// # Errors
+    /// Those of the disk or the server.
+    fn sizes(&self, path: &str) -> io::Result<BTreeMap<String, Option<u64>>> {
+        Ok(self.list(path)?.into_iter().map(|name| (name, None)).collect())
+    }
     /// Returns the names directly below a path, sorted. The path may be empty, and need not exist.
     ///
     /// # Errors
@@ -115,7 +131,8 @@ impl DirectoryStorage {
             let _ = fs::remove_file(&partial);
         }
         written?;
-        File::open(parent)?.sync_all()
+        // The directories between the root and the file may be new, too.
+        parent.ancestors().take_while(|dir| dir.starts_with(&self.root)).try_for_each(|dir| File::open(dir)?.sync_all())
     }
 }
 
@@ -145,8 +162,22 @@ impl Storage for DirectoryStorage {
         }
         file.seek(SeekFrom::Start(start))?;
         let mut bytes = Vec::new();
-        file.take(length).read_to_end(&mut bytes)?;
+        file.take(length).read_to_end(&mut bytes).map_err(|e| match Errno::from_io_error(&e) {
+            // A bad sector, or a wrong checksum of the file system.
+            Some(Errno::IO) => crate::damaged(name, e),
+            _ => e,
+        })?;
         Ok(bytes)
+    }
+
+    fn sizes(&self, path: &str) -> io::Result<BTreeMap<String, Option<u64>>> {
+        let mut sizes = BTreeMap::new();
+        for name in self.list(path)? {
+            if let Some(file) = unless_missing(fs::metadata(self.root.join(path).join(&name)).map(Some))? {
+                sizes.insert(name, Some(file.len()));
+            }
+        }
+        Ok(sizes)
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {

@@ -29,6 +29,11 @@ fn noise(seed: u64, length: usize) -> Vec<u8> {
     bytes
 }
 
+fn publish(writer: BackupWriter<'_>, sender: &TreeSender, time: i64) -> io::Result<Backup> {
+    let verified = writer.finish(sender.files(), Source { time, ..Source::default() })?;
+    Ok(VerifiedBackup::publish(vec![verified])?.remove(0).1)
+}
+
 impl Bed {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
@@ -53,15 +58,14 @@ impl Bed {
         let sender = TreeSender::new(writer.block_size(0)).pass(&self.at(""), &mut writer).expect("first pass");
         writer.hold(tempfile::tempfile().expect("a file"));
         let sender = sender.pass(&self.at(""), &mut writer).expect("second pass");
-        writer.finish(sender.files(), now()).expect("finished").1
+        publish(writer, &sender, now()).expect("finished")
     }
 
     fn restore(&self, backup: &Backup) -> io::Result<PathBuf> {
         let to = self.dir.path().join("restored");
         let repository = Repository::open(Arc::clone(&self.storage), "v", KEY)?;
-        let mut stream = RestoreStream::open(&repository, backup)?;
-        TreeReceiver::new(to.clone()).apply(&mut stream, u64::MAX)?;
-        Ok(to)
+        let losses = repository.restore(backup, &mut TreeReceiver::new(to.clone()), &Counters::default())?;
+        if losses.is_empty() { Ok(to) } else { Err(io::Error::other(losses.describe(10))) }
     }
 
     fn packs(&self) -> Vec<String> {
@@ -283,7 +287,7 @@ fn there_is_one_writer_and_a_stale_lock_is_replaced() {
     // The daemon of the host has restarted.
     let second = begin("host1", "3").expect("begun");
     let sender = TreeSender::new(8 << 10);
-    let error = first.finish(sender.files(), 0).expect_err("it has lost its lock");
+    let error = publish(first, &sender, 0).expect_err("it has lost its lock");
     assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
     assert!(begin("host2", "2").is_err(), "the first writer has deleted the lock of the second");
     // A host that was switched off leaves its lock.

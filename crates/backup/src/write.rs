@@ -1,6 +1,7 @@
-//! Makes a backup: stores the blocks of passes that are not in the target yet, then the file list.
+//! Makes a backup: stores the blocks of passes that are not in the target yet, then the file list. It is published only after
+//! it was read back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
@@ -8,20 +9,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use skep_archive::pass::{BlockHash, FileList, Frame, FrameOutput, HOLE, Kind, block_size, hash};
 
+use crate::check::SAMPLE;
+use crate::index::BlockIndex;
 use crate::lock::{Lock, Writer};
-use crate::pack::{PackWriter, directory};
+use crate::pack::{self, PackWriter};
 use crate::repository::{Backup, Repository};
+use crate::reuse::{Known, KnownPack};
 use crate::storage::Storage;
-use crate::{blocks, hex, new_name};
+use crate::{blocks, hex, new_name, read};
 
 /// Max number of blocks of a tree before it gets larger ones. Then all files are stored again.
 const MAX_TREE: u64 = 8 << 20;
-/// Max number of stored blocks that are remembered, 30 bytes each. Other blocks are stored again when a file has them.
-const MAX_KNOWN: usize = 12 << 20;
-/// Percentage of used blocks below which a pack is a waste of space. Its blocks are stored again, so that it can be deleted.
-const WASTE: u8 = 25;
-/// Max bytes that a backup stores again for this reason.
-const MAX_AGAIN: u64 = 8 << 20;
 
 /// Progress of a backup, and its end on request.
 #[derive(Debug, Default)]
@@ -32,6 +30,27 @@ pub struct Counters {
     pub sent: AtomicU64,
     /// Set to end the backup with an error.
     pub is_cancelled: AtomicBool,
+}
+
+impl Counters {
+    /// Fails if the work was cancelled.
+    pub(crate) fn continues(&self) -> io::Result<()> {
+        match self.is_cancelled.load(Ordering::Relaxed) {
+            true => Err(io::Error::new(io::ErrorKind::Interrupted, "the backup was cancelled")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Identifies the files of a backup; see the fields of [`Backup`].
+#[derive(Debug, Clone, Default)]
+pub struct Source {
+    /// Time in seconds since 1970 at which the last pass began.
+    pub time: i64,
+    /// Origin of the files.
+    pub origin: String,
+    /// The other volumes that were read at the same moment.
+    pub group: Vec<String>,
 }
 
 /// Packs that wait in a file, because containers are frozen.
@@ -46,16 +65,13 @@ pub struct BackupWriter<'a> {
     lock: Lock<'a>,
     writer: Writer,
     counters: Arc<Counters>,
-    /// Stored blocks with the numbers of their packs.
-    known: BTreeMap<BlockHash, u32>,
-    /// Names of the packs, with their number of blocks.
-    packs: Vec<(String, u32)>,
+    known: Known,
     pack: Option<PackWriter>,
     held: Option<Held>,
     /// Packs that this backup has sent.
     stored: Vec<String>,
-    /// The previous backup.
-    previous: Option<Backup>,
+    /// Bytes that this backup has sent. The counters may be shared with other backups.
+    sent: u64,
 }
 
 impl std::fmt::Debug for BackupWriter<'_> {
@@ -77,63 +93,26 @@ impl<'a> BackupWriter<'a> {
         counters: Arc<Counters>,
     ) -> io::Result<Self> {
         let mut lock = Lock::take(&**storage, volume, writer)?;
-        let repository = Repository::create(Arc::clone(storage), volume, key)?;
-        for path in ["", "/packs", "/backups"] {
+        let repository = Repository::create(storage, volume, key)?;
+        for path in ["", "/packs", "/backups", "/damaged"] {
             storage.clean(&format!("{volume}{path}"))?;
         }
-        let (mut names, since) = match repository.newest()? {
-            Some((name, backup)) => (useful(&backup), Some((name, backup))),
-            None => (Vec::new(), None),
-        };
-        // Packs of interrupted backups. Their names begin with a time, as those of backups do.
-        let newest = since.as_ref().map_or("", |(name, _)| name.as_str());
-        names.extend(storage.list(&format!("{volume}/packs"))?.into_iter().filter(|name| name.as_str() > newest));
-        let (mut known, mut packs) = (BTreeMap::new(), Vec::new());
-        for name in names {
-            if known.len() >= MAX_KNOWN {
-                break;
-            }
-            lock.renew()?;
-            let object = repository.pack(&name);
-            let segments = match directory(&**storage, &object, &repository.key.object(&object)?) {
-                Ok(segments) => segments,
-                // The blocks of a missing or damaged pack are stored again.
-                Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => continue,
-                Err(e) => return Err(e),
-            };
-            let (pack, mut count) = (number(packs.len())?, 0);
-            for hash in segments.into_iter().flat_map(|(_, hashes)| hashes) {
-                known.entry(hash).or_insert(pack);
-                count += 1;
-            }
-            packs.push((name, count));
-        }
-        let previous = since.map(|(_, backup)| backup);
-        Ok(Self {
-            repository,
-            lock,
-            writer: writer.clone(),
-            counters,
-            known,
-            packs,
-            pack: None,
-            held: None,
-            stored: Vec::new(),
-            previous,
-        })
+        let known = Known::find(&repository, || counters.continues().and_then(|()| lock.renew()))?;
+        let writer = writer.clone();
+        Ok(Self { repository, lock, writer, counters, known, pack: None, held: None, stored: Vec::new(), sent: 0 })
     }
 
     /// Returns the size of the blocks for a tree with files of this size in bytes.
     #[must_use]
     pub fn block_size(&self, bytes: u64) -> u64 {
-        let previous = self.previous.as_ref().map(|backup| backup.block);
+        let previous = self.known.previous.as_ref().map(|backup| backup.block);
         previous.filter(|block| *block > 0 && bytes / block <= MAX_TREE).unwrap_or_else(|| block_size(bytes))
     }
 
-    /// Returns the previous backup of the volume.
+    /// Returns the packs of earlier backups that have turned out to be damaged or missing. This backup does not need them.
     #[must_use]
-    pub fn previous(&self) -> Option<&Backup> {
-        self.previous.as_ref()
+    pub fn damaged_packs(&self) -> &BTreeSet<String> {
+        &self.known.damaged
     }
 
     /// Keeps packs in a file instead of sending them, until [`send`](Self::send) is called.
@@ -161,6 +140,7 @@ impl<'a> BackupWriter<'a> {
         let written = self.repository.storage.write(&self.repository.pack(name), bytes);
         self.unless_full(written)?;
         self.stored.push(name.to_owned());
+        self.sent += bytes.len() as u64;
         self.counters.sent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(())
     }
@@ -181,16 +161,14 @@ impl<'a> BackupWriter<'a> {
 
     /// Fails if the backup was cancelled or has lost its lock.
     fn continues(&mut self) -> io::Result<()> {
-        if self.counters.is_cancelled.load(Ordering::Relaxed) {
-            return Err(io::Error::new(io::ErrorKind::Interrupted, "the backup was cancelled"));
-        }
+        self.counters.continues()?;
         // While containers are frozen, nothing waits for the target.
         if self.held.is_some() { Ok(()) } else { self.lock.renew() }
     }
 
     fn add(&mut self, bytes: &[u8]) -> io::Result<BlockHash> {
         let hash = hash(bytes);
-        if hash == HOLE || self.known.contains_key(&hash) {
+        if hash == HOLE || self.known.blocks.contains_key(&hash) {
             return Ok(hash);
         }
         if self.pack.as_ref().is_some_and(|pack| pack.is_full(bytes.len())) {
@@ -199,21 +177,24 @@ impl<'a> BackupWriter<'a> {
         if self.pack.is_none() {
             let name = new_name()?;
             let key = self.repository.key.object(&self.repository.pack(&name))?;
-            self.packs.push((name.clone(), 0));
+            self.known.packs.push(KnownPack { name: name.clone(), blocks: 0, size: 0 });
             self.pack = Some(PackWriter::new(name, key));
         }
-        let last = self.packs.len() - 1;
+        let last = self.known.next_number()? - 1;
         if let Some(pack) = &mut self.pack {
             pack.add(hash, bytes)?;
         }
-        self.packs[last].1 += 1;
-        self.known.insert(hash, number(last)?);
+        self.known.packs[last as usize].blocks += 1;
+        self.known.blocks.insert(hash, last);
         Ok(hash)
     }
 
     fn end_pack(&mut self) -> io::Result<()> {
         let Some(pack) = self.pack.take() else { return Ok(()) };
         let (name, bytes) = (pack.name.clone(), pack.finish()?);
+        if let Some(last) = self.known.packs.last_mut() {
+            last.size = bytes.len() as u64;
+        }
         if let Some(Held { file, packs }) = &mut self.held {
             file.write_all(&bytes)?;
             packs.push((name, bytes.len() as u64));
@@ -222,41 +203,117 @@ impl<'a> BackupWriter<'a> {
         self.store(&name, &bytes)
     }
 
-    /// Completes the backup. `list` are the files of the last pass, and `time` is when it began, in seconds since 1970.
+    /// Stores the rest of the backup, and reads it back. `list` are the files of the last pass.
     ///
     /// # Errors
-    /// `ResourceBusy` if another writer has replaced the lock, and those of the storage. There is no new backup then.
-    pub fn finish(mut self, list: &FileList, time: i64) -> io::Result<(Repository, Backup)> {
+    /// Those of the storage, and a backup that could not be restored.
+    pub fn finish(mut self, list: &FileList, source: Source) -> io::Result<VerifiedBackup<'a>> {
         self.send()?;
         let hashes = blocks::write(list, |block| self.add(block))?;
         self.end_pack()?;
-        let mut used = vec![0; self.packs.len()];
-        for hash in blocks::references(list).chain(hashes.iter().copied()).filter(|hash| *hash != HOLE) {
-            let pack = self.known.get(&hash).ok_or_else(|| io::Error::other("a block of the last pass was not stored"))?;
-            used[*pack as usize] += 1_u64;
-        }
-        let share = |(pack, used): (&(String, u32), u64)| {
-            let percent = (used * 100).div_ceil(u64::from(pack.1).max(1)).min(100);
-            (used > 0).then(|| (pack.0.clone(), u8::try_from(percent).unwrap_or(100)))
-        };
+        let packs = self.needed(blocks::references(list).chain(hashes.iter().copied()))?;
         let size = |kind: &Kind| if let Kind::File { size, .. } = kind { *size } else { 0 };
-        let mut backup = Backup {
-            time,
+        let backup = Backup {
+            time: source.time,
             host: self.writer.host.clone(),
+            origin: source.origin,
+            group: source.group,
             files: list.entries.len() as u64,
             size: list.entries.values().map(|entry| size(&entry.kind)).sum(),
-            sent: self.counters.sent.load(Ordering::Relaxed),
+            sent: self.sent,
             block: list.block,
             digest: hex(&list.digest()),
             list: hex(hashes.as_flattened()),
-            packs: self.packs.iter().zip(used).filter_map(share).collect(),
-            is_damaged: false,
+            sizes: packs.values().map(|(_, size)| *size).collect(),
+            packs: packs.into_iter().map(|(name, (share, _))| (name, share)).collect(),
+            checked: Some(self.known.checked),
+            ..Backup::default()
         };
-        self.continues()?;
-        self.lock.check()?;
-        let published = self.repository.publish(&new_name()?, &backup);
-        backup.sent += self.unless_full(published)?;
-        Ok((self.repository.clone(), backup))
+        // The reader needs as much memory.
+        self.known = Known::default();
+        self.verify(&backup)?;
+        Ok(VerifiedBackup { writer: self, backup })
+    }
+
+    /// Returns the packs with these blocks, with the percentage of their blocks that is used, and their sizes.
+    fn needed(&self, hashes: impl Iterator<Item = BlockHash>) -> io::Result<BTreeMap<String, (u8, u64)>> {
+        let mut used = vec![0_u64; self.known.packs.len()];
+        for hash in hashes.filter(|hash| *hash != HOLE) {
+            let pack =
+                self.known.blocks.get(&hash).ok_or_else(|| io::Error::other("a block of the last pass was not stored"))?;
+            used[*pack as usize] += 1;
+        }
+        let share = |(pack, used): (&KnownPack, u64)| {
+            let percent = (used * 100).div_ceil(u64::from(pack.blocks).max(1)).min(100);
+            (pack.name.clone(), (u8::try_from(percent).unwrap_or(100), pack.size))
+        };
+        Ok(self.known.packs.iter().zip(used).filter(|(_, used)| *used > 0).map(share).collect())
+    }
+
+    /// Does everything that a restore does, except reading the contents of all files.
+    fn verify(&mut self, backup: &Backup) -> io::Result<()> {
+        let failed = |cause: String| io::Error::other(format!("the new backup cannot be read back: {cause}: try again"));
+        let (repository, new) = (self.repository.clone(), self.stored.iter().cloned().collect::<BTreeSet<_>>());
+        let (listed, mut read) = (repository.packs()?, 0);
+        for (name, size) in backup.packs.keys().zip(backup.sizes.iter().copied()) {
+            self.continues()?;
+            let object = repository.pack(name);
+            let Some(found) = listed.get(name) else { return Err(failed(format!("the target does not list {object}"))) };
+            let is_intact = match found {
+                _ if new.contains(name) && read + size <= SAMPLE => {
+                    read += size;
+                    repository.read_pack(name)? == Some(size)
+                }
+                Some(found) => *found == size,
+                None => pack::has_size(&*repository.storage, &object, size)?,
+            };
+            if !is_intact {
+                repository.set_mark(name)?;
+                return Err(failed(format!("{object} is damaged")));
+            }
+        }
+        let mut index = BlockIndex::open(&repository, backup)?.without_other_packs();
+        let losses = read::losses(&mut index, backup, &backup.packs.keys().cloned().collect())?;
+        if losses.is_empty() && losses.cause.is_empty() {
+            return Ok(());
+        }
+        // Otherwise the next backup would use the same blocks.
+        index.damaged_packs().try_for_each(|name| repository.set_mark(name))?;
+        Err(failed(losses.describe(3)))
+    }
+}
+
+/// A backup that is stored and was read back, but that no restore finds yet.
+#[derive(Debug)]
+pub struct VerifiedBackup<'a> {
+    writer: BackupWriter<'a>,
+    backup: Backup,
+}
+
+impl VerifiedBackup<'_> {
+    /// Publishes the backups of a group of volumes: all of them, or none. A part would displace older, complete groups.
+    ///
+    /// # Errors
+    /// `ResourceBusy` if another writer has replaced a lock, and those of the storage.
+    pub fn publish(mut group: Vec<Self>) -> io::Result<Vec<(Repository, Backup)>> {
+        let mut names = Vec::new();
+        let published = group.iter_mut().try_for_each(|Self { writer, backup }| {
+            writer.continues()?;
+            writer.lock.check()?;
+            let name = writer.repository.new_backup_name()?;
+            let sent = writer.repository.publish(&name, backup);
+            names.push(name);
+            backup.sent += writer.unless_full(sent)?;
+            Ok(())
+        });
+        if let Err(error) = published {
+            for (Self { writer, .. }, name) in group.iter().zip(names) {
+                // The first error matters more.
+                let _ = writer.repository.storage.delete(&writer.repository.backup(&name));
+            }
+            return Err(error);
+        }
+        Ok(group.into_iter().map(|Self { writer, backup }| (writer.repository.clone(), backup)).collect())
     }
 }
 
@@ -268,22 +325,4 @@ impl FrameOutput for BackupWriter<'_> {
         self.continues()?;
         self.add(&bytes).map(drop)
     }
-}
-
-fn number(count: usize) -> io::Result<u32> {
-    u32::try_from(count).map_err(|_| io::Error::other("there are too many packs"))
-}
-
-/// Returns the packs of a backup whose blocks are not stored again.
-fn useful(backup: &Backup) -> Vec<String> {
-    let mut packs: Vec<(&String, u8)> = backup.packs.iter().map(|(name, share)| (name, *share)).collect();
-    packs.sort_by_key(|(_, share)| *share);
-    let mut again = 0;
-    packs.retain(|(_, share)| {
-        let size = crate::pack::PACK as u64 * u64::from(*share) / 100;
-        let is_waste = *share < WASTE && again + size <= MAX_AGAIN;
-        again += if is_waste { size } else { 0 };
-        !is_waste
-    });
-    packs.into_iter().map(|(name, _)| name.clone()).collect()
 }

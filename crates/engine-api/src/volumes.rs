@@ -9,7 +9,7 @@ use skep_types::host::Progress;
 use skep_types::spec::Labels;
 use skep_types::standby::StandbyVolume;
 use skep_types::volume::KeptFiles;
-use skep_types::{Secret, Time};
+use skep_types::{OriginId, Secret, Time};
 use tokio::sync::mpsc;
 
 use crate::Result;
@@ -38,6 +38,9 @@ pub trait Volumes: Send + Sync + 'static {
     async fn back_up(&self, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>>;
     /// Returns the backups of a volume, or of all volumes if the name is empty, oldest first.
     async fn backups(&self, name: &str, target: BackupTarget) -> Result<Vec<BackupInfo>>;
+    /// Like [`backups`](Self::backups), but reads all packs that the backups need, which takes as long as a restore. Later backups store
+    /// damaged blocks again. Dropping the future cancels the check.
+    async fn check_backups(&self, name: &str, target: BackupTarget) -> Result<Vec<BackupInfo>>;
     /// Restores a backup. Dropping the receiver cancels that. The last progress is `done`, with the size of the files, or an error.
     async fn restore(&self, order: RestoreOrder) -> Result<mpsc::Receiver<Progress>>;
 }
@@ -68,6 +71,8 @@ pub struct S3Access {
     pub secret: Secret,
     /// Token of temporary keys. May be empty.
     pub token: Secret,
+    /// Further certificate authorities in PEM, or the absolute path of their file on this host. May be empty.
+    pub ca_bundle: String,
 }
 
 /// A backup of a volume.
@@ -87,6 +92,16 @@ pub struct BackupInfo {
     pub sent: u64,
     /// True if the backup cannot be read. Then only its volume and time are known.
     pub is_damaged: bool,
+    /// Origin of its files. 0 for volumes and backups of earlier releases.
+    pub origin: OriginId,
+    /// The other volumes that were read at the same moment.
+    pub group: Vec<String>,
+    /// The packs that it needs and that are missing, have another size, or were found damaged.
+    pub damaged_packs: Vec<String>,
+    /// Describes the damage in a sentence. Empty if none is known.
+    pub damage: String,
+    /// Only after a check: paths of the files that cannot be restored, at most 1,000. `damage` has their number.
+    pub lost_files: Vec<String>,
 }
 
 /// A backup to restore.
@@ -98,6 +113,9 @@ pub struct RestoreOrder {
     pub directory: String,
     /// The newest backup until this time is restored. `None` means the newest one.
     pub until: Option<Time>,
+    /// Backups of other origins are ignored. Without this and `until`, the origin of this host's volume is preferred. If that has no
+    /// backups and there are several origins, the restore fails with a list of them.
+    pub origin: Option<OriginId>,
     /// Where the backup is stored.
     pub target: BackupTarget,
 }

@@ -127,7 +127,7 @@ pub struct BackupFailure {
     pub text: String,
 }
 
-/// An order to make a backup. The name of the backup is that of the order's only volume.
+/// An order to make a backup. The names of the backups are those of the order's volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct BackupOrder {
     /// Absolute path of a directory, `s3://BUCKET/PREFIX` or `node:NAME`.
@@ -180,6 +180,9 @@ pub struct BackupAccess {
     /// Token of temporary access keys.
     #[serde(default)]
     pub token: Secret,
+    /// Further certificate authorities for the object store: the path of their file on the node.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub ca_bundle: String,
 }
 
 impl BackupAccess {
@@ -196,8 +199,8 @@ impl BackupAccess {
             }
         }
         let former_keys = file.former_keys(content).into_iter().map(Secret).collect();
-        let KeyFile { key, endpoint, region, id, secret, token } = file;
-        Ok(Self { key: key.into(), former_keys, endpoint, region, id, secret: secret.into(), token: token.into() })
+        let KeyFile { key, endpoint, region, id, secret, token, ca_bundle } = file;
+        Ok(Self { key: key.into(), former_keys, endpoint, region, id, secret: secret.into(), token: token.into(), ca_bundle })
     }
 }
 

@@ -55,6 +55,7 @@ pub mod site;
 pub mod spec;
 pub mod stamp;
 pub mod standby;
+pub mod stored_backup;
 pub mod task;
 pub mod template;
 pub mod time;

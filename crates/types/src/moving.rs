@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::backup::BackupOrder;
 use crate::image::ImagePin;
 use crate::standby::{StandbyOrders, StandbyReport};
+use crate::stored_backup::{FetchOrder, StoredBackup};
 use crate::{MoveId, NodeId, ServiceId, Time};
 
 /// Object format of nodes that can move volumes; see [`crate::object::OBJECT_FORMAT`].
@@ -141,11 +142,13 @@ pub enum VolumeAction {
     Retire,
     /// Forget the move, or cancel the backup. The volumes stay as they are.
     Release,
-    /// Make a backup.
+    /// Make a backup of each volume, all of one moment. Nodes before [`crate::stored_backup::FORMAT`] accept only one volume.
     BackUp(Box<BackupOrder>),
-    /// Accept the objects of a backup from another node.
+    /// Download a backup of each volume as received files. When that is complete, `Install`, `Discard` and `Release` apply to them.
+    Fetch(Box<FetchOrder>),
+    /// Let another node read and write the objects of the volumes' backups.
     KeepBackup {
-        /// The node that makes the backup.
+        /// The node that makes or fetches the backups.
         from: NodeId,
         /// Name of the service.
         service: String,
@@ -197,7 +200,7 @@ pub enum OrderState {
 pub struct VolumeReport {
     /// State of the order.
     pub state: OrderState,
-    /// Number of bytes that the source has sent in the current pass, or for a complete backup.
+    /// Number of bytes that the source has sent in the current pass, that were fetched so far, or that were sent for a complete backup.
     #[serde(default)]
     pub sent: u64,
     /// Size of the files in a complete backup, in bytes.
@@ -209,6 +212,9 @@ pub struct VolumeReport {
     /// The requested volumes that exist. Only for [`VolumeAction::Inspect`].
     #[serde(default)]
     pub volumes: Vec<FoundVolume>,
+    /// The backup of each volume, when [`VolumeAction::BackUp`] or [`VolumeAction::Fetch`] is complete. `size` and `sent` are their sums.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<StoredBackup>,
     /// The standbys in which the node has a part. Only for [`VolumeAction::Standbys`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<StandbyReport>,

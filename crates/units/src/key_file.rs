@@ -23,6 +23,8 @@ pub struct KeyFile {
     pub secret: String,
     /// Token of temporary access keys.
     pub token: String,
+    /// Path of a file with further certificate authorities for the object store.
+    pub ca_bundle: String,
 }
 
 impl KeyFile {
@@ -34,6 +36,7 @@ impl KeyFile {
             "AWS_SESSION_TOKEN" => &mut self.token,
             "AWS_REGION" | "AWS_DEFAULT_REGION" => &mut self.region,
             "AWS_ENDPOINT_URL" | "AWS_ENDPOINT_URL_S3" => &mut self.endpoint,
+            "AWS_CA_BUNDLE" => &mut self.ca_bundle,
             _ => return None,
         })
     }

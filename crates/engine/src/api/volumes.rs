@@ -70,6 +70,10 @@ impl Volumes for LocalObjects {
         backups::list(name.to_owned(), target).await
     }
 
+    async fn check_backups(&self, name: &str, target: BackupTarget) -> Result<Vec<BackupInfo>> {
+        backups::check(name.to_owned(), target).await
+    }
+
     async fn restore(&self, order: RestoreOrder) -> Result<mpsc::Receiver<Progress>> {
         backups::restore(&self.0, order)
     }

@@ -1,8 +1,9 @@
-//! Containers that are frozen while the last changes of their volume are read.
+//! Containers that are frozen while the last changes of their volumes are read.
 //!
 //! Three things resume them: the end of the pass, a time limit, and the next daemon if this one is killed
 //! ([`Engine::pause_to_read`](crate::Engine)).
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,21 +20,21 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Frozen {
     engine: Arc<Engine>,
-    volume: String,
-    containers: Vec<String>,
+    volumes: Vec<String>,
+    containers: BTreeSet<String>,
     /// Resumes the containers after [`LIMIT`].
     timer: JoinHandle<()>,
     is_late: Arc<AtomicBool>,
     runtime: Handle,
 }
 
-/// Returns the IDs of the containers that can write to a volume.
-fn writers(engine: &Engine, volume: &str) -> Vec<String> {
+/// Returns the IDs of the containers that can write to any of the volumes.
+fn writers(engine: &Engine, volumes: &[String]) -> BTreeSet<String> {
     let runs = |id: &String| engine.find(id).is_ok_and(|container| container.is_running() && !container.info().paused);
-    engine.volume_users(volume).into_iter().filter(runs).collect()
+    volumes.iter().flat_map(|volume| engine.volume_users(volume)).filter(runs).collect()
 }
 
-async fn thaw(engine: &Arc<Engine>, containers: &[String]) {
+async fn thaw(engine: &Arc<Engine>, containers: &BTreeSet<String>) {
     for id in containers {
         // It may have ended, or a user may have resumed or paused it.
         if engine.find(id).is_ok_and(|container| container.record().paused_to_read)
@@ -45,9 +46,14 @@ async fn thaw(engine: &Arc<Engine>, containers: &[String]) {
 }
 
 impl Frozen {
-    /// Freezes the containers that use a volume. Blocks.
-    pub(super) fn freeze(engine: &Arc<Engine>, volume: &str, counters: &Arc<Counters>, runtime: &Handle) -> io::Result<Self> {
-        let containers = writers(engine, volume);
+    /// Freezes the containers that use any of the volumes. Blocks.
+    pub(super) fn freeze(
+        engine: &Arc<Engine>,
+        volumes: Vec<String>,
+        counters: &Arc<Counters>,
+        runtime: &Handle,
+    ) -> io::Result<Self> {
+        let containers = writers(engine, &volumes);
         let (late, ids, cancelled) = (Arc::clone(engine), containers.clone(), Arc::clone(counters));
         // Begins first, so that it also covers a panic.
         let is_late = Arc::new(AtomicBool::new(false));
@@ -58,11 +64,10 @@ impl Frozen {
             cancelled.is_cancelled.store(true, Ordering::Relaxed);
             thaw(&late, &ids).await;
         });
-        let (owner, name, handle) = (Arc::clone(engine), volume.to_owned(), runtime.clone());
-        let frozen = Self { engine: owner, volume: name, containers, timer, is_late, runtime: handle };
+        let frozen = Self { engine: Arc::clone(engine), volumes, containers, timer, is_late, runtime: runtime.clone() };
         for id in &frozen.containers {
             if let Err(e) = runtime.block_on(engine.pause_to_read(id))
-                && writers(engine, volume).contains(id)
+                && writers(engine, &frozen.volumes).contains(id)
             {
                 let error = io::Error::other(format!("freeze container {id}: {e}"));
                 let _ = frozen.thaw();
@@ -77,7 +82,7 @@ impl Frozen {
     /// # Errors
     /// They were resumed too early, or another one has started meanwhile. The files may be a mixture of several moments.
     pub(super) fn thaw(self) -> io::Result<()> {
-        let new = writers(&self.engine, &self.volume);
+        let new = writers(&self.engine, &self.volumes);
         self.timer.abort();
         let is_late = self.is_late.load(Ordering::Relaxed);
         self.runtime.block_on(thaw(&self.engine, &self.containers));

@@ -1,9 +1,11 @@
 //! Backups of this host's volumes. `skep_backup` defines their format.
 
+mod choose;
 mod command;
 mod dump;
 mod frozen;
 mod locked;
+mod make;
 mod node;
 mod ordered;
 mod restore;
@@ -12,33 +14,57 @@ mod s3;
 mod tests;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use skep_archive::pass::TreeSender;
-use skep_backup::{BackupWriter, Counters, DirectoryStorage, Keep, Repository, Storage, Writer};
+use skep_backup::{Backup, CheckedBackup, Counters, DirectoryStorage, Repository, Storage};
 use skep_engine_api::{BackupInfo, BackupTarget};
-use skep_types::Time;
-use skep_types::backup::ContainerCommand;
 use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{OriginId, Time};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::Engine;
 use crate::error::{EngineError, Result, conflict, internal, invalid, not_found};
-use crate::moving::{MAX_PASSES, is_short_enough};
-use frozen::Frozen;
-use locked::Locked;
+use make::{Making, Tree};
 pub(crate) use node::HostedBackups;
 pub(crate) use ordered::OrderedBackups;
-pub(crate) use restore::restore;
+pub(crate) use restore::{install, restore};
 use s3::S3Storage;
 
 /// Interval at which clients get the progress.
 const INTERVAL: Duration = Duration::from_millis(300);
+/// Max number of lost files that a short message names. Managers store such messages.
+const NAMED: usize = 10;
+
+/// Returns an origin as backups name it.
+fn origin_text(origin: OriginId) -> String {
+    if origin == OriginId::default() { String::new() } else { origin.to_string() }
+}
+
+fn origin_of(backup: &Backup) -> OriginId {
+    backup.origin.parse().unwrap_or_default()
+}
+
+fn time_of(backup: &Backup) -> Time {
+    Time::default().after(Duration::from_secs(u64::try_from(backup.time).unwrap_or(0)))
+}
+
+/// Describes a backup for the managers.
+fn stored(volume: &str, backup: &Backup) -> StoredBackup {
+    StoredBackup {
+        volume: volume.to_owned(),
+        time: time_of(backup),
+        origin: origin_of(backup),
+        size: backup.size,
+        sent: backup.sent,
+        damaged_packs: 0,
+    }
+}
 
 /// Converts an error of a backup. `operation` names the volume and the target.
 fn failure(operation: &str, error: &io::Error) -> EngineError {
@@ -73,11 +99,21 @@ fn open(target: &BackupTarget, runtime: Handle) -> io::Result<Arc<dyn Storage>> 
     Ok(Arc::new(DirectoryStorage::open(Path::new(at)).map_err(fail)?))
 }
 
-/// Identifies this daemon in the locks of targets.
-fn writer(engine: &Engine) -> Result<Writer> {
-    static PROCESS: OnceLock<String> = OnceLock::new();
-    let new = crate::random_hex::<16>()?;
-    Ok(Writer { host: engine.facts().hostname, process: PROCESS.get_or_init(|| new).clone() })
+/// Returns the key of a volume's backups. An earlier release may have made them with another reading of the same key file.
+fn key<'a>(storage: &Arc<dyn Storage>, volume: &str, target: &'a BackupTarget) -> io::Result<&'a str> {
+    for former in &target.former_keys {
+        match Repository::open(Arc::clone(storage), volume, former) {
+            Ok(_) => return Ok(former),
+            Err(e) if matches!(e.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::NotFound) => {}
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(&target.key)
+}
+
+/// Opens the backups of a volume for reading.
+fn repository(storage: &Arc<dyn Storage>, volume: &str, target: &BackupTarget) -> io::Result<Repository> {
+    Repository::open(Arc::clone(storage), volume, key(storage, volume, target)?)
 }
 
 /// Returns a volume whose files are in its own directory.
@@ -91,14 +127,35 @@ fn find(engine: &Engine, name: &str) -> Result<VolumeInfo> {
     )))
 }
 
-/// Runs work that blocks, and reports its progress until it ends. If the client disconnects, the work is cancelled. `work` returns the
-/// numbers of the last report.
+/// Runs work that blocks. Dropping the future cancels it through its counters.
+async fn until_dropped<T: Send + 'static>(
+    counters: Arc<Counters>,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    struct Cancel(Arc<Counters>);
+    impl Drop for Cancel {
+        fn drop(&mut self) {
+            self.0.is_cancelled.store(true, Ordering::Relaxed);
+        }
+    }
+    let _cancel = Cancel(counters);
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(io::Error::other(panic)))
+}
+
+/// The last report about work that has succeeded.
+struct Outcome {
+    bytes: (u64, u64),
+    /// A line for the user.
+    warning: Option<String>,
+}
+
+/// Runs work that blocks, and reports its progress until it ends. If the client disconnects, the work is cancelled.
 fn run(
     operation: String,
     status: &'static str,
     counters: Arc<Counters>,
     total: Arc<OnceLock<u64>>,
-    work: impl FnOnce() -> io::Result<(u64, u64)> + Send + 'static,
+    work: impl FnOnce() -> io::Result<Outcome> + Send + 'static,
 ) -> mpsc::Receiver<Progress> {
     // The client gets the newest numbers, so there is no queue.
     let (sender, receiver) = mpsc::channel(1);
@@ -118,7 +175,13 @@ fn run(
             }
         };
         let last = match ended.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
-            Ok(bytes) => Progress { status: "done".to_owned(), bytes: Some(bytes), ..Progress::default() },
+            Ok(Outcome { bytes, warning }) => {
+                if warning.is_some() {
+                    // Fails if the client has disconnected.
+                    let _ = sender.send(Progress { stream: warning, ..Progress::default() }).await;
+                }
+                Progress { status: "done".to_owned(), bytes: Some(bytes), ..Progress::default() }
+            }
             Err(e) => {
                 let error = failure(&operation, &e).message;
                 tracing::warn!(error, "volumes: no success with a backup");
@@ -136,113 +199,80 @@ fn run(
 /// # Errors
 /// 404 if there is no such volume, 400 if its files are elsewhere or `keep` is malformed.
 pub(crate) fn back_up(engine: &Arc<Engine>, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>> {
-    back_up_volume(engine, name, BackupWay { target, node: None, lock: None }, keep)
-}
-
-/// Where and how a backup is made.
-struct BackupWay {
-    target: BackupTarget,
-    /// The command that locks the database during the last pass.
-    lock: Option<ContainerCommand>,
-    /// The storage, if the target is another node.
-    node: Option<Arc<dyn Storage>>,
-}
-
-fn back_up_volume(engine: &Arc<Engine>, name: &str, way: BackupWay, keep: &str) -> Result<mpsc::Receiver<Progress>> {
-    let at = PathBuf::from(find(engine, name)?.mountpoint);
-    let operation = format!("back up volume {name} to {}", way.target.location);
-    back_up_files(engine, operation, (name, &at), way, keep)
-}
-
-/// Begins a backup of a directory. `operation` describes it in errors. The containers that use the volume with this name are frozen for the last changes.
-fn back_up_files(
-    engine: &Arc<Engine>,
-    operation: String,
-    (name, at): (&str, &Path),
-    BackupWay { target, node, lock }: BackupWay,
-    keep: &str,
-) -> Result<mpsc::Receiver<Progress>> {
-    let keep = if keep.is_empty() { None } else { Some(keep.parse::<Keep>().map_err(|e| invalid(e.to_string()))?) };
-    let (counters, total) = (Arc::new(Counters::default()), Arc::new(OnceLock::new()));
-    let work = Work {
-        engine: Arc::clone(engine),
-        name: name.to_owned(),
-        at: at.to_owned(),
-        target,
-        node,
-        lock,
-        keep,
-        writer: writer(engine)?,
-        counters: Arc::clone(&counters),
-        total: Arc::clone(&total),
-        runtime: Handle::current(),
+    let operation = format!("back up volume {name} to {}", target.location);
+    let making = Making::new(engine, vec![Tree::of_volume(engine, name)?], target, keep)?;
+    let (counters, total) = (Arc::clone(&making.counters), Arc::clone(&making.total));
+    let work = move || {
+        let StoredBackup { sent, size, damaged_packs, .. } = making.run()?.swap_remove(0);
+        let warning = format!(
+            "WARNING: the target has lost or changed {damaged_packs} of its packs. This backup does not need them, but earlier ones \
+             may: check them with 'skep volume backups --check'\n"
+        );
+        Ok(Outcome { bytes: (sent, size), warning: (damaged_packs > 0).then_some(warning) })
     };
-    Ok(run(operation, "copying", counters, total, move || work.run()))
+    Ok(run(operation, "copying", counters, total, work))
 }
 
-/// A backup that is being made.
-struct Work {
-    engine: Arc<Engine>,
-    name: String,
-    /// Directory with the files.
-    at: PathBuf,
-    target: BackupTarget,
-    node: Option<Arc<dyn Storage>>,
-    lock: Option<ContainerCommand>,
-    keep: Option<Keep>,
-    writer: Writer,
-    counters: Arc<Counters>,
-    total: Arc<OnceLock<u64>>,
-    runtime: Handle,
+fn info(volume: &str, backup: Backup) -> BackupInfo {
+    let damage = match backup.damaged_packs.as_slice() {
+        _ if backup.is_damaged => "its description cannot be read".to_owned(),
+        [] => String::new(),
+        [pack] => format!("packs/{pack} is missing or damaged"),
+        [pack, more @ ..] => format!("packs/{pack} and {} more are missing or damaged", more.len()),
+    };
+    BackupInfo {
+        volume: volume.to_owned(),
+        time: time_of(&backup),
+        origin: origin_of(&backup),
+        host: backup.host,
+        files: backup.files,
+        size: backup.size,
+        sent: backup.sent,
+        is_damaged: backup.is_damaged,
+        group: backup.group,
+        damaged_packs: backup.damaged_packs,
+        damage,
+        lost_files: Vec::new(),
+    }
 }
 
-impl Work {
-    fn run(self) -> io::Result<(u64, u64)> {
-        if Path::new(&self.target.location).canonicalize().is_ok_and(|target| target.starts_with(&self.at)) {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the target is inside the volume"));
-        }
-        let storage = self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)?;
-        let size = skep_archive::size(&self.at)?;
-        let _ = self.total.set(size);
-        let mut writer = BackupWriter::begin(&storage, &self.name, &self.target.key, &self.writer, Arc::clone(&self.counters))?;
-        let mut sender = self.engine.watch_writes(TreeSender::new(writer.block_size(size)), &self.at);
-        let mut last = u64::MAX;
-        for _ in 0..MAX_PASSES {
-            let before = self.counters.read.load(Ordering::Relaxed);
-            sender = sender.pass(&self.at, &mut writer)?;
-            let read = self.counters.read.load(Ordering::Relaxed) - before;
-            if is_short_enough(last, read) {
-                break;
-            }
-            last = read;
-        }
-        let (sender, time) = self.last_pass(&sender, &mut writer)?;
-        let (repository, backup) = writer.finish(sender.files(), time.unix_seconds())?;
-        if let Some(keep) = &self.keep {
-            let fail =
-                |e: io::Error| io::Error::new(e.kind(), format!("the backup is complete, but old ones were not deleted: {e}"));
-            repository.prune(keep, &self.writer).map_err(fail)?;
-        }
-        Ok((backup.sent, backup.size))
+fn checked_info(volume: &str, CheckedBackup { backup, losses }: CheckedBackup) -> BackupInfo {
+    let mut info = info(volume, backup);
+    if !losses.is_empty() && !info.is_damaged {
+        info.damage = losses.describe(0);
+        info.lost_files = losses.paths;
+    } else if !info.damaged_packs.is_empty() {
+        info.damage += ", but all files can be restored at present";
     }
+    info
+}
 
-    /// Copies the last changes while the containers are frozen. Nothing is sent meanwhile.
-    fn last_pass(&self, sender: &TreeSender, writer: &mut BackupWriter<'_>) -> io::Result<(TreeSender, Time)> {
-        writer.hold(self.engine.volumes.scratch()?);
-        let failed = |error: EngineError| io::Error::other(error.message);
-        let locked = self
-            .lock
-            .as_ref()
-            .map(|lock| self.runtime.block_on(Locked::take(&self.engine, lock)))
-            .transpose()
-            .map_err(failed)?;
-        let frozen = Frozen::freeze(&self.engine, &self.name, &self.counters, &self.runtime)?;
-        let time = crate::now();
-        let result = sender.pass(&self.at, writer);
-        frozen.thaw()?;
-        locked.map_or(Ok(()), |locked| self.runtime.block_on(locked.release())).map_err(failed)?;
-        Ok((result?, time))
+/// Describes the backups of a volume, or of all volumes if the name is empty.
+async fn describe(
+    operation: String,
+    (volume, target): (String, BackupTarget),
+    each: fn(&str, &Repository, &Counters) -> io::Result<Vec<BackupInfo>>,
+) -> Result<Vec<BackupInfo>> {
+    if !volume.is_empty() {
+        crate::volumes::check_name(&volume)?;
     }
+    let (runtime, counters) = (Handle::current(), Arc::new(Counters::default()));
+    let cancel = Arc::clone(&counters);
+    let work = move || {
+        let storage = open(&target, runtime)?;
+        let all = if volume.is_empty() { Repository::volumes(&*storage)? } else { vec![volume.clone()] };
+        let mut found = Vec::new();
+        for name in all {
+            let repository = match repository(&storage, &name, &target) {
+                // Something else in the directory.
+                Err(e) if e.kind() == io::ErrorKind::NotFound && volume.is_empty() => continue,
+                opened => opened?,
+            };
+            found.extend(each(&name, &repository, &counters)?);
+        }
+        Ok(found)
+    };
+    until_dropped(cancel, work).await.map_err(|e| failure(&operation, &e))
 }
 
 /// Returns the backups in a target.
@@ -250,33 +280,28 @@ impl Work {
 /// # Errors
 /// 404 if there are none of the volume, 400 for an invalid name or another key, 500 if the target reports an error.
 pub(crate) async fn list(volume: String, target: BackupTarget) -> Result<Vec<BackupInfo>> {
-    if !volume.is_empty() {
-        crate::volumes::check_name(&volume)?;
-    }
     let operation = format!("list the backups in {}", target.location);
-    let runtime = Handle::current();
-    let work = move || {
-        let storage = open(&target, runtime)?;
-        let all = if volume.is_empty() { Repository::volumes(&*storage)? } else { vec![volume.clone()] };
-        let mut found = Vec::new();
-        for name in all {
-            let repository = match Repository::open(Arc::clone(&storage), &name, &target.key) {
-                // Something else in the directory.
-                Err(e) if e.kind() == io::ErrorKind::NotFound && volume.is_empty() => continue,
-                opened => opened?,
-            };
-            found.extend(repository.backups()?.into_iter().map(|backup| BackupInfo {
-                volume: name.clone(),
-                time: Time::default().after(Duration::from_secs(u64::try_from(backup.time).unwrap_or(0))),
-                host: backup.host,
-                files: backup.files,
-                size: backup.size,
-                sent: backup.sent,
-                is_damaged: backup.is_damaged,
-            }));
+    describe(operation, (volume, target), |volume, repository, _| {
+        Ok(repository.backups()?.into_iter().map(|backup| info(volume, backup)).collect())
+    })
+    .await
+}
+
+/// Reads all packs of the backups in a target, and returns the backups with their damage.
+///
+/// # Errors
+/// Those of [`list`].
+pub(crate) async fn check(volume: String, target: BackupTarget) -> Result<Vec<BackupInfo>> {
+    let operation = format!("check the backups in {}", target.location);
+    describe(operation, (volume, target), |volume, repository, counters| {
+        let (checked, unmarked) = repository.check(counters)?;
+        let mut found: Vec<_> = checked.into_iter().map(|checked| checked_info(volume, checked)).collect();
+        if let Some(error) = unmarked {
+            for info in found.iter_mut().filter(|info| !info.damaged_packs.is_empty()) {
+                info.damage += &format!("; the next backup may use the same packs, because they were not marked: {error}");
+            }
         }
         Ok(found)
-    };
-    let found = skep_spawn::blocking(work).await.unwrap_or_else(|panic| Err(io::Error::other(panic)));
-    found.map_err(|e| failure(&operation, &e))
+    })
+    .await
 }

@@ -42,7 +42,7 @@ impl NodeStorage {
 
     fn call(&self, runtime: &Handle, request: StorageRequest) -> io::Result<VolumeAnswer> {
         match runtime.block_on(self.link.call(VolumeCall { id: self.id, request: VolumeRequest::Storage(request) })) {
-            Ok(VolumeAnswer::Missing) => Err(io::ErrorKind::NotFound.into()),
+            Ok(VolumeAnswer::Missing) => Err(io::Error::new(io::ErrorKind::NotFound, "the node does not have an object")),
             Ok(VolumeAnswer::Full) => Err(io::Error::new(io::ErrorKind::StorageFull, "its disk has too little free space")),
             answer => answer.map_err(|e| io::Error::other(e.message)),
         }
@@ -101,8 +101,8 @@ struct Hosted {
     /// The only node that may call.
     from: NodeId,
     dir: PathBuf,
-    /// Name of the backup. The node reaches only objects below it.
-    name: String,
+    /// Names of the backups. The node reaches only objects below them.
+    names: Vec<String>,
     used: Mutex<Instant>,
     /// The object whose pieces are being sent or received.
     object: Mutex<Vec<u8>>,
@@ -116,7 +116,7 @@ impl Hosted {
     /// Checks that a path belongs to the backup.
     fn own<'a>(&self, path: &'a str) -> io::Result<&'a str> {
         let is_plain = |part: &str| !matches!(part, "" | "." | "..");
-        match path.split('/').next() == Some(self.name.as_str()) && path.split('/').all(is_plain) {
+        match self.names.iter().any(|name| path.split('/').next() == Some(name)) && path.split('/').all(is_plain) {
             true => Ok(path),
             false => Err(refused("the object belongs to another backup")),
         }
@@ -168,19 +168,25 @@ impl Hosted {
 pub(crate) struct HostedBackups(Mutex<BTreeMap<MoveId, Arc<Hosted>>>);
 
 impl HostedBackups {
-    /// Accepts the objects of a backup from a node. `root` is the data root. Can be repeated.
+    /// Lets a node read and write the objects of backups. `root` is the data root. Can be repeated.
     ///
     /// # Errors
     /// 400 for an invalid name, 503 if there are too many backups.
-    pub(crate) fn accept(&self, root: &std::path::Path, id: MoveId, (service, name): (&str, &str), from: NodeId) -> Result<()> {
+    pub(crate) fn accept(
+        &self,
+        root: &std::path::Path,
+        id: MoveId,
+        (service, names): (&str, Vec<String>),
+        from: NodeId,
+    ) -> Result<()> {
         check_name(service)?;
         let mut all = crate::lock(&self.0);
         all.retain(|_, hosted| crate::lock(&hosted.used).elapsed() < ABANDONED);
         if !all.contains_key(&id) && all.len() >= MAX_BACKUPS {
             return Err(EngineError::new(Code::Unavailable, format!("this node is receiving {MAX_BACKUPS} backups")));
         }
-        let (dir, name, used) = (root.join("backups").join(service), name.to_owned(), Mutex::new(Instant::now()));
-        all.entry(id).or_insert_with(|| Arc::new(Hosted { from, dir, name, used, object: Mutex::default() }));
+        let (dir, used) = (root.join("backups").join(service), Mutex::new(Instant::now()));
+        all.entry(id).or_insert_with(|| Arc::new(Hosted { from, dir, names, used, object: Mutex::default() }));
         Ok(())
     }
 
@@ -241,8 +247,8 @@ mod tests {
     fn node_reaches_only_the_objects_of_its_own_backup() {
         let (root, runtime) = (tempfile::tempdir().expect("a directory"), tokio::runtime::Runtime::new().expect("a runtime"));
         let (_entered, host) = (runtime.enter(), Arc::new(HostedBackups::default()));
-        host.accept(root.path(), MoveId(1), ("db", "pg"), NodeId(1)).expect("accepted");
-        assert!(host.accept(root.path(), MoveId(2), ("..", "pg"), NodeId(1)).is_err());
+        host.accept(root.path(), MoveId(1), ("db", vec!["pg".to_owned(), "log".to_owned()]), NodeId(1)).expect("accepted");
+        assert!(host.accept(root.path(), MoveId(2), ("..", vec!["pg".to_owned()]), NodeId(1)).is_err());
         let storage = |node| NodeStorage::new(Arc::new(Link(Arc::clone(&host), NodeId(node))), MoveId(1));
         let own = storage(1);
         for length in [0usize, 5, MAX_PIECE, 2 * MAX_PIECE + 1] {
@@ -256,6 +262,7 @@ mod tests {
         for name in ["other/a", "pg/../other", "/pg/a", "", "pg2"] {
             assert!(own.write(name, b"x").is_err() && own.list(name).is_err() && own.delete(name).is_err(), "{name}");
         }
+        own.write("log/format", b"x").expect("it is in the same group");
         assert!(storage(2).list("pg").is_err());
         assert_eq!(own.list("pg/packs").expect("listed"), ["a"]);
         own.delete("pg/packs/a").expect("deleted");

@@ -1,42 +1,26 @@
 //! Restores backups: into a volume, whose previous files are kept for a day, or into an empty directory.
 
+use std::collections::BTreeMap;
 use std::fs::DirBuilder;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use skep_archive::pass::TreeReceiver;
-use skep_backup::{Backup, Counters, Repository, RestoreStream, Storage};
-use skep_engine_api::RestoreOrder;
+use skep_backup::{Backup, Counters, Repository, Storage};
+use skep_engine_api::{BackupTarget, RestoreOrder};
 use skep_types::host::Progress;
-use skep_types::{MoveId, Time};
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{MoveId, OriginId, Time};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::{find, open, run};
+use super::choose::{Candidates, choose};
+use super::{NAMED, Outcome, find, open, run, stored, time_of};
 use crate::Engine;
 use crate::error::{Result, conflict, invalid};
-
-/// Counts the bytes of a backup that were read, and ends it on request.
-struct Counted {
-    stream: RestoreStream,
-    counters: Arc<Counters>,
-}
-
-impl Read for Counted {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.counters.is_cancelled.load(Ordering::Relaxed) {
-            // Not `Interrupted`, after which readers try again.
-            return Err(io::Error::other("the restore was cancelled"));
-        }
-        let length = self.stream.read(buffer)?;
-        self.counters.read.fetch_add(length as u64, Ordering::Relaxed);
-        Ok(length)
-    }
-}
 
 /// Fails if a running container uses a volume. It would keep the previous files.
 fn must_be_unused(engine: &Engine, volume: &str) -> Result<()> {
@@ -67,43 +51,26 @@ pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc:
     } else if !directory.starts_with('/') {
         return Err(invalid(format!("restore to {directory}: it is not an absolute path")));
     }
-    let (counters, total) = (Arc::new(Counters::default()), Arc::new(OnceLock::new()));
     let what = if volume.is_empty() { directory } else { volume };
     let operation = format!("restore {what} from {}", order.target.location);
-    let work = Restore {
-        engine: Arc::clone(engine),
-        order,
-        counters: Arc::clone(&counters),
-        total: Arc::clone(&total),
-        runtime: Handle::current(),
+    let RestoreOrder { volume, directory, until, origin, target } = order;
+    let mut download = Download::new(engine, Vec::new(), target, Arc::default());
+    download.until = until;
+    let (counters, total) = (Arc::clone(&download.counters), Arc::clone(&download.total));
+    let work = move || {
+        let volume = if volume.is_empty() { only_volume(&*download.storage()?)? } else { volume };
+        download.origins.extend(origin.map(|origin| (volume.clone(), origin)));
+        download.names.push(volume);
+        let size = if directory.is_empty() { download.to_volumes()? } else { download.to_directory(Path::new(&directory))? };
+        Ok(Outcome { bytes: (size, size), warning: None })
     };
-    Ok(run(operation, "restoring", counters, total, move || work.run()))
-}
-
-/// A backup that is being restored.
-struct Restore {
-    engine: Arc<Engine>,
-    order: RestoreOrder,
-    counters: Arc<Counters>,
-    total: Arc<OnceLock<u64>>,
-    runtime: Handle,
-}
-
-fn missing(text: String) -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, text)
+    Ok(run(operation, "restoring", counters, total, work))
 }
 
 /// Returns the only volume with backups in a target.
 fn only_volume(storage: &dyn Storage) -> io::Result<String> {
-    let mut found = Vec::new();
-    for name in Repository::volumes(storage)? {
-        // The target may contain other things.
-        if storage.list(&name).is_ok_and(|objects| objects.iter().any(|object| object == "format")) {
-            found.push(name);
-        }
-    }
-    match found.as_slice() {
-        [] => Err(missing("there are no backups".to_owned())),
+    match Repository::volumes(storage)?.as_slice() {
+        [] => Err(io::Error::new(io::ErrorKind::NotFound, "there are no backups")),
         [one] => Ok(one.clone()),
         all => {
             let text = format!("there are backups of {}: name the volume", all.join(", "));
@@ -112,48 +79,97 @@ fn only_volume(storage: &dyn Storage) -> io::Result<String> {
     }
 }
 
-impl Restore {
-    fn run(self) -> io::Result<(u64, u64)> {
-        let RestoreOrder { volume, directory, until, target } = &self.order;
-        let storage = open(target, self.runtime.clone())?;
-        let volume = if volume.is_empty() { only_volume(&*storage)? } else { volume.clone() };
-        let repository = Repository::open(storage, &volume, &target.key)?;
-        let mut backups = repository.backups()?;
-        backups.retain(|backup| until.is_none_or(|until| backup.time <= until.unix_seconds()));
-        let Some(backup) = backups.pop() else {
-            return Err(missing(format!("there is no backup of {volume} from this time or earlier")));
+/// Backups that are being restored. The public fields are those of [`FetchOrder`](skep_types::stored_backup::FetchOrder).
+pub(super) struct Download {
+    engine: Arc<Engine>,
+    names: Vec<String>,
+    target: BackupTarget,
+    pub(super) node: Option<Arc<dyn Storage>>,
+    pub(super) until: Option<Time>,
+    pub(super) origins: BTreeMap<String, OriginId>,
+    pub(super) preferred: BTreeMap<String, OriginId>,
+    counters: Arc<Counters>,
+    total: Arc<OnceLock<u64>>,
+    runtime: Handle,
+}
+
+impl Download {
+    pub(super) fn new(engine: &Arc<Engine>, names: Vec<String>, target: BackupTarget, counters: Arc<Counters>) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            names,
+            target,
+            node: None,
+            until: None,
+            origins: BTreeMap::new(),
+            preferred: BTreeMap::new(),
+            counters,
+            total: Arc::default(),
+            runtime: Handle::current(),
+        }
+    }
+
+    fn storage(&self) -> io::Result<Arc<dyn Storage>> {
+        self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)
+    }
+
+    /// Returns the backup of each volume.
+    fn chosen(&self) -> io::Result<Vec<(Repository, Backup)>> {
+        let (storage, mut repositories, mut all) = (self.storage()?, Vec::new(), Vec::new());
+        for volume in &self.names {
+            let repository = super::repository(&storage, volume, &self.target)?;
+            let local = || self.engine.volumes.get(volume).ok().map(|info| info.stamp.origin);
+            let preferred = self.preferred.get(volume).copied().or_else(local);
+            all.push(Candidates {
+                volume,
+                backups: repository.backups()?,
+                origin: self.origins.get(volume).copied(),
+                preferred,
+            });
+            repositories.push(repository);
+        }
+        let backups = choose(all, self.until)?;
+        let _ = self.total.set(backups.iter().map(|backup| backup.size).sum());
+        Ok(repositories.into_iter().zip(backups).collect())
+    }
+
+    /// Downloads the backups as the received files of an order. Leaves nothing unless all are complete. Blocks.
+    pub(super) fn to_received(&self, id: MoveId) -> io::Result<Vec<StoredBackup>> {
+        let receive = |(name, (repository, backup)): (&String, (Repository, Backup))| {
+            let mut files = TreeReceiver::new(self.engine.volumes.received(id, name));
+            let losses = repository.restore(&backup, &mut files, &self.counters)?;
+            if losses.is_empty() {
+                return Ok(stored(name, &backup));
+            }
+            let text = format!(
+                "the backup of {name} of {} is damaged: {}. No volume was changed: choose an earlier backup with --at, or get the \
+                 intact files with --to DIRECTORY",
+                time_of(&backup).rfc3339(),
+                losses.describe(NAMED)
+            );
+            Err(io::Error::new(io::ErrorKind::InvalidData, text))
         };
-        if backup.is_damaged {
-            // Older files must not appear without notice.
-            let time = Time::default().after(Duration::from_secs(u64::try_from(backup.time).unwrap_or(0))).rfc3339();
-            let text = format!("the backup of {time} is damaged: choose an earlier one with --at");
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        let received: io::Result<Vec<_>> =
+            self.chosen().and_then(|chosen| self.names.iter().zip(chosen).map(receive).collect());
+        if received.is_ok() && !self.counters.is_cancelled.load(Ordering::Relaxed) {
+            return received;
         }
-        let _ = self.total.set(backup.size);
-        if directory.is_empty() {
-            self.to_volume(&volume, &repository, &backup)?;
-        } else {
-            self.to_directory(Path::new(directory), &repository, &backup)?;
-        }
-        Ok((backup.size, backup.size))
+        let removed = self.engine.volumes.forget_received(id).map_err(io::Error::other);
+        received.and(removed).and(Err(io::Error::other("the restore was cancelled")))
     }
 
-    fn receive(&self, mut files: TreeReceiver, repository: &Repository, backup: &Backup) -> io::Result<()> {
-        let stream = RestoreStream::open(repository, backup)?;
-        files.apply(&mut Counted { stream, counters: Arc::clone(&self.counters) }, u64::MAX).map(drop)
-    }
-
-    fn to_volume(&self, name: &str, repository: &Repository, backup: &Backup) -> io::Result<()> {
+    /// Replaces the files of the volumes. Returns their size in bytes.
+    fn to_volumes(&self) -> io::Result<u64> {
         let id = MoveId(u128::from_ne_bytes(crate::random().map_err(io::Error::other)?));
-        let volumes = &self.engine.volumes;
-        let restored = self.receive(TreeReceiver::new(volumes.received(id, name)), repository, backup).and_then(|()| {
-            must_be_unused(&self.engine, name).and_then(|()| volumes.install(id, name)).map_err(io::Error::other)
-        });
-        let removed = volumes.forget_received(id).map_err(io::Error::other);
-        restored.and(removed)
+        let backups = self.to_received(id)?;
+        let installed = install(&self.engine, id, &backups);
+        installed.and(self.engine.volumes.forget_received(id)).map_err(io::Error::other)?;
+        Ok(backups.iter().map(|backup| backup.size).sum())
     }
 
-    fn to_directory(&self, to: &Path, repository: &Repository, backup: &Backup) -> io::Result<()> {
+    /// Creates the intact files of the only volume in a directory. Returns their size in bytes.
+    fn to_directory(&self, to: &Path) -> io::Result<u64> {
+        let (repository, backup) = self.chosen()?.swap_remove(0);
         match DirBuilder::new().mode(0o700).create(to) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(io::Error::new(e.kind(), format!("create {}: {e}", to.display())));
@@ -166,6 +182,30 @@ impl Restore {
             }
             _ => io::Error::new(e.kind(), format!("{e}: the files in {} are incomplete: delete them", to.display())),
         };
-        self.receive(TreeReceiver::into_empty(PathBuf::from(to)), repository, backup).map_err(fail)
+        let losses =
+            repository.restore(&backup, &mut TreeReceiver::into_empty(PathBuf::from(to)), &self.counters).map_err(fail)?;
+        if losses.is_empty() {
+            return Ok(backup.size);
+        }
+        let text = format!(
+            "the backup of {} is damaged: {}. The intact files are in {}. An earlier backup may have the others: choose it with --at",
+            time_of(&backup).rfc3339(),
+            losses.describe(usize::MAX),
+            to.display()
+        );
+        Err(io::Error::new(io::ErrorKind::InvalidData, text))
     }
+}
+
+/// Uses downloaded backups as the files of their volumes. Can be repeated. Blocks.
+///
+/// # Errors
+/// 409 if a volume is in use, 500 if the disk reports an error.
+pub(crate) fn install(engine: &Engine, id: MoveId, backups: &[StoredBackup]) -> Result<()> {
+    let mut waiting = backups.iter().filter(|backup| !engine.volumes.has_installed(id, &backup.volume));
+    waiting.try_for_each(|backup| must_be_unused(engine, &backup.volume))?;
+    for backup in backups {
+        engine.volumes.install(id, &backup.volume)?;
+    }
+    Ok(())
 }

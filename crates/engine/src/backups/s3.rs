@@ -64,7 +64,7 @@ impl S3Storage {
         if bucket.is_empty() {
             return Err(invalid(format!("{location} names no bucket: use s3://BUCKET/PREFIX")));
         }
-        let S3Access { endpoint, region, id, secret, token } = access;
+        let S3Access { endpoint, region, id, secret, token, .. } = access;
         if id.is_empty() || secret.is_empty() {
             return Err(invalid("access keys are missing: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned()));
         }

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use skep_archive::pass::{TreeReceiver, TreeSender};
-use skep_backup::{BackupWriter, Part, Repository, RestoreStream, Storage, Writer};
+use skep_backup::{BackupWriter, Part, Repository, Source, Storage, VerifiedBackup, Writer};
 use skep_engine_api::{BackupTarget, S3Access};
 use tokio::runtime::Runtime;
 
@@ -137,14 +137,15 @@ fn object_store_keeps_backups() {
     for _ in 0..3 {
         let mut writer = BackupWriter::begin(&storage, "v", KEY, &writer, Arc::default()).expect("begun");
         let sender = TreeSender::new(8 << 10).pass(&from, &mut writer).expect("passed");
-        writer.finish(sender.files(), 1).expect("finished");
+        let verified = writer.finish(sender.files(), Source::default()).expect("finished");
+        VerifiedBackup::publish(vec![verified]).expect("published");
     }
     assert!(objects.lock().expect("unlocked").keys().all(|name| name.starts_with("a b/v/")));
     let repository = Repository::open(Arc::clone(&storage), "v", KEY).expect("opened");
     let backups = repository.backups().expect("listed");
     assert_eq!(backups.len(), 3);
-    let mut stream = RestoreStream::open(&repository, &backups[2]).expect("opened");
-    TreeReceiver::new(to.clone()).apply(&mut stream, u64::MAX).expect("restored");
+    let losses = repository.restore(&backups[2], &mut TreeReceiver::new(to.clone()), &Default::default());
+    assert!(losses.expect("restored").is_empty());
     assert_eq!(std::fs::read(to.join("2")).expect("a file"), vec![3; 300_000]);
     assert_eq!(storage.list("v").expect("listed"), ["backups", "format", "packs"]);
     assert_eq!(storage.read("v/none", Part::All).expect_err("missing").kind(), std::io::ErrorKind::NotFound);

@@ -95,14 +95,6 @@ pub(crate) fn is_short_enough(previous: u64, latest: u64) -> bool {
     latest < SHORT || latest > previous / 2
 }
 
-/// Returns the name of the backup in an order.
-fn backup_name(volumes: &[String]) -> Result<&str> {
-    match volumes {
-        [name] => Ok(name),
-        _ => Err(invalid("a backup has one name")),
-    }
-}
-
 /// Runs work that blocks on the disk.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     skep_spawn::blocking(work).await.unwrap_or_else(|panic| Err(internal("copy a volume", panic)))
@@ -143,7 +135,8 @@ impl VolumeMoves {
                 let is_abandoned = |incoming: &Arc<Incoming>| crate::lock(&incoming.ordered).elapsed() > ABANDONED;
                 incoming.extract_if(.., |_, incoming| is_abandoned(incoming)).map(|(id, _)| id).collect::<Vec<_>>()
             };
-            let abandoned: Vec<MoveId> = abandoned.into_iter().chain(self.cancelled.expire()).collect();
+            let abandoned: Vec<MoveId> =
+                abandoned.into_iter().chain(self.cancelled.expire()).chain(self.backups.expire()).collect();
             crate::lock(&self.outgoing).retain(|_, outgoing| crate::lock(&outgoing.ordered).elapsed() <= ABANDONED);
             let volumes = Arc::clone(&self.engine.volumes);
             let delete = move || {
@@ -204,13 +197,11 @@ impl VolumeMoves {
                 }
                 Ok(complete)
             }
-            VolumeAction::BackUp(order) => {
-                self.backups.order(&self.engine, &**self.swarm()?, id, backup_name(&volumes)?, *order)
+            VolumeAction::BackUp(order) => self.backups.back_up(&self.engine, &**self.swarm()?, id, volumes, *order),
+            VolumeAction::Fetch(order) => self.backups.fetch(&self.engine, &**self.swarm()?, id, volumes, *order),
+            VolumeAction::KeepBackup { from, service } => {
+                self.hosted.accept(&self.engine.config.data_root, id, (&service, volumes), from).map(|()| complete)
             }
-            VolumeAction::KeepBackup { from, service } => self
-                .hosted
-                .accept(&self.engine.config.data_root, id, (&service, backup_name(&volumes)?), from)
-                .map(|()| complete),
             VolumeAction::Standbys(orders) => Ok(VolumeReport { standbys: self.standbys.order(*orders).await?, ..complete }),
             VolumeAction::Release => {
                 self.backups.forget(id);
@@ -242,6 +233,7 @@ impl VolumeMoves {
 
     /// Returns to the previous files after a cancellation. What was received is kept for the next attempt.
     async fn discard(&self, id: MoveId, volumes: Vec<String>) -> Result<()> {
+        self.backups.forget(id);
         let incoming = crate::lock(&self.incoming).remove(&id);
         let (store, names) = (Arc::clone(&self.engine.volumes), volumes.clone());
         blocking(move || names.iter().try_for_each(|name| store.uninstall(id, name))).await?;
@@ -258,6 +250,10 @@ impl VolumeMoves {
 
     /// Uses the received files. A copy that is not complete is never used.
     async fn install(&self, id: MoveId, volumes: Vec<String>) -> Result<()> {
+        if let Some(backups) = self.backups.fetched(id) {
+            let engine = Arc::clone(&self.engine);
+            return blocking(move || crate::backups::install(&engine, id, &backups)).await;
+        }
         let incoming = crate::lock(&self.incoming).get(&id).cloned();
         let store = Arc::clone(&self.engine.volumes);
         let install = move || {

@@ -83,6 +83,12 @@ fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
         "Endpoint": or_variable(endpoint, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
         "Region": or_variable(file.region, &["AWS_REGION", "AWS_DEFAULT_REGION"]), "ID": id, "Secret": secret, "Token": token,
     });
+    let bundle = or_variable(file.ca_bundle, &["AWS_CA_BUNDLE"]);
+    if !bundle.is_empty() {
+        // The daemon may be on another host.
+        let read = std::fs::read_to_string(&bundle);
+        body["S3"]["CABundle"] = read.map_err(|e| Failure::new(format!("read AWS_CA_BUNDLE {bundle}: {}", cause(&e))))?.into();
+    }
     Ok(body)
 }
 
@@ -95,6 +101,9 @@ async fn follow(place: &Place, path: &str, body: &Value, what: &str) -> Result<(
             return Err(Failure::new(
                 place.node.as_ref().map_or(error.to_owned(), |node| format!("{}: {error}", hostname(node))),
             ));
+        }
+        if let Some(warning) = line["stream"].as_str() {
+            crate::output::note(warning);
         }
         let number = |key: &str| line["progressDetail"][key].as_i64().unwrap_or(0);
         let (current, total) = (number("current"), number("total"));

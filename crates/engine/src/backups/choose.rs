@@ -1,0 +1,170 @@
+//! Chooses the backups to restore. Older files, or files of another origin, never appear without the user's choice. Pure.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use skep_backup::Backup;
+use skep_types::{OriginId, Time};
+
+use super::{origin_of, time_of};
+
+/// The backups of a volume, and what is known about the wanted ones.
+pub(super) struct Candidates<'a> {
+    pub(super) volume: &'a str,
+    /// Oldest first.
+    pub(super) backups: Vec<Backup>,
+    /// Other origins are ignored.
+    pub(super) origin: Option<OriginId>,
+    /// The origin of the files that are in use.
+    pub(super) preferred: Option<OriginId>,
+}
+
+fn missing(text: String) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, text)
+}
+
+impl Candidates<'_> {
+    /// Describes the newest backup of each origin.
+    fn origins(&self) -> Vec<String> {
+        let readable = self.backups.iter().filter(|backup| !backup.is_damaged);
+        let newest: BTreeMap<OriginId, &Backup> = readable.map(|backup| (origin_of(backup), backup)).collect();
+        let mut newest: Vec<_> = newest.into_iter().collect();
+        newest.sort_by_key(|(_, backup)| backup.time);
+        let describe = |(origin, backup): (OriginId, &Backup)| {
+            format!("{origin} (newest {}, {} bytes, from {})", time_of(backup).rfc3339(), backup.size, backup.host)
+        };
+        newest.into_iter().rev().map(describe).collect()
+    }
+
+    fn has(&self, origin: OriginId) -> bool {
+        self.backups.iter().any(|backup| !backup.is_damaged && origin_of(backup) == origin)
+    }
+
+    /// Returns the origin to restore, or `None` if any will do.
+    fn wanted_origin(&self, until: Option<Time>) -> io::Result<Option<OriginId>> {
+        let (volume, origins) = (self.volume, self.origins());
+        match self.origin {
+            Some(origin) if self.has(origin) || origins.is_empty() => return Ok(Some(origin)),
+            Some(origin) => {
+                return Err(missing(format!(
+                    "there is no backup of {volume} with origin {origin}, only {}",
+                    origins.join(", ")
+                )));
+            }
+            None if until.is_some() || origins.len() < 2 => return Ok(None),
+            None => {}
+        }
+        // After a downgrade, backups name no origin, so the newest one may be of the preferred files, too.
+        let is_unknown = self.backups.last().is_some_and(|newest| !newest.is_damaged && newest.is_of_earlier_release());
+        if let Some(origin) = self.preferred.filter(|origin| self.has(*origin) && (!is_unknown || *origin == OriginId(0))) {
+            return Ok(Some(origin));
+        }
+        let text = format!(
+            "the backups of {volume} have several origins, for example because it once started empty: {}: choose one with \
+             --origin, or a time with --at",
+            origins.join(", ")
+        );
+        Err(io::Error::new(io::ErrorKind::InvalidInput, text))
+    }
+
+    /// Removes the backups that are not wanted. The origin of a damaged one is unknown, so it stays.
+    fn narrow(&mut self, until: Option<Time>) -> io::Result<()> {
+        let origin = self.wanted_origin(until)?;
+        self.backups.retain(|backup| {
+            until.is_none_or(|until| backup.time <= until.unix_seconds())
+                && (backup.is_damaged || origin.is_none_or(|origin| origin_of(backup) == origin))
+        });
+        if self.backups.is_empty() {
+            let when = if until.is_some() { " from this time or earlier" } else { "" };
+            return Err(missing(format!("there is no backup of {}{when}", self.volume)));
+        }
+        Ok(())
+    }
+}
+
+/// Returns a backup for each volume: the newest ones that were made together.
+pub(super) fn choose(mut all: Vec<Candidates<'_>>, until: Option<Time>) -> io::Result<Vec<Backup>> {
+    all.iter_mut().try_for_each(|candidates| candidates.narrow(until))?;
+    let volumes: Vec<&str> = all.iter().map(|candidates| candidates.volume).collect();
+    let position = |candidates: &Candidates<'_>, time: i64| {
+        let names =
+            |backup: &Backup, volume: &str| volume == candidates.volume || backup.group.iter().any(|name| name == volume);
+        let fits = |backup: &Backup| !backup.is_damaged && backup.time == time && volumes.iter().all(|v| names(backup, v));
+        candidates.backups.iter().rposition(fits)
+    };
+    let mut times = all.iter().take(1).flat_map(|first| first.backups.iter().rev()).map(|backup| backup.time);
+    let chosen = times.find_map(|time| all.iter().map(|candidates| position(candidates, time)).collect::<Option<Vec<_>>>());
+    for (number, candidates) in all.iter().enumerate() {
+        let later = &candidates.backups[chosen.as_ref().map_or(0, |chosen| chosen[number])..];
+        if let Some(damaged) = later.iter().rfind(|backup| backup.is_damaged) {
+            let text = format!("the backup of {} is damaged: choose an earlier one with --at", time_of(damaged).rfc3339());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+    }
+    let apart =
+        || missing(format!("no backups of {} were made together: restore each volume on its own", volumes.join(" and ")));
+    Ok(chosen.ok_or_else(apart)?.into_iter().zip(&all).map(|(at, candidates)| candidates.backups[at].clone()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::origin_text;
+    use super::*;
+
+    fn backup(time: i64, origin: u128, group: &[&str]) -> Backup {
+        let json = serde_json::json!({
+            "Time": time, "Origin": origin_text(OriginId(origin)), "Group": group, "Checked": time, "Host": "node1", "Size": time,
+        });
+        serde_json::from_value(json).expect("a backup")
+    }
+
+    fn of<'a>(volume: &'a str, backups: &[Backup]) -> Candidates<'a> {
+        Candidates { volume, backups: backups.to_vec(), origin: None, preferred: None }
+    }
+
+    fn times(all: Vec<Candidates<'_>>, until: Option<i64>) -> Result<Vec<i64>, String> {
+        let chosen = choose(all, until.map(|seconds| Time(seconds * 1_000_000_000))).map_err(|e| e.to_string())?;
+        Ok(chosen.iter().map(|backup| backup.time).collect())
+    }
+
+    #[test]
+    fn newest_backup_of_another_origin_is_not_restored_silently() {
+        let backups = [backup(1, 7, &[]), backup(2, 7, &[]), backup(3, 8, &[])];
+        let one = |origin: Option<u128>, preferred: Option<u128>, until| {
+            times(
+                vec![Candidates { origin: origin.map(OriginId), preferred: preferred.map(OriginId), ..of("v", &backups) }],
+                until,
+            )
+        };
+        assert_eq!(one(None, Some(7), None), Ok(vec![2]));
+        assert_eq!(one(Some(7), Some(8), None), Ok(vec![2]));
+        assert_eq!(one(None, None, Some(3)), Ok(vec![3]));
+        assert_eq!(one(Some(7), None, Some(1)), Ok(vec![1]));
+        for preferred in [None, Some(9)] {
+            let error = one(None, preferred, None).expect_err("ambiguous");
+            let old = format!("{} (newest 1970-01-01T00:00:02Z, 2 bytes, from node1)", OriginId(7));
+            assert!(error.contains(&old) && error.contains("--origin") && error.contains("--at"), "{error}");
+        }
+        assert!(one(Some(9), None, None).is_err_and(|e| e.starts_with("there is no backup of v with origin")));
+        assert_eq!(times(vec![Candidates { preferred: Some(OriginId(9)), ..of("v", &backups[..2]) }], None), Ok(vec![2]));
+    }
+
+    #[test]
+    fn newer_backup_of_an_earlier_release_is_not_skipped_silently() {
+        let earlier: Backup = serde_json::from_str(r#"{"Time": 5}"#).expect("a backup");
+        let candidates = Candidates { preferred: Some(OriginId(7)), ..of("v", &[backup(1, 7, &[]), earlier]) };
+        assert!(times(vec![candidates], None).is_err_and(|e| e.contains("several origins")));
+    }
+
+    #[test]
+    fn volumes_get_the_newest_backups_that_were_made_together() {
+        let data = [backup(1, 7, &["log"]), backup(2, 7, &["log"]), backup(3, 7, &["log"]), backup(4, 7, &[])];
+        let mut log = vec![backup(1, 8, &["data"]), backup(2, 8, &["data"]), backup(4, 8, &[])];
+        assert_eq!(times(vec![of("data", &data), of("log", &log)], None), Ok(vec![2, 2]));
+        assert_eq!(times(vec![of("data", &data), of("log", &log)], Some(1)), Ok(vec![1, 1]));
+        assert!(times(vec![of("data", &data), of("log", &log[2..])], None).is_err_and(|e| e.contains("made together")));
+        log[2].is_damaged = true;
+        assert!(times(vec![of("data", &data), of("log", &log)], None).is_err_and(|e| e.contains("00:00:04Z is damaged")));
+        assert_eq!(times(vec![of("data", &data), of("log", &log)], Some(3)), Ok(vec![2, 2]));
+    }
+}
