@@ -204,8 +204,13 @@ mod tests {
 
     #[test]
     fn effects_are_grouped_by_kind() {
-        let effect =
-            |slot, from: Option<u128>, outcome| TaskForecast { service: ServiceId(1), slot, from: from.map(NodeId), outcome };
+        let effect = |slot, from: Option<u128>, outcome| TaskForecast {
+            service: ServiceId(1),
+            slot,
+            from: from.map(NodeId),
+            outcome,
+            move_to: None,
+        };
         let out = shown(&[
             effect(1, Some(1), ForecastOutcome::Runs(NodeId(2))),
             effect(2, None, ForecastOutcome::Runs(NodeId(2))),

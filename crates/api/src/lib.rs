@@ -90,6 +90,7 @@ mod standby_json;
 mod swarm;
 mod swarm_events;
 mod swarm_images;
+mod swarm_volumes;
 mod system;
 mod tasks;
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::body::JsonBody;
 use crate::cluster::unexpected;
 use crate::containers::no_content;
-use crate::error::Handled;
+use crate::error::{ApiError, Handled};
 use crate::query::QueryFields;
 use crate::schema::VOLUME_USE;
 use crate::volumes::{ListQuery, find, select};
@@ -112,7 +112,14 @@ pub(crate) async fn choose(State(app): State<ApiState>, Path(volume): Path<Strin
     let mut fields = body.fields(&VOLUME_USE)?;
     let node = nodes::own(&app, fields.get("Node")?).await;
     let accept_age = Some(Duration::from_nanos(fields.get("AcceptAge")?)).filter(|age| !age.is_zero());
-    match app.cluster.call(ControlRequest::UseVolume { volume, node, accept_age }).await? {
+    let empty: bool = fields.get("Empty")?;
+    if empty && accept_age.is_some() {
+        return Err(ApiError::new(
+            Code::InvalidArgument,
+            "the copy of a standby is not empty: use either --empty or --accept-age",
+        ));
+    }
+    match app.cluster.call(ControlRequest::UseVolume { volume, node, accept_age, empty }).await? {
         ControlResponse::Done => Ok(no_content()),
         other => Err(unexpected(&other)),
     }

@@ -15,7 +15,7 @@ use crate::{
     ApiState, admission, alerts, buildkit, builds, cluster, containers, disk_usage, entry, entry_logs, events, exec, failures,
     files, forecast, history, image_uploads, images, load, netreport, network_create, networks, node_volumes, nodes,
     page_access, page_logs, prune, reach, scale_json, service_load, service_logs, services, shell, skep, swarm, swarm_events,
-    swarm_images, system, tasks, timeline, url_check, usage, volume_backups, volume_moves, volumes, watch, why,
+    swarm_images, swarm_volumes, system, tasks, timeline, url_check, usage, volume_backups, volume_moves, volumes, watch, why,
 };
 
 pub(crate) fn router(app: ApiState) -> Router {
@@ -121,6 +121,7 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/volumes", get(node_volumes::list))
         .route("/skep/v1/kept-volumes", get(node_volumes::kept))
         .route("/skep/v1/kept-volumes/{name}/{id}", delete(node_volumes::remove_kept))
+        .route("/skep/v1/swarm-volumes", get(swarm_volumes::list))
         .route("/skep/v1/preview-volumes", delete(node_volumes::remove_preview))
         .route("/skep/v1/volumes/{name}/use", post(node_volumes::choose))
         .route("/skep/v1/volumes/{name}/move", get(volume_moves::get).post(volume_moves::begin).delete(volume_moves::cancel))

@@ -153,7 +153,7 @@ pub(crate) static SWARM_RENEW: Schema = plain("JoinToken RemoteAddr");
 /// `POST /skep/v1/join-tokens`.
 pub(crate) static JOIN_TOKEN: Schema = plain("Lifetime Role Uses");
 /// `POST /skep/v1/volumes/{name}/use`.
-pub(crate) static VOLUME_USE: Schema = plain("Node AcceptAge");
+pub(crate) static VOLUME_USE: Schema = plain("Node AcceptAge Empty");
 /// `POST /skep/v1/volumes/{name}/move`.
 pub(crate) static VOLUME_MOVE: Schema = plain("From Node Repin Replace");
 /// `POST /skep/v1/volumes/{name}/backup`, `POST /skep/v1/backups` and `POST /skep/v1/backups/restore`.

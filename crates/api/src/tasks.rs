@@ -77,6 +77,9 @@ pub(crate) fn shown(view: &TaskView, networks: &BTreeMap<NetworkId, Arc<Network>
     if let Some((node, since)) = t.left_files() {
         out["LeftVolumes"] = json!({"NodeID": node, "Since": since.rfc3339()});
     }
+    if t.volumes.is_some() && t.node.is_none() {
+        out["VolumeRemedies"] = t.remedies().iter().map(crate::swarm_volumes::remedy).collect();
+    }
     if !t.generic.is_empty() {
         out["GenericResources"] = spec_write::generic(&t.generic);
     }

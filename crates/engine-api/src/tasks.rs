@@ -14,6 +14,7 @@ use skep_types::host::{LogOptions, LogRecord, RegistryAuth};
 use skep_types::image::ImagePin;
 use skep_types::load::TaskLoad;
 use skep_types::object::NodeDescription;
+use skep_types::stamp::{NodeVolumes, VolumeClaim};
 use skep_types::wireguard::PublicKey;
 use skep_types::{NodeId, TaskId};
 use tokio::sync::{mpsc, watch};
@@ -48,6 +49,12 @@ pub trait TaskEngine: Send + Sync + 'static {
     async fn wireguard_key(&self) -> Result<PublicKey>;
     /// True if containers on this host can use IPv6.
     fn has_ipv6(&self) -> bool;
+    /// Returns the named volumes on the disks of this host. `None` if they cannot be read.
+    async fn volumes(&self) -> Option<NodeVolumes>;
+    /// Checks that a volume has the files that a task claims. Changes nothing.
+    fn admit_volume(&self, claim: &VolumeClaim) -> Result<()>;
+    /// Checks that a volume has the files that a task claims, and gives them the stamp of the claim.
+    fn claim_volume(&self, claim: &VolumeClaim) -> Result<()>;
 
     /// Returns all containers, newest first.
     fn containers(&self) -> Vec<ContainerInfo>;

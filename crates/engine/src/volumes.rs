@@ -8,6 +8,7 @@
 mod kept;
 mod previews;
 pub(crate) mod replaced;
+mod stamps;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use skep_types::container::VolumeInfo;
 use skep_types::spec::Labels;
 use skep_types::stamp::Stamp;
 use skep_types::volume::{self, Filesystem};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, watch};
 
 use crate::error::{EngineError, Result, conflict, internal, invalid, not_found};
 use crate::files::{read_json, write_json};
@@ -53,6 +54,9 @@ pub struct VolumeStore {
     /// Locks by volume name. A starting container holds the lock of each volume that must be mounted, so that the next
     /// container can reuse the mount.
     starting: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    /// Files that a user has removed or replaced.
+    discarded: Mutex<stamps::Discarded>,
+    changes: watch::Sender<()>,
 }
 
 /// Parameters for creating a volume.
@@ -129,7 +133,14 @@ impl VolumeStore {
                 volumes.insert(info.name.clone(), info);
             }
         }
-        Ok(Self { root, volumes: Mutex::new(volumes), plugin_mounts: Mutex::new(plugin_mounts), starting: Mutex::default() })
+        Ok(Self {
+            discarded: Mutex::new(stamps::read_discarded(&root)),
+            root,
+            volumes: Mutex::new(volumes),
+            plugin_mounts: Mutex::new(plugin_mounts),
+            starting: Mutex::default(),
+            changes: watch::Sender::new(()),
+        })
     }
 
     /// Creates a volume, or returns the existing one with the same name.
@@ -170,6 +181,7 @@ impl VolumeStore {
             .and_then(|()| write_json(&dir.join("volume.json"), &info, true))
             .map_err(|e| internal(&format!("create volume {name}"), e))?;
         volumes.insert(name, info.clone());
+        self.note_change(&info);
         Ok((info, true))
     }
 
@@ -258,8 +270,9 @@ impl VolumeStore {
             _ => Ok(()),
         };
         let aside = self.root.join(REMOVED).join(crate::random_hex::<16>()?);
+        self.discard_stamp(name, volumes.get(name))?;
         unless_missing(self.set_aside(name, &aside))?;
-        volumes.remove(name);
+        volumes.remove(name).inspect(|info| self.note_change(info));
         crate::lock(&self.plugin_mounts).remove(name);
         crate::lock(&self.starting).remove(name);
         drop(volumes);

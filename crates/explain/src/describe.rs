@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skep_plan::waits_for_volumes;
+use skep_plan::{MOVING, waits_for_volumes};
 use skep_units::InsertAll;
 use skep_units::date::Moment;
 
@@ -56,7 +56,8 @@ pub(crate) fn unavailable_nodes(nodes: &[Value]) -> Vec<String> {
 
 /// Returns the latest errors of tasks that have ended; identical errors are combined.
 fn latest_errors(tasks: &[Value], names: &Names) -> Vec<PastError> {
-    let mut ended: Vec<&Value> = tasks.iter().filter(|t| !is_active(t) && !text(t, "/Status/Err").is_empty()).collect();
+    let mut ended: Vec<&Value> =
+        tasks.iter().filter(|t| !is_active(t) && !["", MOVING].contains(&text(t, "/Status/Err"))).collect();
     ended.sort_by_key(|t| std::cmp::Reverse(text(t, "/Status/Timestamp")));
     let mut out: Vec<PastError> = Vec::new();
     for task in ended {
@@ -105,7 +106,10 @@ fn not_restarted(service: &Value, tasks: &[Value], nodes: &[Value], names: &Name
 fn missing(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Vec<String> {
     let reason = text(task, "/Status/Err");
     match waits_for_volumes(reason) {
-        true => vec![volumes::next_step(reason, names.service(text(task, "/ServiceID")))],
+        true => match task["VolumeRemedies"].as_array() {
+            Some(remedies) => remedies.iter().filter_map(|remedy| volumes::remedy(remedy, service, names)).collect(),
+            None => vec![volumes::next_step(reason, names.service(text(task, "/ServiceID")))],
+        },
         false => fit::shortcomings(task, service, swarm, names),
     }
 }
@@ -176,7 +180,7 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     if service["RebalancingSince"].is_string() {
         out.push("  Its tasks are being spread over the nodes again: one moves at a time, while all others run.".to_owned());
     }
-    out.extend(volumes::moving(service, names, now));
+    out.extend(volumes::moving(service, running > 0, names, now));
     out.extend(waiting_tasks(service, &active, swarm, names));
     out.extend(crate::standby::lines(service, &running_tasks, swarm.nodes, names, now));
     out.extend(volumes::other_files(&running_tasks, swarm.nodes, names, now));

@@ -11,6 +11,8 @@ use crate::{Names, is_active, name, text};
 
 /// Max tasks whose other files are named.
 const MAX_TASKS: usize = 5;
+/// An age that each copy of a standby is below: a year. `skep volume ls --swarm` shows the real one.
+const ANY_AGE: &str = "8760h";
 /// A day in nanoseconds.
 const DAY: Moment = 86_400_000_000_000;
 
@@ -37,8 +39,39 @@ pub(crate) fn next_step(reason: &str, service: &str) -> String {
     format!("    {effect}: skep service update --label-add skep.volume.wait={value} {service}")
 }
 
+/// Returns the line with a command that ends the wait of a task. `None` for a remedy of a later release.
+pub(crate) fn remedy(remedy: &Value, service: &Value, names: &Names) -> Option<String> {
+    let (volume, node) = (text(remedy, "/Volume"), names.node(text(remedy, "/NodeID")));
+    let flag = |field: &str, flag: &'static str| if remedy[field] == true { flag } else { "" };
+    let line = match text(remedy, "/Kind") {
+        // The move has a line of its own.
+        "follow" if !matches!(text(service, "/VolumeMove/Step"), "" | "done" | "cancelled") => return None,
+        "follow" => format!("The managers move {volume} to {node}, and the task starts there."),
+        "activate" => format!("To let {node} run it: skep node update --availability active {node}"),
+        "move" => {
+            let aside = flag("Replace", ", and put its own files aside for a day");
+            format!("To move the files to {node}{aside}: skep volume move{} {volume} {node}", flag("Replace", " --replace"))
+        }
+        "use-standby" => format!(
+            "To continue on {node} with the old copy of its standby, if the other node is off: skep volume use --accept-age \
+             {ANY_AGE} {volume} {node}"
+        ),
+        "restore" => format!("To continue on {node} with the last backup: skep volume restore --node {node} {volume}"),
+        "use" if remedy["Empty"] == true => {
+            format!("To start on {node} with empty volumes where it has none: skep volume use --empty {volume} {node}")
+        }
+        "use" => format!("To continue with the files that {node} has: skep volume use {volume} {node}"),
+        "remove-constraint" => {
+            let (service, constraint) = (text(remedy, "/Service"), text(remedy, "/Constraint").replace('\'', "'\\''"));
+            format!("To remove the constraint that is in the way: skep service update --constraint-rm '{constraint}' {service}")
+        }
+        _ => return None,
+    };
+    Some(format!("    {line}"))
+}
+
 /// Describes a move of a service's volumes that is in progress, or that was cancelled during the last day.
-pub(crate) fn moving(service: &Value, names: &Names, now: Moment) -> Option<String> {
+pub(crate) fn moving(service: &Value, runs: bool, names: &Names, now: Moment) -> Option<String> {
     let state = &service["VolumeMove"];
     let volumes: Vec<&str> = state["Volumes"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let (volumes, from, to) = (volumes.join(", "), names.node(text(state, "/From")), names.node(text(state, "/To")));
@@ -50,7 +83,8 @@ pub(crate) fn moving(service: &Value, names: &Names, now: Moment) -> Option<Stri
             let is_recent = skep_units::date::parse(since).is_some_and(|since| now - since < DAY);
             return is_recent.then(|| format!("  {volumes} did not move to {to} at {}: {error}", clock(since, now)));
         }
-        "copying" | "preparing" => "its task keeps running",
+        "copying" | "preparing" if runs => "its task keeps running",
+        "copying" | "preparing" => "its files are being copied",
         "stopping" | "last-pass" => "its task is stopped for the last changes",
         _ => "its task starts there",
     };
@@ -163,7 +197,7 @@ mod tests {
         let names = Names::new([], &nodes);
         let line = |step: &str, hours: i128| {
             let state = json!({"Volumes": ["pg"], "From": "n1", "To": "n2", "Step": step, "Since": "2020-01-01T14:04:00Z", "Error": "full"});
-            moving(&json!({"VolumeMove": state}), &names, 1_577_887_440_000_000_000 + hours * 3_600_000_000_000)
+            moving(&json!({"VolumeMove": state}), true, &names, 1_577_887_440_000_000_000 + hours * 3_600_000_000_000)
         };
         assert_eq!(line("cancelled", 0).as_deref(), Some("  pg did not move to node2 at 14:04 UTC: full"));
         assert_eq!((line("cancelled", 24), line("done", 0)), (None, None));

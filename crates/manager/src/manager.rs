@@ -228,6 +228,7 @@ impl Manager {
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),
+            lost_volumes: Vec::new(),
             tls: TlsInfo::default(),
         };
         // The first ingress network always supports IPv4 and IPv6, because there is no way to configure it at this

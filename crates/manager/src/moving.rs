@@ -7,16 +7,18 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use skep_plan::moving::{Reports, Verdict, change, judge, source_order, target_order};
+use skep_plan::moving::{Reports, Verdict, change, judge, source_order, target_order, wanted};
+use skep_plan::volume::{User, tied};
 use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeOrder, VolumeReport};
-use skep_types::object::{Service, SlotKey, Task, TaskState};
+use skep_types::object::{Service, Task, TaskState};
 use skep_types::options::VOLUME_BEFORE;
 use skep_types::{MoveId, NodeId, ServiceId};
 use skep_wire::WireError;
 use tokio::sync::Notify;
 
+use crate::control::follow_constraints;
 use crate::error::WriteError;
 use crate::links::VolumeClient;
 use crate::shared::Shared;
@@ -33,6 +35,8 @@ const INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::fr
 const RETRY: Duration = Duration::from_secs(2);
 /// Interval for nodes that have not confirmed the end of a move. They may be down for hours.
 const CONFIRMATION: Duration = Duration::from_secs(5);
+/// Interval at which the leader looks for volumes that must follow constraints.
+const WANTED: Duration = Duration::from_secs(2);
 /// Time for the command of a service.
 const COMMAND: Duration = Duration::from_secs(60);
 /// Max size of the command's output, which is not used.
@@ -65,6 +69,23 @@ impl Moves {
 
 /// Carries out all moves while this manager is the leader.
 pub(crate) async fn run(shared: &Arc<Shared>) {
+    tokio::join!(follow_all(shared), begin_wanted(shared));
+}
+
+/// Begins the moves of volumes whose holders the constraints of their users exclude.
+async fn begin_wanted(shared: &Shared) {
+    loop {
+        for (volume, node) in wanted(&shared.store()) {
+            // It may be tied to the previous one.
+            if wanted(&shared.store()).contains_key(&volume) {
+                follow_constraints(shared, &volume, node).await;
+            }
+        }
+        tokio::time::sleep_until(shared.next_turn(WANTED)).await;
+    }
+}
+
+async fn follow_all(shared: &Arc<Shared>) {
     let (mut running, mut known) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         for service in shared.store().moving() {
@@ -227,15 +248,19 @@ async fn ask(
     }
 }
 
-/// Runs the command of a service in its container, for example to let a database write its memory to disk.
-async fn prepare(shared: &Arc<Shared>, service: &Service, state: &VolumeMove) -> Result<(), String> {
-    let Some(command) = service.spec.labels.get(VOLUME_BEFORE) else { return Ok(()) };
+/// Runs the commands of the services that use the volumes, for example to let a database write its memory to disk. A task that does not
+/// run has nothing to write.
+async fn prepare(shared: &Arc<Shared>, service: &Arc<Service>, state: &VolumeMove) -> Result<(), String> {
     let store = shared.store();
-    let runs = |task: &&Arc<Task>| task.is_desired() && task.status.state == TaskState::Running;
-    let task = store.tasks_of_slot(service.id, SlotKey::number(state.slot)).find(runs).ok_or("its task does not run")?;
-    let run = task_command::run(shared, task.id, command, OUTPUT);
-    match tokio::time::timeout(COMMAND, run).await {
-        Ok(result) => result.map(drop),
-        Err(_) => Err(format!("it took longer than {} s", COMMAND.as_secs())),
+    let others = tied(&store, state.volumes.iter().cloned()).users.into_iter().filter(|user| user.service.id != service.id);
+    for user in std::iter::once(User { service: Arc::clone(service), slot: state.slot }).chain(others) {
+        let Some(command) = user.service.spec.labels.get(VOLUME_BEFORE) else { continue };
+        let runs = |task: &&Arc<Task>| task.status.state == TaskState::Running && task.node == Some(state.from);
+        let Some(task) = user.tasks(&store).find(runs) else { continue };
+        match tokio::time::timeout(COMMAND, task_command::run(shared, task.id, command, OUTPUT)).await {
+            Ok(result) => drop(result?),
+            Err(_) => return Err(format!("it took longer than {} s", COMMAND.as_secs())),
+        }
     }
+    Ok(())
 }

@@ -207,6 +207,7 @@ pub(crate) mod tests {
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),
+            lost_volumes: Vec::new(),
             tls: TlsInfo::default(),
         }
     }
@@ -229,6 +230,7 @@ pub(crate) mod tests {
             state_since: Time::default(),
             busy: false,
             replace_at: None,
+            volumes: Default::default(),
         }
     }
 

@@ -343,6 +343,7 @@ mod tests {
             state_since: Time::default(),
             busy: true,
             replace_at: Some(Time(7)),
+            volumes: Default::default(),
         };
         let update = UpdateConfig { max_failure_ratio: 0.25, ..UpdateConfig::default() };
         let spec = ServiceSpec {

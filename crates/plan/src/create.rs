@@ -61,8 +61,8 @@ pub(crate) fn create(
     task.desired = desired;
     task.not_before = not_before;
     if !task.pinned {
-        task.home = volume::home(draft, service, task.slot_key()).map(Box::new);
-        if volume::is_in_use(&draft.tables, &task) || moving::holds(service, task.slot_key()) {
+        task.home = volume::home(draft, service, &task).map(Box::new);
+        if volume::is_in_use(&draft.tables, &task) || moving::holds(&draft.tables, &task) {
             // `restart::release` lets the task start when the previous one has stopped.
             task.desired = desired.min(TaskState::Ready);
         }

@@ -1,12 +1,13 @@
 //! Tracks which objects need planning. Events only mark objects; the planner reads their state from the tables.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use skep_state::{Change, Store};
 use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
 use skep_types::{NodeId, ServiceId};
 
-use crate::Due;
+use crate::{Due, volume};
 
 /// The set of objects that need planning.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -94,23 +95,42 @@ impl Dirty {
     /// Marks the objects that a change of the tables can affect.
     pub fn note(&mut self, change: &Change) {
         match change {
-            Change::Cluster { .. } | Change::File { .. } | Change::Site { .. } => {}
+            Change::File { .. } | Change::Site { .. } => {}
+            Change::Cluster { old, new } => {
+                self.capacity_freed |= old.as_ref().is_some_and(|old| old.lost_volumes != new.lost_volumes);
+            }
             // All nodes need an address on a new ingress network.
             Change::Network { new, .. } => self.all |= new.as_ref().is_some_and(|n| n.spec.ingress),
             Change::Node { id, old, new } => {
-                if old.as_deref().map(node_inputs) != new.as_deref().map(node_inputs) {
+                let has_other_volumes = old.as_deref().zip(new.as_deref()).is_some_and(|(old, new)| {
+                    (&old.volumes, &old.description.volumes) != (&new.volumes, &new.description.volumes)
+                });
+                if has_other_volumes || old.as_deref().map(node_inputs) != new.as_deref().map(node_inputs) {
                     self.nodes.insert(*id);
                 }
             }
             Change::Service { id, old, new } => {
                 if old.as_deref().map(service_inputs) != new.as_deref().map(service_inputs) {
                     self.services.insert(*id);
+                    // Tasks of other services may wait for the same volumes.
+                    self.capacity_freed |= old.iter().chain(new).any(|service| volume::has_volumes(service));
+                }
+                // The other users of the volumes stop and start with each step of a move.
+                let step = |service: &Option<Arc<Service>>| {
+                    service.as_ref()?.volume_move.as_ref().map(|state| (state.step, state.from, state.to))
+                };
+                if step(old) != step(new) {
+                    self.nodes.extend([step(old), step(new)].into_iter().flatten().flat_map(|(_, from, to)| [from, to]));
                 }
             }
             Change::Task { old, new, .. } => {
                 if needs_planning(old.as_deref(), new.as_deref()) {
                     self.slots.extend(old.iter().chain(new).map(|t| (t.service, t.slot_key())));
                 }
+                // The task of a service that was created again may wait for this one.
+                let has_freed =
+                    |t: &&Task| !t.claims().is_empty() && t.desired == TaskState::Remove && t.status.state.is_terminal();
+                self.nodes.extend(new.as_deref().filter(has_freed).and_then(|t| t.node));
                 let holds = |t: &Task| (!t.status.state.is_terminal(), t.is_desired());
                 // A task that ended or must stop frees resources and addresses.
                 self.capacity_freed |= old.as_deref().is_some_and(|o| new.as_deref().is_none_or(|n| holds(n) < holds(o)));
@@ -165,7 +185,8 @@ fn service_inputs(service: &Service) -> impl PartialEq {
         service.revision,
         service.iteration(),
         service.rebalance,
-        service.volume_move.as_ref().map(|volumes| volumes.step),
+        service.volume_move.as_ref().map(|volumes| (volumes.id, volumes.step)),
+        service.standbys.iter().map(|standby| (standby.id, standby.step, standby.error.is_some())).collect::<Vec<_>>(),
         service.update_status.as_ref().map(|u| (u.state, u.started_at)),
     )
 }

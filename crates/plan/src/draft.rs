@@ -191,13 +191,9 @@ impl<'a> Draft<'a> {
                     ObjectKey::Service(id) => {
                         services.extend(self.tables.service(*id).map(|s| Op::PutService(Box::new((**s).clone()))));
                     }
-                    // Planning never writes the cluster, networks, secrets or configs. Revisions are collected
-                    // separately.
-                    ObjectKey::Cluster
-                    | ObjectKey::Network(_)
-                    | ObjectKey::Revision(..)
-                    | ObjectKey::Task(_)
-                    | ObjectKey::File(_) => {}
+                    ObjectKey::Cluster => rest.extend(self.tables.cluster().map(|c| Op::PutCluster(Box::new((**c).clone())))),
+                    // Planning never writes networks, secrets or configs. Revisions are collected separately.
+                    ObjectKey::Network(_) | ObjectKey::Revision(..) | ObjectKey::Task(_) | ObjectKey::File(_) => {}
                 }
                 continue;
             };

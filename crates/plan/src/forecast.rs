@@ -12,6 +12,7 @@ use skep_types::control::StatusReport;
 use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::load::LoadReadings;
 use skep_types::object::{NodeState, SlotKey, Task, TaskState, TaskStatus};
+use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
 use crate::{Dirty, Due, plan, schedule};
@@ -102,6 +103,7 @@ struct SlotTask {
     revision: u64,
     /// The reason why the task waits.
     waits: Option<String>,
+    move_to: Option<NodeId>,
 }
 
 /// The tasks that should be running.
@@ -119,6 +121,10 @@ impl Places {
                 node: task.node.filter(|_| is_placed),
                 revision: task.revision,
                 waits: (!is_placed).then(String::new),
+                move_to: task.remedies().iter().find_map(|remedy| match remedy {
+                    Remedy::Move { node, replace: false, .. } | Remedy::Follow { node, .. } => Some(*node),
+                    _ => None,
+                }),
             };
             let slot = (task.service, task.slot_key());
             // During an update that starts the new task first, a slot has two.
@@ -145,7 +151,7 @@ impl Places {
                 None => ForecastOutcome::Stops,
             };
             let last = new.or(old)?;
-            let task = TaskForecast { service: slot.0, slot: last.number, from, outcome };
+            let task = TaskForecast { service: slot.0, slot: last.number, from, outcome, move_to: last.move_to };
             Some((*slot, SlotEffect { task, revision: last.revision }))
         };
         slots.into_iter().filter_map(effect).collect()

@@ -47,7 +47,7 @@ mod schedule;
 mod slot;
 pub mod standby;
 pub mod transfers;
-mod volume;
+pub mod volume;
 mod weight;
 
 use std::collections::BTreeSet;
@@ -60,7 +60,7 @@ use skep_types::{NodeId, ServiceId, Time};
 
 pub use dirty::Dirty;
 pub use forecast::{Baseline, forecast};
-pub use restart::should_restart;
+pub use restart::{MOVING, should_restart};
 pub use rolling_update::{endpoints_compatible, needs_no_update, next_revision};
 pub use schedule::{Needs, Occupants, by_reason, waits_for_volumes};
 
@@ -120,6 +120,7 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
     }
     allocate::ingress_addresses(&mut draft, &nodes);
     node_down::run(&mut draft, &nodes);
+    nodes.iter().for_each(|node| volume::follow_reports(&mut draft, *node));
     slots.retain(|(s, _)| !services.contains(s));
     // Give every service a share of the transaction, so that a large service does not delay the others.
     let by_slot: BTreeSet<ServiceId> = slots.iter().map(|(s, _)| *s).collect();
@@ -168,6 +169,7 @@ fn plan_service(draft: &mut Draft<'_>, id: ServiceId) {
     };
     let service = runs::start(draft, service);
     load::wake(draft, &service);
+    volume::adopt_stopped(draft, &service);
     match service.spec.mode {
         ServiceMode::Replicated { replicas } => replicated::run(draft, &service, replicas),
         ServiceMode::Global => global::run(draft, &service),
@@ -214,6 +216,8 @@ fn plan_slot(draft: &mut Draft<'_>, id: ServiceId, key: SlotKey) {
 
 /// Maintains one numbered slot: replaces dead tasks, releases replacements that are due, and deletes old task objects.
 fn maintain_slot(draft: &mut Draft<'_>, service: &Service, key: SlotKey, slot: &slot::Slot) {
+    let adopted = volume::adopt(draft, service, key).then(|| slot::read_slot(&draft.tables, service.id, key));
+    let slot = adopted.as_ref().unwrap_or(slot);
     if restart::is_settled(draft, service, slot) {
         return;
     }

@@ -1,4 +1,5 @@
-//! Moves the volumes of a task to another node, together with the task.
+//! Moves the volumes of a task to another node, together with the task and all others that are tied to it. The state of a move is stored
+//! with one of these services.
 //!
 //! ```text
 //! Copying ─► Preparing ─► Stopping ─► LastPass ─► Switched ─► Done
@@ -9,17 +10,21 @@
 //! turns the result into a transaction. Everything that a new leader needs is in the tables, and nodes can get each order several
 //! times.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::moving::{ImageOrder, MoveStep, OrderState, PassGoal, VolumeAction, VolumeMove, VolumeReport};
-use skep_types::object::{Node, NodeState, Service, SlotKey, Task, VolumeHome};
+use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::ServiceSpec;
+use skep_types::stamp::ClaimedFiles;
 use skep_types::volume::on_node;
-use skep_types::{NodeId, Time};
+use skep_types::volume_record::{self, Remedy, VolumeRecord, slot_name};
+use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
+use crate::volume::{self, Ties};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
 pub const MAX_LAST_PASS: Duration = Duration::from_secs(30);
@@ -64,8 +69,9 @@ pub fn source_order(store: &Store, state: &VolumeMove, reports: &Reports) -> Opt
         MoveStep::Preparing => reports.command.as_ref().and_then(|_| send(PassGoal::Command)),
         MoveStep::Stopping | MoveStep::Switched => None,
         MoveStep::LastPass => send(PassGoal::Last),
-        MoveStep::Done => Some(VolumeAction::Retire),
-        MoveStep::Cancelled => Some(VolumeAction::Release),
+        // The files may have returned while the source did not answer.
+        MoveStep::Done if state.volumes.iter().all(|name| !is_held(store, name, state.from)) => Some(VolumeAction::Retire),
+        MoveStep::Done | MoveStep::Cancelled => Some(VolumeAction::Release),
     }
 }
 
@@ -101,6 +107,79 @@ pub(crate) fn name(store: &Store, node: NodeId) -> String {
     store.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
 }
 
+fn is_held(store: &Store, volume: &str, node: NodeId) -> bool {
+    store.volume(volume).is_some_and(|record| record.holder == node)
+}
+
+/// Returns the volumes of a move that have records. Tasks with their own files under a shared name move without them.
+fn recorded(store: &Store, service: &Service, state: &VolumeMove) -> Ties {
+    let own = volume::names(store, service, state.slot);
+    volume::tied(store, state.volumes.iter().filter(|name| own.contains(*name) && store.volume(name).is_some()).cloned())
+}
+
+/// Returns the records that a move writes when it switches.
+fn switched(store: &Store, service: &Service, state: &VolumeMove, now: Time) -> Vec<VolumeRecord> {
+    let ties = recorded(store, service, state);
+    let records = state.volumes.iter().filter(|name| ties.volumes.contains(*name)).filter_map(|name| store.volume(name));
+    records
+        .filter(|record| record.holder == state.from)
+        .map(|record| installed(store, record, state.id, state.to, now))
+        .collect()
+}
+
+/// Returns the record of a volume after a move or a standby has put its files in place on another node.
+pub(crate) fn installed(store: &Store, record: &VolumeRecord, id: MoveId, node: NodeId, now: Time) -> VolumeRecord {
+    let reported = || Some(store.node(record.holder)?.volume(&record.claim.name)?.files?.stamp.origin);
+    let origin = record.claim.files.origin().or_else(reported).unwrap_or_default();
+    let knows_stamps = store.node(node).is_some_and(|node| node.description.form >= volume_record::FORMAT);
+    record.next(node, if knows_stamps { ClaimedFiles::Installed { id, origin } } else { ClaimedFiles::Any }, now)
+}
+
+/// Returns the moves whose step fits, with their services.
+fn moves(store: &Store, fits: fn(MoveStep) -> bool) -> impl Iterator<Item = (&Service, &VolumeMove)> {
+    store
+        .moving()
+        .filter_map(move |service| Some((&**service, service.volume_move.as_deref().filter(|state| fits(state.step))?)))
+}
+
+/// Returns the record that a volume gets if its users are held for a move.
+pub(crate) fn arriving(store: &Store, record: &VolumeRecord) -> Option<VolumeRecord> {
+    let name = &record.claim.name;
+    let moves =
+        moves(store, MoveStep::holds_task).filter(|(_, state)| state.from == record.holder && state.volumes.contains(name));
+    moves.flat_map(|(service, state)| switched(store, service, state, state.since)).find(|next| next.claim.name == *name)
+}
+
+/// Returns the move of a volume from or to its holder that has not switched yet, with the service that stores it.
+#[must_use]
+pub fn in_progress<'a>(store: &'a Store, volume: &str) -> Option<(&'a Service, &'a VolumeMove)> {
+    let is_it = |state: &VolumeMove| state.volumes.iter().any(|name| name == volume);
+    let is_from_holder = |state: &VolumeMove| store.volume(volume).is_none_or(|record| record.holder == state.from);
+    moves(store, |step| step < MoveStep::Switched).find(|(_, state)| is_it(state) && is_from_holder(state))
+}
+
+/// True if the managers have tried to move these volumes from their holder, and a user has not changed their service since. They try
+/// only once, because each attempt copies all files.
+pub(crate) fn has_failed(store: &Store, volumes: &BTreeSet<String>) -> bool {
+    volumes.iter().flat_map(|name| volume::users(store, name)).any(|user| {
+        let state = user.service.volume_move.as_deref().filter(|state| state.is_automatic && state.step == MoveStep::Cancelled);
+        let is_from_holder = |state: &&VolumeMove| state.volumes.iter().any(|name| is_held(store, name, state.from));
+        state.filter(is_from_holder).is_some_and(|state| user.tasks(store).any(|task| task.meta.created_at <= state.since))
+    })
+}
+
+/// Returns the moves that the managers must begin, because constraints exclude the holder: a volume, and the target.
+#[must_use]
+pub fn wanted(store: &Store) -> BTreeMap<String, NodeId> {
+    let has_volumes = |(id, _): &(ServiceId, u64)| store.service(*id).is_some_and(|service| volume::has_volumes(service));
+    let groups = store.unplaced_groups(None).into_iter().filter(has_volumes);
+    let follows = |task: &Arc<Task>| match task.remedies() {
+        [Remedy::Follow { volume, node }] if in_progress(store, volume).is_none() => Some((volume.clone(), *node)),
+        _ => None,
+    };
+    groups.flat_map(|(service, revision)| store.unplaced_of(service, revision)).filter_map(follows).collect()
+}
+
 /// Returns the task that should be running in a slot.
 #[must_use]
 pub fn desired_task<'a>(store: &'a Store, service: &Service, slot: u64) -> Option<&'a Arc<Task>> {
@@ -111,21 +190,30 @@ pub fn desired_task<'a>(store: &'a Store, service: &Service, slot: u64) -> Optio
 /// Returns the reason why a move cannot continue.
 fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<String> {
     let (from, to) = (name(store, state.from), name(store, state.to));
-    let container = &service.spec.task.container;
-    let is_used = |volume: &String| on_node(container).any(|name| name == volume);
-    if let Some(volume) = state.volumes.iter().find(|volume| !is_used(volume)) {
+    let ties = recorded(store, service, state);
+    let own = slot_volumes(service, state.slot);
+    if let Some(volume) = state.volumes.iter().find(|volume| !own.contains(*volume) && !ties.volumes.contains(*volume)) {
         return Some(format!("{} no longer uses the volume {volume}", service.spec.name));
+    }
+    if !ties.volumes.is_empty() && ties.held_by(store, state.from).is_empty() {
+        return Some(format!("the swarm no longer uses the files on {from}"));
     }
     let Some(target) = store.node(state.to).filter(|node| node.accepts_tasks()) else {
         return Some(format!("{to} no longer accepts tasks"));
     };
-    let constraints = &service.spec.task.placement.constraints;
-    let moved = store.node(state.from).filter(|_| state.repin).map(|source| repinned(constraints, source, target));
-    if !fits_all(moved.as_ref().unwrap_or(constraints), target) {
-        return Some(format!("the constraints of {} exclude {to}", service.spec.name));
+    for user in std::iter::once(service).chain(ties.users.iter().map(|user| &*user.service)) {
+        let constraints = &user.spec.task.placement.constraints;
+        let moved = store.node(state.from).filter(|_| state.repin).map(|source| repinned(constraints, source, target));
+        if !fits_all(moved.as_ref().unwrap_or(constraints), target) {
+            return Some(format!("the constraints of {} exclude {to}", user.spec.name));
+        }
     }
     if store.node(state.from).is_none_or(|node: &Arc<Node>| node.state == NodeState::Down) {
         return Some(format!("{from} is down"));
+    }
+    if !ties.volumes.is_empty() {
+        // The record keeps the files in place, with or without a task.
+        return None;
     }
     let Some(task) = desired_task(store, service, state.slot) else {
         return Some(format!("{}.{} was removed", service.spec.name, state.slot));
@@ -134,10 +222,26 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     (!state.step.holds_task() && place != Some(state.from)).then(|| format!("{} no longer runs on {from}", task.name()))
 }
 
-/// True if no task of the slot runs on the source any more.
+/// Returns the names of all volumes that a slot has on its node, with or without a record.
+#[must_use]
+pub fn slot_volumes(service: &Service, slot: u64) -> BTreeSet<String> {
+    let (spec, id) = (&service.spec, service.id.to_string());
+    on_node(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, "")).collect()
+}
+
+/// True if no task uses the files of the source any more.
 fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
-    let mut tasks = store.tasks_of_slot(service.id, SlotKey::number(state.slot));
-    tasks.all(|task| task.node != Some(state.from) || task.status.state.is_terminal())
+    let uses = |task: &Task| {
+        (task.service, task.slot) == (service.id, state.slot) || task.claims().iter().any(|c| state.volumes.contains(&c.name))
+    };
+    !store.tasks_of_node(state.from).any(|task| uses(task) && !task.status.state.is_terminal())
+}
+
+/// Returns the task of a move's slot that is prepared on the target during the last pass. A task that waited before the move is only
+/// assigned after it, and a service that is stopped has none.
+fn next_task<'a>(store: &'a Store, service: &Service, state: &VolumeMove) -> Option<&'a Arc<Task>> {
+    let is_held = |task: &&Arc<Task>| task.desired == TaskState::Ready || task.node.is_some();
+    desired_task(store, service, state.slot).filter(|task| is_held(task) && task.status.state != TaskState::Complete)
 }
 
 /// Decides how a move continues.
@@ -153,7 +257,8 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
         MoveStep::Switched => {
             // Until then, an operator can return to the files of the source.
             let runs = |task: &Arc<Task>| task.node == Some(state.to) && task.running_since.is_some();
-            let has_run = desired_task(store, service, state.slot).is_some_and(runs);
+            let next = desired_task(store, service, state.slot).filter(|_| !service.spec.mode.is_job());
+            let has_run = next.is_none_or(runs);
             return if has_run { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
         }
         _ => {}
@@ -177,8 +282,8 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
         },
         MoveStep::Stopping if has_stopped(store, service, state) => Verdict::Enter(MoveStep::LastPass),
         MoveStep::LastPass => {
-            let next = desired_task(store, service, state.slot);
-            let is_there = next.is_some_and(|task| task.node == Some(state.to) && !task.status.state.is_terminal());
+            let next = next_task(store, service, state);
+            let is_there = next.is_none_or(|task| task.node == Some(state.to) && !task.status.state.is_terminal());
             match (both, is_there) {
                 (true, true) => Verdict::Enter(MoveStep::Switched),
                 _ if age <= MAX_LAST_PASS => Verdict::Wait,
@@ -256,32 +361,53 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
     let returns_to_volumes = service.returns_to_volumes || step == MoveStep::Stopping;
     let mut service = Service { volume_move: Some(Box::new(next)), returns_to_volumes, ..service.clone() };
     let mut ops = Vec::new();
-    if state.repin && step != state.step {
-        ops.extend(match step {
-            MoveStep::Stopping => repin(store, &mut service, state.from, state.to),
-            MoveStep::Cancelled if state.step.holds_task() => repin(store, &mut service, state.to, state.from),
-            _ => None,
-        });
+    let pins = match step {
+        _ if !state.repin || step == state.step => None,
+        MoveStep::Stopping => Some((state.from, state.to)),
+        MoveStep::Cancelled if state.step.holds_task() => Some((state.to, state.from)),
+        _ => None,
+    };
+    if let Some((from, to)) = pins {
+        for user in recorded(store, &service, state).users.iter().filter(|user| user.service.id != service.id) {
+            let mut other = Service::clone(&user.service);
+            ops.extend(repin(store, &mut other, from, to));
+            reads.push((ObjectKey::Service(other.id), other.meta.version));
+            ops.push(Op::PutService(Box::new(other)));
+        }
+        ops.extend(repin(store, &mut service, from, to));
     }
-    if let Some((task, home)) = desired_task(store, &service, state.slot).and_then(|task| Some((task, edit(task)?))) {
+    let mut records = VolumeChanges::new(store);
+    if step == MoveStep::Switched && step != state.step {
+        for record in switched(store, &service, state, now) {
+            records.put(record);
+        }
+    }
+    if let Some((task, home)) = next_task(store, &service, state).and_then(|task| Some((task, edit(task)?))) {
         reads.push((ObjectKey::Task(task.id), task.meta.version));
         ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
     }
     ops.push(Op::PutService(Box::new(service)));
-    Some(Transaction::new(now, reads, ops))
+    let mut transaction = Transaction::new(now, reads, ops);
+    records.add_to(&mut transaction);
+    Some(transaction)
 }
 
-/// The step of the move that concerns a slot.
-fn step_of(service: &Service, key: SlotKey) -> Option<MoveStep> {
-    service.volume_move.as_deref().filter(|state| SlotKey::number(state.slot) == key).map(|state| state.step)
+/// True if a task is part of a move whose step fits.
+fn concerns(store: &Store, task: &Task, fits: fn(MoveStep) -> bool) -> bool {
+    moves(store, fits).any(|(service, state)| {
+        let holder = if state.step == MoveStep::Switched { state.to } else { state.from };
+        let is_moved = |name: &String| state.volumes.contains(name) && is_held(store, name, holder);
+        (task.service, task.slot_key()) == (service.id, SlotKey::number(state.slot))
+            || (volume::names_of(store, task).iter().any(is_moved) && !recorded(store, service, state).volumes.is_empty())
+    })
 }
 
-/// True if no task of the slot may start, because its files are between two nodes.
-pub(crate) fn holds(service: &Service, key: SlotKey) -> bool {
-    step_of(service, key).is_some_and(MoveStep::holds_task)
+/// True if a task may not start, because its files are between two nodes.
+pub(crate) fn holds(store: &Store, task: &Task) -> bool {
+    concerns(store, task, MoveStep::holds_task)
 }
 
-/// True if the next task of the slot may run on the node with its files only.
-pub(crate) fn binds(service: &Service, key: SlotKey) -> bool {
-    step_of(service, key).is_some_and(|step| step.holds_task() || step == MoveStep::Switched)
+/// True if a task may run on the target of a move only.
+pub(crate) fn binds(store: &Store, task: &Task) -> bool {
+    concerns(store, task, |step| step.holds_task() || step == MoveStep::Switched)
 }

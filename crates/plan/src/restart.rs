@@ -21,6 +21,9 @@ const MIN_GROWING_DELAY: Duration = Duration::from_secs(1);
 /// Shown for a task that was stopped because its node no longer satisfies the constraints.
 pub(crate) const UNFIT: &str = "assigned node no longer meets constraints";
 
+/// Shown for a task that was stopped for the last pass of a move.
+pub const MOVING: &str = "its volumes move to another node";
+
 /// Whether the policy's condition allows an ended task to be replaced. Does not count attempts.
 #[must_use]
 pub fn should_restart(policy: &RestartPolicy, state: TaskState) -> bool {
@@ -63,13 +66,17 @@ struct Loss {
     at_once: bool,
 }
 
+/// True if an assigned task must continue with other files of its volumes.
+fn must_move(draft: &Draft<'_>, task: &Task) -> bool {
+    task.must_move() || (!task.status.state.is_terminal() && volume::is_displaced(&draft.tables, task))
+}
+
 /// Checks whether a task that should be running must be replaced.
 fn loss(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<Loss> {
     let given = if task.status.state >= TaskState::Assigned { task.node } else { None };
-    if given.is_some() && task.must_move() {
-        let is_moving = moving::holds(service, task.slot_key());
-        let reason =
-            if is_moving { "its volumes move to another node" } else { "an operator has chosen other files of its volume" };
+    if given.is_some() && must_move(draft, task) {
+        let is_moving = moving::holds(&draft.tables, task);
+        let reason = if is_moving { MOVING } else { "the swarm continues with other files of its volume" };
         return Some(Loss { reason: Some(reason), at_once: true });
     }
     if let Some(id) = given {
@@ -143,7 +150,7 @@ pub(crate) fn replace_dead(draft: &mut Draft<'_>, service: &Service, slot: &Slot
         let Some(Loss { reason, at_once }) = loss(draft, service, t) else { continue };
         let p = policy(draft, service, t);
         // A move is not a restart, so it does not count as an attempt.
-        let replace = allowed(&p, slot, t) || (t.must_move() && !t.status.state.is_terminal());
+        let replace = allowed(&p, slot, t) || (must_move(draft, t) && !t.status.state.is_terminal());
         if replace
             && !at_once
             && let Some(due) = held_until(draft, service, t)
@@ -179,7 +186,7 @@ pub(crate) fn release(draft: &mut Draft<'_>, service: &Service, key: SlotKey) {
             draft.wake_slot(due, service.id, key);
             continue;
         }
-        if moving::holds(service, key) {
+        if moving::holds(&draft.tables, t) {
             // The next step of the move wakes the planner.
             continue;
         }

@@ -4,8 +4,9 @@
 use skep_state::Op;
 use skep_types::backup::BackupSchedule;
 use skep_types::moving::VolumeMove;
-use skep_types::object::{Service, Task};
+use skep_types::object::{Node, Service, Task};
 use skep_types::spec::{Labels, PortConfig, ServiceSpec, TaskSpec};
+use skep_types::stamp::VolumeClaim;
 use skep_types::standby::Standby;
 
 /// The version of an object that the transaction depends on.
@@ -20,7 +21,8 @@ pub(crate) fn of(op: &Op) -> usize {
         Op::PutTask(t) => task(t),
         Op::PutService(s) => service(s),
         Op::PutRevision { spec, .. } => template(spec),
-        Op::PutNode(n) => 2 * OBJECT + labels(&n.spec.labels) + labels(&n.description.engine_labels) + 4096,
+        Op::PutNode(n) => 2 * OBJECT + labels(&n.spec.labels) + labels(&n.description.engine_labels) + volumes(n) + 4096,
+        Op::PutCluster(c) => 16 * OBJECT + c.lost_volumes.iter().map(|record| claim(&record.claim)).sum::<usize>(),
         _ => OBJECT,
     }
 }
@@ -37,10 +39,20 @@ fn ports(all: &[PortConfig]) -> usize {
     all.iter().map(|p| PART + p.name.len()).sum()
 }
 
+fn claim(c: &VolumeClaim) -> usize {
+    2 * PART + 2 * c.name.len()
+}
+
+fn volumes(n: &Node) -> usize {
+    let reported = n.description.volumes.iter().flat_map(|volumes| volumes.by_name.keys());
+    n.volumes.values().map(|record| claim(&record.claim)).chain(reported.map(|name| 2 * PART + name.len())).sum()
+}
+
 fn task(t: &Task) -> usize {
     let s = &t.status;
     let told = s.message.len() + s.err.as_ref().map_or(0, String::len) + t.given_up.as_ref().map_or(0, String::len);
     let (generic, home) = (t.generic.len() * PART, if t.home.is_some() { 2 * PART } else { 0 });
+    let home = home + t.claims().iter().map(claim).sum::<usize>() + t.remedies().len() * OBJECT;
     OBJECT + home + t.service_name.len() + told + ports(&s.ports) + ports(&t.host_ports) + t.networks.len() * PART + generic
 }
 

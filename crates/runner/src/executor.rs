@@ -18,8 +18,10 @@ use skep_types::file::StoredFile;
 use skep_types::health::HealthStatus;
 use skep_types::host::{LogOptions, LogRecord, RegistryAuth};
 use skep_types::load::TaskLoad;
+use skep_types::object::TaskState;
 use skep_types::object::{ContainerStatus, NodeDescription, OBJECT_FORMAT};
 use skep_types::spec::{ContainerSpec, GenericResource, MountKind, PortConfig, PublishMode};
+use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::{NetworkId, ServiceId, TaskId};
 use tokio::io::DuplexStream;
 use tokio::runtime::Handle;
@@ -310,6 +312,7 @@ impl Executor for TaskRunner {
             has_full_disk: self.has_full_disk().await,
             has_standbys: self.volumes.get().is_some_and(|volumes| volumes.has_standbys()),
             stop: None,
+            volumes: self.engine.volumes().await,
             entry_error: match self.entry.get() {
                 Some(entry) => entry.error().await,
                 None => String::new(),
@@ -362,6 +365,13 @@ impl Executor for TaskRunner {
         }
         self.fetch(assignment).await?;
         self.await_networks(assignment).await?;
+        // Creating the container would create missing volumes. Only the files of a move arrive after that, while the task is held.
+        let arrives = |claim: &&VolumeClaim| {
+            assignment.task.desired == TaskState::Ready && matches!(claim.files, ClaimedFiles::Installed { .. })
+        };
+        for claim in assignment.task.claims().iter().filter(|claim| !arrives(claim)) {
+            self.engine.admit_volume(claim).map_err(failed)?;
+        }
         let container = expand::container(assignment, &self.engine.node()).map_err(permanent)?;
         let id = match self.create(assignment, &container).await {
             Ok(id) => id,
@@ -382,6 +392,9 @@ impl Executor for TaskRunner {
             ContainerState::Created if info.error.is_empty() => {}
             // The container has already run. `wait` returns its exit code.
             _ => return Ok(started(&info)),
+        }
+        for claim in assignment.task.claims() {
+            self.engine.claim_volume(claim).map_err(failed)?;
         }
         let contents = expand::contents(assignment, &info.config.env, files, &self.engine.node()).map_err(permanent)?;
         match self.starts.turn().await.run(self.engine.start(&info.id, &contents)).await {

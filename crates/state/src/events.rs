@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use skep_types::Time;
 use skep_types::container::Event;
 use skep_types::file::StoredFile;
-use skep_types::object::{Meta, Node, Service};
+use skep_types::object::{Meta, Node, NodeDescription, Service};
 use skep_types::spec::ServiceMode;
 
 use crate::Change;
@@ -21,9 +21,9 @@ pub fn event_of(c: &Change, time: Time) -> Option<Event> {
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => None,
         Change::Node { id, old, new } => {
             if let (Some(old), Some(new)) = (old, new)
-                && old.attached != new.attached
+                && (old.attached != new.attached || has_other_volumes_only(old, new))
             {
-                // Only the containers attached on this node have changed, not the node itself.
+                // Only containers or volumes on this node have changed, not the node itself.
                 return None;
             }
             let name = |n: &Node| n.spec.name.clone().unwrap_or_else(|| n.description.hostname.clone());
@@ -56,6 +56,15 @@ pub fn event_of(c: &Change, time: Time) -> Option<Event> {
             Some(event(kind, id, (old.as_deref(), new.as_deref()), known, |_, _, _| {}, time))
         }
     }
+}
+
+/// True if the volumes of a node have changed, and nothing that clients see.
+fn has_other_volumes_only(old: &Node, new: &Node) -> bool {
+    let visible = |node: &Node| {
+        let description = NodeDescription { volumes: None, ..node.description.clone() };
+        Node { meta: Meta::default(), volumes: BTreeMap::new(), description, ..node.clone() }
+    };
+    (old.volumes != new.volumes || old.description.volumes != new.description.volumes) && visible(old) == visible(new)
 }
 
 /// Creates the event for a changed object. `differs` adds the attributes of an update.

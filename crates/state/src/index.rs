@@ -10,6 +10,7 @@ use skep_types::file::{FileKind, StoredFile};
 use skep_types::hosts::{self, HostPath};
 use skep_types::object::{Network, Node, Service, SlotKey, Task, TaskState};
 use skep_types::spec::{PortConfig, Protocol, PublishMode, TaskSpec};
+use skep_types::volume::on_node;
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time, options};
 
 use crate::Rejection;
@@ -58,6 +59,12 @@ pub(crate) struct Indexes {
     pub(crate) moving: OrdSet<ServiceId>,
     /// Services that have or need standbys.
     pub(crate) with_standbys: OrdSet<ServiceId>,
+    /// The nodes with records of volumes. While a transaction changes the holder, a name has two.
+    pub(crate) holders: OrdSet<(String, NodeId)>,
+    /// The nodes that report a name of a volume.
+    pub(crate) reported_volumes: OrdSet<(String, NodeId)>,
+    /// The services that mount a volume of a node. Names with placeholders are listed under the empty name.
+    pub(crate) mounts: OrdSet<(String, ServiceId)>,
     pub(crate) by_slot: KeyTable<(ServiceId, SlotKey, TaskId)>,
     /// Number of tasks of each revision.
     pub(crate) of_revision: OrdMap<(ServiceId, u64), u64>,
@@ -96,6 +103,17 @@ fn published(service: &Service) -> impl Iterator<Item = (Protocol, u16)> {
 /// The host names of a service.
 fn host_names(service: &Service) -> Vec<HostPath> {
     hosts::of(&service.spec).iter().flat_map(|options| options.names.iter().cloned()).collect()
+}
+
+/// The keys of a service in [`Indexes::mounts`].
+fn mounts(service: &Service) -> impl Iterator<Item = (String, ServiceId)> {
+    let key = |name: &str| if name.contains("{{") { String::new() } else { name.to_owned() };
+    on_node(&service.spec.task.container).map(move |name| (key(name), service.id))
+}
+
+/// The keys of a node in [`Indexes::reported_volumes`].
+fn reported_volumes(node: &Node) -> impl Iterator<Item = (String, NodeId)> {
+    node.description.volumes.iter().flat_map(|volumes| volumes.by_name.keys()).map(|name| (name.clone(), node.id))
 }
 
 fn is_assigned(task: &Task) -> bool {
@@ -200,6 +218,7 @@ impl Indexes {
         if skep_types::standby::is_requested(&service.spec.labels) || !service.standbys.is_empty() {
             self.with_standbys.insert(service.id);
         }
+        self.mounts.extend(mounts(service));
         for port in published(service) {
             self.ports.insert(port, service.id);
         }
@@ -218,6 +237,9 @@ impl Indexes {
         self.rebalanced.remove(&service.id);
         self.moving.remove(&service.id);
         self.with_standbys.remove(&service.id);
+        for key in mounts(service) {
+            self.mounts.remove(&key);
+        }
         for port in published(service) {
             self.ports.remove(&port);
         }
@@ -459,6 +481,8 @@ impl Indexes {
     }
 
     pub(crate) fn add_node(&mut self, node: &Node) {
+        self.holders.extend(node.volumes.keys().map(|name| (name.clone(), node.id)));
+        self.reported_volumes.extend(reported_volumes(node));
         for (network, addr) in self.addresses_of_node(node) {
             self.hold(network, addr, AddressOwner::Node(node.id));
         }
@@ -468,6 +492,12 @@ impl Indexes {
     }
 
     pub(crate) fn remove_node(&mut self, node: &Node) {
+        for name in node.volumes.keys() {
+            self.holders.remove(&(name.clone(), node.id));
+        }
+        for key in reported_volumes(node) {
+            self.reported_volumes.remove(&key);
+        }
         for (network, addr) in self.addresses_of_node(node) {
             self.release(network, addr);
         }

@@ -12,7 +12,6 @@ use skep_types::object::{Node, Task, TaskState};
 
 use crate::backup_events::backup_events;
 use crate::events::event_of;
-use crate::failover_events::failover_events;
 use crate::{Change, Store, Transaction};
 
 /// Max changes that are kept: several weeks of a busy swarm. An event takes about 250 bytes.
@@ -125,8 +124,9 @@ impl Store {
             self.timeline.add(Arc::new(RecordedEvent { index, number, failed, event }));
             number += 1;
         }
-        let of_volumes = |change| [backup_events(change, transaction.time), failover_events(change, transaction.time)].concat();
-        for (service, event) in changes.iter().flat_map(of_volumes) {
+        let of = |change| [backup_events(change, transaction.time), self.volume_events(change, transaction.time)].concat();
+        let of_volumes: Vec<_> = changes.iter().flat_map(of).collect();
+        for (service, event) in of_volumes {
             self.timeline.add(Arc::new(RecordedEvent { index, number, failed: Some(service), event }));
             number += 1;
         }

@@ -205,6 +205,9 @@ pub struct Alerts {
     /// Time at which the last message was delivered.
     #[serde(default)]
     pub delivered_at: Option<Time>,
+    /// Incidents up to this index of the log have been reported. `None` until the leader has looked for the first time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incidents_after: Option<u64>,
 }
 
 impl Alerts {

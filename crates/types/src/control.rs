@@ -201,6 +201,9 @@ pub enum ControlRequest {
         /// Use the copy of a standby on this node, if it is not older.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         accept_age: Option<std::time::Duration>,
+        /// Volumes that the node does not have start empty.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        empty: bool,
     },
     /// Move a volume with its task to another node, or get or cancel such a move.
     MoveVolume(MoveRequest),

@@ -94,4 +94,6 @@ pub struct TaskForecast {
     pub from: Option<NodeId>,
     /// Result of the change.
     pub outcome: ForecastOutcome,
+    /// For a task that waits for its volumes: a node to which they can move.
+    pub move_to: Option<NodeId>,
 }

@@ -64,6 +64,7 @@ pub mod tunnel;
 pub mod usage;
 pub mod volume;
 pub mod volume_call;
+pub mod volume_record;
 pub mod watch;
 pub mod wireguard;
 

@@ -98,6 +98,9 @@ pub struct VolumeMove {
     /// The constraints that bind the service to the source bind it to the target from [`MoveStep::Stopping`] on.
     #[serde(default)]
     pub repin: bool,
+    /// The managers have begun the move, because constraints exclude the source.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_automatic: bool,
 }
 
 /// An order of the managers for a node: part of a move, or a backup. Nodes can get the same order several times.

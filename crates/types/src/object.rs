@@ -12,7 +12,9 @@ use crate::attach::HeldAddresses;
 use crate::net::{Pairing, V6Range};
 use crate::page::PageAccess;
 use crate::spec::{Availability, ClusterSpec, GenericResource, NetworkSpec, NodeSpec, Role};
+use crate::stamp::{NodeVolume, NodeVolumes};
 use crate::token::LimitedToken;
+use crate::volume_record::VolumeRecord;
 use crate::wireguard::PublicKey;
 use crate::{ClusterId, IpNet, Ipv4Net, Ipv6Net, NetworkId, NodeId, Secret, Time};
 
@@ -89,6 +91,9 @@ pub struct Cluster {
     /// Constraints that select the nodes with an entry. Only these get the private keys of host names. Empty for all nodes.
     #[serde(default)]
     pub entry_nodes: Vec<String>,
+    /// Records of volumes whose holders were removed from the swarm, oldest first. The number of entries is limited.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_volumes: Vec<VolumeRecord>,
     /// Trusted root and issuer of certificates. Filled in for API responses, not stored.
     #[serde(default)]
     pub tls: TlsInfo,
@@ -194,6 +199,9 @@ pub struct NodeDescription {
     /// The node has a part in a standby, which may have ended while the node was away.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_standbys: bool,
+    /// The named volumes on the node's disks. `None` if the node, or the manager of its session, runs a release without stamps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<NodeVolumes>,
     /// The daemon has announced that it stops. The next one reports `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop: Option<DaemonStop>,
@@ -320,6 +328,9 @@ pub struct Node {
     /// if many nodes are lost together, or the daemon is expected to return.
     #[serde(default)]
     pub replace_at: Option<Time>,
+    /// The records of the volumes whose holder the node is, by name. At most [`crate::stamp::MAX_VOLUMES`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, VolumeRecord>,
 }
 
 impl Node {
@@ -343,7 +354,14 @@ impl Node {
             state_since: Time::default(),
             busy: false,
             replace_at: None,
+            volumes: BTreeMap::new(),
         }
+    }
+
+    /// Returns what the node has under the name of a volume. `None` if it has not reported that.
+    #[must_use]
+    pub fn volume(&self, name: &str) -> Option<NodeVolume> {
+        self.description.volumes.as_ref()?.get(name)
     }
 
     /// Returns true if new tasks may be scheduled on the node.

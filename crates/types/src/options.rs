@@ -116,8 +116,8 @@ pub fn volume_wait(service: &Labels) -> Option<Duration> {
     match service.get(VOLUME_WAIT).map(String::as_str) {
         Some("forever") => None,
         Some(text) => Some(skep_units::duration::parse_positive(text).unwrap_or(DEFAULT_VOLUME_WAIT)),
-        // A start with empty volumes would replace the copy on the standby, too.
-        None if standby::is_requested(service) => None,
+        // A standby or a backup shows that the files matter.
+        None if standby::is_requested(service) || service.contains_key(backup::BACKUP) => None,
         None => Some(DEFAULT_VOLUME_WAIT),
     }
 }

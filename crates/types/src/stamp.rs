@@ -1,8 +1,14 @@
 //! Stamps identify the files of a volume. A name does not: each node can have other files under it, or an empty directory.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{MoveId, OriginId};
+
+/// Max volumes that a node reports, and max records of one node. Both lists are written to the managers' log with each change of the
+/// node, and an entry takes about 150 bytes.
+pub const MAX_VOLUMES: usize = 1000;
 
 /// Identifies the files of a volume on a node. Volumes of earlier releases have the default value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,4 +44,128 @@ pub enum ClaimedFiles {
         /// The origin that they get.
         origin: OriginId,
     },
+}
+
+/// The files that a node has under the name of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct VolumeFiles {
+    /// Their stamp.
+    pub stamp: Stamp,
+    /// The move, standby or restore that has put them in place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub installed: Option<MoveId>,
+}
+
+/// What a node knows about the name of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct NodeVolume {
+    /// The present files. `None` if there is no such volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<VolumeFiles>,
+    /// The directory is empty. Only checked for files that no swarm has recorded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_empty: bool,
+    /// The options of the volume place its files outside of Skep's directory, so they cannot move.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_options: bool,
+    /// Earlier files that a user has removed, or replaced by a backup. This distinguishes them from files that were lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub discarded: Option<VolumeFiles>,
+}
+
+/// The named volumes on the disks of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct NodeVolumes {
+    /// The volumes by name, at most [`MAX_VOLUMES`].
+    pub by_name: BTreeMap<String, NodeVolume>,
+    /// The node has more volumes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_more: bool,
+}
+
+impl NodeVolumes {
+    /// Returns what the node has under a name. `None` if that is not known.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<NodeVolume> {
+        self.by_name.get(name).copied().or_else(|| (!self.has_more).then(NodeVolume::default))
+    }
+}
+
+/// The result of comparing a claim with the files of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    /// The node has the files, or may create them. Before the task starts, they get the generation of the claim, and this origin if
+    /// there is one.
+    Granted(Option<OriginId>),
+    /// A user has removed or replaced the files. The task starts with those that the node has now, as for [`ClaimedFiles::Any`].
+    Discarded,
+    /// The node has other files, or none.
+    Refused,
+}
+
+impl VolumeClaim {
+    /// Decides whether a task may start with the files of a node.
+    #[must_use]
+    pub fn admit(&self, volume: &NodeVolume) -> Admission {
+        let is_claimed = |files: VolumeFiles| match self.files {
+            ClaimedFiles::Any => true,
+            ClaimedFiles::Stamped(stamp) => {
+                stamp.origin == files.stamp.origin && (stamp.generation..=self.generation).contains(&files.stamp.generation)
+            }
+            ClaimedFiles::Installed { id, .. } => files.installed == Some(id),
+        };
+        match self.files {
+            ClaimedFiles::Any => Admission::Granted(None),
+            _ if volume.files.is_some_and(is_claimed) => Admission::Granted(self.files.origin()),
+            _ if volume.discarded.is_some_and(is_claimed) => Admission::Discarded,
+            _ => Admission::Refused,
+        }
+    }
+}
+
+impl ClaimedFiles {
+    /// Returns the origin of the files. `None` until their node has reported it.
+    #[must_use]
+    pub fn origin(self) -> Option<OriginId> {
+        match self {
+            Self::Any => None,
+            Self::Stamped(Stamp { origin, .. }) | Self::Installed { origin, .. } => Some(origin),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn files(origin: u128, generation: u64) -> Option<VolumeFiles> {
+        Some(VolumeFiles { stamp: Stamp { origin: OriginId(origin), generation }, installed: None })
+    }
+
+    fn admit(claimed: ClaimedFiles, files: Option<VolumeFiles>, discarded: Option<VolumeFiles>) -> Admission {
+        let claim = VolumeClaim { name: "pg".to_owned(), generation: 4, files: claimed };
+        claim.admit(&NodeVolume { files, discarded, ..NodeVolume::default() })
+    }
+
+    #[test]
+    fn only_the_claimed_files_are_admitted() {
+        let stamped = ClaimedFiles::Stamped(Stamp { origin: OriginId(7), generation: 3 });
+        for generation in [3, 4] {
+            assert_eq!(admit(stamped, files(7, generation), None), Admission::Granted(Some(OriginId(7))));
+        }
+        for other in [None, files(7, 2), files(7, 5), files(8, 3), files(0, 0)] {
+            assert_eq!(admit(stamped, other, None), Admission::Refused, "{other:?}");
+            assert_eq!(admit(stamped, other, files(7, 2)), Admission::Refused, "{other:?}");
+            assert_eq!(admit(stamped, other, files(7, 4)), Admission::Discarded, "{other:?}");
+            assert_eq!(admit(ClaimedFiles::Any, other, None), Admission::Granted(None));
+        }
+    }
+
+    #[test]
+    fn moved_files_are_admitted_whatever_stamp_their_directory_had() {
+        let moved = ClaimedFiles::Installed { id: MoveId(1), origin: OriginId(7) };
+        let by = |id| files(9, 1).map(|files| VolumeFiles { installed: Some(MoveId(id)), ..files });
+        assert_eq!(admit(moved, by(1), None), Admission::Granted(Some(OriginId(7))));
+        assert_eq!([by(2), files(7, 3)].map(|other| admit(moved, other, None)), [Admission::Refused; 2]);
+    }
 }

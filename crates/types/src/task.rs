@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::object::Meta;
 use crate::spec::{GenericResource, PortConfig};
+use crate::stamp::VolumeClaim;
+use crate::volume_record::{Remedy, TaskVolumes};
 use crate::{Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 /// State of a task, in order of its life cycle. The observed state never moves backwards. The desired state uses the
@@ -177,6 +179,9 @@ pub struct Task {
     /// Node with the files of the task's volumes. `None` if there are none yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<Box<VolumeHome>>,
+    /// The files that the task needs, or the remedies while it waits for them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<Box<TaskVolumes>>,
 }
 
 /// The node with the files of a task's volumes: an earlier task of the same slot ran there.
@@ -240,7 +245,20 @@ impl Task {
             crashes: 0,
             takes_over: false,
             home: None,
+            volumes: None,
         }
+    }
+
+    /// Returns the files that the node of the task must have.
+    #[must_use]
+    pub fn claims(&self) -> &[VolumeClaim] {
+        self.volumes.as_ref().map_or(&[], |volumes| &volumes.claims)
+    }
+
+    /// Returns what ends the wait of the task for its volumes, best first.
+    #[must_use]
+    pub fn remedies(&self) -> &[Remedy] {
+        self.volumes.as_ref().map_or(&[], |volumes| &volumes.remedies)
     }
 
     /// Returns the slot that the task occupies.

@@ -44,7 +44,9 @@ const RM: &str = "
     -f --force bool Force the removal of one or more volumes
     --kept string Delete the replaced files with this ID, or \"all\", instead of the volume";
 const NODE: &str = "--node string Use the volume on this node of the swarm";
-const USE: &str = "--accept-age string Use the copy of a standby if it is not older than this, such as 2h";
+const USE: &str = "
+    --accept-age string Use the copy of a standby if it is not older than this, such as 2h
+    --empty bool Start with empty volumes where the node has none";
 const MOVE: &str = "
     --cancel bool Cancel the move of the volume
     -d --detach bool Do not wait until the volume has moved

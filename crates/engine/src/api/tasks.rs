@@ -13,6 +13,7 @@ use skep_types::file::Bytes;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::load::TaskLoad;
 use skep_types::object::NodeDescription;
+use skep_types::stamp::{NodeVolumes, VolumeClaim};
 use skep_types::wireguard::PublicKey;
 use skep_types::{NodeId, TaskId};
 use tokio::sync::{mpsc, watch};
@@ -60,6 +61,19 @@ impl TaskEngine for LocalObjects {
 
     fn has_ipv6(&self) -> bool {
         self.0.net.has_ipv6()
+    }
+
+    async fn volumes(&self) -> Option<NodeVolumes> {
+        let volumes = std::sync::Arc::clone(&self.0.volumes);
+        tokio::task::spawn_blocking(move || volumes.report()).await.ok()
+    }
+
+    fn admit_volume(&self, claim: &VolumeClaim) -> Result<()> {
+        self.0.volumes.admit(claim).map(drop)
+    }
+
+    fn claim_volume(&self, claim: &VolumeClaim) -> Result<()> {
+        self.0.volumes.claim(claim)
     }
 
     fn containers(&self) -> Vec<ContainerInfo> {

@@ -162,7 +162,9 @@ impl Download {
     fn to_volumes(&self) -> io::Result<u64> {
         let id = MoveId(u128::from_ne_bytes(crate::random().map_err(io::Error::other)?));
         let backups = self.to_received(id)?;
-        let installed = install(&self.engine, id, &backups);
+        let replace = |backup: &StoredBackup| self.engine.volumes.install_restored(id, &backup.volume, backup.origin);
+        let is_unused = backups.iter().try_for_each(|backup| must_be_unused(&self.engine, &backup.volume));
+        let installed = is_unused.and_then(|()| backups.iter().try_for_each(replace));
         installed.and(self.engine.volumes.forget_received(id)).map_err(io::Error::other)?;
         Ok(backups.iter().map(|backup| backup.size).sum())
     }

@@ -124,8 +124,12 @@ impl VolumeStore {
 
     /// True if a move has brought the current files of a volume.
     pub(crate) fn has_installed(&self, id: MoveId, name: &str) -> bool {
-        let volume = self.root.join(name);
-        volume.join("_data").exists() && read_json::<MoveId>(&volume.join(MOVED)).is_ok_and(|last| last == id)
+        self.root.join(name).join("_data").exists() && self.installed_by(name) == Some(id)
+    }
+
+    /// Returns the latest move, standby or restore that has brought files of a volume.
+    pub(super) fn installed_by(&self, name: &str) -> Option<MoveId> {
+        read_json(&self.root.join(name).join(MOVED)).ok()
     }
 
     /// Returns the directory of replaced files.
@@ -162,7 +166,9 @@ impl VolumeStore {
         if !info.is_plain() {
             return Err(conflict(format!("this node has a volume {name} whose options place its files elsewhere: remove it")));
         }
-        self.swap_in(id, name, received).map_err(|e| internal(&format!("use the received files of volume {name}"), e))
+        self.swap_in(id, name, received).map_err(|e| internal(&format!("use the received files of volume {name}"), e))?;
+        self.note_change(&info);
+        Ok(())
     }
 
     fn swap_in(&self, id: MoveId, name: &str, received: &Path) -> io::Result<()> {
@@ -189,7 +195,9 @@ impl VolumeStore {
     /// # Errors
     /// When the disk reports an error.
     pub(crate) fn uninstall(&self, id: MoveId, name: &str) -> Result<()> {
-        self.swap_out(id, name).map_err(|e| internal(&format!("return to the previous files of volume {name}"), e))
+        self.swap_out(id, name).map_err(|e| internal(&format!("return to the previous files of volume {name}"), e))?;
+        self.changes.send_replace(());
+        Ok(())
     }
 
     fn swap_out(&self, id: MoveId, name: &str) -> io::Result<()> {
@@ -227,7 +235,7 @@ impl VolumeStore {
         let kept = self.kept(id, name);
         let moved = fs::create_dir_all(self.root.join(KEPT)).and_then(|()| fs::rename(self.root.join(name), kept));
         unless_missing(moved).map_err(|e| internal(&format!("put volume {name} aside"), e))?;
-        volumes.remove(name);
+        volumes.remove(name).inspect(|info| self.note_change(info));
         Ok(())
     }
 

@@ -25,6 +25,7 @@ pub use cluster::shown;
 pub(crate) use history::{remove as record_removal, require_histories};
 pub(crate) use hosts::{needs_dns_hook, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
+pub(crate) use moving::follow_constraints;
 pub(crate) use service::{DecisionError, add as add_service, replace_spec};
 pub(crate) use validate::require_managers;
 
@@ -112,8 +113,10 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             let tasks = shared.loads.readings().iter().map(|(task, load)| (task, *load)).collect();
             Ok(ControlResponse::Loads { now: shared.clock.now(), tasks })
         }
-        ControlRequest::UseVolume { volume, node, accept_age: None } => volume::choose(shared, &volume, &node).await,
-        ControlRequest::UseVolume { volume, node, accept_age: Some(age) } => {
+        ControlRequest::UseVolume { volume, node, accept_age: None, empty } => {
+            volume::choose(shared, &volume, &node, empty).await
+        }
+        ControlRequest::UseVolume { volume, node, accept_age: Some(age), .. } => {
             standby::take_over(shared, &volume, &node, age).await
         }
         ControlRequest::MoveVolume(request) => moving::answer(shared, request).await,
@@ -134,7 +137,7 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
             scale::require_support(store, spec)
         }
         ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
-        ControlRequest::UseVolume { .. } => volume::require_choice(store),
+        ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
         ControlRequest::MoveVolume(_) => moving::require_support(store),
         ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
         _ => Ok(()),

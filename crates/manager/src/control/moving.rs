@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_plan::constraint::{fits_all, repinned};
-use skep_plan::moving::{Verdict, change};
+use skep_plan::moving::{Verdict, change, in_progress, slot_volumes};
+use skep_plan::volume::{User, names, tied};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{
     FORMAT, FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport,
 };
-use skep_types::object::{Node, Service, Task, TaskState};
+use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::spec::MountKind;
 use skep_types::volume::on_node;
 use skep_types::{MoveId, NodeId, ServiceId, Time};
@@ -44,7 +45,7 @@ pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
 pub(super) async fn answer(shared: &Shared, request: MoveRequest) -> Result<ControlResponse, ControlError> {
     let volume = match request {
         MoveRequest::Begin { volume, node, from, replace, repin } => {
-            begin(shared, &volume, (&from, &node), Changes { replace, repin }).await?;
+            begin(shared, &volume, (&from, &node), Changes { replace, repin, is_automatic: false }).await?;
             volume
         }
         MoveRequest::Cancel { volume } => {
@@ -95,6 +96,43 @@ struct Changes {
     replace: bool,
     /// Change constraints that bind the service to the source.
     repin: bool,
+    /// No user has requested the move.
+    is_automatic: bool,
+}
+
+/// Begins the move of a volume whose holder the constraints of a user exclude. If that is impossible, the reason is stored like that of a
+/// cancelled move, so that `skep why` shows it.
+pub(crate) async fn follow_constraints(shared: &Shared, volume: &str, to: NodeId) {
+    // The planner has checked that the target has no files except an earlier copy.
+    let changes = Changes { replace: true, repin: false, is_automatic: true };
+    let Err(error) = begin(shared, volume, ("", &to.to_string()), changes).await else { return };
+    tracing::warn!(volume, error = error.message, "volumes: a volume cannot follow the constraints of its service");
+    if error.code == Code::Unavailable {
+        return;
+    }
+    let stored = shared.decide(|store| -> Result<_, DecisionError> {
+        let (found, now) = (find(store, volume, None, &*lookup::node(store, &to.to_string())?, false)?, shared.clock.now());
+        let state = VolumeMove {
+            step: MoveStep::Cancelled,
+            error: Some(error.message.clone()),
+            is_confirmed: true,
+            ..started(MoveId(shared.clock.new_id()), &found, to, (None, 0), changes, now)
+        };
+        Ok((with_move(&found.service, state, now), ()))
+    });
+    if let Err(error) = stored.await {
+        tracing::debug!(
+            volume,
+            error = ControlError::from(error).message,
+            "volumes: the reason for a refused move was not stored"
+        );
+    }
+}
+
+fn with_move(service: &Service, state: VolumeMove, now: Time) -> Transaction {
+    let reads = vec![(ObjectKey::Service(service.id), service.meta.version)];
+    let service = Service { volume_move: Some(Box::new(state)), ..service.clone() };
+    Transaction::new(now, reads, vec![Op::PutService(Box::new(service))])
 }
 
 async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes: Changes) -> Result<(), ControlError> {
@@ -103,6 +141,13 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     let source = if from.is_empty() { None } else { Some(lookup::node(&store, from)?.id) };
     let found = find(&store, volume, source, &target, changes.repin)?;
     let source = Arc::clone(store.node(found.from).ok_or_else(|| invalid("the node of the task was removed"))?);
+    if source.state != NodeState::Ready {
+        let (name, state) = (&source.description.hostname, source.state.as_str());
+        return Err(refused(format!(
+            "{name} has the files of {volume} and is {state}: skep why {} names the next step",
+            found.service.spec.name
+        )));
+    }
     for node in [&source, &target] {
         if node.description.form < FORMAT {
             let name = &node.description.hostname;
@@ -125,21 +170,18 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
             // The task may have changed meanwhile.
             let found = find(store, volume, Some(source.id), &target, changes.repin)?;
             let now = shared.clock.now();
-            let state = VolumeMove { repin: changes.repin, ..started(id, &found, target.id, (size, there.free), now) };
-            let reads = vec![(ObjectKey::Service(found.service.id), found.service.meta.version)];
-            let service = Service { volume_move: Some(Box::new(state)), ..(*found.service).clone() };
-            Ok((Transaction::new(now, reads, vec![Op::PutService(Box::new(service))]), ()))
+            Ok((with_move(&found.service, started(id, &found, target.id, (size, there.free), changes, now), now), ()))
         })
         .await?;
     shared.moves.wake();
     Ok(())
 }
 
-fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u64), now: Time) -> VolumeMove {
+fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u64), changes: Changes, now: Time) -> VolumeMove {
     VolumeMove {
         id,
         volumes: found.volumes.clone(),
-        slot: found.task.slot,
+        slot: found.slot,
         from: found.from,
         to,
         size,
@@ -150,7 +192,8 @@ fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u6
         error: None,
         has_switched: false,
         is_confirmed: false,
-        repin: false,
+        repin: changes.repin,
+        is_automatic: changes.is_automatic,
     }
 }
 
@@ -162,22 +205,59 @@ fn name(store: &Store, node: NodeId) -> String {
     store.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
 }
 
-/// A task whose volumes can move.
+/// Volumes that can move together.
 struct Found {
-    task: Arc<Task>,
+    /// The service that stores the move, and its slot.
     service: Arc<Service>,
+    slot: u64,
     from: NodeId,
-    /// All volumes of the task that are on its node.
     volumes: Vec<String>,
+    /// The containers of the tasks that use them, which the move stops.
+    containers: BTreeSet<String>,
 }
 
-/// Finds the running task that uses a volume, and checks that it can run on the target.
+/// Finds a volume with everything that is tied to it, and checks that all of its users can run on the target.
 fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin: bool) -> Result<Found, ControlError> {
+    let holder = store.volume(volume).map(|record| record.holder).filter(|holder| from.is_none_or(|from| from == *holder));
+    let ties = tied(store, [volume.to_owned()]);
+    let runs = |user: &User| user.tasks(store).any(|task| task.status.state == TaskState::Running);
+    let first = ties.users.iter().min_by_key(|user| (user.service.spec.mode.is_job(), !runs(user)));
+    let (first, from) = match first.cloned().zip(holder) {
+        Some(found) => found,
+        None => running(store, volume, from)?,
+    };
+    let ties = tied(store, names(store, &first.service, first.slot));
+    let mut volumes = ties.held_by(store, from);
+    if runs(&first) {
+        // A running task also has the volumes without a record on its node.
+        volumes.extend(slot_volumes(&first.service, first.slot));
+    }
+    let users = if ties.users.is_empty() { vec![first.clone()] } else { ties.users };
+    let host = &target.description.hostname;
+    if from == target.id {
+        return Err(refused(format!("{volume} is on {host} already")));
+    }
+    let own = first.service.volume_move.as_deref().filter(|state| state.step < MoveStep::Switched);
+    if let Some(state) = own.or_else(|| volumes.iter().find_map(|name| Some(in_progress(store, name)?.1))) {
+        let (to, volume) = (name(store, state.to), state.volumes.first().map_or(volume, String::as_str));
+        return Err(refused(format!("{volume} is moving to {to}: wait, or use skep volume move --cancel {volume}")));
+    }
+    if !target.accepts_tasks() {
+        return Err(refused(format!("{host} accepts no tasks: it must be ready and active")));
+    }
+    for user in &users {
+        check_constraints(store, &user.service, from, target, repin)?;
+    }
+    let tasks = users.iter().flat_map(|user| store.tasks_of_slot(user.service.id, SlotKey::number(user.slot)));
+    let containers = tasks.map(|task| task.container_name()).collect();
+    Ok(Found { service: first.service, slot: first.slot, from, volumes: volumes.into_iter().collect(), containers })
+}
+
+/// Finds the running task that has its own files under the name of a volume, and its node.
+fn running(store: &Store, volume: &str, from: Option<NodeId>) -> Result<(User, NodeId), ControlError> {
     let uses = |task: &&Arc<Task>| {
-        let spec = store.revision(task.service, task.revision);
-        task.is_desired()
-            && task.status.state == TaskState::Running
-            && spec.is_some_and(|spec| on_node(&spec.container).any(|name| name == volume))
+        let has_it = |service: &Arc<Service>| slot_volumes(service, task.slot).contains(volume);
+        task.is_desired() && task.status.state == TaskState::Running && store.service(task.service).is_some_and(has_it)
     };
     let all: Vec<&Arc<Task>> = store.tasks().filter(uses).collect();
     let nodes: BTreeSet<String> = all.iter().filter_map(|task| Some(name(store, task.node?))).collect();
@@ -190,13 +270,14 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
             return Err(invalid(format!("{volume} is on {}: choose one with --from", nodes.join(", "))));
         }
         _ => {
+            let names: Vec<String> = tasks.iter().map(|task| task.name()).collect();
             return Err(refused(format!(
-                "{} tasks on one node use the volume {volume}: it can move with a single task only",
-                tasks.len()
+                "{} tasks on one node use the volume {volume} ({}): scale their services to one task each, or to 0, then move it",
+                tasks.len(),
+                names.join(", ")
             )));
         }
     };
-    let host = &target.description.hostname;
     let (Some(service), Some(from)) = (store.service(task.service), task.node) else {
         return Err(refused(format!("the service of {} was removed", task.name())));
     };
@@ -207,18 +288,12 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     if service.spec.mode.is_job() {
         return Err(refused(format!("{service_name} is a job: move its volume when it has ended")));
     }
-    if from == target.id {
-        return Err(refused(format!("{volume} is on {host} already")));
-    }
-    if let Some(state) = service.volume_move.as_ref().filter(|state| !state.step.is_final()) {
-        let to = name(store, state.to);
-        return Err(refused(format!(
-            "the volumes of {service_name} are moving to {to}: wait, or use skep volume move --cancel {volume}"
-        )));
-    }
-    if !target.accepts_tasks() {
-        return Err(refused(format!("{host} accepts no tasks: it must be ready and active")));
-    }
+    Ok((User { service: Arc::clone(service), slot: task.slot }, from))
+}
+
+/// Checks that the constraints of a service permit the target of a move.
+fn check_constraints(store: &Store, service: &Service, from: NodeId, target: &Node, repin: bool) -> Result<(), ControlError> {
+    let (service_name, host) = (&service.spec.name, &target.description.hostname);
     let constraints = &service.spec.task.placement.constraints;
     let excludes = |constraint: &&String| !fits_all(std::slice::from_ref(*constraint), target);
     let moved = store.node(from).map(|source| repinned(constraints, source, target)).unwrap_or_default();
@@ -238,9 +313,7 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
              skep service update --constraint-rm '{constraint}' {service_name}"
         )));
     }
-    let spec = store.revision(task.service, task.revision);
-    let volumes: BTreeSet<String> = spec.iter().flat_map(|spec| on_node(&spec.container)).map(str::to_owned).collect();
-    Ok(Found { task: Arc::clone(task), service: Arc::clone(service), from, volumes: volumes.into_iter().collect() })
+    Ok(())
 }
 
 /// Returns the reason why no running task has a volume that can move.
@@ -258,6 +331,9 @@ fn unused(store: &Store, volume: &str, nodes: &BTreeSet<String>) -> ControlError
         Some(service) => refused(format!(
             "{volume} is on a server that all nodes reach: move the service instead, with a constraint of {}",
             service.spec.name
+        )),
+        None if store.volume(volume).is_some() => invalid(format!(
+            "no service with a single task for it uses the volume {volume}: deploy that service first, also with 0 replicas"
         )),
         None => invalid(format!("no running task of a service uses the volume {volume}")),
     }
@@ -286,7 +362,6 @@ fn check(
     let get = |report: &VolumeReport, name: &str| -> Option<FoundVolume> {
         report.volumes.iter().find(|volume| volume.name == name).cloned()
     };
-    let own = found.task.container_name();
     let mut sum = Some(0u64);
     for name in &found.volumes {
         let volume = get(here, name).ok_or_else(|| refused(format!("{from} has no volume {name}")))?;
@@ -294,7 +369,7 @@ fn check(
             let text = format!("the options of {name} place its files elsewhere on {from}: copy them, then use a constraint");
             return Err(refused(text));
         }
-        if let Some(user) = volume.users.iter().find(|user| **user != own) {
+        if let Some(user) = volume.users.iter().find(|user| !found.containers.contains(*user)) {
             return Err(refused(format!("the container {user} on {from} uses {name}, too: stop it first")));
         }
         sum = sum.zip(volume.size).map(|(sum, size)| sum.saturating_add(size));

@@ -83,6 +83,7 @@ fn removal(store: &Store, n: &Node, now: Time) -> Transaction {
         reads.push((ObjectKey::Cluster, c.meta.version));
         let mut c = (**c).clone();
         ca::blacklist(&mut c, n.id, now);
+        skep_state::keep_lost_volumes(&mut c, n);
         ops.push(Op::PutCluster(Box::new(c)));
     }
     Transaction::new(now, reads, ops)

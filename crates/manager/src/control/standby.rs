@@ -46,12 +46,12 @@ pub(super) async fn take_over(
         };
         let mut service = Service::clone(old);
         let standby = &mut service.standbys[index];
-        if primary_state(store, standby, now) == PrimaryState::Ready {
+        if matches!(primary_state(store, standby, now), PrimaryState::Ready | PrimaryState::Leaving) {
             return refuse(format!(
                 "the node with {volume} is ready: move it without loss with skep volume move {volume} {host}"
             ));
         }
-        if !desired_task(store, old, standby.slot).is_some_and(|task| could_run(store, task, &node)) {
+        if desired_task(store, old, standby.slot).is_none() || !could_run(store, old, &node) {
             return refuse(format!("{host} cannot run the task now: skep why {} names the reason", old.spec.name));
         }
         match shared.standbys.copy(standby) {

@@ -1,16 +1,20 @@
 //! Volumes of services: the label that lets tasks wait for them, and the choice between files on several nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skep_plan::constraint::fits_all;
+use skep_plan::moving::{in_progress, slot_volumes};
 use skep_plan::should_restart;
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_plan::volume::{Ties, User, is_disputed, is_missing, record_at, tied};
+use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::control::{Code, ControlError, ControlResponse};
-use skep_types::moving::MoveStep;
-use skep_types::object::{Node, Service, Task, VolumeHome};
+use skep_types::moving::{MoveStep, VolumeMove};
+use skep_types::object::{Node, NodeState, Service, Task, VolumeHome};
 use skep_types::options::{VOLUME_BEFORE, VOLUME_WAIT};
 use skep_types::spec::ServiceSpec;
-use skep_types::volume::on_node;
+use skep_types::stamp::MAX_VOLUMES;
+use skep_types::volume_record::{self, VolumeRecord};
 use skep_types::{NodeId, Time};
 
 use super::lookup;
@@ -31,47 +35,143 @@ pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), C
 }
 
 /// Checks that each manager can read the request.
-pub(super) fn require_choice(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "the choice of a volume's node")
+pub(super) fn require_choice(store: &Store, empty: bool) -> Result<(), ControlError> {
+    match empty {
+        true => require_managers(store, volume_record::FORMAT, "an empty start on request"),
+        false => require_managers(store, FORMAT, "the choice of a volume's node"),
+    }
 }
 
-/// Moves the task that uses a volume to another node with files of it.
-pub(super) async fn choose(shared: &Shared, volume: &str, node: &str) -> Result<ControlResponse, ControlError> {
+/// Lets the users of a volume continue with the files that a node has. With `empty`, it may lack them.
+pub(super) async fn choose(shared: &Shared, volume: &str, node: &str, empty: bool) -> Result<ControlResponse, ControlError> {
     shared
         .decide(|store| -> Result<_, DecisionError> {
-            let node = lookup::node(store, node)?;
-            let (task, service) = movable(store, volume, &node)?;
-            let now = shared.clock.now();
-            Ok((moved(&task, &service, node.id, now), ()))
+            let (node, now) = (lookup::node(store, node)?, shared.clock.now());
+            Ok((chosen(store, volume, &node, empty, now)?, ()))
         })
         .await?;
+    shared.moves.wake();
     Ok(ControlResponse::Done)
 }
 
-/// Returns the transaction after which the planner replaces the task on the other node.
-fn moved(task: &Task, service: &Service, node: NodeId, now: Time) -> Transaction {
-    let home = VolumeHome { node, since: now, left: None, is_chosen: true };
-    let task = Task { home: Some(Box::new(home)), ..task.clone() };
-    let mut service = Service { returns_to_volumes: true, ..service.clone() };
-    if let Some(state) = service.volume_move.as_mut().filter(|state| !state.step.is_final()) {
-        (state.step, state.since) = (MoveStep::Cancelled, now);
-        state.error = Some("a user returned to the files on the source".to_owned());
+/// Returns the transaction that makes a node the holder of a volume and of those that are tied to it.
+fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> Result<Transaction, ControlError> {
+    let ties = tied(store, [volume.to_owned()]);
+    let is_mounted = || store.tasks().any(|task| mounts(store, task, volume));
+    if ties.users.is_empty() && (is_mounted() || (store.volume(volume).is_none() && !has_files(node, volume))) {
+        let (task, service) = movable(store, volume, node)?;
+        return Ok(moved(&task, &service, node.id, now));
     }
+    let names = check_choice(store, &ties, volume, node, empty)?;
+    let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
+    let mut changes = VolumeChanges::new(store);
+    for name in names {
+        if !changes.put(record_at(store, name, node.id, now)) {
+            let host = &node.description.hostname;
+            return Err(refused(format!("{host} holds {MAX_VOLUMES} volumes: remove some, or choose another node")));
+        }
+    }
+    changes.add_to(&mut transaction);
+    let mut services = BTreeSet::new();
+    for user in &ties.users {
+        for task in user.tasks(store) {
+            transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
+            transaction.ops.push(Op::PutTask(Box::new(with_home(task, node.id, now))));
+        }
+        if services.insert(user.service.id) {
+            transaction.reads.push((ObjectKey::Service(user.service.id), user.service.meta.version));
+            transaction
+                .ops
+                .extend(without_move(&user.service, &ties.volumes, now).map(|service| Op::PutService(service.into())));
+        }
+    }
+    Ok(transaction)
+}
+
+fn refused(text: String) -> ControlError {
+    rpc(Code::FailedPrecondition, text)
+}
+
+/// True unless the node reports that it has no such volume.
+fn has_files(node: &Node, name: &str) -> bool {
+    node.volume(name).is_none_or(|volume| volume.files.is_some())
+}
+
+/// Checks that the users of some volumes can continue on a node. Returns the volumes whose records change.
+fn check_choice<'a>(
+    store: &Store,
+    ties: &'a Ties,
+    volume: &str,
+    node: &Node,
+    empty: bool,
+) -> Result<Vec<&'a String>, ControlError> {
+    let host = &node.description.hostname;
+    let is_intact = |record: &VolumeRecord| !is_missing(store, record) && !is_disputed(store, record);
+    let changes = |name: &&String| match store.volume(name) {
+        Some(record) => record.holder != node.id || !is_intact(record),
+        None => *name == volume || store.nodes_with_volume(name).any(|(_, reported)| reported.files.is_some()),
+    };
+    let names: Vec<&String> = ties.volumes.iter().filter(changes).collect();
+    if names.is_empty() {
+        return Err(refused(format!("the swarm already uses the files of {volume} on {host}")));
+    }
+    if let Some(name) = names.iter().find(|name| in_progress(store, name).is_some()) {
+        return Err(refused(format!(
+            "{name} is moving: wait until that has ended, or cancel it with skep volume move --cancel {name}"
+        )));
+    }
+    if let Some(name) = names.iter().find(|name| !empty && !has_files(node, name)) {
+        return Err(refused(format!("{host} has no volume {name}: add --empty to start with an empty one")));
+    }
+    if !ties.users.is_empty() && !node.accepts_tasks() {
+        return Err(refused(format!("{host} accepts no tasks: it must be ready and active")));
+    }
+    // If the present files are out of reach, one user that can continue is better than none.
+    let is_reachable = |record: &VolumeRecord| {
+        !is_missing(store, record) && store.node(record.holder).is_some_and(|holder| holder.state == NodeState::Ready)
+    };
+    let needs_all = ties.volumes.iter().filter_map(|name| store.volume(name)).all(is_reachable);
+    let excluded: Vec<&User> = ties.users.iter().filter(|user| user.excludes(node).is_some()).collect();
+    match excluded.first() {
+        Some(user) if needs_all || excluded.len() == ties.users.len() => {
+            Err(refused(format!("the constraints of {} exclude {host}: change them first", user.service.spec.name)))
+        }
+        _ => Ok(names),
+    }
+}
+
+fn with_home(task: &Task, node: NodeId, now: Time) -> Task {
+    Task { home: Some(Box::new(VolumeHome { node, since: now, left: None, is_chosen: true })), ..task.clone() }
+}
+
+/// Ends a move of these volumes that has switched, so that its source keeps its files. `None` if there is none.
+fn without_move(service: &Service, volumes: &BTreeSet<String>, now: Time) -> Option<Service> {
+    let mut service = Service { returns_to_volumes: true, ..service.clone() };
+    let concerns = |state: &VolumeMove| !state.step.is_final() && state.volumes.iter().any(|name| volumes.contains(name));
+    let state = service.volume_move.as_deref_mut().filter(|state| concerns(state))?;
+    (state.step, state.since) = (MoveStep::Cancelled, now);
+    state.error = Some("a user chose other files".to_owned());
+    Some(service)
+}
+
+/// Returns the transaction after which the planner replaces a task on another node. Its volumes have no records.
+fn moved(task: &Task, service: &Service, node: NodeId, now: Time) -> Transaction {
+    let next = without_move(service, &slot_volumes(service, task.slot), now);
+    let next = next.unwrap_or_else(|| Service { returns_to_volumes: true, ..service.clone() });
     let reads = vec![(ObjectKey::Task(task.id), task.meta.version), (ObjectKey::Service(service.id), service.meta.version)];
-    Transaction::new(now, reads, vec![Op::PutTask(Box::new(task)), Op::PutService(Box::new(service))])
+    Transaction::new(now, reads, vec![Op::PutTask(Box::new(with_home(task, node, now))), Op::PutService(Box::new(next))])
+}
+
+/// True if a task of a replicated service should be running with a volume.
+fn mounts(store: &Store, task: &Task, volume: &str) -> bool {
+    let has_it = |service: &Arc<Service>| slot_volumes(service, task.slot).contains(volume);
+    task.is_desired() && !task.pinned && !task.status.state.is_terminal() && store.service(task.service).is_some_and(has_it)
 }
 
 /// Finds the only task that uses the volume, and checks that it can run on the node.
 fn movable(store: &Store, volume: &str, node: &Node) -> Result<(Arc<Task>, Arc<Service>), ControlError> {
     let refuse = |text: String| Err(rpc(Code::FailedPrecondition, text));
-    let uses = |t: &&Arc<Task>| {
-        let spec = store.revision(t.service, t.revision);
-        t.is_desired()
-            && !t.pinned
-            && !t.status.state.is_terminal()
-            && spec.is_some_and(|spec| on_node(&spec.container).any(|name| name == volume))
-    };
-    let tasks: Vec<&Arc<Task>> = store.tasks().filter(uses).collect();
+    let tasks: Vec<&Arc<Task>> = store.tasks().filter(|task| mounts(store, task, volume)).collect();
     let [task] = tasks[..] else {
         let text = match tasks.len() {
             0 => format!("no task of a replicated service uses the volume {volume} at present"),
@@ -108,7 +208,7 @@ fn movable(store: &Store, volume: &str, node: &Node) -> Result<(Arc<Task>, Arc<S
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use skep_types::object::{NodeState, TaskState};
+    use skep_types::object::TaskState;
     use skep_types::spec::{Availability, Mount, Role, TaskSpec};
     use skep_types::{ServiceId, TaskId};
 

@@ -170,6 +170,7 @@ fn target_of_a_volume_may_read_the_image_of_its_task() {
             has_switched: false,
             is_confirmed: false,
             repin: false,
+            is_automatic: false,
         };
         let moving = Service { volume_move: Some(Box::new(state)), ..service.clone() };
         store

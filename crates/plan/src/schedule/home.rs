@@ -1,30 +1,35 @@
 //! Assigns tasks to the nodes with the files of their volumes. If such a node cannot run its task now, the task waits for it, by
 //! default for two minutes (`skep.volume.wait`). Then it may start on any node, with empty volumes.
 //!
-//! Constraints have priority: a task whose constraints exclude the node does not wait, because an operator wants it elsewhere.
+//! A task with protected volumes waits without a limit, and names the [remedies](super::remedy). If its constraints exclude the node,
+//! the files follow it. Other tasks start elsewhere at once in that case, as with Docker.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::object::{Node, NodeState, Task, TaskState};
+use skep_types::object::{Node, NodeState, Task, TaskState, VolumeHome};
 use skep_types::spec::Availability;
 use skep_types::volume::on_node;
-use skep_types::{NodeId, Time, options};
+use skep_types::volume_record::TaskVolumes;
+use skep_types::{NodeId, Time};
 use skep_units::date;
 
 use super::filter::Group;
+use super::remedy::remedies;
 use super::{Pools, assign, explain};
 use crate::constraint::fits_all;
 use crate::draft::Draft;
 use crate::moving;
-use crate::volume::is_returning;
+use crate::volume::{self, Location, is_returning};
 
-/// Part of the reason of each task that waits for its volumes.
-const VOLUMES: &str = ", which has its volume";
+/// Start of the reason of each task that waits for its volumes, and a later part of it.
+const WAITING: &str = "waiting for ";
+const VOLUMES: &str = " its volume";
 /// Reason of a task that could meet an earlier one; see [`may_meet_earlier`].
 const STOPPING: &str = "waiting until the earlier task has stopped";
-/// Max volumes to name in a reason.
+/// Max volumes or nodes to name in a reason.
 const MAX_NAMES: usize = 3;
 
 /// Where a task may run.
@@ -37,39 +42,85 @@ pub(super) enum Destination {
         node: NodeId,
         /// Time from which it may run on any node. `None` means never.
         until: Option<Time>,
+        cause: Cause,
     },
     /// On any node.
     Any,
 }
 
+/// Why a task does not run on the node with its volumes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The node is down, drained or full.
+    Unavailable,
+    /// The constraints of the task exclude it.
+    Excluded,
+    /// It has lost the files of this volume.
+    Missing(String),
+    /// The files are being copied.
+    Moving,
+    /// See [`Location::Split`].
+    Split([(String, NodeId); 2]),
+    /// See [`Location::Unclear`].
+    Unclear(String, Vec<NodeId>),
+}
+
 impl Destination {
     pub(super) fn of(store: &Store, now: Time, group: &Group, task: &Task) -> Self {
-        let Some((home, service)) = task.home.as_deref().zip(store.service(task.service)) else { return Self::Any };
-        let node = store.node(home.node);
+        let Some(service) = store.service(task.service) else { return Self::Any };
+        let names = volume::names_of(store, task);
+        if names.is_empty() && task.home.is_none() {
+            return Self::Any;
+        }
+        let usable = |id| store.node(id).filter(|node| node.accepts_tasks() && group.first_failing(store, node).is_none());
+        let wait = || volume::wait(store, service, &names);
+        let forever = |node, cause| Self::Wait { node, until: None, cause };
+        let id = match volume::locate(store, task, &names) {
+            Location::Nowhere => return Self::Any,
+            Location::Prepared(id) => return usable(id).cloned().map_or(Self::Any, Self::Home),
+            Location::At(id) => id,
+            Location::Split(places) if wait().is_none() => return forever(places[0].1, Cause::Split(places)),
+            Location::Split(places) => task.home.as_ref().map_or(places[0].1, |home| home.node),
+            Location::Unclear(name, nodes) => {
+                let Some(&last) = nodes.last() else { return Self::Any };
+                if wait().is_none() {
+                    return forever(last, Cause::Unclear(name, nodes));
+                }
+                let Some(record) = store.volume(&name) else { return Self::Any };
+                record.holder
+            }
+        };
+        if moving::holds(store, task) && task.desired > TaskState::Ready {
+            // It would start at once.
+            return forever(id, Cause::Moving);
+        }
+        let is_bound = moving::binds(store, task);
+        let is_lost = |name: &&String| store.volume(name).is_some_and(|r| r.holder == id && volume::is_missing(store, r));
         let meets_constraints = |node: &Node| fits_all(&group.needs.spec.placement.constraints, node);
-        if node.is_some_and(|node| !meets_constraints(node)) {
-            return Self::Any;
+        let cause = match (names.iter().find(is_lost).filter(|_| !is_bound), store.node(id), usable(id)) {
+            (Some(name), _, _) => Cause::Missing(name.clone()),
+            (None, _, Some(node)) => return Self::Home(Arc::clone(node)),
+            (None, Some(node), None) if !meets_constraints(node) => Cause::Excluded,
+            _ => Cause::Unavailable,
+        };
+        let wait = wait();
+        if is_bound || (wait.is_none() && !names.is_empty()) {
+            return forever(id, cause);
         }
-        if let Some(node) = node.filter(|node| node.accepts_tasks() && group.first_failing(store, node).is_none()) {
-            return Self::Home(Arc::clone(node));
-        }
-        if moving::binds(service, task.slot_key()) {
-            return Self::Wait { node: home.node, until: None };
-        }
-        let wait = options::volume_wait(&service.spec.labels);
         // A task that is bound to its node needs no other reason to wait.
-        let is_bound = || !store.nodes().any(|other| other.id != home.node && meets_constraints(other));
-        if wait == Some(Duration::ZERO) || is_bound() {
+        let is_only = || !store.nodes().any(|other| other.id != id && meets_constraints(other));
+        if cause == Cause::Excluded || wait == Some(Duration::ZERO) || (cause == Cause::Unavailable && is_only()) {
             return Self::Any;
         }
-        let until = match (wait, node) {
+        let since = task.home.as_ref().map_or(task.meta.created_at, |home| home.since);
+        let until = match (wait, store.node(id)) {
             (None, _) => None,
             // A removed node does not return.
             (Some(_), None) => return Self::Any,
-            (Some(_), Some(node)) if is_returning(node) || serves(store, task, home.node) => None,
-            (Some(wait), Some(_)) => Some(home.since.after(wait)),
+            (Some(_), Some(node)) if is_returning(node) || serves(store, task, id) => None,
+            (Some(wait), Some(_)) => Some(since.after(wait)),
         };
-        if until.is_some_and(|until| until <= now) { Self::Any } else { Self::Wait { node: home.node, until } }
+        if until.is_some_and(|until| until <= now) { Self::Any } else { Self::Wait { node: id, until, cause } }
     }
 }
 
@@ -94,45 +145,103 @@ fn may_meet_earlier(store: &Store, task: &Task) -> bool {
         && store.tasks_of_slot(task.service, task.slot_key()).any(is_stopping)
 }
 
+/// Records the files of a task, and lets its home follow them. Returns the task after that.
+fn follow_files(draft: &mut Draft<'_>, task: Arc<Task>) -> Arc<Task> {
+    let names = volume::names_of(&draft.tables, &task);
+    if names.is_empty() {
+        return task;
+    }
+    volume::record_found(draft, &task, &names);
+    // A leader of the previous release would start such a task on the target of a move before its files are there.
+    let is_early = task.desired > TaskState::Ready && moving::holds(&draft.tables, &task);
+    match volume::locate(&draft.tables, &task, &names) {
+        Location::At(node) if !is_early && task.home.as_ref().is_none_or(|home| home.node != node) => {
+            let home = VolumeHome { node, since: draft.now, left: None, is_chosen: false };
+            draft.edit(task.id, |task| task.home = Some(Box::new(home)));
+            draft.tables.task(task.id).cloned().unwrap_or(task)
+        }
+        _ => task,
+    }
+}
+
 /// Assigns tasks to the nodes with their volumes. Returns those that may run on any node.
 pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mut Pools) -> Vec<Arc<Task>> {
+    if on_node(&group.needs.spec.container).next().is_none() {
+        return tasks;
+    }
     let mut others = Vec::with_capacity(tasks.len());
     for task in tasks {
+        let task = follow_files(draft, task);
+        let mut advice = None;
         match Destination::of(&draft.tables, draft.now, group, &task) {
             // The end of the earlier task wakes the planner.
             Destination::Any if may_meet_earlier(&draft.tables, &task) => explain(draft, &task, STOPPING.to_owned()),
-            Destination::Any => others.push(task),
+            Destination::Home(_) if task.desired > TaskState::Ready && volume::is_in_use(&draft.tables, &task) => {
+                explain(draft, &task, STOPPING.to_owned());
+            }
+            Destination::Any => others.push(Arc::clone(&task)),
             Destination::Home(node) => {
                 let before = draft.tables.load(node.id).tasks;
                 assign(draft, group, &task, &node, "scheduler assigned task to node");
                 pools.note(node.id, before, draft.tables.load(node.id).tasks);
+                continue;
             }
-            Destination::Wait { node, until } => {
-                let reason = reason(&draft.tables, group, node, until);
+            Destination::Wait { node, until, cause } => {
+                let names = volume::names_of(&draft.tables, &task);
+                let reason = reason(&draft.tables, group, &names, node, &cause, until);
                 until.iter().for_each(|until| draft.wake_slot(*until, task.service, task.slot_key()));
+                if until.is_none() && !names.is_empty() {
+                    let remedies = remedies(&draft.tables, group, &names, node, &cause);
+                    advice = Some(Box::new(TaskVolumes { remedies, ..TaskVolumes::default() }));
+                }
                 explain(draft, &task, reason);
             }
+        }
+        if task.volumes != advice {
+            draft.edit(task.id, |task| task.volumes = advice);
         }
     }
     others
 }
 
+/// Lists the first of some names.
+fn list(names: &[impl AsRef<str>]) -> String {
+    let named = names.iter().take(MAX_NAMES).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(MAX_NAMES) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
 /// Returns a text such as `waiting for node1, which has its volume pgdata and is down, until 14:04:05 UTC`.
-fn reason(store: &Store, group: &Group, id: NodeId, until: Option<Time>) -> String {
-    let node = store.node(id);
-    let name = node.map_or_else(|| id.to_string(), |n| n.spec.name.clone().unwrap_or_else(|| n.description.hostname.clone()));
-    let mut names: Vec<&str> = on_node(&group.needs.spec.container).collect();
-    names.sort_unstable();
-    names.dedup();
-    let plural = if names.len() == 1 { "" } else { "s" };
-    let more = names.len().saturating_sub(MAX_NAMES);
-    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-    let names = names.into_iter().take(MAX_NAMES).collect::<Vec<_>>().join(", ");
+fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId, cause: &Cause, until: Option<Time>) -> String {
+    let name = store.node_name(id);
+    let mounted: BTreeSet<&str> = on_node(&group.needs.spec.container).collect();
+    let names: Vec<&str> =
+        if recorded.is_empty() { mounted.into_iter().collect() } else { recorded.iter().map(String::as_str).collect() };
+    let volumes = format!("{VOLUMES}{} {}", if names.len() == 1 { "" } else { "s" }, list(&names));
     let until = until.map(|until| {
         let (_, time, _) = date::split(until.0.into());
         format!(", until {} UTC", time.get(..8).unwrap_or(&time))
     });
-    format!("waiting for {name}{VOLUMES}{plural} {names}{more} and {}{}", condition(node), until.unwrap_or_default())
+    let node = store.node(id);
+    let what = match cause {
+        Cause::Excluded if node.is_some_and(|node| node.state == NodeState::Ready) => {
+            format!("{name}, which has{volumes} and does not meet its constraints")
+        }
+        Cause::Unavailable | Cause::Excluded => format!("{name}, which has{volumes} and {}", condition(node)),
+        Cause::Missing(volume) => format!("the files of{VOLUMES} {volume}, which {name} no longer has"),
+        Cause::Moving => format!("the last changes of{volumes} on {name}"),
+        Cause::Split([(first, here), (second, there)]) => {
+            let (here, there) = (store.node_name(*here), store.node_name(*there));
+            format!("a node with all of{VOLUMES}s: {first} is on {here}, and {second} is on {there}")
+        }
+        Cause::Unclear(volume, nodes) => {
+            let nodes: Vec<String> = nodes.iter().map(|id| store.node_name(*id)).collect();
+            format!("a choice between the files of{VOLUMES} {volume} on {}", list(&nodes))
+        }
+    };
+    format!("{WAITING}{what}{}", until.unwrap_or_default())
 }
 
 /// Returns the reason why a node cannot run a task now.
@@ -150,5 +259,5 @@ fn condition(node: Option<&Arc<Node>>) -> String {
 /// True if `reason` is the error of a task that waits for the node with its volumes.
 #[must_use]
 pub fn waits_for_volumes(reason: &str) -> bool {
-    reason.contains(VOLUMES)
+    reason.starts_with(WAITING) && reason.contains(VOLUMES)
 }

@@ -8,6 +8,7 @@ mod home;
 mod missing;
 mod moves;
 mod needs;
+mod remedy;
 mod room;
 mod spread;
 
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use skep_state::ObjectKey;
 use skep_types::hosts;
-use skep_types::object::{Node, Task, TaskState};
+use skep_types::object::{Node, Service, Task, TaskState};
 use skep_types::{NodeId, ServiceId, TaskId};
 
 use crate::draft::Draft;
@@ -119,8 +120,10 @@ fn explain(draft: &mut Draft<'_>, task: &Task, err: String) {
 fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, message: &str) {
     let now = draft.now;
     let generic = group.claim(&draft.tables, node);
+    let volumes = crate::volume::claim(draft, task, node);
     draft.depend_on(ObjectKey::Node(node.id));
     draft.edit(task.id, |task| {
+        task.volumes = volumes;
         task.node = Some(node.id);
         task.generic = generic;
         task.status.state = TaskState::Assigned;
@@ -130,9 +133,9 @@ fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, messag
     });
 }
 
-/// True if a node has everything that a task like this one needs. The caller checks that it accepts tasks.
-pub(crate) fn can_run(store: &skep_state::Store, task: &Task, node: &Node) -> bool {
-    let group = Group::with_ports(store, task.service, task.revision, &task.host_ports);
+/// True if a node has everything that the next task of a service needs. The caller checks that it accepts tasks.
+pub(crate) fn can_run(store: &skep_state::Store, service: &Service, node: &Node) -> bool {
+    let group = Group::with_ports(store, service.id, service.revision, &service.ports);
     group.is_some_and(|group| group.first_failing(store, node).is_none())
 }
 

@@ -9,7 +9,7 @@ use skep_types::spec::{GenericResource, Protocol};
 use skep_types::{NodeId, ServiceId, Time};
 
 use super::filter::Group;
-use super::home::Destination;
+use super::home::{Cause, Destination};
 use super::needs::Occupants;
 
 /// Whether a node would have room for the task if no other service used it. The tasks of the same service still count: a
@@ -17,7 +17,9 @@ use super::needs::Occupants;
 pub(crate) fn is_taken_by_others(store: &Store, now: Time, task: &Task) -> bool {
     let Some(group) = Group::of(store, task.service, task.revision) else { return false };
     let home = match Destination::of(store, now, &group, task) {
-        Destination::Wait { node, .. } => Some(node),
+        Destination::Wait { node, cause: Cause::Unavailable, .. } => Some(node),
+        // The files move, or a user must decide. Another version of the service would wait as well.
+        Destination::Wait { .. } => return true,
         Destination::Home(_) | Destination::Any => None,
     };
     if home.is_some_and(|home| store.node(home).is_none_or(|n| !n.accepts_tasks())) {

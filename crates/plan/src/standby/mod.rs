@@ -10,19 +10,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::moving::MoveStep;
+use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
-use skep_types::spec::Availability;
+use skep_types::spec::{Availability, Role};
 use skep_types::standby::{
     CopyAge, FORMAT, Failover, MAX_AGE, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep, is_requested,
 };
+use skep_types::volume_record::{self, VolumeRecord};
 use skep_types::{MoveId, NodeId, Time};
 
 use crate::constraint::fits_all;
-use crate::moving::{desired_task, image_order, name};
+use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
+use crate::needs_no_update;
 use crate::schedule::can_run;
-use crate::volume::is_returning;
+use crate::volume::{self, Ties, User, is_returning};
 pub use settings::{StandbySettings, span};
 pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
 
@@ -75,11 +76,40 @@ pub fn add_ends(store: &Store, reports: &[StandbyReport], orders: &mut StandbyOr
     }
 }
 
+/// Returns the standby of a volume's recorded files, with the service that stores it.
+#[must_use]
+pub fn of_volume<'a>(store: &'a Store, volume: &str) -> Option<(&'a Arc<Service>, &'a Standby)> {
+    let is_it = |standby: &&Standby| standby.volumes.iter().any(|name| name == volume);
+    store.with_standbys().find_map(|service| Some((service, service.standbys.iter().find(is_it)?)))
+}
+
+/// Returns the records of a standby's volumes that its primary holds.
+fn records<'a>(store: &'a Store, standby: &'a Standby) -> impl Iterator<Item = &'a VolumeRecord> {
+    standby.volumes.iter().filter_map(|name| store.volume(name)).filter(|record| record.holder == standby.primary)
+}
+
+/// True if the primary reports that it has lost files.
+fn has_lost_files(store: &Store, standby: &Standby) -> bool {
+    records(store, standby).any(|record| volume::is_missing(store, record))
+}
+
+/// True if the tasks must leave a primary that is ready, and the standby can tell when it has all changes.
+fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
+    let Some(node) = store.node(standby.node) else { return false };
+    let ties = volume::tied(store, standby.volumes.iter().cloned());
+    let is_drained = primary.spec.availability == Availability::Drain && !is_returning(primary);
+    let is_excluded = |user: &User| user.excludes(primary).is_some() && user.tasks(store).any(|task| task.node.is_none());
+    primary.description.form.min(node.description.form) >= volume_record::FORMAT
+        && (is_drained || (ties.fit(node) && ties.users.iter().any(is_excluded)))
+}
+
 /// Returns the state of a standby's primary.
 #[must_use]
 pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryState {
     match store.node(standby.primary) {
         None => PrimaryState::Lost,
+        Some(node) if node.state == NodeState::Ready && has_lost_files(store, standby) => PrimaryState::Lost,
+        Some(node) if node.state == NodeState::Ready && is_leaving(store, standby, node) => PrimaryState::Leaving,
         Some(node) if node.state == NodeState::Ready => PrimaryState::Ready,
         Some(node) if node.state == NodeState::Unknown || is_returning(node) => PrimaryState::Away,
         Some(node)
@@ -91,59 +121,125 @@ pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryStat
     }
 }
 
-/// True if a node could run a task now.
+/// True if a standby takes over from a primary that is ready.
+pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
+    let service = store.with_standbys().find(|service| service.standbys.contains(standby));
+    let can_run = service.is_some_and(|service| can_take_over(store, service, standby));
+    let is_working = standby.step != StandbyStep::Outdated && standby.error.is_none();
+    can_run && is_working && store.node(standby.primary).is_some_and(|primary| is_leaving(store, standby, primary))
+}
+
+/// True if a node could run the next task of a service now.
 #[must_use]
-pub fn could_run(store: &Store, task: &Task, node: &Node) -> bool {
-    node.accepts_tasks() && node.description.form >= FORMAT && can_run(store, task, node)
+pub fn could_run(store: &Store, service: &Service, node: &Node) -> bool {
+    node.accepts_tasks() && node.description.form >= FORMAT && can_run(store, service, node)
 }
 
-/// Returns the best node for a new standby: one without other parts of the service, with few standbys and few tasks.
-fn choose(store: &Store, task: &Task, primary: NodeId, own: &[Standby]) -> Option<NodeId> {
-    let mut copies: BTreeMap<NodeId, usize> = BTreeMap::new();
-    let others = store.with_standbys().filter(|service| service.id != task.service).flat_map(|service| &service.standbys);
-    others.chain(own).for_each(|standby| *copies.entry(standby.node).or_default() += 1);
-    let is_suitable = |node: &&Arc<Node>| {
-        node.id != primary && node.addr.is_some() && !node.description.has_full_disk && could_run(store, task, node)
+/// True if the slot of a standby needs a node, and could run on the one with the copy.
+fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
+    !is_moving(store, standby)
+        && desired_task(store, service, standby.slot).is_some()
+        && store.node(standby.node).is_some_and(|node| could_run(store, service, node))
+}
+
+/// True if the managers have no quorum without a node. A primary that loses its standby needs them to continue, so the loss of such a
+/// standby would stop a healthy database.
+#[must_use]
+pub fn ends_quorum(store: &Store, node: &Node) -> bool {
+    node.role == Role::Manager && store.nodes().filter(|other| other.role == Role::Manager).nth(2).is_none()
+}
+
+/// Returns the volumes of a slot and the others on its node that are tied to them, with all users.
+fn volumes(store: &Store, service: &Service, slot: u64, primary: NodeId) -> (Vec<String>, Ties) {
+    let ties = volume::tied(store, volume::names(store, service, slot));
+    let mut names = slot_volumes(service, slot);
+    // A volume whose first task has not run yet does not exist.
+    let can_be_copied = |name: &String| {
+        let volume = store.node(primary).and_then(|node| node.volume(name));
+        volume.is_none_or(|volume| volume.files.is_some() && !volume.has_options)
     };
-    let rank =
-        |id: &NodeId| (store.live_on(task.service, *id), copies.get(id).copied().unwrap_or(0), store.load(*id).tasks, *id);
-    store.nodes().filter(is_suitable).map(|node| node.id).min_by_key(rank)
+    names.extend(ties.held_by(store, primary).into_iter().filter(can_be_copied));
+    (names.into_iter().collect(), ties)
 }
 
-/// True if the files of a slot are being copied to another node, which does not use them yet.
-fn is_moving(service: &Service, slot: u64) -> bool {
-    service.volume_move.as_deref().is_some_and(|state| state.slot == slot && state.step < MoveStep::Switched)
+/// Returns the best node for a new standby: one whose loss leaves a quorum, that suits all users of the volumes, and that has few other
+/// parts of the service, standbys and tasks.
+fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Option<NodeId> {
+    let mut copies: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let others = store.with_standbys().filter(|other| other.id != service.id).flat_map(|other| &other.standbys);
+    others.chain(&service.standbys).for_each(|standby| *copies.entry(standby.node).or_default() += 1);
+    let (names, ties) = volumes(store, service, slot, primary);
+    let is_suitable = |node: &&Arc<Node>| {
+        node.id != primary
+            && node.addr.is_some()
+            && !node.description.has_full_disk
+            && could_run(store, service, node)
+            && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
+    };
+    let rank = |node: &&Arc<Node>| {
+        let load = (store.live_on(service.id, node.id), copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
+        (ends_quorum(store, node), !ties.fit(node), load, node.id)
+    };
+    store.nodes().filter(is_suitable).min_by_key(rank).map(|node| node.id)
+}
+
+/// True if the files of a standby's primary are being copied to another node, which does not use them yet.
+fn is_moving(store: &Store, standby: &Standby) -> bool {
+    standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
 }
 
 /// True if a standby is no longer needed, or should be on another node.
 fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -> bool {
-    if standby.slot > service.spec.mode.replicas() || standby.volumes != settings::volumes(service, standby.slot) {
+    let own = slot_volumes(service, standby.slot);
+    let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != standby.primary);
+    if standby.slot > service.spec.mode.replicas()
+        || own.iter().any(|name| !standby.volumes.contains(name))
+        || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
+    {
         return true;
     }
     let Some(node) = store.node(standby.node) else { return true };
-    let Some(task) = desired_task(store, service, standby.slot).filter(|_| !is_moving(service, standby.slot)) else {
-        return false;
-    };
+    let Some(task) = desired_task(store, service, standby.slot).filter(|_| !is_moving(store, standby)) else { return false };
     if task.node.is_some_and(|node| node != standby.primary) {
         // The task uses other files.
         return true;
     }
+    // The copy stays as long as no other one can be made.
+    if primary_state(store, standby, now) != PrimaryState::Ready || task.status.state != TaskState::Running {
+        return false;
+    }
+    if standby.volumes != volumes(store, service, standby.slot, standby.primary).0 {
+        return true;
+    }
     let is_unsuitable = (node.state != NodeState::Ready && now.since(node.state_since) > REPLACE_AFTER)
         || (node.spec.availability == Availability::Drain && !is_returning(node))
-        || !fits_all(&service.spec.task.placement.constraints, node);
-    // The copy stays as long as no other one can be made.
-    is_unsuitable
-        && primary_state(store, standby, now) == PrimaryState::Ready
-        && choose(store, task, standby.primary, &service.standbys).is_some_and(|other| other != standby.node)
+        || !fits_all(&service.spec.task.placement.constraints, node)
+        || standby.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
+    let other = || choose(store, service, standby.slot, standby.primary).filter(|other| *other != standby.node);
+    let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));
+    (is_unsuitable && other().is_some()) || (ends_quorum(store, node) && other().is_some_and(keeps_quorum))
+}
+
+/// Returns the standby that another service keeps for the volumes of a slot. Two of them would grant leases for the same files.
+fn shared<'a>(store: &'a Store, service: &Service, slot: u64) -> Option<&'a Standby> {
+    let ties = volume::tied(store, volume::names(store, service, slot));
+    let others =
+        ties.users.iter().filter(|user| user.service.id != service.id).filter_map(|user| store.service(user.service.id));
+    others.flat_map(|other| &other.standbys).find(|standby| standby.volumes.iter().any(|name| ties.volumes.contains(name)))
 }
 
 /// Returns a new standby for a slot whose task runs.
 fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn FnMut() -> u128) -> Option<Standby> {
-    let runs = |task: &&Arc<Task>| task.status.state == TaskState::Running && task.revision == service.revision;
+    let is_current = |task: &Task| task.revision == service.revision || needs_no_update(store, task);
+    let runs =
+        |task: &&Arc<Task>| task.status.state == TaskState::Running && is_current(task) && !volume::is_displaced(store, task);
     let task = desired_task(store, service, slot).filter(runs)?;
     let primary = store.node(task.node?).filter(|node| node.state == NodeState::Ready && node.description.form >= FORMAT)?.id;
-    let node = choose(store, task, primary, &service.standbys)?;
-    let (id, volumes, step) = (MoveId(ids()), settings::volumes(service, slot), StandbyStep::Outdated);
+    if shared(store, service, slot).is_some() {
+        return None;
+    }
+    let node = choose(store, service, slot, primary)?;
+    let (id, volumes, step) = (MoveId(ids()), volumes(store, service, slot, primary).0, StandbyStep::Outdated);
     Some(Standby { id, slot, volumes, primary, node, version: 1, step, since: now, error: None, accepted_age: None })
 }
 
@@ -167,13 +263,18 @@ fn reported_error(store: &Store, standby: &Standby, facts: &StandbyFacts<'_>) ->
     }
 }
 
-/// Records a failover, and gives the task of the slot its new home. The planner then starts it there.
+/// Records a failover, and makes the standby the holder of the volumes. The planner then starts all of their users there.
 fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge, transaction: &mut Transaction) {
     let (slot, from, to, now) = (standby.slot, standby.primary, standby.node, transaction.time);
     service.failovers.retain(|failover| (failover.slot, failover.from) != (slot, from));
     service.failovers.push(Failover { id: standby.id, slot, from, to, at: now, copy });
     service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
     service.volume_nodes.iter_mut().filter(|(other, _)| *other == slot).for_each(|(_, node)| *node = to);
+    let mut changes = VolumeChanges::new(store);
+    for record in records(store, standby) {
+        changes.put(installed(store, record, standby.id, to, now));
+    }
+    changes.add_to(transaction);
     for task in store.tasks_of_slot(service.id, SlotKey::number(slot)).filter(|task| task.is_desired()) {
         let home = VolumeHome { node: to, since: now, left: Some((from, now)), is_chosen: true };
         transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
@@ -196,10 +297,9 @@ pub fn advance(
     if let Ok(Some(settings)) = StandbySettings::read(&service.spec) {
         for old in service.standbys.iter().filter(|standby| !is_obsolete(store, service, standby, now)) {
             let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
-            let task = desired_task(store, service, old.slot).filter(|_| !is_moving(service, old.slot));
             let facts = StandbyFacts {
                 primary: primary_state(store, old, now),
-                can_run: task.zip(store.node(old.node)).is_some_and(|(task, node)| could_run(store, task, node)),
+                can_run: can_take_over(store, service, old),
                 of_primary: report(old.primary),
                 of_standby: report(old.node),
                 max_age: settings.max_age,
@@ -212,6 +312,8 @@ pub fn advance(
                     standby.error = Some(format!("its copy is older than {limit}"));
                 }
                 StandbyVerdict::Enter(step) => enter(&mut standby, step, now),
+                // Each switch writes both nodes, so the next one follows in its own transaction.
+                StandbyVerdict::Switch(_) if next.failovers != service.failovers => {}
                 StandbyVerdict::Switch(copy) => {
                     switch(store, &mut next, old, copy, &mut transaction);
                     continue;
@@ -240,7 +342,8 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
         return None;
     }
     let text = (1..=service.spec.mode.replicas()).find_map(|slot| {
-        let Some(standby) = service.standbys.iter().find(|standby| standby.slot == slot) else {
+        let own = service.standbys.iter().find(|standby| standby.slot == slot);
+        let Some(standby) = own.or_else(|| shared(store, service, slot)) else {
             let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;
             return Some(format!("{} has no standby: no other node can run it", task.name()));
         };

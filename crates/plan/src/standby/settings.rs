@@ -1,14 +1,12 @@
 //! The labels that give the tasks of a service standbys.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use skep_types::object::Service;
-use skep_types::options::{SCALE_MAX, VOLUME_WAIT, volume_wait};
+use skep_types::options::{VOLUME_WAIT, volume_wait};
 use skep_types::spec::{MountKind, ServiceMode, ServiceSpec};
 use skep_types::standby::{COPIES, CopyTimes, FREEZE, INTERVAL, MAX_AGE, is_requested};
-use skep_types::template::{TemplateContext, expand};
 use skep_types::volume::on_node;
+use skep_types::volume_record::{max_tasks, slot_name};
 use skep_units::duration;
 
 /// Max tasks of a service with standbys. Each step of a standby writes all of them to the managers' log.
@@ -32,40 +30,11 @@ pub struct StandbySettings {
     pub max_age: Duration,
 }
 
-/// Returns the name of a volume for a slot. `place` stands for all values that depend on the node or the task.
-fn volume_name(spec: &ServiceSpec, service_id: &str, name: &str, slot: u64, place: &str) -> Option<String> {
-    if !name.contains("{{") {
-        return Some(name.to_owned());
-    }
-    let context = TemplateContext {
-        service_id: service_id.to_owned(),
-        service_name: spec.name.clone(),
-        service_labels: spec.labels.clone(),
-        task_slot: slot.to_string(),
-        node_id: place.to_owned(),
-        node_hostname: place.to_owned(),
-        architecture: place.to_owned(),
-        os: place.to_owned(),
-        task_id: place.to_owned(),
-        task_name: place.to_owned(),
-    };
-    expand(name, &context).ok()
-}
-
-/// Returns the names of a slot's volumes.
-pub(super) fn volumes(service: &Service, slot: u64) -> Vec<String> {
-    let (spec, id) = (&service.spec, service.id.to_string());
-    let names: BTreeSet<String> =
-        on_node(&spec.task.container).filter_map(|name| volume_name(spec, &id, name, slot, "")).collect();
-    names.into_iter().collect()
-}
-
 /// Checks that each slot has volumes of its own that another node can use.
 fn check_volumes(spec: &ServiceSpec) -> Result<(), String> {
-    let ServiceMode::Replicated { replicas } = spec.mode else {
+    let (ServiceMode::Replicated { .. }, Some(tasks)) = (&spec.mode, max_tasks(spec)) else {
         return Err("only replicated services can have standbys".to_owned());
     };
-    let tasks = spec.labels.get(SCALE_MAX).and_then(|max| max.trim().parse().ok()).unwrap_or(replicas).max(replicas);
     if tasks > MAX_TASKS {
         return Err(format!("a service with standbys can have {MAX_TASKS} tasks, not {tasks}"));
     }
@@ -78,7 +47,7 @@ fn check_volumes(spec: &ServiceSpec) -> Result<(), String> {
         if mounts.any(|mount| !mount.volume_options.is_empty()) {
             return Err(format!("the options of {name} place its files outside of Skep's directory: remove them"));
         }
-        let of = |slot, place| volume_name(spec, "", name, slot, place);
+        let of = |slot, place| slot_name(spec, "", name, slot, place);
         if of(1, "a") != of(1, "b") {
             return Err(format!("the name {name} differs between nodes or tasks: use {{{{.Task.Slot}}}} in it instead"));
         }

@@ -17,7 +17,9 @@ use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequ
 pub enum PrimaryState {
     /// It has a session with a manager.
     Ready,
-    /// Its task must run elsewhere.
+    /// It has a session, but is drained, or constraints exclude it. The standby takes over with all changes, or not at all.
+    Leaving,
+    /// It or its files are lost, so its task must run elsewhere.
     Lost,
     /// Neither, for example after a change of the leader, or during an announced reboot.
     Away,
@@ -64,23 +66,26 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
     let (of_primary, of_standby) = (request(facts.of_primary), request(facts.of_standby));
     let copy = facts.of_standby.and_then(|report| report.copy);
     let is_back = facts.primary == PrimaryState::Ready;
+    let is_leaving = facts.primary == PrimaryState::Leaving && standby.accepted_age.is_none();
     match standby.step {
         StandbyStep::Installing => match copy {
             Some(copy) if of_standby == Some(StepRequest::Switch) => StandbyVerdict::Switch(copy),
             // The task has not started there, so the files of the primary are still the newest ones.
-            _ if is_back && facts.of_standby.is_none_or(|report| report.error.is_some()) => StandbyVerdict::End,
+            _ if (is_back || is_leaving) && facts.of_standby.is_none_or(|report| report.error.is_some()) => StandbyVerdict::End,
             _ => StandbyVerdict::Stay,
         },
         _ if [of_primary, of_standby].contains(&Some(StepRequest::MarkOutdated)) => {
             StandbyVerdict::Enter(StandbyStep::Outdated)
         }
         StandbyStep::Outdated if of_primary == Some(StepRequest::MarkCurrent) => StandbyVerdict::Enter(StandbyStep::Current),
-        StandbyStep::Current if facts.primary == PrimaryState::Lost && facts.can_run => {
+        StandbyStep::Current if matches!(facts.primary, PrimaryState::Lost | PrimaryState::Leaving) && facts.can_run => {
             StandbyVerdict::Enter(StandbyStep::TakingOver)
         }
         // If a user has ordered the takeover, the primary may have run without a lease.
         StandbyStep::TakingOver if is_back && standby.accepted_age.is_some() => StandbyVerdict::Enter(StandbyStep::Outdated),
         StandbyStep::TakingOver if is_back => StandbyVerdict::Enter(StandbyStep::Current),
+        StandbyStep::TakingOver if is_leaving && !facts.can_run => StandbyVerdict::Enter(StandbyStep::Current),
+        StandbyStep::TakingOver if is_leaving && copy.is_none_or(|copy| !copy.missing.is_zero()) => StandbyVerdict::Stay,
         StandbyStep::TakingOver if of_standby == Some(StepRequest::TakeOver) => {
             let limit = standby.accepted_age.unwrap_or(facts.max_age);
             match copy.is_some_and(|copy| copy.age <= limit) {

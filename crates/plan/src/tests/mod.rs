@@ -22,6 +22,7 @@ mod options;
 mod placement;
 mod random;
 mod rebalance;
+mod records;
 mod runs;
 mod services;
 mod standby;
@@ -74,6 +75,7 @@ impl Testbed {
             page_access: Vec::new(),
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),
+            lost_volumes: Vec::new(),
             tls: Default::default(),
             worker_token: String::new(),
             manager_token: String::new(),

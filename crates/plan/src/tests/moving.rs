@@ -51,6 +51,7 @@ impl Moving {
             has_switched: false,
             is_confirmed: false,
             repin: false,
+            is_automatic: false,
         };
         let service = Service { volume_move: Some(Box::new(state)), ..(**w.store.service(S).unwrap()).clone() };
         w.write(vec![Op::PutService(Box::new(service))]);

@@ -113,20 +113,17 @@ fn wait_is_as_long_as_the_label_says() {
 }
 
 #[test]
-fn service_of_an_earlier_release_starts_elsewhere_at_once() {
+fn service_of_an_earlier_release_waits_like_any_other() {
     let mut w = database(2, "");
     let home = w.place();
     let mut old = (**w.store.service(S).unwrap()).clone();
     old.returns_to_volumes = false;
     w.write(vec![Op::PutService(Box::new(old))]);
+    // The daemon of the earlier release is being replaced.
     w.set_state(home, NodeState::Down);
-    assert_eq!(w.place(), 3 - home);
-    w.set_state(home, NodeState::Ready);
-    // An operator who announces the return of a node decides for all services.
-    w.set_availability(3 - home, Availability::Drain, "return");
     assert_eq!(w.place(), 0);
-    w.set_availability(3 - home, Availability::Active, "return");
-    assert_eq!(w.place(), 3 - home);
+    w.set_state(home, NodeState::Ready);
+    assert_eq!(w.place(), home);
 }
 
 #[test]
@@ -228,7 +225,7 @@ fn volume_is_never_used_by_two_tasks_at_once() {
 
 #[test]
 fn constraints_and_removal_of_the_node_end_the_wait() {
-    let mut w = database(3, "forever");
+    let mut w = database(3, "1h");
     let home = w.place();
     let other = home % 3 + 1;
     w.update(|s| s.task.placement.constraints = vec![format!("node.hostname==host{other}")]);
@@ -238,7 +235,9 @@ fn constraints_and_removal_of_the_node_end_the_wait() {
     for (wait, moves) in [("1h", true), ("forever", false)] {
         let mut w = database(2, wait);
         let home = w.place();
-        w.write(vec![Op::DeleteNode(NodeId(home))]);
+        let mut cluster = (**w.store.cluster().unwrap()).clone();
+        skep_state::keep_lost_volumes(&mut cluster, w.store.node(NodeId(home)).unwrap());
+        w.write(vec![Op::DeleteNode(NodeId(home)), Op::PutCluster(Box::new(cluster))]);
         w.settle();
         assert_eq!(w.place(), if moves { 3 - home } else { 0 }, "{wait}");
         assert_eq!(w.waits_for().ends_with("which has its volume pg and was removed from the swarm"), !moves);

@@ -13,6 +13,7 @@ use skep_types::dataplane::{OverlayView, SharedPart};
 use skep_types::file::Bytes;
 use skep_types::health::Health;
 use skep_types::image::ImagePin;
+use skep_types::stamp::{Admission, NodeVolume, NodeVolumes, VolumeClaim};
 use skep_types::wireguard::PublicKey;
 use skep_types::{Ipv4Net, NodeId};
 use tokio::task::JoinSet;
@@ -66,6 +67,18 @@ impl TaskEngine for Host {
     }
     fn has_ipv6(&self) -> bool {
         true
+    }
+    async fn volumes(&self) -> Option<NodeVolumes> {
+        Some(NodeVolumes::default())
+    }
+    fn admit_volume(&self, claim: &VolumeClaim) -> ApiResult<()> {
+        match claim.admit(&NodeVolume::default()) {
+            Admission::Refused => Err(ControlError::new(Code::FailedPrecondition, "other files")),
+            _ => Ok(()),
+        }
+    }
+    fn claim_volume(&self, claim: &VolumeClaim) -> ApiResult<()> {
+        self.admit_volume(claim)
     }
     fn containers(&self) -> Vec<ContainerInfo> {
         self.containers.lock().unwrap().values().map(|(info, _)| info.clone()).collect()

@@ -339,6 +339,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let cluster = Arc::new(opened?);
     images.connect(Arc::new(images::NodeImages(cluster.node.clone())));
     moves.connect(Arc::new(volumes::NodeVolumes(cluster.node.clone())));
+    tokio::spawn(volumes::report_changes(cluster.node.clone(), engine.volumes.changes()));
     skep_spawn::future(images::keep_copies(cluster.node.clone(), Arc::clone(&images)));
     skep_spawn::future(images::clean(cluster.node.clone(), Arc::clone(&images), Arc::clone(&objects) as _));
     // After the engine has ended the build steps of a killed daemon, whose files are removed here.

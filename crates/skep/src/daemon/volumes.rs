@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use rustix::fs::statvfs;
@@ -13,7 +14,10 @@ use skep_node::{NodeVolumeLink, SwarmNode};
 use skep_types::NodeId;
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+
+/// Min time between two reports of the volumes. The managers write each of them to their log.
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The volumes of this host, for the managers and other nodes.
 pub(super) struct HostedVolumes(pub(super) Arc<VolumeMoves>);
@@ -67,6 +71,14 @@ impl VolumeLink for LinkedVolumes {
 
     async fn call(&self, call: VolumeCall) -> Result<VolumeAnswer> {
         self.0.call(call).await
+    }
+}
+
+/// Lets the node send its description whenever its volumes change, as long as the engine runs.
+pub(super) async fn report_changes(node: SwarmNode, mut changes: watch::Receiver<()>) {
+    while changes.changed().await.is_ok() {
+        node.describe().await;
+        tokio::time::sleep(REPORT_PAUSE).await;
     }
 }
 

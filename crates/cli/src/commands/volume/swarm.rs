@@ -88,7 +88,11 @@ pub(super) async fn choose(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let (volume, requested) = (matches.arg(0), matches.arg(1));
     let node = node::find(app.client().await?, requested).await?;
     let mut body = json!({"Node": node["ID"]});
+    if matches.on("empty") {
+        body["Empty"] = true.into();
+    }
     match matches.text("accept-age") {
+        None if matches.on("empty") => {}
         None => require_files(app, volume, requested, &node).await?,
         Some(age) => {
             let nanos = skep_units::duration::parse(age).ok().filter(|nanos| *nanos > 0);
@@ -107,9 +111,9 @@ async fn require_files(app: &App, volume: &str, name: &str, node: &Value) -> Res
     let found: Vec<&Value> = found.as_array().into_iter().flatten().filter(|other| other["Name"] == volume).collect();
     match found.iter().all(|found| found["Standby"].is_object()) {
         false => Ok(()),
-        true if found.is_empty() => {
-            Err(Failure::new(format!("{name} has no volume {volume}: skep volume ls --swarm shows where there is one")))
-        }
+        true if found.is_empty() => Err(Failure::new(format!(
+            "{name} has no volume {volume}: skep volume ls --swarm shows where there is one, and --empty starts without it"
+        ))),
         true => Err(Failure::new(format!(
             "{name} has only a standby of {volume}, which lacks the latest changes: use skep volume move, or add --accept-age if the \
              other node is lost"

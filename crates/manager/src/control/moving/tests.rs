@@ -82,7 +82,7 @@ fn reports_of_the_nodes_are_checked() {
         let text = result.unwrap_err();
         assert!(text.contains(expected), "{text}");
     };
-    let own = found.task.container_name();
+    let own = found.containers.first().unwrap().clone();
     assert_eq!(of(volume(100, &[&own]), 1000, vec![volume(0, &[])], false), Ok(Some(100)));
     refused(of(volume(100, &[&own, "backup"]), 1000, vec![], false), "the container backup on node1 uses pg, too");
     refused(of(volume(10_200_000_000, &[]), 8_000_000_000, vec![], false), "node2 has 8.0 GB free, pg needs 10 GB");

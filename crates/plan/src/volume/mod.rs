@@ -1,8 +1,15 @@
-//! Remembers the node with the files of a slot's volumes. A volume stays on the node on which it was created, so the next task of the
-//! slot returns there, or waits for the node (`schedule::home`).
+//! Keeps tasks with the files of their volumes.
+//!
+//! The record of a volume names its holder and its files ([`records`]). All services that mount it run there ([`ties`]). A name under
+//! which several tasks have their own files has no record: such a task returns to the node of its slot's earlier tasks, its home.
+//! `schedule::home` decides what happens while the node cannot run the task.
 //!
 //! Two tasks of a slot never use the same volume at the same time, unless the service requests that with `start-first`: many databases
 //! destroy their files in that case.
+
+mod locate;
+mod records;
+mod ties;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -10,25 +17,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::object::{Node, Service, SlotKey, Task, VolumeHome};
+use skep_types::object::{Node, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::Availability;
 use skep_types::volume::on_node;
+use skep_types::volume_record::MAX_SLOT;
 use skep_types::{NodeId, Time, options};
 
 use crate::draft::Draft;
+use crate::moving;
+pub(crate) use locate::{Location, has_files, has_unrelated_files, locate};
+pub use locate::{is_disputed, is_missing};
+pub use records::record_at;
+pub(crate) use records::{adopt, adopt_stopped, claim, follow_reports, is_displaced, record_found};
+pub use ties::{Ties, User, names, tied, users};
+pub(crate) use ties::{names_of, wait};
 
-/// Max slots whose nodes are remembered while they have no task: those with the lowest numbers. Services with more tasks hardly keep
-/// data of their own, and each entry is written with every change of the service.
-const MAX_SLOTS: u64 = 100;
-
-fn has_volumes(service: &Service) -> bool {
+pub(crate) fn has_volumes(service: &Service) -> bool {
     on_node(&service.spec.task.container).next().is_some()
 }
 
 /// Whether the service's tasks wait for the nodes with the files of their volumes.
 pub(crate) fn waits(service: &Service) -> bool {
-    let waits = || options::volume_wait(&service.spec.labels) != Some(Duration::ZERO);
-    service.returns_to_volumes && has_volumes(service) && waits()
+    has_volumes(service) && options::volume_wait(&service.spec.labels) != Some(Duration::ZERO)
 }
 
 /// Whether an operator has drained the node for a short time.
@@ -36,14 +46,31 @@ pub(crate) fn is_returning(node: &Node) -> bool {
     node.spec.availability == Availability::Drain && options::returns_after_drain(&node.spec.labels)
 }
 
-/// Returns the node with the files for the next task of a slot. Services that have not changed since an earlier release created them
-/// keep their behaviour, unless an operator announces that the node will return.
-pub(crate) fn home(draft: &Draft<'_>, service: &Service, key: SlotKey) -> Option<VolumeHome> {
+/// Returns the node with the files for a new task.
+pub(crate) fn home(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<VolumeHome> {
     if !has_volumes(service) {
         return None;
     }
-    let returns = |id: NodeId| service.returns_to_volumes || draft.tables.node(id).is_some_and(|node| is_returning(node));
-    latest_home(draft, service, key).filter(|home| returns(home.node))
+    let earlier = latest_home(draft, service, task.slot_key());
+    let task = Task { home: earlier.map(Box::new), ..task.clone() };
+    let names = names_of(&draft.tables, &task);
+    let home = match locate(&draft.tables, &task, &names) {
+        Location::At(node) if earlier.is_none_or(|home| home.node != node) => {
+            VolumeHome { node, since: draft.now, left: None, is_chosen: false }
+        }
+        _ => earlier?,
+    };
+    // The source of a move gives up its files.
+    let left = || names.iter().filter(|_| !moving::binds(&draft.tables, &task)).find_map(|name| left(&draft.tables, name));
+    Some(VolumeHome { left: home.left.or_else(left), ..home })
+}
+
+/// Returns the node with the newest earlier files of a volume, and the time since which the swarm uses other ones.
+fn left(store: &Store, name: &str) -> Option<(NodeId, Time)> {
+    let record = store.volume(name)?;
+    let others = store.nodes_with_volume(name).filter(|(node, _)| node.id != record.holder);
+    let newest = others.filter_map(|(node, volume)| Some((volume.files?.stamp.generation, node.id))).max();
+    newest.filter(|(generation, _)| *generation > 0 && record.apart.is_empty()).map(|(_, node)| (node, record.since))
 }
 
 fn latest_home(draft: &Draft<'_>, service: &Service, key: SlotKey) -> Option<VolumeHome> {
@@ -92,7 +119,10 @@ fn home_after(task: &Task, now: Time) -> Option<VolumeHome> {
 /// Records where the volumes of a slot are before its tasks are removed, so that a service that was scaled to 0 finds its files again.
 pub(crate) fn remember(draft: &mut Draft<'_>, service: &Service, key: SlotKey) {
     let Ok(slot) = u64::try_from(key.0) else { return };
-    let Some(home) = home(draft, service, key).filter(|_| slot <= MAX_SLOTS) else { return };
+    if !has_volumes(service) || slot > MAX_SLOT {
+        return;
+    }
+    let Some(home) = latest_home(draft, service, key) else { return };
     let Some(service) = draft.tables.service(service.id) else { return };
     if service.volume_nodes.contains(&(slot, home.node)) {
         return;
@@ -103,12 +133,21 @@ pub(crate) fn remember(draft: &mut Draft<'_>, service: &Service, key: SlotKey) {
     draft.put_service(service);
 }
 
-/// Whether a task that is being stopped may still use the volumes that `task` needs. A node that is down may still run it.
+/// Whether a task that is being stopped may still use the volumes that `task` needs: an earlier one of its slot, or one of a service that
+/// was removed or scaled down. A node that is down may still run it.
 pub(crate) fn is_in_use(store: &Store, task: &Task) -> bool {
     let Some(home) = &task.home else { return false };
     let node = task.node.unwrap_or(home.node);
-    let uses = |other: &Arc<Task>| {
+    let is_stopping = |other: &Arc<Task>| {
         other.id != task.id && !other.is_desired() && !other.status.state.is_terminal() && other.node == Some(node)
     };
-    store.tasks_of_slot(task.service, task.slot_key()).any(uses)
+    if store.tasks_of_slot(task.service, task.slot_key()).any(is_stopping) {
+        return true;
+    }
+    let names = names_of(store, task);
+    let is_removed = |other: &Task| other.desired == TaskState::Remove || store.service(other.service).is_none();
+    let uses = |other: &Arc<Task>| {
+        !other.status.state.is_terminal() && other.claims().iter().any(|claim| names.contains(&claim.name)) && is_removed(other)
+    };
+    !names.is_empty() && store.tasks_of_node(node).any(uses)
 }

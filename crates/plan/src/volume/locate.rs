@@ -1,0 +1,138 @@
+//! Finds the node with the files for a task. Records decide. Without one, the stamps that nodes report and the earlier tasks of the slot do.
+
+use std::collections::BTreeSet;
+
+use skep_state::Store;
+use skep_types::NodeId;
+use skep_types::object::{Node, Task};
+use skep_types::stamp::{Admission, NodeVolume};
+use skep_types::volume_record::VolumeRecord;
+
+use crate::constraint::fits_all;
+use crate::moving;
+
+/// The place of a task's files.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Location {
+    /// There are none yet.
+    Nowhere,
+    /// A user has created an empty volume on this node.
+    Prepared(NodeId),
+    /// They are on this node.
+    At(NodeId),
+    /// Two volumes are on different nodes.
+    Split([(String, NodeId); 2]),
+    /// Several nodes have files of a volume, and it is not known which are the newest ones.
+    Unclear(String, Vec<NodeId>),
+}
+
+/// Returns the record with which the next tasks start. While tasks are held for a move, it is the one that the move will write.
+pub(crate) fn expected(store: &Store, name: &str) -> Option<VolumeRecord> {
+    let record = store.volume(name)?;
+    Some(moving::arriving(store, record).unwrap_or_else(|| record.clone()))
+}
+
+/// True if the holder of a volume reports that it has other files than the recorded ones, or none.
+#[must_use]
+pub fn is_missing(store: &Store, record: &VolumeRecord) -> bool {
+    let reported = store.node(record.holder).and_then(|holder| holder.volume(&record.claim.name));
+    reported.is_some_and(|volume| record.claim.admit(&volume) == Admission::Refused)
+}
+
+/// Returns the highest generation of the files that a node has or had.
+pub(super) fn generation(volume: &NodeVolume) -> u64 {
+    volume.files.iter().chain(&volume.discarded).map(|files| files.stamp.generation).max().unwrap_or(0)
+}
+
+/// True if a node has a volume that may contain data.
+pub(crate) fn has_files(volume: &NodeVolume) -> bool {
+    volume.files.is_some() && !volume.is_empty
+}
+
+/// True if a node has files under the name of a volume that are no earlier copy of it. They must not be replaced without a user's consent.
+pub(crate) fn has_unrelated_files(store: &Store, node: &Node, name: &str) -> bool {
+    let origin = store.volume(name).and_then(|record| record.claim.files.origin());
+    node.volume(name).is_some_and(|volume| {
+        // Files that were received get their stamp with the first task that uses them.
+        let is_copy = volume.files.is_some_and(|files| {
+            origin.is_none_or(|origin| origin == files.stamp.origin)
+                || (files.installed.is_some() && files.stamp.generation == 0)
+        });
+        volume.has_options || (has_files(&volume) && !is_copy)
+    })
+}
+
+/// Finds the files of a volume without a record. `home` is the node of the slot's earlier tasks.
+pub(super) fn search(store: &Store, name: &str, home: Option<NodeId>, constraints: &[String]) -> Location {
+    let all: Vec<(&Node, NodeVolume)> = store.nodes_with_volume(name).map(|(node, volume)| (&**node, volume)).collect();
+    let nodes = |keep: &dyn Fn(&Node, &NodeVolume) -> bool| -> Vec<NodeId> {
+        all.iter().filter(|(node, volume)| keep(node, volume)).map(|(node, _)| node.id).collect()
+    };
+    let with_files = nodes(&|_, volume| has_files(volume));
+    let newest = all.iter().map(|(_, volume)| generation(volume)).max().unwrap_or(0);
+    if let [node] = nodes(&|_, volume| newest > 0 && generation(volume) == newest)[..]
+        && !with_files.is_empty()
+    {
+        // If a user has removed the newest files, the task starts empty there, and not with an old copy elsewhere.
+        return Location::At(node);
+    }
+    // With Docker, a constraint is the way to choose between files.
+    let permitted = nodes(&|node, volume| has_files(volume) && fits_all(constraints, node));
+    match (home, &with_files[..], &permitted[..]) {
+        (Some(node), _, _) | (_, &[node], _) | (_, _, &[node]) => Location::At(node),
+        (_, [], _) => match nodes(&|_, volume| volume.files.is_some())[..] {
+            [node] => Location::Prepared(node),
+            _ => Location::Nowhere,
+        },
+        _ => Location::Unclear(name.to_owned(), with_files),
+    }
+}
+
+/// Compares a record with the stamps of other nodes. They are newer if the managers' tables were restored from a backup.
+fn check(store: &Store, record: &VolumeRecord) -> Location {
+    let name = &record.claim.name;
+    let is_newer = |volume: &NodeVolume| volume.files.is_some_and(|files| files.stamp.generation > record.claim.generation);
+    let newer = store.nodes_with_volume(name).filter(|(node, volume)| node.id != record.holder && is_newer(volume));
+    let mut nodes: Vec<NodeId> = newer.map(|(node, _)| node.id).collect();
+    if nodes.is_empty() {
+        return Location::At(record.holder);
+    }
+    nodes.push(record.holder);
+    Location::Unclear(name.clone(), nodes)
+}
+
+/// True if another node reports newer files than those of a record.
+#[must_use]
+pub fn is_disputed(store: &Store, record: &VolumeRecord) -> bool {
+    check(store, record) != Location::At(record.holder)
+}
+
+/// Finds the files for a task without a node. `names` are its volumes to which records apply.
+pub(crate) fn locate(store: &Store, task: &Task, names: &BTreeSet<String>) -> Location {
+    let spec = store.revision(task.service, task.revision);
+    let constraints = spec.map_or(&[][..], |spec| &spec.placement.constraints);
+    let recorded: Vec<VolumeRecord> = names.iter().filter_map(|name| expected(store, name)).collect();
+    let home = task.home.as_ref().map(|home| home.node);
+    // A volume that is added to a service belongs beside the others, unless it exists elsewhere.
+    let beside = |name: &String| {
+        let has_it =
+            |node: &NodeId| store.node(*node).and_then(|node| node.volume(name)).is_none_or(|volume| has_files(&volume));
+        recorded.first().map_or(home, |first| Some(first.holder).filter(has_it))
+    };
+    let others = names.iter().filter(|name| store.volume(name).is_none());
+    let found = recorded.iter().map(|record| (&record.claim.name, check(store, record)));
+    let found = found.chain(others.map(|name| (name, search(store, name, beside(name), constraints))));
+    let (mut first, mut prepared) = (None, None);
+    for (name, location) in found {
+        match (location, first) {
+            (Location::At(node), None) => first = Some((name, node)),
+            (Location::At(node), Some((other, there))) if node != there => {
+                return Location::Split([(other.clone(), there), (name.clone(), node)]);
+            }
+            (Location::Prepared(node), _) => prepared = Some(node),
+            (unclear @ Location::Unclear(..), _) => return unclear,
+            _ => {}
+        }
+    }
+    first.map(|(_, node)| node).or(home).map(Location::At).or(prepared.map(Location::Prepared)).unwrap_or(Location::Nowhere)
+}

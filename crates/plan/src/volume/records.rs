@@ -1,0 +1,286 @@
+//! Writes the records of volumes. A record begins with the first task that uses the volume, and ends when a user removes its files.
+//!
+//! A report of a node never changes a holder. Only the managers do that: here when a task starts without its files, and in moves,
+//! failovers and `volume use`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skep_state::{Store, VolumeChanges};
+use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
+use skep_types::options::volume_wait;
+use skep_types::stamp::{Admission, ClaimedFiles, VolumeClaim};
+use skep_types::volume::on_node;
+use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord, recorded_names};
+use skep_types::{NodeId, ServiceId, Time};
+
+use super::locate::{Location, expected, generation, is_missing, locate, search};
+use super::ties::{is_protected, names, names_of, other_users};
+use crate::draft::Draft;
+use crate::moving;
+
+/// Returns the record with which the swarm continues with the files that a node has, or with an empty directory there.
+#[must_use]
+pub fn record_at(store: &Store, name: &str, node: NodeId, now: Time) -> VolumeRecord {
+    let old = store.volume(name);
+    let reported = store.nodes_with_volume(name).map(|(_, volume)| generation(&volume));
+    let generation = reported.chain(old.map(|old| old.claim.generation)).max().unwrap_or(0).saturating_add(1);
+    let files = store.node(node).and_then(|node| node.volume(name)?.files);
+    let files = files.map_or(ClaimedFiles::Any, |files| ClaimedFiles::Stamped(files.stamp));
+    let apart = old.iter().flat_map(|old| &old.apart).filter(|id| store.service(**id).is_some()).copied().collect();
+    VolumeRecord { claim: VolumeClaim { name: name.to_owned(), generation, files }, holder: node, since: now, apart }
+}
+
+/// Writes or deletes records. Returns the result of `change`.
+fn edit<T>(draft: &mut Draft<'_>, change: impl FnOnce(&mut VolumeChanges<'_>) -> T) -> T {
+    let mut changes = VolumeChanges::new(&draft.tables);
+    let result = change(&mut changes);
+    for (key, _, op) in changes.into_writes() {
+        draft.put(key, &op);
+    }
+    result
+}
+
+/// Writes a record. Returns its claim, or `None` if its holder has too many: the task then only returns to its node.
+fn put(draft: &mut Draft<'_>, record: VolumeRecord) -> Option<VolumeClaim> {
+    let claim = record.claim.clone();
+    edit(draft, |changes| changes.put(record)).then_some(claim)
+}
+
+/// Binds a service to the present files of a volume, or notes that it has its own.
+fn set_apart(draft: &mut Draft<'_>, record: &VolumeRecord, service: ServiceId, is_apart: bool) {
+    if record.apart.contains(&service) != is_apart {
+        let others = record.apart.iter().filter(|id| **id != service && draft.tables.service(**id).is_some());
+        let apart = others.copied().chain(is_apart.then_some(service)).collect();
+        put(draft, VolumeRecord { apart, ..record.clone() });
+    }
+}
+
+/// True if other services keep using the files of the holder when a task of `service` runs on another node.
+fn stays_for_others(store: &Store, record: &VolumeRecord, service: ServiceId, node: &Node) -> bool {
+    let is_usable = store.node(record.holder).is_some_and(|holder| holder.accepts_tasks());
+    let others = other_users(store, &record.claim.name, Some(service));
+    record.holder != node.id
+        && others.iter().any(|user| {
+            let runs = user.tasks(store).any(|task| task.node == Some(record.holder));
+            is_usable || runs || is_protected(&user.service) || user.excludes(node).is_some()
+        })
+}
+
+/// Gives a task that is being assigned to a node its claims, and writes the records that this needs.
+pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task, node: &Node) -> Option<Box<TaskVolumes>> {
+    let service = Arc::clone(draft.tables.service(task.service).filter(|_| !task.pinned)?);
+    let spec = Arc::clone(draft.tables.revision(task.service, task.revision)?);
+    let first = on_node(&spec.container).next()?;
+    let is_accepted = volume_wait(&service.spec.labels) == Some(Duration::ZERO);
+    let left = |volume: &str, node| FilesLeft { volume: volume.to_owned(), node, is_accepted };
+    let applying = names_of(&draft.tables, task);
+    let mut loss = match locate(&draft.tables, task, &applying) {
+        Location::At(home) if home != node.id => Some(left(applying.first().map_or(first, String::as_str), home)),
+        _ => None,
+    };
+    let mut claims = Vec::new();
+    for name in recorded_names(&service, &spec.container, task.slot) {
+        let Some(record) = expected(&draft.tables, &name) else {
+            claims.extend(put(draft, record_at(&draft.tables, &name, node.id, draft.now)));
+            continue;
+        };
+        let is_arriving = moving::binds(&draft.tables, task);
+        if record.holder == node.id && (is_arriving || !is_missing(&draft.tables, &record)) {
+            if !is_arriving {
+                set_apart(draft, &record, service.id, false);
+            }
+            claims.push(record.claim);
+        } else if applying.contains(&name) {
+            loss = Some(left(&name, record.holder));
+            if stays_for_others(&draft.tables, &record, service.id, node) {
+                set_apart(draft, &record, service.id, true);
+            } else {
+                claims.extend(put(draft, record_at(&draft.tables, &name, node.id, draft.now)));
+            }
+        }
+    }
+    (!claims.is_empty() || loss.is_some()).then(|| Box::new(TaskVolumes { claims, remedies: Vec::new(), loss }))
+}
+
+/// Records the files that a node has for a task without a node, so that they can move if the task must run elsewhere.
+pub(crate) fn record_found(draft: &mut Draft<'_>, task: &Task, names: &BTreeSet<String>) {
+    let Location::At(node) = locate(&draft.tables, task, names) else { return };
+    for name in names {
+        record_files(draft, name, node);
+    }
+}
+
+/// Creates the record of a volume that has none, if a node reports files of it.
+fn record_files(draft: &mut Draft<'_>, name: &str, node: NodeId) {
+    let has_files = draft.tables.node(node).and_then(|node| node.volume(name)?.files).is_some();
+    if has_files && draft.tables.volume(name).is_none() {
+        put(draft, record_at(&draft.tables, name, node, draft.now));
+    }
+}
+
+/// Records the volumes of a service's slots that an earlier release has scaled down. The homes of such slots follow their records, because
+/// a leader of that release would only look at the homes.
+pub(crate) fn adopt_stopped(draft: &mut Draft<'_>, service: &Service) {
+    let mut homes = service.volume_nodes.clone();
+    for (slot, home) in &mut homes {
+        if draft.tables.tasks_of_slot(service.id, SlotKey::number(*slot)).next().is_some() {
+            continue;
+        }
+        // Several slots have had their own files under a name that they share.
+        let is_only = service.spec.mode.replicas() == 0 && service.volume_nodes.len() == 1;
+        let shared = if is_only { BTreeSet::new() } else { names(&draft.tables, service, slot.saturating_add(1)) };
+        for name in &names(&draft.tables, service, *slot) - &shared {
+            if draft.tables.volume(&name).is_none()
+                && let Location::At(node) = search(&draft.tables, &name, Some(*home), &[])
+            {
+                record_files(draft, &name, node);
+            }
+            *home = draft.tables.volume(&name).map_or(*home, |record| record.holder);
+        }
+    }
+    if let Some(stored) = draft.tables.service(service.id).filter(|_| homes != service.volume_nodes) {
+        draft.put_service(Service { volume_nodes: homes, ..Service::clone(stored) });
+    }
+}
+
+/// Brings the records in line with the latest task of a slot that has used its files. That task has no claims, or newer ones than the
+/// records, if a leader of an earlier release has placed or moved it, or if its service had several tasks. Returns true if the task
+/// has changed.
+pub(crate) fn adopt(draft: &mut Draft<'_>, service: &Service, key: SlotKey) -> bool {
+    if !super::has_volumes(service) || service.spec.mode.is_global() {
+        return false;
+    }
+    adopt_choice(draft, service, key);
+    let has_run = |task: &&Arc<Task>| {
+        let is_released = !task.claims().is_empty() && task.is_desired() && task.desired > TaskState::Ready;
+        task.running_since.is_some() || task.status.state == TaskState::Complete || is_released
+    };
+    let latest = draft.tables.tasks_of_slot(service.id, key).filter(has_run).max_by_key(|task| (task.meta.created_at, task.id));
+    let Some(task) = latest.cloned() else { return false };
+    let node = task.node.and_then(|id| draft.tables.node(id)).cloned();
+    let Some((node, spec)) = node.zip(draft.tables.revision(task.service, task.revision).cloned()) else { return false };
+    let mut adopted = Vec::new();
+    for name in recorded_names(service, &spec.container, task.slot) {
+        let record = draft.tables.volume(&name).cloned();
+        match (task.claims().iter().find(|claim| claim.name == name), record) {
+            (Some(claim), Some(record)) if claim.generation > record.claim.generation => {
+                put(draft, VolumeRecord { claim: claim.clone(), holder: node.id, since: draft.now, ..record });
+            }
+            (Some(_), Some(_)) => {}
+            // A user has removed the files a moment before the task started.
+            (Some(_), None) if !is_live(&task) => {}
+            (_, record) => adopted.extend(adopt_volume(draft, &task, &node, &name, record)),
+        }
+    }
+    if adopted.is_empty() {
+        return false;
+    }
+    draft.edit(task.id, |task| {
+        let claims = &mut task.volumes.get_or_insert_default().claims;
+        claims.retain(|claim| adopted.iter().all(|new| new.name != claim.name));
+        claims.extend(adopted);
+    });
+    if let Some(service) = draft.tables.service(service.id).filter(|service| !service.returns_to_volumes) {
+        draft.put_service(Service { returns_to_volumes: true, ..Service::clone(service) });
+    }
+    true
+}
+
+/// Follows a failover or a user's choice for which a leader of the previous release has only changed the home of a task.
+fn adopt_choice(draft: &mut Draft<'_>, service: &Service, key: SlotKey) {
+    let chosen =
+        |task: &Arc<Task>| Some((Arc::clone(task), *task.home.as_deref().filter(|home| home.is_chosen && is_live(task))?));
+    let Some((task, home)) = draft.tables.tasks_of_slot(service.id, key).find_map(chosen) else { return };
+    // The swarm has made a later choice if the task is displaced.
+    if moving::holds(&draft.tables, &task) || is_displaced(&draft.tables, &task) {
+        return;
+    }
+    for name in names_of(&draft.tables, &task) {
+        if draft.tables.volume(&name).is_some_and(|record| record.holder != home.node && record.since <= home.since) {
+            put(draft, record_at(&draft.tables, &name, home.node, draft.now));
+        }
+    }
+}
+
+fn is_live(task: &Task) -> bool {
+    task.is_desired() && !task.status.state.is_terminal()
+}
+
+/// Returns the claim for a task that has used a volume without one. `None` if the files of the task are not the recorded ones.
+fn adopt_volume(
+    draft: &mut Draft<'_>,
+    task: &Task,
+    node: &Node,
+    name: &str,
+    record: Option<VolumeRecord>,
+) -> Option<VolumeClaim> {
+    let is_live = is_live(task);
+    let Some(record) = record else {
+        let is_removed = node.volume(name).is_some_and(|volume| volume.files.is_none());
+        return if is_removed && !is_live { None } else { put(draft, record_at(&draft.tables, name, node.id, draft.now)) };
+    };
+    if record.apart.contains(&task.service) || !(is_live || task.running_since > Some(record.since)) {
+        return None;
+    }
+    if record.holder == node.id && !is_missing(&draft.tables, &record) {
+        return Some(record.claim);
+    }
+    // The other users have moved, too, unless one of them still has a claim for the files of the holder.
+    let has_claim = |other: &Arc<Task>| other.node == Some(record.holder) && other.claims().iter().any(|c| c.name == name);
+    let others = other_users(&draft.tables, name, Some(task.service));
+    let stays = |service: ServiceId| draft.tables.tasks_of_service_on(service, record.holder).any(has_claim);
+    if record.holder != node.id && others.iter().any(|user| stays(user.service.id)) {
+        set_apart(draft, &record, task.service, true);
+        return None;
+    }
+    put(draft, record_at(&draft.tables, name, node.id, draft.now))
+}
+
+/// Follows the reports of a holder: notes the stamp that files have got, and ends the records of files that a user has removed.
+pub(crate) fn follow_reports(draft: &mut Draft<'_>, node: NodeId) {
+    let Some(node) = draft.tables.node(node).cloned() else { return };
+    let (mut stamped, mut ended) = (Vec::new(), Vec::new());
+    for (name, record) in &node.volumes {
+        let Some(volume) = node.volume(name) else { continue };
+        let stamp = match (record.claim.admit(&volume), volume.files) {
+            (Admission::Granted(_), Some(files)) if files.stamp.generation == record.claim.generation => files.stamp,
+            (Admission::Discarded, Some(files)) if files.stamp.generation <= record.claim.generation => files.stamp,
+            (Admission::Discarded, None) => {
+                ended.push(name);
+                continue;
+            }
+            // No task has created the files.
+            (Admission::Granted(_), None) if !has_user(&draft.tables, &node, name) => {
+                ended.push(name);
+                continue;
+            }
+            _ => continue,
+        };
+        let claim = VolumeClaim { files: ClaimedFiles::Stamped(stamp), ..record.claim.clone() };
+        if claim != record.claim {
+            stamped.push(VolumeRecord { claim, ..record.clone() });
+        }
+    }
+    edit(draft, |changes| {
+        ended.into_iter().for_each(|name| changes.remove(name));
+        for record in stamped {
+            changes.put(record);
+        }
+    });
+}
+
+/// True if a service mounts a volume, or a task of a removed one may have created it a moment ago.
+fn has_user(store: &Store, node: &Node, name: &str) -> bool {
+    store.tasks_of_node(node.id).any(|task| task.claims().iter().any(|claim| claim.name == name))
+        || !other_users(store, name, None).is_empty()
+}
+
+/// True if the swarm has decided to continue with other files than those of an assigned task.
+pub(crate) fn is_displaced(store: &Store, task: &Task) -> bool {
+    task.claims().iter().any(|claim| {
+        expected(store, &claim.name)
+            .is_some_and(|record| Some(record.holder) != task.node || record.claim.generation != claim.generation)
+    })
+}

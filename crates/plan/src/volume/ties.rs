@@ -1,0 +1,140 @@
+//! The users of a volume. Services that share a volume are tied: they run on its holder, and move and fail over together.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use skep_state::Store;
+use skep_types::object::{Node, Service, SlotKey, Task};
+use skep_types::options::{VOLUME_WAIT, volume_wait};
+use skep_types::spec::ContainerSpec;
+use skep_types::volume_record::{MAX_SLOT, recorded_names};
+use skep_types::{NodeId, ServiceId};
+
+use crate::constraint::fits_all;
+
+/// A slot of a service that mounts a volume. It may have no task at present.
+#[derive(Debug, Clone)]
+pub struct User {
+    /// The service.
+    pub service: Arc<Service>,
+    /// The slot.
+    pub slot: u64,
+}
+
+impl User {
+    /// Returns the first constraint of the service that excludes a node.
+    #[must_use]
+    pub fn excludes(&self, node: &Node) -> Option<&String> {
+        let mut constraints = self.service.spec.task.placement.constraints.iter();
+        constraints.find(|constraint| !fits_all(std::slice::from_ref(*constraint), node))
+    }
+
+    /// The tasks of the slot that should be running and have not ended.
+    pub fn tasks<'a>(&self, store: &'a Store) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let tasks = store.tasks_of_slot(self.service.id, SlotKey::number(self.slot));
+        tasks.filter(|task| task.is_desired() && !task.status.state.is_terminal())
+    }
+}
+
+/// Volumes that stay together, with their users.
+#[derive(Debug, Clone, Default)]
+pub struct Ties {
+    /// Names of the volumes. Some may have no record yet.
+    pub volumes: BTreeSet<String>,
+    /// The users, ordered by service.
+    pub users: Vec<User>,
+}
+
+impl Ties {
+    /// Returns the volumes that a node holds.
+    #[must_use]
+    pub fn held_by(&self, store: &Store, node: NodeId) -> BTreeSet<String> {
+        let is_held = |name: &&String| store.volume(name).is_some_and(|record| record.holder == node);
+        self.volumes.iter().filter(is_held).cloned().collect()
+    }
+
+    /// True if the constraints of all users permit a node.
+    #[must_use]
+    pub fn fit(&self, node: &Node) -> bool {
+        self.users.iter().all(|user| user.excludes(node).is_none())
+    }
+}
+
+fn applying(store: &Store, service: &Service, container: &ContainerSpec, slot: u64) -> BTreeSet<String> {
+    let mut names = recorded_names(service, container, slot);
+    names.retain(|name| store.volume(name).is_none_or(|record| !record.apart.contains(&service.id)));
+    names
+}
+
+/// Returns the volumes whose records apply to the next task of a slot. Some may have no record yet.
+#[must_use]
+pub fn names(store: &Store, service: &Service, slot: u64) -> BTreeSet<String> {
+    applying(store, service, &service.spec.task.container, slot)
+}
+
+/// Returns the volumes whose records apply to a task.
+pub(crate) fn names_of(store: &Store, task: &Task) -> BTreeSet<String> {
+    match store.service(task.service).zip(store.revision(task.service, task.revision)) {
+        Some((service, spec)) if !task.pinned => applying(store, service, &spec.container, task.slot),
+        _ => BTreeSet::new(),
+    }
+}
+
+/// Returns the slots of a service that have or may get a task, those with a task that should be running first.
+fn slots(store: &Store, service: &Service) -> Vec<u64> {
+    let mut seen = BTreeSet::new();
+    let tasks = store.tasks_of_service(service.id).take_while(|task| !task.pinned && task.slot <= MAX_SLOT);
+    let desired = tasks.filter(|task| task.is_desired()).map(|task| task.slot);
+    let next = if service.spec.mode.is_job() { 0..=0 } else { 1..=service.spec.mode.replicas().clamp(1, MAX_SLOT) };
+    desired.chain(next).chain(service.volume_nodes.iter().map(|(slot, _)| *slot)).filter(|slot| seen.insert(*slot)).collect()
+}
+
+/// Returns the users of a volume, except for one service.
+pub(crate) fn other_users(store: &Store, name: &str, except: Option<ServiceId>) -> Vec<User> {
+    let services: BTreeMap<ServiceId, &Arc<Service>> =
+        store.services_near_volume(name).filter(|service| Some(service.id) != except).map(|s| (s.id, s)).collect();
+    let user = |service: &Arc<Service>| {
+        let slot = slots(store, service).into_iter().find(|slot| names(store, service, *slot).contains(name))?;
+        Some(User { service: Arc::clone(service), slot })
+    };
+    services.into_values().filter_map(user).collect()
+}
+
+/// Returns the users of a volume.
+#[must_use]
+pub fn users(store: &Store, name: &str) -> Vec<User> {
+    other_users(store, name, None)
+}
+
+/// Returns some volumes with their users, the other volumes of these users, and so on.
+#[must_use]
+pub fn tied(store: &Store, volumes: impl IntoIterator<Item = String>) -> Ties {
+    let mut open: Vec<String> = volumes.into_iter().collect();
+    let (mut volumes, mut found) = (BTreeSet::new(), BTreeMap::new());
+    while let Some(name) = open.pop() {
+        if !volumes.insert(name.clone()) {
+            continue;
+        }
+        for user in users(store, &name) {
+            found.entry((user.service.id, user.slot)).or_insert_with(|| {
+                open.extend(names(store, &user.service, user.slot));
+                user
+            });
+        }
+    }
+    Ties { volumes, users: found.into_values().collect() }
+}
+
+/// True if the tasks of a service never start without their files.
+pub(crate) fn is_protected(service: &Service) -> bool {
+    volume_wait(&service.spec.labels).is_none()
+}
+
+/// Returns how long a task with these volumes waits for their holder. `None` means without limit. Without a label of its own, a service
+/// shares the protection of the other users: a dump job must not run with an empty database.
+pub(crate) fn wait(store: &Store, service: &Service, volumes: &BTreeSet<String>) -> Option<Duration> {
+    let own = volume_wait(&service.spec.labels)?;
+    let is_shared = |name: &String| other_users(store, name, Some(service.id)).iter().any(|user| is_protected(&user.service));
+    (service.spec.labels.contains_key(VOLUME_WAIT) || !volumes.iter().any(is_shared)).then_some(own)
+}

@@ -1,0 +1,124 @@
+//! The table of volumes: the records that are stored with the nodes, the files that nodes report, and the services that mount them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::OrdSet;
+use skep_types::object::{Cluster, Node, Service, Version};
+use skep_types::stamp::{MAX_VOLUMES, NodeVolume};
+use skep_types::volume_record::VolumeRecord;
+use skep_types::{NodeId, ServiceId};
+
+use crate::{ObjectKey, Op, Store, Transaction};
+
+/// Max records of removed nodes. They are written with each change of the cluster object.
+const MAX_LOST: usize = 500;
+
+/// Returns the ids that an index lists under a name. `bounds` are the lowest and the highest id.
+fn under<'a, T: Ord + Copy>(
+    index: &'a OrdSet<(String, T)>,
+    name: &str,
+    bounds: (T, T),
+) -> impl Iterator<Item = T> + use<'a, T> {
+    index.range((name.to_owned(), bounds.0)..=(name.to_owned(), bounds.1)).map(|(_, id)| *id)
+}
+
+const NODES: (NodeId, NodeId) = (NodeId(0), NodeId(u128::MAX));
+const SERVICES: (ServiceId, ServiceId) = (ServiceId(0), ServiceId(u128::MAX));
+
+impl Store {
+    /// Returns the record of a volume. Its holder may have been removed from the swarm.
+    #[must_use]
+    pub fn volume(&self, name: &str) -> Option<&VolumeRecord> {
+        let held = under(&self.index.holders, name, NODES).find_map(|id| self.nodes.get(&id)?.volumes.get(name));
+        held.or_else(|| self.lost_volumes().iter().find(|record| record.claim.name == name))
+    }
+
+    /// The records of all volumes.
+    pub fn volumes(&self) -> impl Iterator<Item = &VolumeRecord> {
+        let held = self.index.holders.iter().filter_map(|(name, id)| self.nodes.get(id)?.volumes.get(name));
+        held.chain(self.lost_volumes())
+    }
+
+    fn lost_volumes(&self) -> &[VolumeRecord] {
+        self.cluster.as_ref().map_or(&[], |cluster| &cluster.lost_volumes)
+    }
+
+    /// The nodes that have or had files under the name of a volume, each with its report.
+    pub fn nodes_with_volume<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a Arc<Node>, NodeVolume)> {
+        let nodes = under(&self.index.reported_volumes, name, NODES).filter_map(|id| self.nodes.get(&id));
+        nodes.filter_map(move |node| Some((node, node.volume(name)?)))
+    }
+
+    /// The services that may mount a volume: those with its name, and those with placeholders in a name.
+    pub fn services_near_volume<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        let ids = under(&self.index.mounts, name, SERVICES).chain(under(&self.index.mounts, "", SERVICES));
+        ids.filter_map(|id| self.services.get(&id))
+    }
+}
+
+/// Collects changes of records, and turns them into writes of the objects that contain them.
+#[derive(Debug)]
+pub struct VolumeChanges<'a> {
+    store: &'a Store,
+    nodes: BTreeMap<NodeId, Node>,
+    cluster: Option<Cluster>,
+}
+
+impl<'a> VolumeChanges<'a> {
+    /// Begins without changes.
+    #[must_use]
+    pub fn new(store: &'a Store) -> Self {
+        Self { store, nodes: BTreeMap::new(), cluster: None }
+    }
+
+    fn node(&mut self, id: NodeId) -> Option<&mut Node> {
+        let stored = self.store.node(id)?;
+        Some(self.nodes.entry(id).or_insert_with(|| Node::clone(stored)))
+    }
+
+    /// Writes a record. Returns false and changes nothing if its holder does not exist, or has [`MAX_VOLUMES`] others.
+    pub fn put(&mut self, record: VolumeRecord) -> bool {
+        let name = record.claim.name.clone();
+        let holder = self.nodes.get(&record.holder).or_else(|| self.store.node(record.holder).map(|node| &**node));
+        if holder.is_none_or(|holder| holder.volumes.len() >= MAX_VOLUMES && !holder.volumes.contains_key(&name)) {
+            return false;
+        }
+        self.remove(&name);
+        self.node(record.holder).map(|holder| holder.volumes.insert(name, record)).is_some()
+    }
+
+    /// Deletes a record.
+    pub fn remove(&mut self, name: &str) {
+        let Some(holder) = self.store.volume(name).map(|record| record.holder) else { return };
+        if let Some(node) = self.node(holder) {
+            node.volumes.remove(name);
+        } else if let Some(stored) = self.store.cluster() {
+            let cluster = self.cluster.get_or_insert_with(|| Cluster::clone(stored));
+            cluster.lost_volumes.retain(|record| record.claim.name != name);
+        }
+    }
+
+    /// Returns the writes, each with its object and the version on which it is based.
+    #[must_use]
+    pub fn into_writes(self) -> Vec<(ObjectKey, Version, Op)> {
+        let nodes =
+            self.nodes.into_values().map(|node| (ObjectKey::Node(node.id), node.meta.version, Op::PutNode(node.into())));
+        let cluster = self.cluster.map(|cluster| (ObjectKey::Cluster, cluster.meta.version, Op::PutCluster(cluster.into())));
+        nodes.chain(cluster).collect()
+    }
+
+    /// Adds the writes to a transaction that writes none of their objects.
+    pub fn add_to(self, transaction: &mut Transaction) {
+        for (key, version, op) in self.into_writes() {
+            transaction.reads.push((key, version));
+            transaction.ops.push(op);
+        }
+    }
+}
+
+/// Keeps the records of a node that is being removed. Without them, tasks would start with older files of other nodes.
+pub fn keep_lost_volumes(cluster: &mut Cluster, node: &Node) {
+    cluster.lost_volumes.extend(node.volumes.values().cloned());
+    cluster.lost_volumes.drain(..cluster.lost_volumes.len().saturating_sub(MAX_LOST));
+}
