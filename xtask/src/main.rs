@@ -11,6 +11,7 @@ mod house;
 mod mutants;
 mod package;
 mod packages;
+mod sequences;
 mod sim;
 mod tables;
 mod test;
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
         ["fuzz", words @ ..] => fuzz::run(words),
         ["mutants", words @ ..] => mutants::run(words),
         ["package", options @ ..] => package::run(options),
+        ["sequences", options @ ..] => sequences::run(options),
         ["sim", options @ ..] => sim::run(options),
         ["tables"] => tables::run(),
         ["ui", options @ ..] => ui::run(options),
@@ -56,7 +58,7 @@ fn main() -> ExitCode {
         ["bench", "engine", options @ ..] => bench::run(bench::Script::Engine, options),
         ["bench", "images", options @ ..] => bench::run(bench::Script::Images, options),
         _ => Err(format!(
-            "{USAGE}{}{}{}{}{}{}{}{}{}{}{}",
+            "{USAGE}{}{}{}{}{}{}{}{}{}{}{}{}",
             ui::USAGE,
             vm::USAGE,
             commands::USAGE,
@@ -67,6 +69,7 @@ fn main() -> ExitCode {
             sim::USAGE,
             mutants::USAGE,
             chaos::USAGE,
+            sequences::USAGE,
             bench::USAGE
         )),
     };

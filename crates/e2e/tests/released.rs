@@ -1,8 +1,12 @@
 //! Data that earlier releases wrote. Each folder of `tests/released` is named after the commit that wrote it, and has a data root
 //! and the API's responses for its objects.
 
+#[path = "released/databases.rs"]
+mod databases;
 #[path = "released/images.rs"]
 mod images;
+#[path = "released/previous.rs"]
+mod previous;
 #[path = "released/upgrade.rs"]
 mod upgrade;
 
@@ -10,11 +14,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
+use skep_e2e::released::folder;
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, missing, that, wait, web};
 use skep_testkit::skip;
 
 const HOST: &str = "manager";
+/// The first release.
+const FIRST: &str = "c32f792";
 
 /// Values that change over time, such as states and addresses of running containers.
 const MOMENTARY: &[&str] = &[
@@ -26,13 +33,11 @@ const MOMENTARY: &[&str] = &[
     ".UpdatedAt",
     ".UpdateStatus",
     ".Description",
+    ".RestartCount",
+    ".ExecIDs",
     // The time of an image's last name, which this release did not record.
     ".Metadata",
 ];
-
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/c32f792")
-}
 
 /// Lists the values of `old` that `new` lacks or contradicts. Empty values of all kinds are equal.
 fn lost(new: &Value, old: &Value, path: &str, out: &mut Vec<String>) {
@@ -63,21 +68,25 @@ fn lost(new: &Value, old: &Value, path: &str, out: &mut Vec<String>) {
     }
 }
 
-#[test]
-fn data_root_of_first_release_opens_completely() {
-    if let Some(why) = missing() {
-        return skip(why);
-    }
-    let bed = Testbed::bare(1, &[]);
-    let root = bed.host(HOST).data_root(&bed.playground.place);
-    bed.stop_daemon(HOST);
+/// Stops the daemon of a host, and deletes its data root. Returns its path.
+fn empty_data_root(bed: &Testbed, host: &str) -> PathBuf {
+    let root = bed.host(host).data_root(&bed.playground.place);
+    bed.stop_daemon(host);
     std::fs::remove_dir_all(&root).expect("removed");
-    std::fs::create_dir_all(&root).expect("created");
-    let mut unpack = Command::new("tar");
-    unpack.args(["--xattrs", "--numeric-owner", "-xpJf"]).arg(folder().join("data-root.tar.xz")).arg("-C").arg(&root);
-    let _ = Run::of(&mut unpack).ok();
-    bed.start_daemon(HOST);
+    root
+}
 
+/// Unpacks an archive into a new directory.
+fn unpack(archive: &Path, dir: &Path, options: &[&str]) {
+    std::fs::create_dir_all(dir).expect("created");
+    let mut tar = Command::new("tar");
+    tar.args(["--xattrs", "--xattrs-include=*", "--numeric-owner", "-xpJf"]).arg(archive).arg("-C").arg(dir).args(options);
+    let _ = Run::of(&mut tar).ok();
+}
+
+/// Compares each object with the response that the earlier release gave. `expected` has a file for each kind.
+fn compare_objects(bed: &Testbed, expected: &Path) {
+    let root = bed.host(HOST).data_root(&bed.playground.place);
     // The data root was moved from /var/lib/x.
     let moved = |text: String| text.replace("/var/lib/x/", &format!("{}/", root.display()));
     let kinds = [
@@ -92,7 +101,7 @@ fn data_root_of_first_release_opens_completely() {
     ];
     let mut differences = Vec::new();
     for (kind, route) in kinds {
-        let text = std::fs::read_to_string(folder().join(format!("{kind}.json"))).expect("a file");
+        let text = std::fs::read_to_string(expected.join(format!("{kind}.json"))).expect("a file");
         let all: Vec<Value> = serde_json::from_str(&moved(text)).expect("JSON");
         for old in &all {
             let id = ["Id", "ID", "Name"].iter().find_map(|key| old[key].as_str()).expect("an ID");
@@ -104,6 +113,17 @@ fn data_root_of_first_release_opens_completely() {
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn data_root_of_first_release_opens_completely() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let bed = Testbed::bare(1, &[]);
+    unpack(&folder(FIRST).join("data-root.tar.xz"), &empty_data_root(&bed, HOST), &[]);
+    bed.start_daemon(HOST);
+    compare_objects(&bed, &folder(FIRST));
 
     // Older releases stored the history of stacks in configs.
     let history = bed.skep(HOST, &["stack", "history", "--format", "{{.Deploy}}={{.Changed}}", "shop"]);
@@ -119,5 +139,8 @@ fn data_root_of_first_release_opens_completely() {
             that(answer.starts_with("HTTP/1."), answer)
         });
     }
-    assert_eq!(bed.d(HOST, "logs ended").ok(), std::fs::read_to_string(folder().join("ended.log")).expect("a log").trim_end());
+    assert_eq!(
+        bed.d(HOST, "logs ended").ok(),
+        std::fs::read_to_string(folder(FIRST).join("ended.log")).expect("a log").trim_end()
+    );
 }

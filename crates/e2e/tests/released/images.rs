@@ -15,7 +15,7 @@ fn worker_of_an_earlier_release_runs_only_images_of_registries() {
         return skip(why);
     }
     let Some(image) = busybox() else { return skip("needs the static busybox") };
-    let (_dir, old) = super::upgrade::released(&super::folder());
+    let (_dir, old) = skep_e2e::released::binary(super::FIRST);
     let bed = Testbed::bare_with(2, |place| vec![format!("--insecure-registry={}:5000", place.machine())]);
     let place = &bed.playground.place;
     let Some(registry) = Registry::start(&place.data.join("registry"), SocketAddrV4::new(place.machine(), 5000)) else {

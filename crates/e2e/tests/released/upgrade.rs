@@ -1,35 +1,24 @@
 //! A swarm of three managers is upgraded from an earlier release and back, host by host, under load.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skep_e2e::load::Load;
 use skep_e2e::testbed::{LONG, Testbed, binary};
-use skep_e2e::{Run, images, missing, that, wait, web};
+use skep_e2e::{images, missing, released, that, wait, web};
+use skep_testkit::images::{archive, busybox};
 use skep_testkit::skip;
 
-const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
+use super::databases::{COPIED, Database, PLAIN};
+
+pub(super) const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
 const PORT: u16 = 8080;
 /// Number of clients of the published port.
 const CLIENTS: usize = 2;
 /// Pause of each client, so that the hosts get enough processor time.
 const PAUSE: Duration = Duration::from_millis(10);
-
-/// Unpacks the binary of the release.
-pub(super) fn released(folder: &Path) -> (tempfile::TempDir, PathBuf) {
-    use std::os::unix::fs::PermissionsExt;
-    let dir = tempfile::tempdir().expect("a directory");
-    let program = dir.path().join("skep");
-    let file = std::fs::File::create(&program).expect("a file");
-    let mut unpack = Command::new("xz");
-    unpack.args(["--decompress", "--stdout"]).arg(folder.join("skep.xz")).stdout(file);
-    assert!(unpack.status().expect("xz runs").success());
-    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("a program");
-    (dir, program)
-}
 
 /// Writes increasing numbers to the label of a service until `stop` is set. Returns the number of writes, and the longest time
 /// until one was acknowledged.
@@ -77,52 +66,54 @@ fn order(bed: &Testbed) -> Vec<&'static str> {
     hosts
 }
 
-/// Replaces the daemons of all hosts one after another.
+/// Waits until a host lists all managers as ready.
+fn await_managers(bed: &Testbed, host: &str) {
+    wait(&format!("{host} to list all managers"), || {
+        let nodes = bed.d(host, "node ls --format {{.Hostname}}:{{.Status}}:{{.ManagerStatus}}").out;
+        let ready = nodes.lines().filter(|line| line.ends_with(":Ready:Reachable") || line.ends_with(":Ready:Leader"));
+        that(ready.count() == HOSTS.len(), nodes)
+    });
+}
+
+/// Replaces the daemon of a host.
+fn replace(bed: &Testbed, host: &str, program: &Path) {
+    bed.stop_daemon(host);
+    bed.start_daemon_of(host, program);
+    await_managers(bed, host);
+}
+
+/// Replaces the daemons of all hosts one after another. Their containers keep running.
 fn replace_all(bed: &Testbed, program: &Path) {
     for host in order(bed) {
         let begin = Instant::now();
         let containers = bed.processes(host);
-        bed.stop_daemon(host);
-        bed.start_daemon_of(host, program);
-        wait(&format!("{host} to be a manager again"), || {
-            let nodes = bed.d(host, "node ls --format {{.Hostname}}:{{.Status}}:{{.ManagerStatus}}").out;
-            let ready = nodes.lines().filter(|line| line.ends_with(":Ready:Reachable") || line.ends_with(":Ready:Leader"));
-            that(ready.count() == HOSTS.len(), nodes)
-        });
+        replace(bed, host, program);
         assert_eq!(bed.processes(host), containers, "the containers of {host} were replaced");
         println!("{host}: {:.1} s", begin.elapsed().as_secs_f64());
     }
 }
 
-#[test]
-fn managers_are_upgraded_and_downgraded_under_load() {
-    if let Some(why) = missing() {
-        return skip(why);
-    }
-    let (_dir, old) = released(&super::folder());
-    let bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
+/// Starts three managers of a release, with a web service.
+fn start(program: &Path) -> Testbed {
+    let bed = Testbed::bare_of(program.to_owned(), 3, |_| Vec::new());
     bed.form(3);
     bed.load(images::checked("ws:1", "1"));
     let _ = bed.d("manager", &format!("service create -d --quiet --name web --replicas 3 -p {PORT}:8000 ws:1")).ok();
     let _ = bed.d("manager", "service create -d --quiet --name register --replicas 0 ws:1").ok();
     bed.await_running("manager", "web", 3);
-    let addresses = HOSTS.map(|host| bed.address(host));
-    for address in &addresses {
-        wait("the page", || web::get(address, PORT));
+    for host in HOSTS {
+        wait("the page", || web::get(&bed.address(host), PORT));
     }
+    bed
+}
 
-    let load = Load::start(&addresses, PORT, CLIENTS, PAUSE);
+/// Runs `steps` while clients request the web service and write to the managers. No request may fail, and no write may be lost.
+fn under_load(bed: &Testbed, steps: impl FnOnce()) {
+    let load = Load::start(&HOSTS.map(|host| bed.address(host)), PORT, CLIENTS, PAUSE);
     let stop = AtomicBool::new(false);
     let (writes, longest) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| write(&bed, &stop));
-        let replaced = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            replace_all(&bed, &binary());
-            // Objects that the current version writes must remain readable.
-            let _ = bed.d("manager", "service create -d --quiet --name new --replicas 3 ws:1").ok();
-            bed.await_running("manager", "new", 3);
-            replace_all(&bed, &old);
-            bed.await_running("manager", "new", 3);
-        }));
+        let writer = scope.spawn(|| write(bed, &stop));
+        let replaced = std::panic::catch_unwind(std::panic::AssertUnwindSafe(steps));
         stop.store(true, Ordering::Relaxed);
         let written = writer.join();
         if let Err(cause) = replaced {
@@ -139,5 +130,67 @@ fn managers_are_upgraded_and_downgraded_under_load() {
     );
     assert_eq!(tally.failed, 0, "{:#?}", tally.failures);
     assert!(tally.answered > 0 && writes > 0);
-    let _ = Run::of(&mut bed.command("manager", &["service", "rm", "web", "new", "register"])).ok();
+}
+
+/// Creates a service. Objects that the current version writes must remain readable.
+fn create_service(bed: &Testbed) {
+    let _ = bed.d("manager", "service create -d --quiet --name new --replicas 3 ws:1").ok();
+    bed.await_running("manager", "new", 3);
+}
+
+#[test]
+fn managers_of_the_first_release_are_upgraded_under_load() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let (_dir, old) = released::binary(super::FIRST);
+    let bed = start(&old);
+    under_load(&bed, || {
+        replace_all(&bed, &binary());
+        create_service(&bed);
+    });
+}
+
+#[test]
+fn managers_are_upgraded_and_downgraded_under_load() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let (_dir, old) = released::binary(released::PREVIOUS);
+    let bed = start(&old);
+    under_load(&bed, || {
+        replace_all(&bed, &binary());
+        create_service(&bed);
+        replace_all(&bed, &old);
+        bed.await_running("manager", "new", 3);
+    });
+}
+
+#[test]
+fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let Some(image) = busybox() else { return skip("needs the static busybox") };
+    let (_dir, old) = released::binary(released::PREVIOUS);
+    let bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
+    bed.form(3);
+    bed.load(archive(&image, "busybox:latest"));
+    let (mut plain, mut copied) = (Database::create(&bed, PLAIN), Database::create(&bed, COPIED));
+    let install = |program: &Path, mut databases: [&mut Database<'_>; 2]| {
+        for host in order(&bed) {
+            replace(&bed, host, program);
+            databases.iter_mut().for_each(|database| database.check());
+        }
+    };
+    install(&binary(), [&mut plain, &mut copied]);
+    plain.move_on(&binary());
+    install(&old, [&mut plain, &mut copied]);
+    // The previous release changes the nodes of the volumes, and does not update what the current one has recorded.
+    plain.move_on(&old);
+    copied.fail_over();
+    await_managers(&bed, "manager");
+    install(&binary(), [&mut plain, &mut copied]);
+    plain.restart();
+    copied.restart();
 }

@@ -1,0 +1,179 @@
+//! Actions on hosts: failures, repairs, restarts of daemons, and changes of the release.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::action::Kind;
+use super::swarm::{HOSTS, until};
+use super::user::WAIT;
+use super::{Action, Finding, Outcome, SERVICE, Sequence};
+use crate::that;
+
+/// Time after which the managers have noticed that a host is missing.
+const ABSENCE: Duration = Duration::from_secs(4);
+
+/// The way in which a host has failed. It stays so during the next actions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    PowerLoss,
+    Cut,
+    KilledDaemon,
+    StoppedDaemon,
+}
+
+impl Sequence {
+    /// Repairs the failed host, and chooses the next one: mostly that of the database.
+    fn choose_host(&mut self, action: Action) -> Result<&'static str, Finding> {
+        if self.repair()? == Outcome::Done {
+            self.settle()?;
+        }
+        // Half of the faults find a standby that could take over.
+        if action.choice(2) == 0 {
+            self.await_standby()?;
+        }
+        match action.kind {
+            Kind::LoseLeader => self.swarm.leader(),
+            _ if action.choice(3) < 2 => Ok(self.holder()),
+            _ => Ok(self.other_host(action.choice(4) / 2)),
+        }
+    }
+
+    fn begin_fault(&mut self, host: &'static str, fault: Fault) {
+        self.swarm.note(&format!("{host}: {fault:?}"));
+        let bed = &self.swarm.bed;
+        match fault {
+            Fault::PowerLoss => bed.power_off(host),
+            Fault::Cut => bed.cut(host),
+            Fault::KilledDaemon => bed.kill_daemon(host),
+            Fault::StoppedDaemon => bed.stop_daemon(host),
+        }
+        self.fault = Some((host, fault));
+        self.swarm.absent.set(host);
+    }
+
+    /// Lets a host fail.
+    pub(super) fn fail(&mut self, action: Action, fault: Fault) -> Result<Outcome, Finding> {
+        let host = self.choose_host(action)?;
+        self.begin_fault(host, fault);
+        until("a leader among the other hosts", || that(self.swarm.leader()? != host, "the failed host leads"))?;
+        if fault == Fault::StoppedDaemon {
+            // The managers wait long for a daemon that has announced its stop. Its host must not get tasks meanwhile.
+            std::thread::sleep(2 * ABSENCE);
+            self.check_rows()?;
+            return self.repair();
+        }
+        self.await_down(host).map(|()| Outcome::Done)
+    }
+
+    fn await_down(&self, host: &str) -> Result<(), Finding> {
+        until(&format!("{host} to be down"), || {
+            let nodes = self.swarm.nodes(self.swarm.present()[0])?;
+            that(nodes.contains(&format!("{host} Down")), nodes)
+        })
+    }
+
+    /// Brings the failed host back, if there is one.
+    pub(super) fn repair(&mut self) -> Result<Outcome, Finding> {
+        let Some((host, fault)) = self.fault.take() else { return Ok(Outcome::Skipped) };
+        self.swarm.note(&format!("{host} returns"));
+        let bed = &self.swarm.bed;
+        match fault {
+            Fault::PowerLoss => bed.power_on(host),
+            Fault::Cut => bed.heal(host),
+            Fault::KilledDaemon | Fault::StoppedDaemon => bed.start_daemon(host),
+        }
+        self.swarm.await_all(host)?;
+        self.swarm.absent.set("");
+        Ok(Outcome::Done)
+    }
+
+    /// Stops a daemon, and starts it again: at once, or after the managers have missed it.
+    pub(super) fn restart_daemon(&mut self, action: Action) -> Result<Outcome, Finding> {
+        let host = self.choose_host(action)?;
+        self.begin_fault(host, Fault::StoppedDaemon);
+        if action.is_patient() {
+            std::thread::sleep(ABSENCE);
+        }
+        self.repair()
+    }
+
+    /// Lets two hosts lose their power, or all three.
+    pub(super) fn lose_quorum(&mut self, action: Action) -> Result<Outcome, Finding> {
+        self.choose_host(action)?;
+        let spared = HOSTS.get(action.choice(4));
+        let hosts: Vec<&str> = HOSTS.into_iter().filter(|host| Some(host) != spared).collect();
+        self.swarm.note(&format!("{hosts:?}: {:?}", Fault::PowerLoss));
+        hosts.iter().for_each(|host| self.swarm.bed.power_off(host));
+        std::thread::sleep(ABSENCE);
+        hosts.iter().for_each(|host| self.swarm.bed.power_on(host));
+        self.swarm.await_all(hosts[0]).map(|()| Outcome::Done)
+    }
+
+    /// Switches a host off, and deletes a directory of its data root.
+    fn erase(&mut self, host: &'static str, directory: &str) -> Result<(), Finding> {
+        self.begin_fault(host, Fault::PowerLoss);
+        let bed = &self.swarm.bed;
+        let path = bed.host(host).data_root(&bed.playground.place).join(directory);
+        self.swarm.note(&format!("{} is emptied", path.display()));
+        std::fs::remove_dir_all(&path).and_then(|()| std::fs::create_dir(&path)).map_err(|e| format!("{}: {e}", path.display()))
+    }
+
+    /// Reboots a host with a new disk for its volumes.
+    pub(super) fn empty_volumes(&mut self, action: Action) -> Result<Outcome, Finding> {
+        let host = self.choose_host(action)?;
+        self.erase(host, "volumes")?;
+        self.repair()
+    }
+
+    /// Removes a lost host from the swarm, and adds an empty one with the same name.
+    pub(super) fn replace_host(&mut self, action: Action) -> Result<Outcome, Finding> {
+        let host = self.choose_host(action)?;
+        self.erase(host, "")?;
+        self.await_down(host)?;
+        self.swarm.must(&format!("node demote {host}"))?;
+        self.swarm.must(&format!("node rm --force {host}"))?;
+        let token = self.swarm.must("swarm join-token -q manager")?;
+        let (own, manager) = (self.swarm.bed.address(host), self.swarm.bed.address(self.swarm.present()[0]));
+        self.swarm.bed.power_on(host);
+        self.swarm.load_image(host);
+        until("the new host to join", || {
+            let run =
+                self.swarm.run_on(host, &format!("swarm join --advertise-addr {own} --token {} {manager}:2377", token.trim()));
+            that(run.code == 0 || run.err.contains("already part of a swarm"), run.err)
+        })?;
+        self.swarm.must(&format!("node update --label-add db=1 {host}"))?;
+        self.repair()
+    }
+
+    /// Replaces the daemon of a host.
+    fn install(&mut self, host: &str, program: &Path) -> Result<(), Finding> {
+        self.swarm.note(&format!("{host} starts {}", program.display()));
+        self.swarm.bed.stop_daemon(host);
+        self.swarm.bed.start_daemon_of(host, program);
+        self.swarm.await_all(host)?;
+        self.check_rows()
+    }
+
+    /// Returns to the previous release on the database's host or on all hosts, perhaps moves the volumes, and upgrades again.
+    pub(super) fn downgrade(&mut self, action: Action) -> Result<Outcome, Finding> {
+        let Some(previous) = self.previous.clone() else { return Ok(Outcome::Skipped) };
+        self.choose_host(action)?;
+        // The previous release needs the label, and moves only the task that it was asked to move.
+        until("the label", || that(self.add_labels(&[(WAIT, "forever")]), format!("{SERVICE} was not updated")))?;
+        self.remove_readers()?;
+        let hosts = if action.choice(3) == 0 { vec![self.holder()] } else { HOSTS.to_vec() };
+        for host in &hosts {
+            self.install(host, &previous)?;
+        }
+        self.settle()?;
+        if action.is_patient() {
+            self.move_volumes(action)?;
+        }
+        let current = self.swarm.bed.playground.place.binary.clone();
+        for host in &hosts {
+            self.install(host, &current)?;
+        }
+        self.settle()?;
+        self.update(action)
+    }
+}
