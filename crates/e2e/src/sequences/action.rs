@@ -80,7 +80,7 @@ impl Kind {
         KINDS.iter().find(|(kind, ..)| *kind == self).map_or("", |(_, name, _)| name)
     }
 
-    /// True if nobody has planned the action, so that a failover may lose the rows that Skep reports as missing.
+    /// True for an unplanned action, so that a failover may lose the rows that Skep reports as missing.
     pub(super) fn is_fault(self) -> bool {
         use Kind::{Cut, EmptyVolumes, KillDaemon, LoseLeader, LoseQuorum, PowerLoss, ReplaceHost};
         matches!(self, PowerLoss | Cut | KillDaemon | LoseLeader | LoseQuorum | EmptyVolumes | ReplaceHost)
