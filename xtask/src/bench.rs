@@ -71,9 +71,10 @@ pub(crate) const USAGE: &str = "\
                          --smoke     a debug build, a few services
   bench plan [--smoke]   the planner alone, up to a million tasks on 10,000 nodes
                          --smoke     a debug build, a hundredth of all
-  bench volumes [--smoke]
+  bench volumes [files] [--smoke]
                          PostgreSQL with 10 GB under load: move, standby, failover, backup; needs root, postgresql and 50 GB of disk
-                         --smoke     a debug build, 140 MB
+                         files       instead, the standby of 100,000 small files
+                         --smoke     a debug build, 140 MB or 1,000 files
 ";
 pub(crate) use self::control::run as run_control;
 pub(crate) use self::entry::run as run_entry;

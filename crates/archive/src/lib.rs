@@ -34,7 +34,7 @@ pub use pack::{Stat, pack, pack_all, pack_as, stat};
 pub use reader::{ArchiveEntry, ArchiveReader};
 pub use remove::{remove_entry, remove_tree};
 pub use root::{open_below, open_in, open_root, read_in};
-pub use size::size;
+pub use size::{data_size, size};
 pub use trim::Trimmed;
 pub use unpack::{Extract, MAX_LAYER, extract, extract_as, is_archive, unpack};
 pub use walk::{Choice, Select};

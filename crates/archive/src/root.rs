@@ -37,6 +37,11 @@ pub fn open_below(dir: impl AsFd, path: &Path, flags: OFlags) -> rustix::io::Res
     open(dir, path, flags, ResolveFlags::BENEATH)
 }
 
+/// Opens a path below a directory without following any symlink.
+pub(crate) fn open_plain(dir: impl AsFd, path: &Path, flags: OFlags) -> rustix::io::Result<OwnedFd> {
+    open(dir, path, flags, ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS)
+}
+
 fn open(root: impl AsFd, path: &Path, flags: OFlags, limits: ResolveFlags) -> rustix::io::Result<OwnedFd> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let mut last = Errno::AGAIN;

@@ -5,10 +5,12 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use rustix::fs::{FileType, fstat};
+use rustix::fs::{FileType, SeekFrom, Stat, fstat, seek};
+use rustix::io::Errno;
 
 use crate::pack::is;
-use crate::root::{names, open_entry, open_root, os};
+use crate::pass::block_size;
+use crate::root::{names, open_entry, open_root, os, reopen};
 
 /// Max depth of directories: each open level costs a file descriptor. Deeper levels are not counted.
 const MAX_DEPTH: usize = 900;
@@ -18,21 +20,56 @@ const MAX_DEPTH: usize = 900;
 /// # Errors
 /// The directory cannot be read. Files that disappear during the walk are ignored.
 pub fn size(dir: &Path) -> io::Result<u64> {
-    let mut seen = BTreeSet::new();
-    walk(&open_root(dir)?, 0, &mut seen)
+    walk(&open_root(dir)?, 0, &mut BTreeSet::new(), &|_, stat| length(stat))
 }
 
-fn walk(dir: &OwnedFd, depth: usize, seen: &mut BTreeSet<(u64, u64)>) -> io::Result<u64> {
+/// Returns the bytes that a copy of a directory by passes needs: the size of its files without the blocks that are holes.
+///
+/// # Errors
+/// Those of [`size`].
+pub fn data_size(dir: &Path) -> io::Result<u64> {
+    // The size of the blocks follows from the size of all files, which only sparse files need.
+    let block = std::cell::LazyCell::new(|| block_size(size(dir).unwrap_or(0)));
+    let measure = |item: &OwnedFd, stat: &Stat| {
+        let is_sparse = stat.st_blocks.saturating_mul(512) < stat.st_size && length(stat) > block_size(0);
+        is_sparse.then(|| data(item, *block).ok()).flatten().unwrap_or(u64::MAX).min(length(stat))
+    };
+    walk(&open_root(dir)?, 0, &mut BTreeSet::new(), &measure)
+}
+
+fn length(stat: &Stat) -> u64 {
+    u64::try_from(stat.st_size).unwrap_or(0)
+}
+
+/// Returns the size of a file's blocks that contain data. Its allocated space would be too little on a file system that compresses.
+fn data(item: &OwnedFd, block: u64) -> io::Result<u64> {
+    let (file, mut end, mut sum) = (reopen(item)?, 0, 0);
+    loop {
+        let start = match seek(&file, SeekFrom::Data(end)) {
+            Err(Errno::NXIO) => return Ok(sum),
+            start => start?,
+        };
+        end = seek(&file, SeekFrom::Hole(start))?.max(start + 1).next_multiple_of(block);
+        sum += end - start / block * block;
+    }
+}
+
+fn walk(
+    dir: &OwnedFd,
+    depth: usize,
+    seen: &mut BTreeSet<(u64, u64)>,
+    measure: &dyn Fn(&OwnedFd, &Stat) -> u64,
+) -> io::Result<u64> {
     let mut sum = 0u64;
     for name in names(dir)? {
         let Ok(item) = open_entry(dir, os(&name)) else { continue };
         let s = fstat(&item)?;
         if is(s.st_mode, FileType::Directory) {
             if depth < MAX_DEPTH {
-                sum += walk(&item, depth + 1, seen).unwrap_or(0);
+                sum += walk(&item, depth + 1, seen, measure).unwrap_or(0);
             }
         } else if is(s.st_mode, FileType::RegularFile) && (s.st_nlink == 1 || seen.insert((s.st_dev, s.st_ino))) {
-            sum += u64::try_from(s.st_size).unwrap_or(0);
+            sum += measure(&item, &s);
         }
     }
     Ok(sum)

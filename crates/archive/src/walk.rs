@@ -13,7 +13,7 @@ use crate::pack::is;
 use crate::root::{names, open_entry, os};
 
 /// Max depth of directories: each open level costs two file descriptors, and a process may open at least 1024.
-const MAX_DEPTH: usize = 400;
+pub(crate) const MAX_DEPTH: usize = 400;
 
 /// Treatment of an entry of a tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

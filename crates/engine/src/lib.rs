@@ -37,6 +37,7 @@ mod shim_client;
 pub mod standby;
 mod task_load;
 pub mod volumes;
+mod writes;
 
 pub use defaults::ContainerDefaults;
 
@@ -46,7 +47,6 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use skep_archive::pass::TreeSender;
 use skep_engine_api::{ContainerImages, OverlayAttachments};
 use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::OciRuntime;
@@ -186,17 +186,6 @@ impl Engine {
         more: impl IntoIterator<Item = (String, String)>,
     ) {
         self.events.publish(container.event(action, more));
-    }
-
-    /// Lets the passes of a sender read only written blocks, if the disk with the directory permits that. Blocks.
-    pub(crate) fn watch_writes(&self, sender: TreeSender, dir: &std::path::Path) -> TreeSender {
-        match self.runtime.watch_writes(dir) {
-            Ok(disk) => sender.watching(disk),
-            Err(error) => {
-                tracing::info!(dir = %dir.display(), %error, "volumes: changed files are read completely, because their disk cannot be watched");
-                sender
-            }
-        }
     }
 
     /// Returns the IDs of the containers that use a volume.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_archive::pass::DiskWrites;
+use skep_archive::pass::{DiskWrites, Inode};
 use skep_types::file::Bytes;
 use skep_types::metrics::ResourceCounters;
 use skep_types::resources::LimitSupport;
@@ -127,6 +127,9 @@ pub trait Runtime: Send + Sync {
     /// # Errors
     /// When the file system or the kernel does not support it.
     fn watch_writes(&self, dir: &Path) -> std::io::Result<Box<dyn DiskWrites>>;
+
+    /// Returns the files to which the processes of a cgroup can send asynchronous direct writes.
+    fn direct_files(&self, cgroup: &str) -> Vec<Inode>;
 
     /// Changes the limits of a running container's cgroup from `before` to `after`.
     ///

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_archive::pass::DiskWrites;
+use skep_archive::pass::{DiskWrites, Inode};
 use skep_host_api::resources::CgroupLimits;
 use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::Launch;
@@ -229,6 +229,10 @@ impl Runtime for LinuxRuntime {
 
     fn watch_writes(&self, dir: &Path) -> std::io::Result<Box<dyn DiskWrites>> {
         Ok(Box::new(WatchedDisk::open(dir)?))
+    }
+
+    fn direct_files(&self, cgroup: &str) -> Vec<Inode> {
+        crate::cgroup::processes(cgroup).into_iter().flat_map(crate::disk_writes::direct_files).collect()
     }
 
     fn is_frozen(&self, cgroup: &str) -> bool {

@@ -1,4 +1,5 @@
-//! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/e2e`, program `volumes`).
+//! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/e2e`, program `volumes`). The
+//! part `files` observes the standby of 100,000 small files instead.
 
 use std::process::{Command, ExitCode};
 
@@ -10,11 +11,13 @@ use crate::workspace::Workspace;
 
 /// Runs the benchmark. Fails if a move loses a row.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
-    // Size in megabytes, and seconds for which the standby is observed.
-    let (profile, numbers) = match words {
-        [] => (BuildProfile::Release, ["10000", "130"]),
-        ["--smoke"] => (BuildProfile::Debug, ["100", "5"]),
-        other => return Err(format!("bench volumes: unknown words {}: the only option is --smoke", other.join(" "))),
+    // Size in megabytes or files, and seconds for which the standby is observed.
+    let (profile, numbers): (_, &[&str]) = match words {
+        [] => (BuildProfile::Release, &["10000", "130"]),
+        ["--smoke"] => (BuildProfile::Debug, &["100", "5"]),
+        ["files"] => (BuildProfile::Release, &["files", "100000", "130"]),
+        ["files", "--smoke"] => (BuildProfile::Debug, &["files", "1000", "5"]),
+        other => return Err(format!("bench volumes: unknown words {}: expected [files] [--smoke]", other.join(" "))),
     };
     packages::for_tests()?;
     let workspace = Workspace::read()?;

@@ -4,8 +4,10 @@ use std::io::{self, Read, Write};
 
 use super::list::{Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, count};
 
-/// Max length of a path and of a symlink's target, as in the kernel.
-const MAX_PATH: u64 = 4096;
+/// Max length of a symlink's target, as in the kernel, and of an attribute's name.
+const MAX_TEXT: u64 = 4096;
+/// Max length of a path. The kernel limits only each name: to 255 bytes, or 1024 with FUSE.
+const MAX_PATH: u64 = crate::walk::MAX_DEPTH as u64 * 1025;
 /// Max length of an extended attribute's value, as in the kernel.
 pub(super) const MAX_VALUE: usize = 64 << 10;
 /// Max number of extended attributes of a file: the kernel limits the length of the list of their names.
@@ -134,7 +136,7 @@ impl Entry {
             0 => Kind::Directory,
             1 => Kind::File { size: number(input)?, blocks: Vec::new() },
             2 => Kind::Link(path(input)?),
-            3 => Kind::Symlink(bytes(input, MAX_PATH)?),
+            3 => Kind::Symlink(bytes(input, MAX_TEXT)?),
             4 => Kind::Special { kind: small(input)?, device: number(input)? },
             _ => return Err(invalid("unknown type of file")),
         };
@@ -146,7 +148,7 @@ impl Entry {
         }
         let mut attributes = Vec::new();
         for _ in 0..count {
-            attributes.push((bytes(input, MAX_PATH)?, bytes(input, MAX_VALUE as u64)?));
+            attributes.push((bytes(input, MAX_TEXT)?, bytes(input, MAX_VALUE as u64)?));
         }
         Ok(Self { kind, mode, owner, time, attributes })
     }

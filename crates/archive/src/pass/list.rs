@@ -69,9 +69,9 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Returns the description of another name of a file.
-    pub(super) fn link(first: Vec<u8>) -> Self {
-        Self { kind: Kind::Link(first), mode: 0, owner: (0, 0), time: (0, 0), attributes: Vec::new() }
+    /// Returns a description without metadata.
+    pub(super) fn of_kind(kind: Kind) -> Self {
+        Self { kind, mode: 0, owner: (0, 0), time: (0, 0), attributes: Vec::new() }
     }
 
     /// True if the path in the copy keeps its inode when `old` becomes this entry. Otherwise it is removed and created again.

@@ -8,11 +8,13 @@
 //! Both sides remember the list of files with a hash for each block. The tree may change during a pass. The copy is then a
 //! mixture of several moments, which later passes correct. Only a pass without writers gives an exact copy.
 
+mod content;
 mod frame;
 mod list;
 mod receive;
 mod scan;
 mod send;
+mod survey;
 mod written;
 
 pub use frame::{Frame, FrameOutput, NOTHING};
@@ -20,8 +22,8 @@ pub use list::{
     BlockHash, Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, block_size, count, hash, is_changed, removed,
 };
 pub use receive::TreeReceiver;
-pub use send::TreeSender;
-pub use written::{DiskWrites, Extent, GRAIN, SETTLING, WORDS, Written};
+pub use send::{OpenPass, TreeSender};
+pub use written::{DirectWriters, DiskWrites, Extent, GRAIN, Inode, SETTLING, WORDS, Written};
 
 #[cfg(test)]
 mod tests;

@@ -4,23 +4,23 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
     AtFlags, FallocateFlags, FileType, Gid, Mode, OFlags, RawMode, Stat, Timespec, Timestamps, Uid, XattrFlags, chmodat,
-    chownat, fallocate, fchmod, fchown, fremovexattr, fsetxattr, futimens, linkat, mkdirat, mknodat, openat, symlinkat, syncfs,
-    utimensat,
+    chownat, fallocate, fchmod, fchown, fremovexattr, fsetxattr, futimens, linkat, lremovexattr, mkdirat, mknodat, openat,
+    symlinkat, syncfs, utimensat,
 };
 use rustix::io::Errno;
 
 use super::frame::{Frame, MAX_BLOCK, NOTHING};
 use super::list::{Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, count, hash};
-use super::scan::{attributes, named, scan};
+use super::scan::{attributes, named, open_path, scan, split};
 use super::send::TreeSender;
 use crate::remove::remove_tree;
-use crate::root::{names, open_below, open_root, os, reopen};
+use crate::root::{names, open_root, os, reopen};
 use crate::unpack::clear;
 
 /// Receives the files of a tree into a directory of its own.
@@ -192,14 +192,6 @@ struct ReceivedPass<'a> {
     blocks: u64,
 }
 
-/// Splits a path into its directory and its name.
-fn split(path: &[u8]) -> (&[u8], &OsStr) {
-    match path.iter().rposition(|byte| *byte == b'/') {
-        Some(at) => (&path[..at], os(&path[at + 1..])),
-        None => (b"", os(path)),
-    }
-}
-
 fn times(entry: &Entry) -> Timestamps {
     let time = Timespec { tv_sec: entry.time.0, tv_nsec: entry.time.1.into() };
     Timestamps { last_access: time, last_modification: time }
@@ -246,7 +238,7 @@ impl ReceivedPass<'_> {
     }
 
     fn parent(&self, path: &[u8]) -> Result<OwnedFd, Errno> {
-        open_below(self.root, Path::new(os(path)), OFlags::RDONLY | OFlags::DIRECTORY)
+        open_path(self.root, path, OFlags::RDONLY | OFlags::DIRECTORY)
     }
 
     fn remove(&mut self, path: &[u8]) -> io::Result<()> {
@@ -257,7 +249,7 @@ impl ReceivedPass<'_> {
         match self.parent(parent) {
             Ok(dir) => clear(&dir, name)?,
             // Its directory was removed before.
-            Err(Errno::NOENT | Errno::NOTDIR) => {}
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {}
             Err(e) => return Err(e.into()),
         }
         self.changed.insert(parent.to_vec());
@@ -404,6 +396,11 @@ fn special(dir: &OwnedFd, name: &OsStr, entry: &Entry, is_new: bool) -> io::Resu
                 return Err(invalid("unknown type of file"));
             }
             mknodat(dir, name, kind, Mode::empty(), *device)?;
+            // It has inherited the default ACL of its directory.
+            match lremovexattr(Path::new(&format!("/proc/self/fd/{}", dir.as_raw_fd())).join(name), "system.posix_acl_access") {
+                Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
+                Err(e) => return Err(e.into()),
+            }
         }
         _ => {}
     }

@@ -1,20 +1,25 @@
 //! Describes the files of a tree without reading their contents.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
-use rustix::fs::{FileType, RawMode, Stat, fstat, getxattr, listxattr, listxattr_query, readlinkat};
+use rustix::fs::{FileType, OFlags, RawMode, Stat, fstat, getxattr, listxattr, listxattr_query, readlinkat};
 use rustix::io::Errno;
 
 use super::frame::MAX_VALUE;
 use super::list::{BlockHash, Entry, FileList, Kind, MAX_FILES};
-use crate::root::os;
+use crate::root::{open_plain, os};
 use crate::walk::{Choice, Sink, TreeEntry, walk};
 
 /// Extended attributes that are copied. Others, such as SELinux labels, belong to the host.
 const COPIED: [&[u8]; 4] = [b"user.", b"trusted.", b"security.capability", b"system.posix_acl_"];
+
+/// Max length of a path that the kernel accepts.
+const MAX_LOOKUP: usize = 4095;
 
 /// Returns the hashes of a file's blocks if they are known.
 pub(super) type Known<'a> = &'a dyn Fn(&[u8], &Stat) -> Option<Vec<BlockHash>>;
@@ -37,7 +42,7 @@ struct Scanner<'a> {
 impl Scanner<'_> {
     fn add(&mut self, path: &[u8], item: &OwnedFd, stat: &Stat) -> io::Result<()> {
         if self.list.entries.len() >= MAX_FILES {
-            return Err(io::Error::other(format!("it has more than {MAX_FILES} files")));
+            return Err(too_many());
         }
         let blocks = match FileType::from_raw_mode(stat.st_mode as RawMode) {
             FileType::RegularFile => (self.known)(path, stat).unwrap_or_default(),
@@ -60,7 +65,7 @@ impl Scanner<'_> {
             let mut names = names.into_iter();
             let Some(first) = names.next() else { continue };
             for other in names {
-                self.list.entries.insert(other, Entry::link(first.clone()));
+                self.list.entries.insert(other, Entry::of_kind(Kind::Link(first.clone())));
             }
         }
         self.list
@@ -82,6 +87,29 @@ impl Sink for Scanner<'_> {
     fn leave(&mut self, (): (), _: &TreeEntry<'_>) -> io::Result<()> {
         Ok(())
     }
+}
+
+pub(super) fn too_many() -> io::Error {
+    io::Error::other(format!("it has more than {MAX_FILES} files"))
+}
+
+/// Splits a path into its directory and its name.
+pub(super) fn split(path: &[u8]) -> (&[u8], &OsStr) {
+    match path.iter().rposition(|byte| *byte == b'/') {
+        Some(at) => (&path[..at], os(&path[at + 1..])),
+        None => (b"", os(path)),
+    }
+}
+
+/// Opens a path of any length below a directory. A symlink on the way is an error (`ELOOP`).
+pub(super) fn open_path(root: &OwnedFd, mut path: &[u8], flags: OFlags) -> Result<OwnedFd, Errno> {
+    let mut dir = None;
+    while path.len() > MAX_LOOKUP {
+        let end = path[..MAX_LOOKUP].iter().rposition(|byte| *byte == b'/').ok_or(Errno::NAMETOOLONG)?;
+        dir = Some(open_plain(dir.as_ref().unwrap_or(root), Path::new(os(&path[..end])), OFlags::PATH | OFlags::DIRECTORY)?);
+        path = &path[end + 1..];
+    }
+    open_plain(dir.as_ref().unwrap_or(root), Path::new(os(path)), flags)
 }
 
 /// Adds the path to an error.

@@ -42,13 +42,14 @@ impl Pair {
 
     /// Runs a pass. Returns the size of its stream in bytes.
     fn pass(&mut self) -> usize {
-        let mut stream = Vec::new();
-        let next = self.sender.pass(&self.dir.join("from"), &mut stream).unwrap();
-        let digest = self.receiver.apply(&mut stream.as_slice(), u64::MAX).unwrap();
-        assert_eq!(digest, Some(next.digest()));
-        self.sender = next;
+        let length = self.part(u32::MAX - 2);
         assert_eq!(tree(&self.dir.join("from")), tree(&self.dir.join("to")));
-        stream.len()
+        length
+    }
+
+    /// Waits until the next pass can remember the files as unchanged.
+    fn settle() {
+        std::thread::sleep(std::time::Duration::from_millis(25));
     }
 
     /// Runs a pass that ends after some files and blocks. Returns the size of its stream in bytes.
@@ -139,6 +140,111 @@ fn file_replaced_with_equal_size_and_time_is_sent() {
     fs::rename(pair.at("new"), pair.at("file")).unwrap();
     pair.pass();
     assert_eq!(fs::read(pair.dir.join("to/file")).unwrap(), b"two");
+}
+
+#[test]
+fn unchanged_paths_are_not_read_again() {
+    let mut pair = Pair::new("unchanged");
+    for dir in 0..10 {
+        fs::create_dir(pair.at(&format!("{dir}"))).unwrap();
+        (0..500).for_each(|file| fs::write(pair.at(&format!("{dir}/{file}")), "").unwrap());
+    }
+    fs::hard_link(pair.at("1/0"), pair.at("2/link")).unwrap();
+    Pair::settle();
+    pair.pass();
+    fs::write(pair.at("9/499"), "new").unwrap();
+    let steps = Cell::new(0);
+    pair.sender.begin_pass(&pair.at(""), &|| steps.replace(steps.get() + 1) > 99, &mut Vec::new()).unwrap();
+    assert!(steps.get() < 20, "{} paths and blocks were read", steps.get());
+    // The other name becomes the first one, although its file has not changed.
+    fs::rename(pair.at("1"), pair.at("z")).unwrap();
+    pair.pass();
+}
+
+/// Stands for the kernel. The file is in one extent, and a set bit means that its start was written.
+#[derive(Debug, Clone, Default)]
+struct Kernel(std::sync::Arc<std::sync::atomic::AtomicU64>);
+
+impl DiskWrites for Kernel {
+    fn take(&self) -> Vec<u64> {
+        let mut words = vec![0; WORDS];
+        words[0] = self.0.swap(0, std::sync::atomic::Ordering::Relaxed);
+        words
+    }
+
+    fn extents(&self, file: &fs::File) -> Vec<Extent> {
+        vec![Extent { start: 0, position: 0, length: file.metadata().unwrap().len() }]
+    }
+}
+
+#[derive(Debug)]
+struct Open(Inode);
+
+impl DirectWriters for Open {
+    fn files(&self) -> std::collections::BTreeSet<Inode> {
+        [self.0].into()
+    }
+}
+
+#[test]
+fn file_is_read_again_while_a_write_may_arrive_without_changing_its_time() {
+    let (mut pair, kernel) = (Pair::new("late"), Kernel::default());
+    fs::write(pair.at("large"), vec![1; 256 << 10]).unwrap();
+    fs::write(pair.at("direct"), "one").unwrap();
+    let direct = pair.at("direct").metadata().unwrap();
+    let writers = std::sync::Arc::new(Open((direct.dev(), direct.ino())));
+    pair.sender = TreeSender::new(4096).watching(Box::new(kernel.clone())).written_by(writers);
+    Pair::settle();
+    pair.pass();
+    let read = || {
+        let mut stream = Vec::new();
+        pair.sender.pass(&pair.at(""), &mut stream).unwrap();
+        ["large", "direct"].map(|name| String::from_utf8_lossy(&stream).contains(name))
+    };
+    assert_eq!(read(), [false, true]);
+    kernel.0.store(1, std::sync::atomic::Ordering::Relaxed);
+    assert_eq!(read(), [true, true]);
+}
+
+#[test]
+fn paths_longer_than_the_limit_of_the_kernel_are_copied() {
+    use rustix::fs::{OFlags, mkdirat, openat};
+    let (mut pair, name) = (Pair::new("long"), "d".repeat(250));
+    let mut dir = crate::open_root(&pair.at("")).unwrap();
+    for _ in 0..40 {
+        mkdirat(&dir, &name, Mode::RWXU).unwrap();
+        dir = crate::open_below(&dir, Path::new(&name), OFlags::PATH).unwrap();
+    }
+    let file = fs::File::from(openat(&dir, "file", OFlags::CREATE | OFlags::WRONLY, Mode::RWXU).unwrap());
+    for content in ["one", "two"] {
+        file.write_all_at(content.as_bytes(), 0).unwrap();
+        pair.part(1000);
+        let path = format!("{name}/").repeat(40) + "file";
+        let copy = super::scan::open_path(&crate::open_root(&pair.dir.join("to")).unwrap(), path.as_bytes(), OFlags::RDONLY);
+        assert_eq!(std::io::read_to_string(fs::File::from(copy.unwrap())).unwrap(), content);
+    }
+}
+
+#[test]
+fn pipe_does_not_inherit_the_default_acl_of_its_directory() {
+    let mut pair = Pair::new("acl");
+    mknodat(CWD, pair.at("pipe"), FileType::Fifo, Mode::RWXU, 0).unwrap();
+    // Version 2, then the owner, user 7, the group, the mask and all others, each with all permissions.
+    let entries = [1u8, 2, 4, 0x10, 0x20].map(|tag| [tag, 0, 7, 0, 7, 0, 0, 0]);
+    let acl = [&[2, 0, 0, 0], entries.as_flattened()].concat();
+    setxattr(pair.at(""), "system.posix_acl_default", &acl, XattrFlags::empty()).unwrap();
+    pair.pass();
+    let found = rustix::fs::getxattr(pair.dir.join("to/pipe"), "system.posix_acl_access", &mut [0u8; 64][..]);
+    assert_eq!(found, Err(rustix::io::Errno::NODATA));
+}
+
+#[test]
+fn holes_need_no_space_in_a_copy() {
+    let pair = Pair::new("holes");
+    let sparse = fs::File::create(pair.at("sparse")).unwrap();
+    sparse.set_len(1 << 40).unwrap();
+    sparse.write_all_at(b"data", 1 << 30).unwrap();
+    assert_eq!(crate::data_size(&pair.at("")).unwrap(), block_size(1 << 40));
 }
 
 #[test]
@@ -277,11 +383,12 @@ proptest! {
 
     #[test]
     fn copy_equals_the_original_after_any_changes(
-        rounds in prop::collection::vec((prop::collection::vec(edit(), 0..12), prop::option::of(0..30u32)), 1..5)
+        rounds in prop::collection::vec((prop::collection::vec(edit(), 0..12), prop::option::of(0..30u32)), 1..7)
     ) {
         let mut pair = Pair::new("random");
         for (edits, steps) in rounds {
             edits.iter().for_each(|edit| apply(&pair, edit));
+            Pair::settle();
             match steps {
                 Some(steps) => pair.part(steps),
                 None => pair.pass(),

@@ -3,6 +3,7 @@
 //! The kernel reports which parts of the disk were written. A block of a file is unchanged if it is still at the same position on the
 //! disk, and nothing was written there. A database with 10 GB then needs a few megabytes of reading for a pass, instead of all files.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::fs::File;
 use std::sync::{Mutex, PoisonError};
@@ -12,8 +13,8 @@ use std::time::{Duration, Instant};
 pub const GRAIN: u64 = 4096;
 /// Number of words with 64 bits each: 2 MiB. Positions that are 64 GiB apart share a bit, which only causes additional reading.
 pub const WORDS: usize = 1 << 18;
-/// Time within which a write is complete after the kernel has reported it. Direct writes bypass the cache, so a pass can read a block
-/// before it has arrived. Reports therefore count for each pass until one begins this much later.
+/// Time within which a pass sees a direct write after the disk has completed it: the kernel then still has to drop the old content from its
+/// cache. Reports therefore count for each pass until one begins this much later.
 pub const SETTLING: Duration = Duration::from_secs(2);
 /// Max reports that are kept apart. Older ones are merged.
 const MAX_REPORTS: usize = 4;
@@ -27,6 +28,29 @@ pub struct Extent {
     pub position: u64,
     /// Length in bytes.
     pub length: u64,
+}
+
+/// Device and number of a file.
+pub type Inode = (u64, u64);
+
+/// The programs that write to a tree.
+pub trait DirectWriters: Debug + Send + Sync {
+    /// Returns the files to which an asynchronous direct write may be on its way. No system call waits for such a write.
+    fn files(&self) -> BTreeSet<Inode>;
+}
+
+/// The position of a file on the disk when it was read.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) size: u64,
+    pub(super) extents: Vec<Extent>,
+}
+
+impl Layout {
+    /// True if a part of the file may have been written.
+    pub(super) fn is_in(&self, written: &Written) -> bool {
+        self.extents.iter().any(|extent| written.contains(extent.position, extent.length))
+    }
 }
 
 /// The kernel's view of the disk with a tree.
@@ -45,10 +69,12 @@ impl Written {
     /// True if any of these bytes of the disk may have been written.
     #[must_use]
     pub fn contains(&self, position: u64, length: u64) -> bool {
-        (position / GRAIN..(position + length).div_ceil(GRAIN)).any(|grain| {
-            let word = usize::try_from(grain / 64 % WORDS as u64).ok().and_then(|index| self.0.get(index));
-            word.is_none_or(|word| word >> (grain % 64) & 1 == 1)
-        })
+        let (first, end) = (position / GRAIN, (position + length).div_ceil(GRAIN));
+        first < end
+            && (first / 64..end.div_ceil(64)).any(|index| {
+                let mask = (u64::MAX << first.saturating_sub(index * 64)) & (u64::MAX >> (index * 64 + 64).saturating_sub(end));
+                self.0.get((index % WORDS as u64) as usize).is_none_or(|word| word & mask != 0)
+            })
     }
 
     fn add(&mut self, other: &Self) {
@@ -136,6 +162,17 @@ mod tests {
         assert_eq!((read(2, 20).0, read(2, 30).0, read(2, 40).0, read(2, 50).0), (0b1100, 0b1_1100, 0b11_1100, 0b111_1100));
         assert_eq!(read(2, 60), (0b1111_1100, 7));
         assert_eq!(read(7, 70), (0b1_1000_0000, 8));
+    }
+
+    #[test]
+    fn written_grain_is_found_in_exactly_the_ranges_with_it() {
+        for grain in [0, 63, 64, 130] {
+            let mut written = Written(vec![0; WORDS]);
+            written.0[grain as usize / 64] = 1 << (grain % 64);
+            for (first, count) in (0..140).flat_map(|first| (0..140).map(move |count| (first, count))) {
+                assert_eq!(written.contains(first * GRAIN, count * GRAIN), (first..first + count).contains(&grain));
+            }
+        }
     }
 
     #[test]

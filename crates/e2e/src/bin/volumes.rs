@@ -1,5 +1,7 @@
 //! `volumes MEGABYTES SECONDS`: the part of `cargo xtask bench volumes` that needs a real swarm. Moves PostgreSQL under load, observes its
 //! standby for some seconds, lets it take over, and makes two backups.
+//!
+//! `volumes files COUNT SECONDS`: observes the standby of many small files.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -8,6 +10,7 @@ use serde_json::Value;
 use skep_e2e::database::{self, NAME, Writer};
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait};
+use skep_testkit::images;
 
 /// Time for the first copy of the standby.
 const FIRST_COPY: Duration = Duration::from_secs(1800);
@@ -36,7 +39,7 @@ fn age(bed: &Testbed, host: &str) -> Option<f64> {
     Some(SystemTime::now().duration_since(UNIX_EPOCH + time).ok()?.as_secs_f64())
 }
 
-fn observe_standby(bed: &Testbed, writer: &Writer, [primary, standby]: [&str; 2], time: Duration) {
+fn observe_standby(bed: &Testbed, longest_gap: impl Fn(Instant) -> Duration, [primary, standby]: [&str; 2], time: Duration) {
     skep(bed, "manager", &format!("service update -d --label-add skep.volume.copies=2 {NAME}"));
     let began = Instant::now();
     while service(bed)["Standbys"][0]["State"] != "current" {
@@ -50,7 +53,7 @@ fn observe_standby(bed: &Testbed, writer: &Writer, [primary, standby]: [&str; 2]
         std::thread::sleep(POLL);
     }
     println!("| Standby: highest age of the data | {oldest:.1} s |");
-    println!("| … longest time without an answer | {:.2} s |", writer.longest_gap(began).as_secs_f64());
+    println!("| … longest time without an answer | {:.2} s |", longest_gap(began).as_secs_f64());
     let share = |host, before| (processor_time(bed, host) - before) / began.elapsed().as_secs_f64() * 100.0;
     println!(
         "| … processor time of primary and standby | {:.1} % and {:.1} % of a core |",
@@ -89,10 +92,49 @@ fn back_up(bed: &Testbed, host: &str, megabytes: u64) {
     println!("| Backup after {megabytes} MB of random data have changed | {} |", last.lines().last().unwrap_or_default());
 }
 
+/// Changes a file and notes the time, every 10 ms. The longest gap contains the longest freeze.
+const FILES_PROGRAM: &str = "n=0; while true; do n=$((n+1)); echo $n > /d/0/$((n % 100)); read t _ < /proc/uptime; echo $t >> /times; \
+                             usleep 10000; done";
+
+/// Observes a standby with default labels for files of 1 KB, 1,000 in each directory.
+fn observe_files(count: u64, time: Duration) -> ExitCode {
+    let Some(busybox) = images::busybox() else {
+        eprintln!("volumes: needs the static busybox");
+        return ExitCode::FAILURE;
+    };
+    let bed = Testbed::swarm(3, 1);
+    bed.load(images::archive(&busybox, "busybox:latest"));
+    let line = format!("service create -d --name {NAME} --constraint node.role==worker --mount src=files,dst=/d busybox sh -c");
+    let _ = bed.docker("manager", &line.split(' ').chain([FILES_PROGRAM]).collect::<Vec<_>>()).ok();
+    let task = bed.await_running("manager", NAME, 1).remove(0);
+    let hosts = if task.node == bed.node_id("worker1") { ["worker1", "worker2"] } else { ["worker2", "worker1"] };
+    let volume = bed.host(hosts[0]).data_root(&bed.playground.place).join("volumes/files/_data");
+    for file in 0..count {
+        let dir = volume.join((file / 1000).to_string());
+        let write = || std::fs::write(dir.join((file % 1000).to_string()), format!("{file:1000}"));
+        std::fs::create_dir_all(&dir).and_then(|()| write()).unwrap_or_else(|e| panic!("{e}"));
+    }
+    rustix::fs::sync();
+    let times = || std::fs::read_to_string(format!("/proc/{}/root/times", task.pid)).unwrap_or_else(|e| panic!("{e}"));
+    let before = times().lines().count();
+    println!("| What | Result |\n|---|---|\n| Files | {count} |");
+    let longest_gap = |_| {
+        let times: Vec<f64> = times().lines().skip(before).filter_map(|line| line.parse().ok()).collect();
+        Duration::from_secs_f64(times.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max))
+    };
+    observe_standby(&bed, longest_gap, hosts, time);
+    ExitCode::SUCCESS
+}
+
 fn main() -> ExitCode {
     let numbers: Vec<u64> = std::env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
+    if let (Some("files"), &[count, seconds], None) = (std::env::args().nth(1).as_deref(), &numbers[..], skep_e2e::missing()) {
+        return observe_files(count, Duration::from_secs(seconds));
+    }
     let (&[megabytes, seconds], Some(bin), None) = (&numbers[..], database::programs(), skep_e2e::missing()) else {
-        eprintln!("volumes: expected MEGABYTES SECONDS; needs root, the docker CLI and the Debian package postgresql");
+        eprintln!(
+            "volumes: expected MEGABYTES SECONDS or files COUNT SECONDS; needs root, the docker CLI and the Debian package postgresql"
+        );
         return ExitCode::FAILURE;
     };
     let bed = Testbed::swarm(3, 1);
@@ -108,7 +150,7 @@ fn main() -> ExitCode {
     println!("| … longest time without an answer | {:.2} s |", writer.longest_gap(began).as_secs_f64());
     let lost = writer.lost().len();
     println!("| … acknowledged rows lost | {lost} |");
-    observe_standby(&bed, &writer, [second, first], Duration::from_secs(seconds));
+    observe_standby(&bed, |since| writer.longest_gap(since), [second, first], Duration::from_secs(seconds));
     fail_over(&bed, &writer, [second, first]);
     drop(writer);
     back_up(&bed, first, megabytes / 100);

@@ -24,7 +24,6 @@ use crate::Engine;
 use crate::backups::{HostedBackups, OrderedBackups};
 use crate::error::{Code, EngineError, Result, internal, invalid};
 use crate::standby::Standbys;
-use crate::volumes::size_until;
 use cancelled::CancelledMoves;
 pub(crate) use channel::{PieceReader, send_pass};
 pub(crate) use image::ImageFetch;
@@ -299,7 +298,7 @@ impl VolumeMoves {
         let (free, store) = (self.free, Arc::clone(&self.engine.volumes));
         let received = self.cancelled.find_incoming(names).map(|id| (id, names.to_vec()));
         let measure = move || -> Result<u64> {
-            let size = |id: MoveId, name: &String| skep_archive::size(&store.received(id, name)).unwrap_or(0);
+            let size = |id: MoveId, name: &String| skep_archive::data_size(&store.received(id, name)).unwrap_or(0);
             // Files of a cancelled move are used again, or deleted.
             let received = received.map_or(0, |(id, names)| names.iter().map(|name| size(id, name)).sum::<u64>());
             let free = free(&root).map_err(|e| internal("get the free space for volumes", e))?;
@@ -310,7 +309,9 @@ impl VolumeMoves {
         let deadline = Instant::now() + MEASURING;
         for name in names {
             let Ok(info) = self.engine.volumes.get(name) else { continue };
-            let (is_plain, size) = (info.is_plain(), size_until(info.mountpoint.into(), deadline).await);
+            let is_plain = info.is_plain();
+            let measure = tokio::task::spawn_blocking(move || skep_archive::data_size(info.mountpoint.as_ref()).ok());
+            let size = tokio::time::timeout_at(deadline, measure).await.ok().and_then(|size| size.ok()?);
             volumes.push(FoundVolume { name: name.clone(), size, is_plain, users: self.users(name) });
         }
         Ok(VolumeReport { state: OrderState::Complete, free, volumes, ..VolumeReport::default() })

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use skep_archive::pass::{FileList, SETTLING, TreeSender, block_size};
+use skep_archive::pass::{FileList, OpenPass, SETTLING, TreeSender, block_size};
 use skep_engine_api::VolumeLink;
 use skep_host_api::shim::ShimRequest;
 use skep_task::lease::LastCopy;
@@ -101,12 +101,16 @@ impl Rounds {
             return Err(conflict("the containers have continued during the copy"));
         }
         let mut digests = Vec::new();
-        for (index, (next, mut file)) in passes.into_iter().enumerate() {
-            digests.push(next.digest());
-            let forward = move |out: &mut dyn Write| file.rewind().and_then(|()| io::copy(&mut file, out)).map(|_| next);
+        for (index, (sender, open, mut file)) in passes.into_iter().enumerate() {
+            let forward = move |mut out: &mut dyn Write| {
+                file.rewind()?;
+                io::copy(&mut file, out)?;
+                sender.end_pass(open, &mut out)
+            };
             if !self.forward(link, index, forward).await? {
                 return Err(EngineError::new(Code::Unavailable, "the standby has lost a pass"));
             }
+            digests.extend(self.trees[index].sender.as_ref().map(|next| next.digest()));
         }
         let mut released = None;
         // A standby of the previous release rejects this call. It uses the copy as any other one.
@@ -192,7 +196,7 @@ impl Rounds {
     }
 
     /// Reads the last changes of all volumes into files while the containers are frozen. Returns the time of this state.
-    async fn frozen_passes(&self, freeze: Freeze) -> Result<(Duration, Vec<(TreeSender, File)>)> {
+    async fn frozen_passes(&self, freeze: Freeze) -> Result<(Duration, Vec<(Arc<TreeSender>, OpenPass, File)>)> {
         let names: Vec<String> = self.trees.iter().map(|tree| tree.name.clone()).collect();
         let mut work = Vec::new();
         for tree in &self.trees {
@@ -222,8 +226,9 @@ impl Rounds {
         let read = move || {
             let is_over = || has_limit && runtime.uptime() > until;
             let pass = |(sender, dir, file): (Arc<TreeSender>, PathBuf, File)| {
-                let next = sender.pass_until(&dir, &is_over, &mut BufWriter::new(&file))?;
-                Ok((next, file))
+                let mut out = BufWriter::new(file);
+                let open = sender.begin_pass(&dir, &is_over, &mut out)?;
+                Ok((sender, open, out.into_inner()?))
             };
             let passes = frozen.and_then(|()| work.into_iter().map(pass).collect::<io::Result<Vec<_>>>());
             Ok(passes.and_then(|passes| if is_over() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(passes) }))

@@ -2,6 +2,7 @@
 //!
 //! Everything belongs to descriptors of this process, so nothing stays behind when it ends.
 
+mod direct;
 mod program;
 
 use std::fs::File;
@@ -16,10 +17,14 @@ use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, 
 use skep_archive::pass::{DiskWrites, Extent, WORDS, Written};
 
 use crate::bpf;
+pub(crate) use direct::direct_files;
 use program::{SECTOR, Tracepoint, assemble};
 
 /// File systems that write each block of a file to the position that they report: ext4 and XFS.
 const SUPPORTED: [u64; 2] = [0xef53, 0x5846_5342];
+/// A write is reported when it is sent to the disk, and again when it is complete: a pass may have read the old content in between. Disks
+/// complete requests, and devices such as LVM and RAID complete bios.
+const TRACEPOINTS: [&str; 3] = ["block_bio_queue", "block_rq_complete", "block_bio_complete"];
 /// Size of the program's memory in bytes.
 const MEMORY: usize = (WORDS + 1) * 8;
 /// Max extents of a file that are remembered: 24 MiB. The rest of the file is read.
@@ -71,8 +76,8 @@ impl Drop for SharedWords {
 #[derive(Debug)]
 pub(crate) struct WatchedDisk {
     memory: SharedWords,
-    /// Keeps the program attached.
-    _event: OwnedFd,
+    /// Keep the programs attached.
+    _events: Vec<OwnedFd>,
     /// Device of the file system.
     device: u64,
     /// Start of its partition on the disk in bytes.
@@ -83,12 +88,12 @@ fn unsupported(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, text)
 }
 
-/// Reads the description of the tracepoint. Its file system need not be mounted on the host.
-fn tracepoint() -> io::Result<Tracepoint> {
+/// Reads the description of a tracepoint. Its file system need not be mounted on the host.
+fn tracepoint(name: &str) -> io::Result<Tracepoint> {
     let context = fsopen("tracefs", FsOpenFlags::FSOPEN_CLOEXEC)?;
     fsconfig_create(&context)?;
     let root = fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::MOUNT_ATTR_RDONLY)?;
-    let file = openat(&root, "events/block/block_bio_queue/format", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
+    let file = openat(&root, format!("events/block/{name}/format"), OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
     Tracepoint::parse(&io::read_to_string(File::from(file))?).ok_or_else(|| unsupported("the tracepoint has other fields"))
 }
 
@@ -147,10 +152,17 @@ impl WatchedDisk {
             return Err(unsupported("the file system is neither ext4 nor XFS"));
         }
         let device = dir.metadata()?.dev();
-        let ((disk, offset), tracepoint) = (disk_of(device)?, tracepoint()?);
+        let (disk, offset) = disk_of(device)?;
         let map = bpf::create_memory(MEMORY)?;
-        let program = bpf::load(bpf::TYPE_TRACEPOINT, &assemble(tracepoint, disk, map.as_raw_fd().cast_unsigned()))?;
-        let watched = Self { memory: SharedWords::map(&map)?, _event: attach(tracepoint.id, &program)?, device, offset };
+        let watch = |name: &&str| {
+            let tracepoint = tracepoint(name)?;
+            attach(
+                tracepoint.id,
+                &bpf::load(bpf::TYPE_TRACEPOINT, &assemble(tracepoint, disk, map.as_raw_fd().cast_unsigned()))?,
+            )
+        };
+        let events = TRACEPOINTS.iter().map(watch).collect::<io::Result<_>>()?;
+        let watched = Self { memory: SharedWords::map(&map)?, _events: events, device, offset };
         watched.probe(dir)?;
         Ok(watched)
     }

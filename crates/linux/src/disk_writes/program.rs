@@ -1,4 +1,4 @@
-//! The eBPF program that sets a bit for each part of a disk that is written. It runs at the tracepoint `block_bio_queue`. Pure.
+//! The eBPF program that sets a bit for each part of a disk that is written. It runs at tracepoints of the block layer. Pure.
 //!
 //! Its memory is one word that is set if a write was too large, followed by the words with the bits.
 
