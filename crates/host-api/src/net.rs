@@ -214,9 +214,16 @@ pub trait NetHost: Send + Sync {
     /// Deletes flows that would keep an outdated destination. These are the flows whose destination was translated to
     /// one of `targets`: for UDP all of them, for TCP those without a response, for SCTP also those that are closing.
     /// In addition, the UDP and SCTP flows to the ports in `opened`, which were not translated because the port had no
-    /// destination. Returns the number of deleted flows.
+    /// destination. If a target is also in `lost`, all of its flows are deleted: another task then answers their next packet
+    /// with a reset. Returns the number of deleted flows.
     ///
     /// # Errors
     /// The failed system call.
-    fn forget_flows(&self, ns: &Ns, targets: &[IpAddr], opened: &BTreeSet<(Protocol, u16)>) -> Result<usize, KernelError>;
+    fn forget_flows(
+        &self,
+        ns: &Ns,
+        targets: &[IpAddr],
+        lost: &[IpAddr],
+        opened: &BTreeSet<(Protocol, u16)>,
+    ) -> Result<usize, KernelError>;
 }

@@ -2,7 +2,7 @@
 //! completely.
 
 use std::hash::{Hash, Hasher};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -46,6 +46,9 @@ pub struct DataPlane {
     /// Host names of services. `None` if the node has no entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<SharedPart<EntryView>>,
+    /// Addresses of the tasks with a standby that were lost with their node. Their connections cannot be completed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<IpAddr>,
 }
 
 impl DataPlane {

@@ -1,8 +1,11 @@
 //! A database with a standby: it continues on the other node, and never runs on both.
 
 use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep_e2e::testbed::Testbed;
@@ -12,7 +15,7 @@ use skep_testkit::{images, skip};
 use crate::needs;
 
 /// Appends the next number to two volumes. A copy of a single moment has the same numbers in both, or one more in the first.
-const PROGRAM: &str = "n=$(cat /b/lines | wc -l); echo $(cat /a/lines | wc -l) $n > /found; while true; do n=$((n+1)); \
+const PROGRAM: &str = "nc -ll -p 7000 -e cat & n=$(cat /b/lines | wc -l); echo $(cat /a/lines | wc -l) $n > /found; while true; do n=$((n+1)); \
                        echo $n >> /a/lines; echo $n >> /b/lines; sleep 0.05; done";
 
 /// One manager, and the service `db` with its standby on two workers.
@@ -33,7 +36,7 @@ impl Database {
         db.load_on("manager", images::archive(&images::busybox()?, "busybox:latest"));
         // Other tests keep the disk busy.
         let labels = format!("-l skep.volume.copies=2 -l skep.volume.freeze=20s -l skep.volume.interval={interval}");
-        let options = "--stop-grace-period 0s --restart-delay 0s --constraint node.role==worker";
+        let options = "--stop-grace-period 0s --restart-delay 0s --constraint node.role==worker -p 7000:7000";
         let line =
             format!("service create -d --name db {labels} {options} --mount src=a,dst=/a --mount src=b,dst=/b busybox sh -c");
         let _ = db.docker("manager", &line.split(' ').chain([PROGRAM]).collect::<Vec<_>>()).ok();
@@ -96,6 +99,14 @@ impl Database {
         found[1]
     }
 
+    /// Opens a connection to the task through the manager.
+    fn connect(&self) -> TcpStream {
+        let mut client = TcpStream::connect(format!("{}:7000", self.address("manager"))).expect("connected");
+        client.set_read_timeout(Some(Duration::from_secs(60))).expect("set");
+        client.write_all(b"x").and_then(|()| client.read_exact(&mut [0])).expect("an answer");
+        client
+    }
+
     fn await_why(&self, text: &str) {
         wait("the explanation", || {
             let why = self.run("why db").out;
@@ -118,8 +129,13 @@ fn standby_takes_over_after_a_loss_of_power_and_a_partition() {
 
     let copied = db.lines(first) + 1;
     db.await_copy(second, copied);
+    let mut client = db.connect();
+    // Otherwise the kernel would close the connections of the killed processes.
+    db.cut(first);
     db.power_off(first);
     assert!(db.await_task(second) >= copied);
+    let answer = client.write_all(b"x").and_then(|()| client.read(&mut [0]));
+    assert_eq!(answer.map_err(|e| e.kind()), Err(std::io::ErrorKind::ConnectionReset));
     db.await_why(&format!("db.1 moved to its standby {second} at "));
     db.await_why("s before the failure are missing.");
     db.power_on(first);
@@ -180,12 +196,38 @@ fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
     assert_eq!(db.await_running("manager", "db", 1)[0].pid, frozen, "the task was replaced");
     assert_eq!(db.await_standby("current"), [first, second]);
 
+    let mut client = db.connect();
     db.stop_daemon(first);
+    assert_eq!(client.read(&mut [0]).map_err(|e| e.kind()), Err(std::io::ErrorKind::ConnectionReset));
     assert_eq!(db.await_task(second), db.lines(first));
     db.await_why("No changes are missing.");
     db.power_off(first);
     let state = std::fs::read_to_string(format!("/proc/{frozen}/stat")).unwrap_or_default();
     assert!(state.is_empty() || state.contains(") Z "), "the frozen container has survived the loss of power: {state}");
+}
+
+#[test]
+fn standby_gets_all_of_a_direct_write_that_outlasts_a_pass() {
+    needs!();
+    let Some(db) = Database::start("1s") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    let device = std::fs::metadata(db.volumes(first)).expect("a directory").dev();
+    let sys = PathBuf::from(format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device)));
+    // Limits apply to whole disks.
+    let Ok(disk) = sys.join(if sys.join("partition").exists() { ".." } else { "." }).canonicalize() else {
+        return skip("needs a data root on a disk");
+    };
+    let slow = format!("--device-write-bps /dev/{}:700kb", disk.file_name().unwrap_or_default().display());
+    for limit in ["", &slow] {
+        let dd = "dd if=/dev/urandom of=/a/file bs=4M count=1 iflag=fullblock oflag=direct conv=notrunc,fsync";
+        let line = format!("run --rm {limit} --mount=src=a,dst=/a busybox {dd}");
+        let _ = db.docker(first, &line.split_whitespace().collect::<Vec<_>>()).ok();
+        let written = std::fs::read(db.volumes(first).join("a/_data/file")).expect("written");
+        wait("the file on the standby", || {
+            let mut dirs = std::fs::read_dir(db.volumes(second).join(".standby")).into_iter().flatten().flatten();
+            that(dirs.any(|dir| std::fs::read(dir.path().join("files/a/file")).is_ok_and(|copy| copy == written)), "it differs")
+        });
+    }
 }
 
 #[test]

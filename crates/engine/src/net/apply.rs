@@ -117,7 +117,8 @@ impl Core {
         let gone: Vec<IpAddr> = before.difference(&targets(applied)).copied().collect();
         let opened: BTreeSet<_> = loose_ports(applied).difference(&closed).copied().insert_all();
         if !gone.is_empty() || !opened.is_empty() {
-            errors.extend(self.host.forget_flows(ns, &gone, &opened).err().map(NetError::from));
+            let lost = self.member.as_ref().map_or(&[][..], |member| &member.plane.lost);
+            errors.extend(self.host.forget_flows(ns, &gone, lost, &opened).err().map(NetError::from));
         }
         self.forget_shares(ns, &removed);
         if *ns == Ns::Host {

@@ -44,12 +44,17 @@ type TrackedPort = (Protocol, u16);
 
 /// Removes stale entries and returns their number. Stale are UDP flows, unanswered TCP and SCTP connections and closed
 /// SCTP associations whose destination was translated to one of `targets`, and untranslated UDP and SCTP flows to one
-/// of the `opened` ports.
-pub(super) fn forget(socket: &mut Socket, targets: &[IpAddr], opened: &BTreeSet<TrackedPort>) -> io::Result<usize> {
+/// of the `opened` ports. For targets that are `lost`, established connections are stale, too.
+pub(super) fn forget(
+    socket: &mut Socket,
+    targets: &[IpAddr],
+    lost: &[IpAddr],
+    opened: &BTreeSet<TrackedPort>,
+) -> io::Result<usize> {
     let targets: BTreeSet<_> = targets.iter().collect();
     let mut gone = 0;
     for family in [AF_INET, AF_INET6] {
-        gone += forget_of(socket, family, &targets, opened)?;
+        gone += forget_of(socket, family, &targets, lost, opened)?;
     }
     Ok(gone)
 }
@@ -58,6 +63,7 @@ fn forget_of(
     socket: &mut Socket,
     family: u8,
     targets: &BTreeSet<&IpAddr>,
+    lost: &[IpAddr],
     opened: &BTreeSet<TrackedPort>,
 ) -> io::Result<usize> {
     let mut gone = 0;
@@ -75,7 +81,7 @@ fn forget_of(
             SCTP => !answered || find(&fields, PROTOINFO).and_then(association) == Some(CLOSED),
             _ => false,
         };
-        let stale = loose && status & DNAT != 0 && targets.contains(&source);
+        let stale = (loose || lost.contains(&source)) && status & DNAT != 0 && targets.contains(&source);
         let nowhere = status & (SNAT | DNAT) == 0 && port(orig, proto).is_some_and(|p| opened.contains(&p));
         if !stale && !nowhere {
             continue;

@@ -544,8 +544,14 @@ impl NetHost for LinuxNet {
         sent.map_err(|e| KernelError::new("announce addresses of", format!("{dev} in {ns}"), e))
     }
 
-    fn forget_flows(&self, ns: &Ns, targets: &[IpAddr], opened: &BTreeSet<(Protocol, u16)>) -> Result<usize, KernelError> {
-        let gone = self.session(ns).and_then(|session| conntrack::forget(&mut lock(&session).nft, targets, opened));
+    fn forget_flows(
+        &self,
+        ns: &Ns,
+        targets: &[IpAddr],
+        lost: &[IpAddr],
+        opened: &BTreeSet<(Protocol, u16)>,
+    ) -> Result<usize, KernelError> {
+        let gone = self.session(ns).and_then(|session| conntrack::forget(&mut lock(&session).nft, targets, lost, opened));
         gone.map_err(|e| KernelError::new("forget flows of", ns.to_string(), e))
     }
 }

@@ -4,11 +4,14 @@
 use std::io;
 use std::time::Duration;
 
+use super::reset::reset_connections;
 use crate::clock::uptime;
 use crate::{cgroup, usage};
 
 /// Interval at which a container without a lease is frozen again, in case another program has resumed it.
 const AGAIN: Duration = Duration::from_millis(200);
+/// Time without a lease after which the connections of a container are reset, and the interval for new ones. Its standby may then take over.
+const RESET: Duration = Duration::from_secs(1);
 /// Max time until all processes are frozen. One that waits for its disk delays this, and the shim does nothing else meanwhile.
 const FREEZING: Duration = Duration::from_secs(2);
 
@@ -23,6 +26,8 @@ pub(super) struct Fence {
     /// The container is also paused for another reason, so the shim does not resume it.
     is_paused: bool,
     has_frozen: bool,
+    /// Time of the next reset of the connections, while the container has no lease.
+    next_reset: Option<Duration>,
     /// The processes were killed, and must run to end.
     is_over: bool,
 }
@@ -54,6 +59,12 @@ impl Fence {
             }
         } else if self.has_frozen && (self.is_over || !self.is_paused) {
             self.has_frozen = usage::freeze(&self.cgroup, false).is_err();
+        }
+        if !self.has_expired() || self.is_over {
+            self.next_reset = None;
+        } else if uptime() >= *self.next_reset.get_or_insert_with(|| uptime() + RESET) {
+            cgroup::processes(&self.cgroup).into_iter().for_each(reset_connections);
+            self.next_reset = Some(uptime() + RESET);
         }
     }
 

@@ -17,6 +17,7 @@ mod late;
 mod launch;
 mod log;
 mod output;
+mod reset;
 mod revive;
 mod rootfs;
 mod server;

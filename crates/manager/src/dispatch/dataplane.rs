@@ -2,6 +2,7 @@
 //! being stopped are never listed as backends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use skep_state::{Change, Store};
@@ -9,9 +10,10 @@ use skep_types::dataplane::{
     DataPlane, IngressBackend, IngressPort, IngressView, OverlayEndpoint, OverlayView, Peer, ServiceView, SharedPart,
 };
 use skep_types::entry::FORMAT;
-use skep_types::object::{Network, Node, Service, Task, TaskState};
+use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
 use skep_types::peers::Peers;
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceMode};
+use skep_types::standby::is_requested;
 use skep_types::{Ipv4Net, NetworkId, NodeId, ServiceId, options};
 
 use super::entry::{self, Entries};
@@ -22,20 +24,45 @@ pub(crate) fn serves(t: &Task) -> bool {
     t.status.state == TaskState::Running && t.is_desired() && !t.status.draining
 }
 
+/// Whether a task would receive requests if the managers had not replaced it.
+fn is_replaced(t: &Task) -> bool {
+    t.status.state == TaskState::Running && !t.is_desired()
+}
+
+/// See [`DataPlane::lost`].
+fn lost(store: &Store) -> Vec<IpAddr> {
+    let is_down = |t: &Task| t.node.and_then(|id| store.node(id)).is_some_and(|n| n.state == NodeState::Down);
+    let tasks = store.with_standbys().filter(|s| is_requested(&s.spec.labels)).flat_map(|s| store.tasks_of_service(s.id));
+    let mut all = Vec::new();
+    for attachment in tasks.filter(|t| is_replaced(t) && is_down(t)).flat_map(|t| &t.networks) {
+        all.push(attachment.addr.addr.into());
+        all.extend(store.network(attachment.network).and_then(|n| n.pairing()?.to_v6(attachment.addr.addr)).map(IpAddr::V6));
+    }
+    all
+}
+
 fn addr_on(t: &Task, network: NetworkId) -> Option<std::net::Ipv4Addr> {
     t.networks.iter().find(|a| a.network == network).map(|a| a.addr.addr)
 }
 
 /// The fields of a task that the data plane contains.
-fn shown(t: &Task) -> (bool, bool, bool, Option<NodeId>, &[skep_types::object::Attachment], Option<&str>) {
+fn shown(t: &Task) -> impl PartialEq + '_ {
     let container = t.status.container.as_ref().map(|c| c.id.as_str());
     // Ended tasks, including orphaned ones, hold no addresses.
-    (serves(t), t.status.state.is_terminal(), t.status.state >= TaskState::Assigned, t.node, &t.networks, container)
+    (
+        serves(t),
+        is_replaced(t),
+        t.status.state.is_terminal(),
+        t.status.state >= TaskState::Assigned,
+        t.node,
+        &t.networks,
+        container,
+    )
 }
 
 /// The fields of a node that the data plane contains.
 fn shown_of_node(n: &Node) -> impl PartialEq + '_ {
-    (n.addr, n.ingress_addr, n.description.wireguard, &n.description.ipv6, &n.attached)
+    (n.addr, n.ingress_addr, n.description.wireguard, &n.description.ipv6, &n.attached, n.state == NodeState::Down)
 }
 
 /// Whether the managers need to know when clients connect: the service may have no task, and no user has stopped it.
@@ -55,6 +82,7 @@ pub(crate) fn affected(c: &Change) -> bool {
                     || a.vips != b.vips
                     || a.spec.name != b.spec.name
                     || options::prefers_local(&a.spec.labels) != options::prefers_local(&b.spec.labels)
+                    || is_requested(&a.spec.labels) != is_requested(&b.spec.labels)
                     || counts_connections(a) != counts_connections(b)
                     || a.spec.task.networks != b.spec.task.networks
                     || entry::differs(a, b)
@@ -83,6 +111,7 @@ pub(crate) struct Views {
     /// All nodes.
     peers: Option<Peers>,
     entries: Entries,
+    lost: Option<Vec<IpAddr>>,
 }
 
 impl Views {
@@ -92,6 +121,7 @@ impl Views {
             return;
         }
         self.entries.note(c);
+        self.lost = None;
         match c {
             Change::Task { old, new, .. } => {
                 for t in old.iter().chain(new) {
@@ -165,6 +195,7 @@ impl Views {
             ingress: self.ingress.clone(),
             attached,
             entry: if has_entry { self.entries.view(store) } else { None },
+            lost: self.lost.get_or_insert_with(|| lost(store)).clone(),
         }
     }
 }
