@@ -1,4 +1,4 @@
-//! What a damaged backup lacks.
+//! The files that a damaged backup lacks.
 
 /// Max number of paths that are remembered. They end up in one message, and a backup may have millions.
 const MAX_PATHS: usize = 1000;

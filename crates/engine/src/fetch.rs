@@ -16,7 +16,7 @@ pub async fn fetch(url: &str, max_bytes: usize) -> Result<Bytes, String> {
     let url = Url::with_query(url)?;
     let request = Request::get(url.path.as_str()).header("Accept", "application/json, text/plain").body(Full::default());
     let request = request.map_err(|e| format!("invalid URL: {e}"))?;
-    let mut client = HttpClient::new(url, LogTls::default()).at_most(max_bytes);
+    let client = HttpClient::new(url, LogTls::default()).at_most(max_bytes);
     let answer = client.ask(request).await.map_err(|e| match e.get_ref() {
         Some(cause) if cause.is::<LengthLimitError>() => format!("the response has more than {max_bytes} bytes"),
         _ => e.to_string(),

@@ -1,20 +1,18 @@
-//! HTTP client for plugins and log servers, over TCP, TLS or a unix socket. Reuses one connection as long as the server
-//! keeps it open. Every request has a time limit.
+//! HTTP client for plugins, log servers and object stores, over TCP, TLS or a unix socket. Connections are reused as long as the server
+//! keeps them open. Every request has a time limit, and every answer a max size.
 
+use std::error::Error;
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::HOST;
-use hyper::http::HeaderValue;
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
-use tokio::task::JoinSet;
+use hyper::{HeaderMap, Request, Response, StatusCode};
+use reqwest::Client;
+use reqwest::redirect::Policy;
 
 use crate::logdriver::tls::{self, LogTls};
 
@@ -82,6 +80,15 @@ impl Url {
         if self.port == (if self.tls { 443 } else { 80 }) { self.host.clone() } else { self.address() }
     }
 
+    fn origin(&self) -> String {
+        format!("{}://{}", if self.tls { "https" } else { "http" }, self.authority())
+    }
+
+    /// True if the server is on this host's loopback interface, which a proxy cannot reach.
+    fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    }
+
     fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
@@ -89,7 +96,7 @@ impl Url {
 
 impl std::fmt::Display for Url {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}://{}{}", if self.tls { "https" } else { "http" }, self.authority(), self.path)
+        write!(f, "{}{}", self.origin(), self.path)
     }
 }
 
@@ -105,14 +112,20 @@ fn encode(text: &str) -> String {
     out
 }
 
-/// Status and body of an answer.
+/// An answer.
 #[derive(Debug)]
 pub(crate) struct HttpResponse {
     pub(crate) status: StatusCode,
+    headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
 impl HttpResponse {
+    /// Returns a header, if it is text.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
     /// Returns the status and the first 300 characters of the body, for error messages.
     pub(crate) fn words(&self) -> String {
         let said: String = String::from_utf8_lossy(&self.body).chars().take(300).collect();
@@ -134,34 +147,35 @@ pub(crate) struct HttpClient {
     limit: Duration,
     /// Max size of an answer in bytes.
     max_answer: usize,
-    connection: Option<HttpConnection>,
+    uses_proxy: bool,
+    /// Created for the first request.
+    client: OnceLock<Client>,
 }
 
-async fn in_time<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", limit.as_secs()));
-    tokio::time::timeout(limit, work).await.map_err(late)?
-}
-
-/// A connection and the task that drives it. Dropping the task closes the connection.
-type HttpConnection = (SendRequest<Full<Bytes>>, JoinSet<()>);
-
-async fn speak(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<HttpConnection> {
-    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    let mut driver = JoinSet::new();
-    // Pending requests receive the error if the connection breaks.
-    driver.spawn(async move { drop(connection.await) });
-    Ok((sender, driver))
+/// Returns an error and its causes.
+fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
 }
 
 impl HttpClient {
-    /// Creates a client for a server on the network.
+    fn of(way: HttpTransport) -> Self {
+        Self { way, limit: LIMIT, max_answer: MAX_ANSWER, uses_proxy: false, client: OnceLock::new() }
+    }
+
+    /// Creates a client for a server on the network. It connects directly.
     pub(crate) fn new(url: Url, tls: LogTls) -> Self {
-        Self { way: HttpTransport::Tcp(url, tls), limit: LIMIT, max_answer: MAX_ANSWER, connection: None }
+        Self::of(HttpTransport::Tcp(url, tls))
     }
 
     /// Creates a client for a unix socket of this host.
     pub(crate) fn unix(path: PathBuf) -> Self {
-        Self { way: HttpTransport::Unix(path), limit: LIMIT, max_answer: MAX_ANSWER, connection: None }
+        Self::of(HttpTransport::Unix(path))
+    }
+
+    /// Returns the client with the daemon's proxy settings, for servers that may be on the Internet.
+    pub(crate) fn through_proxy(mut self) -> Self {
+        self.uses_proxy = matches!(&self.way, HttpTransport::Tcp(url, _) if !url.is_loopback());
+        self
     }
 
     /// Returns the client with another time limit for answers.
@@ -176,49 +190,65 @@ impl HttpClient {
         self
     }
 
-    async fn connect(&self) -> io::Result<HttpConnection> {
-        let work = async {
-            match &self.way {
-                HttpTransport::Unix(path) => speak(UnixStream::connect(path).await?).await,
-                HttpTransport::Tcp(url, tls) => {
-                    let stream = TcpStream::connect(url.address()).await?;
-                    if url.tls { speak(tls::connect(tls, &url.address(), stream).await?).await } else { speak(stream).await }
-                }
+    fn client(&self) -> io::Result<&Client> {
+        if let Some(client) = self.client.get() {
+            return Ok(client);
+        }
+        // A redirect could send the request to another server than the user has chosen.
+        let builder = Client::builder().redirect(Policy::none()).connect_timeout(LIMIT);
+        let (builder, tls) = match &self.way {
+            HttpTransport::Tcp(url, tls) if url.tls => (builder, tls::config(tls)?),
+            // The proxy may use TLS.
+            HttpTransport::Tcp(..) if self.uses_proxy => (builder, tls::config(&LogTls::default())?),
+            HttpTransport::Tcp(..) => (builder, tls::without_authorities()?),
+            HttpTransport::Unix(path) => (builder.unix_socket(path.as_path()), tls::without_authorities()?),
+        };
+        let builder = if self.uses_proxy { builder } else { builder.no_proxy() };
+        let client = builder.tls_backend_preconfigured(tls).build().map_err(|e| self.explain(&e))?;
+        Ok(self.client.get_or_init(|| client))
+    }
+
+    /// Converts an error. Its own text names only the URL, so the last cause is used.
+    fn explain(&self, error: &reqwest::Error) -> io::Error {
+        let kind = causes(error).filter_map(|cause| cause.downcast_ref::<io::Error>()).last().map(io::Error::kind);
+        let (kind, cause) = match causes(error).last() {
+            Some(cause) if !error.is_timeout() => (kind.unwrap_or(io::ErrorKind::Other), cause.to_string()),
+            _ => (io::ErrorKind::TimedOut, format!("no answer within {} s", LIMIT.as_secs())),
+        };
+        let has_proxy = |names: [&str; 2]| names.iter().any(|name| std::env::var(name).is_ok_and(|value| !value.is_empty()));
+        let text = match &self.way {
+            _ if !error.is_connect() => cause,
+            HttpTransport::Unix(path) => format!("dial unix {}: {cause}", path.display()),
+            HttpTransport::Tcp(url, _) => {
+                let names = if url.tls { ["HTTPS_PROXY", "https_proxy"] } else { ["HTTP_PROXY", "http_proxy"] };
+                let way =
+                    if self.uses_proxy && has_proxy(names) { " (through the proxy, unless --no-proxy names it)" } else { "" };
+                format!("dial tcp {}{way}: {cause}", url.address())
             }
         };
-        let what = || match &self.way {
-            HttpTransport::Tcp(url, _) => format!("tcp {}", url.address()),
-            HttpTransport::Unix(path) => format!("unix {}", path.display()),
-        };
-        in_time(LIMIT, work).await.map_err(|e| io::Error::new(e.kind(), format!("dial {}: {e}", what())))
+        io::Error::new(kind, text)
     }
 
     /// Sends a request and waits for the complete answer. The URI of the request is a path.
-    pub(crate) async fn ask(&mut self, mut request: Request<Full<Bytes>>) -> io::Result<HttpResponse> {
-        let host = match &self.way {
-            HttpTransport::Tcp(url, _) => HeaderValue::try_from(url.authority()).map_err(io::Error::other)?,
-            HttpTransport::Unix(_) => HeaderValue::from_static("localhost"),
+    pub(crate) async fn ask(&self, request: Request<Full<Bytes>>) -> io::Result<HttpResponse> {
+        let origin = match &self.way {
+            HttpTransport::Tcp(url, _) => url.origin(),
+            HttpTransport::Unix(_) => "http://localhost".to_owned(),
         };
-        request.headers_mut().insert(HOST, host);
-        let kept = match self.connection.take() {
-            // The server may have closed the kept connection. This is not an error: open a new one.
-            Some(mut kept) => kept.0.ready().await.is_ok().then_some(kept),
-            None => None,
+        let (head, body) = request.into_parts();
+        let request = self.client()?.request(head.method, format!("{origin}{}", head.uri)).headers(head.headers);
+        let exchange = async {
+            let answer = request.body(reqwest::Body::wrap(body)).send().await.map_err(|e| self.explain(&e))?;
+            let (head, body) = Response::<reqwest::Body>::from(answer).into_parts();
+            let body =
+                Limited::new(body, self.max_answer).collect().await.map_err(|e| match e.downcast_ref::<reqwest::Error>() {
+                    Some(broken) => self.explain(broken),
+                    None => io::Error::other(e),
+                })?;
+            Ok(HttpResponse { status: head.status, headers: head.headers, body: body.to_bytes() })
         };
-        let mut connection = match kept {
-            Some(connection) => connection,
-            None => self.connect().await?,
-        };
-        let max_answer = self.max_answer;
-        let answer = in_time(self.limit, async {
-            let answer = connection.0.send_request(request).await.map_err(io::Error::other)?;
-            let status = answer.status();
-            let body = Limited::new(answer.into_body(), max_answer).collect().await.map_err(io::Error::other)?.to_bytes();
-            Ok(HttpResponse { status, body })
-        })
-        .await?;
-        self.connection = Some(connection);
-        Ok(answer)
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", self.limit.as_secs()));
+        tokio::time::timeout(self.limit, exchange).await.map_err(late)?
     }
 }
 

@@ -10,8 +10,6 @@ mod node;
 mod ordered;
 mod restore;
 mod s3;
-#[cfg(test)]
-mod tests;
 
 use std::io;
 use std::path::Path;
@@ -304,4 +302,37 @@ pub(crate) async fn check(volume: String, target: BackupTarget) -> Result<Vec<Ba
         Ok(found)
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: &str = "0123456789abcdef0123456789abcdef";
+
+    #[tokio::test]
+    async fn names_of_volumes_cannot_lead_out_of_the_target() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let location = dir.path().join("nas").display().to_string();
+        std::fs::create_dir(&location).expect("created");
+        std::fs::write(dir.path().join("format"), "{}").expect("written");
+        let target = BackupTarget { location, key: KEY.to_owned().into(), ..BackupTarget::default() };
+        let error = list("..".to_owned(), target).await.expect_err("rejected");
+        assert!(error.message.contains("invalid characters"), "{error:?}");
+    }
+
+    #[test]
+    fn former_key_opens_only_the_backups_that_were_made_with_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let storage: Arc<dyn Storage> = Arc::new(DirectoryStorage::open(dir.path()).expect("opened"));
+        let former = format!("\"{KEY}\"");
+        for (volume, key) in [("earlier", former.as_str()), ("later", KEY)] {
+            skep_backup::BackupWriter::begin(&storage, volume, key, &skep_backup::Writer::default(), Arc::default())
+                .expect("begun");
+        }
+        let target =
+            BackupTarget { key: KEY.to_owned().into(), former_keys: vec![former.clone().into()], ..BackupTarget::default() };
+        let keys = ["earlier", "later", "new"].map(|volume| key(&storage, volume, &target).expect("a key"));
+        assert_eq!(keys, [former.as_str(), KEY, KEY]);
+    }
 }

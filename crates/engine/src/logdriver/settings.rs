@@ -112,7 +112,7 @@ impl<'a> DriverOptions<'a> {
         };
         // As in Docker, the value does not matter.
         let skip_verify = self.get("syslog-tls-skip-verify").is_some();
-        Ok(LogTls { ca: file("syslog-tls-ca-cert"), own, skip_verify, name: None })
+        Ok(LogTls { ca: file("syslog-tls-ca-cert"), own, skip_verify, ..LogTls::default() })
     }
 
     /// Parses a Go duration such as `100ms` or `1m30s`.

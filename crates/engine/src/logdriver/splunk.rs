@@ -129,7 +129,13 @@ impl Collector {
         };
         let gzip = o.truth("splunk-gzip")?.then_some(level);
         let verify = o.get("splunk-verify-connection").is_none() || o.truth("splunk-verify-connection")?;
-        Ok(Self { url, token: token.to_owned().into(), tls: LogTls { ca, own: None, skip_verify, name }, gzip, verify })
+        Ok(Self {
+            url,
+            token: token.to_owned().into(),
+            tls: LogTls { ca, skip_verify, name, ..LogTls::default() },
+            gzip,
+            verify,
+        })
     }
 }
 
@@ -158,7 +164,7 @@ fn refused(what: &str, answer: &HttpResponse) -> io::Error {
 impl SplunkConnection {
     /// Tests the connection, unless this is disabled.
     pub(super) async fn connect(to: &Collector) -> io::Result<Self> {
-        let mut link = Self { to: to.clone(), client: HttpClient::new(to.url.clone(), to.tls.clone()) };
+        let link = Self { to: to.clone(), client: HttpClient::new(to.url.clone(), to.tls.clone()).through_proxy() };
         if to.verify {
             let request = Request::builder().method(Method::OPTIONS).uri(to.url.path.as_str()).body(Full::default());
             let answer = link.client.ask(request.map_err(io::Error::other)?).await?;

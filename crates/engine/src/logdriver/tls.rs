@@ -1,14 +1,16 @@
-//! TLS connections to log servers and plugins. Certificates are verified with the host's certificate authorities and an
+//! TLS connections to log servers, plugins and object stores. Certificates are verified with the host's certificate authorities and an
 //! optional one of the user's, unless the user disables this.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use skep_tls::AcceptAny;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -22,6 +24,8 @@ const AUTHORITIES: [&str; 3] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/
 pub(crate) struct LogTls {
     /// File with an additional certificate authority.
     pub(crate) ca: Option<PathBuf>,
+    /// Further certificate authorities.
+    pub(crate) authorities: Vec<CertificateDer<'static>>,
     /// Files with the client's certificate and key.
     pub(crate) own: Option<(PathBuf, PathBuf)>,
     /// True to accept any certificate.
@@ -42,18 +46,76 @@ fn roots(tls: &LogTls) -> io::Result<RootCertStore> {
         // Ignore invalid certificates among the host's authorities.
         roots.add_parsable_certificates(certificates(Path::new(host)).unwrap_or_default());
     }
-    for ca in tls.ca.iter().map(|p| certificates(p)).collect::<io::Result<Vec<_>>>()?.concat() {
+    for ca in tls
+        .ca
+        .iter()
+        .map(|p| certificates(p))
+        .collect::<io::Result<Vec<_>>>()?
+        .concat()
+        .into_iter()
+        .chain(tls.authorities.clone())
+    {
         roots.add(ca).map_err(io::Error::other)?;
     }
     Ok(roots)
 }
 
-fn config(tls: &LogTls) -> io::Result<ClientConfig> {
+/// Verifies certificates for another name than that of the address.
+#[derive(Debug)]
+struct OtherName(ServerName<'static>, Arc<WebPkiServerVerifier>);
+
+impl ServerCertVerifier for OtherName {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        self.1.verify_server_cert(certificate, intermediates, &self.0, ocsp, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.1.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.1.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.1.supported_verify_schemes()
+    }
+}
+
+/// Returns settings that accept no server, for a client that never uses TLS. Reading the host's authorities takes milliseconds.
+pub(crate) fn without_authorities() -> io::Result<ClientConfig> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider())).with_safe_default_protocol_versions();
+    Ok(builder.map_err(io::Error::other)?.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
+}
+
+/// Returns the settings of a client.
+pub(crate) fn config(tls: &LogTls) -> io::Result<ClientConfig> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let builder = builder.map_err(io::Error::other)?;
     let builder = if tls.skip_verify {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAny(provider)))
+    } else if let Some(name) = &tls.name {
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots(tls)?), provider).build();
+        let name = ServerName::try_from(name.clone()).map_err(io::Error::other)?;
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(OtherName(name, usual.map_err(io::Error::other)?)))
     } else {
         builder.with_root_certificates(roots(tls)?)
     };
@@ -119,6 +181,15 @@ mod tests {
             assert!(wire.send(&[b"hello".to_vec()]).await.1.is_ok());
             assert_eq!(hear.recv().await.expect("heard"), b"hello");
         }
+        // The server sends no answer, but gets the request only if its certificate has the expected name.
+        let url = crate::http::Url::read(&format!("https://{}", address.replace("localhost", "127.0.0.1"))).expect("a URL");
+        for (name, is_accepted) in [(None, false), (Some("other.test"), false), (Some("localhost"), true)] {
+            let tls = LogTls { ca: Some(ca.clone()), name: name.map(str::to_owned), ..LogTls::default() };
+            let error =
+                crate::http::HttpClient::new(url.clone(), tls).ask(hyper::Request::default()).await.expect_err("no answer");
+            assert_eq!(!error.to_string().contains("invalid peer certificate"), is_accepted, "{name:?}: {error}");
+        }
+        assert!(hear.recv().await.expect("heard").starts_with(b"GET / HTTP/1.1"));
         std::fs::remove_file(&ca).expect("removed");
     }
 }

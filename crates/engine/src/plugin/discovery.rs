@@ -105,7 +105,7 @@ fn address(text: &str, tls: Option<JsonTls>) -> Result<PluginAddress, String> {
     let path = |p: String| (!p.is_empty()).then(|| PathBuf::from(p));
     let tls = tls.unwrap_or_default();
     let own = path(tls.cert).zip(path(tls.key));
-    Ok(PluginAddress::Tcp(url, LogTls { ca: path(tls.ca), own, skip_verify: tls.insecure_skip_verify, name: None }))
+    Ok(PluginAddress::Tcp(url, LogTls { ca: path(tls.ca), own, skip_verify: tls.insecure_skip_verify, ..LogTls::default() }))
 }
 
 impl PluginDirs {

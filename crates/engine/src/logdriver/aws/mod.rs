@@ -140,7 +140,7 @@ impl CloudWatchConnection {
         // Names of streams cannot contain colons or asterisks.
         let stream = to.stream.clone().unwrap_or_else(|| about.tag.replace([':', '*'], "_"));
         let credentials = to.sources.find().await?;
-        let client = HttpClient::new(to.url.clone(), LogTls::default());
+        let client = HttpClient::new(to.url.clone(), LogTls::default()).through_proxy();
         let mut link = Self { to: to.clone(), stream, client, credentials };
         if to.create_stream {
             link.create().await?;
