@@ -123,6 +123,9 @@ impl Repository {
         if fault == Fault::Missing && names.is_empty() {
             return Ok(None);
         }
+        if names.is_empty() {
+            return Err(crate::damaged(&format!("{volume}/format"), "there are no backups beside it, so delete it"));
+        }
         let state = if fault == Fault::Missing { "missing" } else { "damaged" };
         let text = format!(
             "{volume}/format is {state}, and the backups beside it cannot be read without it: bring it back from a copy or an \

@@ -51,6 +51,7 @@ impl Known {
         usable.extend(stored.keys().filter(|name| Some(*name) > newest.as_ref()).cloned());
         usable.retain(|name| !marked.contains(name));
         let mut known = Self { previous, checked: now(), ..Self::default() };
+        known.damaged.extend(usable.extract_if(.., |name| !stored.contains_key(name)));
         let mut read = 0;
         for (is_optional, name) in known.reading_order(stored.keys().filter(|name| !marked.contains(*name)), &usable)? {
             if is_optional && read >= SAMPLE {

@@ -1,5 +1,9 @@
 //! Backs up file trees into a directory and restores them.
 
+mod damage;
+mod faults;
+mod released;
+
 use std::fs;
 use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
@@ -16,6 +20,8 @@ const KEY: &str = "0123456789abcdef0123456789abcdef";
 struct Bed {
     dir: TempDir,
     storage: Arc<dyn Storage>,
+    volume: &'static str,
+    key: String,
 }
 
 fn writer(host: &str, process: &str) -> Writer {
@@ -41,7 +47,7 @@ impl Bed {
             fs::create_dir(dir.path().join(name)).expect("created");
         }
         let storage = Arc::new(DirectoryStorage::open(&dir.path().join("target")).expect("opened"));
-        Self { dir, storage }
+        Self { dir, storage, volume: "v", key: KEY.to_owned() }
     }
 
     fn at(&self, path: &str) -> PathBuf {
@@ -49,7 +55,7 @@ impl Bed {
     }
 
     fn begin(&self) -> io::Result<BackupWriter<'_>> {
-        BackupWriter::begin(&self.storage, "v", KEY, &writer("host1", "1"), Arc::default())
+        BackupWriter::begin(&self.storage, self.volume, &self.key, &writer("host1", "1"), Arc::default())
     }
 
     /// Makes a backup with a pass that is held, like that of a frozen container.
@@ -61,10 +67,13 @@ impl Bed {
         publish(writer, &sender, now()).expect("finished")
     }
 
+    fn repository(&self) -> Repository {
+        Repository::open(Arc::clone(&self.storage), self.volume, &self.key).expect("opened")
+    }
+
     fn restore(&self, backup: &Backup) -> io::Result<PathBuf> {
         let to = self.dir.path().join("restored");
-        let repository = Repository::open(Arc::clone(&self.storage), "v", KEY)?;
-        let losses = repository.restore(backup, &mut TreeReceiver::new(to.clone()), &Counters::default())?;
+        let losses = self.repository().restore(backup, &mut TreeReceiver::new(to.clone()), &Counters::default())?;
         if losses.is_empty() { Ok(to) } else { Err(io::Error::other(losses.describe(10))) }
     }
 
