@@ -6,7 +6,7 @@ use std::io;
 use skep_backup::Backup;
 use skep_types::{OriginId, Time};
 
-use super::{origin_of, time_of};
+use super::{origin_of, time_text};
 
 /// The backups of a volume, and what is known about the wanted ones.
 pub(super) struct Candidates<'a> {
@@ -31,7 +31,7 @@ impl Candidates<'_> {
         let mut newest: Vec<_> = newest.into_iter().collect();
         newest.sort_by_key(|(_, backup)| backup.time);
         let describe = |(origin, backup): (OriginId, &Backup)| {
-            format!("{origin} (newest {}, {} bytes, from {})", time_of(backup).rfc3339(), backup.size, backup.host)
+            format!("{origin} (newest {}, {} bytes, from {})", time_text(backup), backup.size, backup.host)
         };
         newest.into_iter().rev().map(describe).collect()
     }
@@ -97,7 +97,7 @@ pub(super) fn choose(mut all: Vec<Candidates<'_>>, until: Option<Time>) -> io::R
     for (number, candidates) in all.iter().enumerate() {
         let later = &candidates.backups[chosen.as_ref().map_or(0, |chosen| chosen[number])..];
         if let Some(damaged) = later.iter().rfind(|backup| backup.is_damaged) {
-            let text = format!("the backup of {} is damaged: choose an earlier one with --at", time_of(damaged).rfc3339());
+            let text = format!("the backup of {} is damaged: choose an earlier one with --at", time_text(damaged));
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
     }

@@ -52,6 +52,11 @@ fn time_of(backup: &Backup) -> Time {
     Time::default().after(Duration::from_secs(u64::try_from(backup.time).unwrap_or(0)))
 }
 
+/// Returns the time of a backup as `--at` accepts it.
+fn time_text(backup: &Backup) -> String {
+    jiff::Timestamp::from_second(backup.time).unwrap_or_default().to_string()
+}
+
 /// Describes a backup for the managers.
 fn stored(volume: &str, backup: &Backup) -> StoredBackup {
     StoredBackup {

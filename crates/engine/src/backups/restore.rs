@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::choose::{Candidates, choose};
-use super::{NAMED, Outcome, find, open, run, stored, time_of};
+use super::{NAMED, Outcome, find, open, run, stored, time_text};
 use crate::Engine;
 use crate::error::{Result, conflict, invalid};
 
@@ -144,7 +144,7 @@ impl Download {
             let text = format!(
                 "the backup of {name} of {} is damaged: {}. No volume was changed: choose an earlier backup with --at, or get the \
                  intact files with --to DIRECTORY",
-                time_of(&backup).rfc3339(),
+                time_text(&backup),
                 losses.describe(NAMED)
             );
             Err(io::Error::new(io::ErrorKind::InvalidData, text))
@@ -191,7 +191,7 @@ impl Download {
         }
         let text = format!(
             "the backup of {} is damaged: {}. The intact files are in {}. An earlier backup may have the others: choose it with --at",
-            time_of(&backup).rfc3339(),
+            time_text(&backup),
             losses.describe(usize::MAX),
             to.display()
         );

@@ -127,6 +127,10 @@ impl S3Storage {
         // Some stores omit the namespace.
         let root = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
         let xml = String::from_utf8_lossy(&answer.body).replacen("<ListBucketResult>", root, 1);
+        // The parser accepts a list that is cut off.
+        if !xml.trim_end().ends_with("</ListBucketResult>") {
+            return Err(io::Error::other(format!("list {below:?}: the answer is not a list of objects: check the endpoint")));
+        }
         let malformed =
             |e| io::Error::other(format!("list {below:?}: the answer is not a list of objects ({e}): check the endpoint"));
         ListObjectsV2::parse_response(&xml).map_err(malformed)
