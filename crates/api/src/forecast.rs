@@ -10,7 +10,8 @@
 //! | `{"Node": "ID", "Lose": true}` | failure of a node |
 //! | `{"Changes": [{"Spec": {…}}, {"Service": "ID", "Spec": {…}}, {"Service": "ID", "Remove": true}]}` | several services at once. The tasks of new services have `Name` instead of `Service` |
 //!
-//! If tasks leave a node, `Volumes` lists the volumes of each task whose files stay there.
+//! If tasks leave a node, `Volumes` lists the volumes of each task whose files stay there. A task that waits for its volumes has
+//! `MoveTo` if they can move to another node.
 
 use std::collections::BTreeMap;
 
@@ -175,6 +176,9 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Value {
             }
             (_, ForecastOutcome::Waits(reason)) => {
                 row["Reason"] = json!(reason);
+                if let Some(node) = effect.move_to {
+                    (row["From"], row["MoveTo"]) = (json!(effect.from), json!(node));
+                }
                 "Waits"
             }
         };

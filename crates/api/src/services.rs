@@ -246,7 +246,9 @@ async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl ToString) ->
     let service = service.to_string();
     let schedule = schedule_json::warning(app, spec, &service).await;
     let scale = scale_json::warning(app, spec, &service).await;
-    let all: Vec<String> = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).collect();
+    let volumes = crate::swarm_volumes::warnings(app, spec).await.unwrap_or_default();
+    let all = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).chain(volumes);
+    let all: Vec<String> = all.collect();
     (!all.is_empty()).then_some(all)
 }
 

@@ -9,6 +9,9 @@ use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
+use skep_types::options::volume_wait;
+use skep_types::spec::ServiceSpec;
+use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord, recorded_names};
 
 use crate::cluster::unexpected;
@@ -29,11 +32,14 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
     let shown = |record: &VolumeRecord| {
         let name = &record.claim.name;
         let users = users.get(name).into_iter().flatten().filter(|service| !record.apart.contains(&service.id));
+        let constraints: BTreeSet<&String> =
+            users.clone().flat_map(|service| &service.spec.task.placement.constraints).collect();
+        let is_protected = users.clone().any(|service| volume_wait(&service.spec.labels).is_none());
         let copies = copies.get(name).into_iter().flatten().filter(|copy| copy["NodeID"] != record.holder.to_string());
         json!({
             "Name": name, "NodeID": record.holder, "Origin": record.claim.files.origin(), "Generation": record.claim.generation,
             "Since": record.since.rfc3339(), "Services": users.map(|service| &service.spec.name).collect::<Vec<_>>(),
-            "Copies": copies.collect::<Vec<_>>(),
+            "Constraints": constraints, "Protected": is_protected, "Copies": copies.collect::<Vec<_>>(),
         })
     };
     Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())
@@ -63,6 +69,19 @@ fn copies(nodes: &[NodeView]) -> BTreeMap<&String, Vec<Value>> {
         }
     }
     copies
+}
+
+/// Returns the warnings for a service that has got this spec. `None` if the managers do not answer: the change is made anyway.
+pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec) -> Option<Vec<String>> {
+    on_node(&spec.task.container).next()?;
+    let services = services::fetch(app, ControlRequest::ListServices).await.ok()?;
+    let nodes = match spec.task.placement.constraints.is_empty() {
+        true => Vec::new(),
+        false => nodes::fetch(app, ControlRequest::ListNodes).await.ok()?,
+    };
+    let services: Vec<&Service> = services.iter().map(|service| &**service).collect();
+    let service = services.iter().find(|service| service.spec.name == spec.name)?;
+    Some(skep_explain::volume_warnings(service, &services, &nodes.iter().map(|view| &*view.node).collect::<Vec<_>>()))
 }
 
 /// Describes what ends the wait of a task.

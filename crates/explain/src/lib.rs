@@ -12,6 +12,7 @@ mod problems;
 mod scale;
 mod schedule;
 mod standby;
+mod volume_warnings;
 mod volumes;
 
 use serde_json::Value;
@@ -25,7 +26,8 @@ pub use names::{Names, name};
 pub use problems::problems;
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run};
-pub use volumes::{left_volumes, local_volumes};
+pub use volume_warnings::volume_warnings;
+pub use volumes::{awaited_volumes, has_own_volume, left_volumes, local_volumes};
 
 /// Start of the warning in `/info` about a full disk.
 pub const FULL_DISK: &str = "WARNING: The disk of ";

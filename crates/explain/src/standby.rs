@@ -32,8 +32,8 @@ pub(crate) fn protected(service: &Value, node: &str) -> usize {
         .count()
 }
 
-/// Describes a standby. `is_down` is true if its primary is not ready.
-fn describe(task: &str, standby: &Value, is_down: bool, names: &Names, now: Moment) -> Vec<String> {
+/// Describes a standby.
+fn describe(task: &str, standby: &Value, names: &Names, now: Moment) -> String {
     let (node, error) = (names.node(text(standby, "/Node")), text(standby, "/Error"));
     let state = match text(standby, "/State") {
         "current" if error.is_empty() => "is up to date".to_owned(),
@@ -43,14 +43,18 @@ fn describe(task: &str, standby: &Value, is_down: bool, names: &Names, now: Mome
         _ => "does not take over".to_owned(),
     };
     let cause = if error.is_empty() { String::new() } else { format!(": {error}") };
-    let mut lines = vec![format!("  {task}: its standby on {node} {state}{cause}")];
-    if is_down && state.ends_with("does not take over") {
-        let volume = text(standby, "/Volumes/0");
-        lines.push(format!(
-            "    To continue with its copy, without the later changes: skep volume use {volume} {node} --accept-age 1h"
-        ));
-    }
-    lines
+    format!("  {task}: its standby on {node} {state}{cause}")
+}
+
+/// Warns about a standby whose loss also ends the quorum. Its primary could then not get the permission to continue without it.
+fn quorum(task: &str, standby: &Value, nodes: &[Value], names: &Names) -> Option<String> {
+    let managers: Vec<&Value> = nodes.iter().filter(|node| node["Spec"]["Role"] == "manager").collect();
+    let node = names.node(text(standby, "/Node"));
+    (managers.len() < 3 && managers.iter().any(|manager| manager["ID"] == standby["Node"])).then(|| {
+        format!(
+            "    If {node} fails, the managers lose their quorum, and {task} is frozen. Add a worker, or use three managers."
+        )
+    })
 }
 
 /// Describes a failover.
@@ -80,8 +84,8 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
         lines.extend(last.map(|last| failover(&task, last, names, now)));
         match rows(service, "Standbys").find(|row| row["Slot"] == slot) {
             Some(standby) => {
-                let is_ready = nodes.iter().any(|node| node["ID"] == standby["Primary"] && node["Status"]["State"] == "ready");
-                lines.extend(describe(&task, standby, !is_ready, names, now));
+                lines.push(describe(&task, standby, names, now));
+                lines.extend(quorum(&task, standby, nodes, names));
             }
             None if running.iter().any(|task| task["Slot"] == slot) => lines.push(format!(
                 "  {task} has no standby: it needs a second node that is ready, runs this release, and has room for the task"
@@ -111,11 +115,11 @@ mod tests {
         assert_eq!(of(&service), ["  db.1: its standby on node3 is up to date"]);
         assert_eq!((protected(&service, "node1"), protected(&service, "node3"), has_failed(&service)), (1, 0, false));
         (service["Standbys"][0]["State"], service["Standbys"][0]["Error"]) = (json!("taking-over"), json!("its copy is old"));
-        let expected = [
-            "  db.1: its standby on node3 does not take over: its copy is old",
-            "    To continue with its copy, without the later changes: skep volume use pg node3 --accept-age 1h",
-        ];
-        assert_eq!(of(&service), expected);
+        assert_eq!(of(&service), ["  db.1: its standby on node3 does not take over: its copy is old"]);
+        let manager = [json!({"ID": "node3", "Spec": {"Role": "manager"}})];
+        assert!(
+            lines(&service, &[], &manager, &names, now)[1].starts_with("    If node3 fails, the managers lose their quorum")
+        );
         service["Failovers"] = json!([{
             "Slot": 1, "From": "node1", "To": "node3", "Time": "2026-12-19T14:02:21Z", "CopiedAt": "2026-12-19T14:01:38Z",
             "Missing": 33_500_000_000u64,

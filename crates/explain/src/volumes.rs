@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use skep_types::options::SCALE_MAX;
+use skep_types::spec::ServiceSpec;
 use skep_types::volume::is_on_disk;
+use skep_types::volume_record::slot_name;
 use skep_units::date::Moment;
 
 use crate::scale::clock;
@@ -11,8 +14,6 @@ use crate::{Names, is_active, name, text};
 
 /// Max tasks whose other files are named.
 const MAX_TASKS: usize = 5;
-/// An age that each copy of a standby is below: a year. `skep volume ls --swarm` shows the real one.
-const ANY_AGE: &str = "8760h";
 /// A day in nanoseconds.
 const DAY: Moment = 86_400_000_000_000;
 
@@ -28,6 +29,15 @@ pub fn local_volumes(template: &Value) -> Vec<&str> {
             && !text(mount, "/Source").is_empty()
     };
     mounts.filter(is_local).map(|mount| text(mount, "/Source")).collect()
+}
+
+/// True if each task of a service has a volume that no other one of its tasks mounts.
+#[must_use]
+pub fn has_own_volume(spec: &Value) -> bool {
+    let max = spec["Labels"][SCALE_MAX].as_str().and_then(|max| max.trim().parse().ok());
+    let tasks = max.max(spec["Mode"]["Replicated"]["Replicas"].as_u64()).unwrap_or(1);
+    let is_global = ["Global", "GlobalJob"].iter().any(|global| spec["Mode"].get(global).is_some());
+    !is_global && local_volumes(&spec["TaskTemplate"]).iter().any(|name| tasks <= 1 || name.contains(".Task.Slot"))
 }
 
 /// Returns what follows the wait of a task, and how to change it. `reason` is the error of a task that waits for its volumes.
@@ -53,8 +63,7 @@ pub(crate) fn remedy(remedy: &Value, service: &Value, names: &Names) -> Option<S
             format!("To move the files to {node}{aside}: skep volume move{} {volume} {node}", flag("Replace", " --replace"))
         }
         "use-standby" => format!(
-            "To continue on {node} with the old copy of its standby, if the other node is off: skep volume use --accept-age \
-             {ANY_AGE} {volume} {node}"
+            "To continue with the copy on {node}, without the later changes: skep volume use {volume} {node} --accept-age any"
         ),
         "restore" => format!("To continue on {node} with the last backup: skep volume restore --node {node} {volume}"),
         "use" if remedy["Empty"] == true => {
@@ -97,7 +106,7 @@ pub(crate) fn other_files(tasks: &[&Value], nodes: &[Value], names: &Names, now:
     let of = |task: &&Value| {
         let left = &task["LeftVolumes"];
         let node = names.node(nodes.iter().map(|node| text(node, "/ID")).find(|id| left["NodeID"] == *id)?);
-        let volumes = local_volumes(&task["Spec"]);
+        let volumes = task_volumes(task, names.service(text(task, "/ServiceID")));
         let since = clock(text(left, "/Since"), now);
         let (task_name, own) = (name(task, names), names.node(text(task, "/NodeID")));
         Some([
@@ -124,15 +133,37 @@ pub fn left_volumes(
         }
         None => task["Slot"].as_u64().unwrap_or(0) > 0,
     };
-    let mut left: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    volumes_of(node, tasks, names, moves)
+}
+
+/// Returns the services that would stop and wait for a drained node although their volumes can move, like [`left_volumes`].
+#[must_use]
+pub fn awaited_volumes(node: &str, tasks: &[Value], forecast: &Value, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
+    let rows = || forecast["Waits"].as_array().into_iter().flatten().filter(|row| row["MoveTo"].is_string());
+    volumes_of(node, tasks, names, |task| rows().any(|row| row["Service"] == task["ServiceID"] && row["From"] == node))
+}
+
+/// Returns the volumes of some tasks on a node, by the names of their services.
+fn volumes_of(node: &str, tasks: &[Value], names: &Names, keep: impl Fn(&Value) -> bool) -> BTreeMap<String, BTreeSet<String>> {
+    let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task["NodeID"] == node && is_active(task)) {
-        let volumes = local_volumes(&task["Spec"]);
-        if !volumes.is_empty() && moves(task) {
-            let service = names.service(text(task, "/ServiceID")).to_owned();
-            left.entry(service).or_default().extend(volumes.into_iter().map(str::to_owned));
+        let service = names.service(text(task, "/ServiceID"));
+        let volumes = task_volumes(task, service);
+        if !volumes.is_empty() && keep(task) {
+            found.entry(service.to_owned()).or_default().extend(volumes);
         }
     }
-    left
+    found
+}
+
+/// Returns the names under which commands find the volumes of a task. Placeholders other than those of its slot and service remain.
+fn task_volumes(task: &Value, service: &str) -> Vec<String> {
+    let spec = ServiceSpec { name: service.to_owned(), ..ServiceSpec::default() };
+    let expanded = |name: &str| {
+        let of = |place| slot_name(&spec, text(task, "/ServiceID"), name, task["Slot"].as_u64().unwrap_or(0), place);
+        of("a").filter(|own| of("b").as_ref() == Some(own)).unwrap_or_else(|| name.to_owned())
+    };
+    local_volumes(&task["Spec"]).into_iter().map(expanded).collect()
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_plan::alerts::{SEND_TIMEOUT, begin_attempt, end_attempt, judge, problems};
+use skep_plan::alerts::{SEND_TIMEOUT, begin_attempt, end_attempt, judge, problems, report_incidents};
 use skep_raft::spawn;
 use skep_state::{Op, Store};
 use skep_types::NodeId;
@@ -117,7 +117,12 @@ pub(crate) async fn answer(shared: &Shared, request: AlertRequest) -> Result<Con
     match request {
         AlertRequest::Get => {}
         AlertRequest::Configure { url, format, delay } => {
-            shared.edit_alerts(|alerts| configure(alerts, url, format, delay)).await?;
+            let edit = |alerts: &mut Alerts| {
+                configure(alerts, url, format, delay)?;
+                alerts.incidents_after = alerts.webhook.as_ref().and(alerts.incidents_after.or(Some(shared.store().applied())));
+                Ok(())
+            };
+            shared.edit_alerts(edit).await?;
         }
         AlertRequest::Delivered { number, error } => {
             let now = shared.clock.now();
@@ -178,6 +183,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         let Ok(found) = found else { continue };
         took = begin.elapsed();
         let judged = shared.edit_alerts(|alerts| {
+            report_incidents(alerts, &shared.store(), now);
             *alerts = judge(alerts, &found, now);
             Ok(alerts.webhook.clone().zip(begin_attempt(alerts, now)))
         });

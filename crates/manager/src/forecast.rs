@@ -10,7 +10,7 @@ use skep_types::options::DRAIN;
 use skep_types::spec::{ServiceMode, ServiceSpec};
 
 use crate::Manager;
-use crate::control::{add_service, find_node, find_service, replace_spec, require_managers};
+use crate::control::{add_service, find_node, find_service, node_removal, replace_spec, require_managers};
 use crate::error::rpc;
 use crate::images::Images;
 use crate::zones::TimeZones;
@@ -81,7 +81,7 @@ fn operations(store: &Store, zones: &dyn TimeZones, request: &ForecastRequest, n
             }
             Ok(vec![Op::PutNode(Box::new(node))])
         }
-        ForecastRequest::RemoveNode { node } => Ok(vec![Op::DeleteNode(find_node(store, node)?.id)]),
+        ForecastRequest::RemoveNode { node } => Ok(node_removal(store, &*find_node(store, node)?, now).ops),
         ForecastRequest::LoseNode { node } => {
             Ok(vec![Op::NodeState { node: find_node(store, node)?.id, state: NodeState::Down, message: String::new() }])
         }

@@ -10,6 +10,9 @@ use skep_types::spec::ServiceMode;
 
 use crate::Change;
 
+/// Start of the message of an update that the planner rolls back.
+pub const ROLLED_BACK: &str = "update rolled back";
+
 type Attributes = BTreeMap<String, String>;
 
 /// Returns the event for a change in a transaction that was proposed at `time`. `None` if clients do not need to know the change.
@@ -116,6 +119,12 @@ fn service(old: &Service, new: &Service, a: &mut Attributes) {
     let last = |s: &Service| s.scale.as_ref().and_then(|scale| scale.changes.last().cloned());
     if let Some(change) = last(new).filter(|change| last(old).as_ref() != Some(change)) {
         a.insert("cause".to_owned(), change.cause);
+    }
+    // The planner names the failure in its message. A user who requests a rollback knows about it.
+    let failure =
+        |s: &Service| s.update_status.as_ref().filter(|u| u.message.starts_with(ROLLED_BACK)).map(|u| u.message.clone());
+    if let Some(message) = failure(new).filter(|message| failure(old).as_ref() != Some(message)) {
+        a.insert("rollback".to_owned(), message);
     }
     let state = |s: &Service| s.update_status.as_ref().map(|u| u.state.as_str());
     match (state(old), state(new)) {

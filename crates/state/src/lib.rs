@@ -33,7 +33,7 @@ mod volumes;
 
 pub use codec::{Unknown, Unreadable};
 pub use dump::{Dump, RestoreError};
-pub use events::event_of;
+pub use events::{ROLLED_BACK, event_of};
 pub use index::{AddressOwner, NodeReservations};
 pub use store::Store;
 pub use transaction::{Change, ObjectKey, Op, Rejection, Transaction};

@@ -45,7 +45,7 @@ const RM: &str = "
     --kept string Delete the replaced files with this ID, or \"all\", instead of the volume";
 const NODE: &str = "--node string Use the volume on this node of the swarm";
 const USE: &str = "
-    --accept-age string Use the copy of a standby if it is not older than this, such as 2h
+    --accept-age string Use the copy of a standby if it is not older than this, such as 2h or any
     --empty bool Start with empty volumes where the node has none";
 const MOVE: &str = "
     --cancel bool Cancel the move of the volume

@@ -39,6 +39,7 @@ mod modes;
 mod moved_volumes;
 mod names;
 mod netopts;
+mod newest_files;
 mod options;
 mod placement;
 mod plugins;

@@ -246,10 +246,10 @@ fn outdated_standby_takes_over_only_on_request() {
     db.cut_pair(first, second);
     db.await_standby("outdated");
     db.power_off(first);
-    db.await_why(&format!("skep volume use a {second} --accept-age 1h"));
+    db.await_why(&format!("skep volume use a {second} --accept-age any"));
     db.run(&format!("volume use a {second} --accept-age soon")).fails("use a duration such as 30m or 2h");
     db.run(&format!("volume use a {second} --accept-age 1s")).fails("old: accept a higher age");
-    let _ = db.run(&format!("volume use a {second} --accept-age 1h")).ok();
+    let _ = db.run(&format!("volume use a {second} --accept-age any")).ok();
     assert!(db.await_task(second) >= copied);
 }
 

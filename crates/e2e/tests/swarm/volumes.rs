@@ -273,9 +273,10 @@ fn volume_moves_with_its_task_and_keeps_each_line() {
     let (last, start) = (acknowledged.last().copied().unwrap_or(0), continued.first().copied().unwrap_or(0));
     assert!(last > 10 && start > last, "line {last} was acknowledged, and the copy continues with {start}");
     let _ = bed.docker(to, &["exec", &next.container, "test", "-e", "/data/ready"]).ok();
-    wait("the list without the source", || {
+    wait("the list with only kept files on the source", || {
         let listed = skep("volume ls --swarm --format {{.Name}}|{{.Node}}|{{.Status}}").ok();
-        that(listed == format!("pg|{to}|in use"), listed)
+        let (kept, volumes): (Vec<_>, Vec<_>) = listed.lines().partition(|row| row.starts_with(&format!("pg|{from}|kept as ")));
+        that(kept.len() == 1 && volumes == [format!("pg|{to}|in use")], &listed)
     });
 
     // A volume of the same name is not lost.

@@ -26,6 +26,7 @@ pub(crate) use history::{remove as record_removal, require_histories};
 pub(crate) use hosts::{needs_dns_hook, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;
+pub(crate) use node::removal as node_removal;
 pub(crate) use service::{DecisionError, add as add_service, replace_spec};
 pub(crate) use validate::require_managers;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use skep_plan::constraint::{fits_all, repinned};
 use skep_plan::moving::{Verdict, change, in_progress, slot_volumes};
-use skep_plan::volume::{User, names, tied};
+use skep_plan::volume::{User, has_files, names, tied};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{
@@ -103,8 +103,11 @@ struct Changes {
 /// Begins the move of a volume whose holder the constraints of a user exclude. If that is impossible, the reason is stored like that of a
 /// cancelled move, so that `skep why` shows it.
 pub(crate) async fn follow_constraints(shared: &Shared, volume: &str, to: NodeId) {
-    // The planner has checked that the target has no files except an earlier copy.
-    let changes = Changes { replace: true, repin: false, is_automatic: true };
+    // The planner has checked that the files which the target has reported are an earlier copy.
+    let store = shared.store();
+    let has_copy = |name: &String| store.node(to).and_then(|node| node.volume(name)).is_some_and(|copy| has_files(&copy));
+    let replace = tied(&store, [volume.to_owned()]).volumes.iter().any(has_copy);
+    let changes = Changes { replace, repin: false, is_automatic: true };
     let Err(error) = begin(shared, volume, ("", &to.to_string()), changes).await else { return };
     tracing::warn!(volume, error = error.message, "volumes: a volume cannot follow the constraints of its service");
     if error.code == Code::Unavailable {

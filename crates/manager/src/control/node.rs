@@ -76,7 +76,7 @@ pub(crate) async fn remove(shared: &Shared, target: &str, force: bool) -> Result
 }
 
 /// Deletes a node and blocks its certificate. The planner marks its tasks as orphaned.
-fn removal(store: &Store, n: &Node, now: Time) -> Transaction {
+pub(crate) fn removal(store: &Store, n: &Node, now: Time) -> Transaction {
     let mut reads = vec![(ObjectKey::Node(n.id), n.meta.version)];
     let mut ops = vec![Op::DeleteNode(n.id)];
     if let Some(c) = store.cluster() {

@@ -11,6 +11,7 @@
 //! A message stays in the tables until it is delivered, and there is at most one. If the webhook cannot be reached, later problems wait. Those
 //! that are over by then are never reported.
 
+mod incidents;
 mod problems;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use skep_types::Time;
 use skep_types::alert::{AlertLine, AlertMessage, Alerts, KnownProblem};
 
+pub use incidents::report_incidents;
 pub use problems::{Problem, problems};
 
 /// Max known problems. A failure of the whole swarm affects all services, and the message only gives the number of most of them.

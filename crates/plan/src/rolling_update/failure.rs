@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skep_state::ROLLED_BACK;
 use skep_types::object::{Service, Task, TaskState, UpdateState};
 use skep_types::spec::{FailureAction, UpdateOrder};
 use skep_types::{Time, options};
@@ -118,7 +119,7 @@ impl Update {
             }
             (false, FailureAction::Rollback) if next.previous_spec.is_some() => {
                 status.state = UpdateState::RollbackStarted;
-                status.message = format!("update rolled back {cause}");
+                status.message = format!("{ROLLED_BACK} {cause}");
                 // The rollback must have a different start time than the update it undoes, even if the clock has not
                 // advanced.
                 status.started_at = draft.now.max(Time(status.started_at.0.saturating_add(1)));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::object::{Node, NodeState, Task, TaskState, VolumeHome};
+use skep_types::object::{Node, NodeState, Service, Task, TaskState, VolumeHome};
 use skep_types::spec::Availability;
 use skep_types::volume::on_node;
 use skep_types::volume_record::TaskVolumes;
@@ -190,7 +190,11 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                 let names = volume::names_of(&draft.tables, &task);
                 let reason = reason(&draft.tables, group, &names, node, &cause, until);
                 until.iter().for_each(|until| draft.wake_slot(*until, task.service, task.slot_key()));
-                if until.is_none() && !names.is_empty() {
+                // Other tasks need only another label.
+                let is_protected = |service: &Arc<Service>| volume::wait(&draft.tables, service, &names).is_none();
+                let must_stay =
+                    draft.tables.service(task.service).is_some_and(is_protected) || moving::binds(&draft.tables, &task);
+                if must_stay && !names.is_empty() {
                     let remedies = remedies(&draft.tables, group, &names, node, &cause);
                     advice = Some(Box::new(TaskVolumes { remedies, ..TaskVolumes::default() }));
                 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use skep_state::Store;
 use skep_types::object::{Node, NodeState, Task, TaskState};
 use skep_types::spec::Availability;
+use skep_types::volume_record::Remedy;
 
 use super::filter::Group;
 use super::waits_for_volumes;
@@ -43,7 +44,10 @@ fn list(nodes: &[&str]) -> String {
 pub(crate) fn missing(store: &Store, task: &Task) -> String {
     let known = || task.status.err.clone().unwrap_or_else(|| "no suitable node".to_owned());
     if task.status.err.as_deref().is_some_and(waits_for_volumes) {
-        return known();
+        return match task.remedies() {
+            [Remedy::Follow { node, .. }] => format!("{}: the files move to {} first", known(), store.node_name(*node)),
+            _ => known(),
+        };
     }
     // Without an address, the task is not scheduled at all.
     let Some(group) = Group::of(store, task.service, task.revision).filter(|_| task.status.state >= TaskState::Pending) else {

@@ -1,12 +1,15 @@
 //! Tests that tasks start only with the newest files of their volumes, whatever happens to their services and nodes.
 
+use skep_types::alert::Alerts;
 use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeReport};
+use skep_types::site::Site;
 use skep_types::stamp::{Admission, NodeVolume, NodeVolumes, Stamp, VolumeFiles};
 use skep_types::standby::{COPIES, CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 use skep_types::volume_record::{FORMAT, Remedy};
 use skep_types::{MoveId, OriginId};
 
 use super::*;
+use crate::alerts::report_incidents;
 use crate::moving::{self, Reports};
 use crate::standby::{self, StandbyReports};
 
@@ -189,6 +192,16 @@ impl Swarm {
         self.request(StepRequest::Switch, missing);
     }
 
+    /// Returns the lines of the alert about all incidents so far.
+    fn incidents(&self) -> Vec<String> {
+        let mut alerts = Alerts { incidents_after: Some(0), ..Alerts::default() };
+        report_incidents(&mut alerts, &self.0.store, self.0.now);
+        let lines = alerts.message.take().map(|message| message.lines).unwrap_or_default();
+        report_incidents(&mut alerts, &self.0.store, self.0.now);
+        assert_eq!(alerts.message, None, "each is reported once");
+        lines.into_iter().map(|line| line.text).collect()
+    }
+
     fn events(&self, action: &str) -> Vec<BTreeMap<String, String>> {
         self.0.store.timeline(0).into_iter().filter(|event| event.action == action).map(|event| event.attributes).collect()
     }
@@ -227,6 +240,8 @@ fn files_from_before_a_failover_are_not_used_again() {
     swarm.remove(S);
     swarm.create(OTHER, spec("db", &["pg"], &[STANDBY]));
     assert_eq!((swarm.place(OTHER), swarm.task(OTHER).left_files().unwrap().0), (other, NodeId(home)));
+    let lost = format!("service db: its standby on host{other} has taken over from host{home}: up to 3s of changes are lost");
+    assert_eq!(swarm.incidents(), [lost]);
     let event = &swarm.events("failover")[0];
     assert_eq!((&event["from"], &event["to"]), (&format!("host{home}"), &format!("host{other}")));
 }
@@ -281,7 +296,7 @@ fn standby_takes_over_from_a_drained_or_excluded_node_with_all_changes() {
         swarm.request(StepRequest::TakeOver, 2);
         assert_eq!(swarm.standby().step, StandbyStep::TakingOver);
         swarm.fail_over(0);
-        assert_eq!(swarm.place(S), other);
+        assert_eq!((swarm.place(S), swarm.incidents().len()), (other, 0));
     }
 }
 
@@ -363,6 +378,7 @@ fn start_without_the_newest_files_is_an_event() {
     let [event] = &swarm.events("other-files")[..] else { panic!("{:?}", swarm.events("other-files")) };
     assert_eq!((&*event["volume"], &event["from"], &*event["accepted"]), ("pg", &format!("host{home}"), "false"));
     assert_eq!(swarm.0.store.volume("pg").unwrap().holder, NodeId(swarm.place(S)));
+    assert!(swarm.incidents()[0].contains(&format!("without the files that host{home} had in pg")));
 }
 
 #[test]
@@ -412,4 +428,28 @@ fn task_waits_if_another_node_has_newer_files_than_the_tables_know() {
     swarm.0.report(&swarm.task(S), TaskState::Failed);
     swarm.pass(60);
     assert_eq!(swarm.task(S).remedies()[0], Remedy::Use { volume: "pg".into(), node: NodeId(home % 3 + 1), empty: false });
+}
+
+#[test]
+fn automatic_rollback_is_an_incident() {
+    let mut db = spec("db", &[], &[]);
+    db.update = Some(UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() });
+    let mut swarm = Swarm::new(1);
+    swarm.create(S, db);
+    swarm.0.update(|s| s.task.container.image = "new".into());
+    swarm.settle();
+    swarm.0.report(&swarm.task(S), TaskState::Failed);
+    swarm.pass(60);
+    let [line] = &swarm.incidents()[..] else { panic!("{:?}", swarm.incidents()) };
+    assert!(line.starts_with("service db: update rolled back due to failure"), "{line}");
+}
+
+#[test]
+fn failed_order_for_a_certificate_is_a_problem() {
+    let mut swarm = Swarm::new(1);
+    swarm.create(S, spec("web", &[], &[("skep.host", "a.example.com"), ("skep.host.port", "80")]));
+    let site = Site { name: "a.example.com".into(), failures: 1, error: "too many requests".into(), ..Site::default() };
+    swarm.0.write(vec![Op::PutSite(Box::new(site))]);
+    let problems = crate::alerts::problems(&swarm.0.store, &BTreeMap::new(), swarm.0.now);
+    assert_eq!(problems[0].text, "service web: the certificate for a.example.com is not issued: too many requests");
 }

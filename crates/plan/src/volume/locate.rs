@@ -45,7 +45,8 @@ pub(super) fn generation(volume: &NodeVolume) -> u64 {
 }
 
 /// True if a node has a volume that may contain data.
-pub(crate) fn has_files(volume: &NodeVolume) -> bool {
+#[must_use]
+pub fn has_files(volume: &NodeVolume) -> bool {
     volume.files.is_some() && !volume.is_empty
 }
 

@@ -25,8 +25,8 @@ use skep_types::{NodeId, Time, options};
 
 use crate::draft::Draft;
 use crate::moving;
-pub(crate) use locate::{Location, has_files, has_unrelated_files, locate};
-pub use locate::{is_disputed, is_missing};
+pub(crate) use locate::{Location, has_unrelated_files, locate};
+pub use locate::{has_files, is_disputed, is_missing};
 pub use records::record_at;
 pub(crate) use records::{adopt, adopt_stopped, claim, follow_reports, is_displaced, record_found};
 pub use ties::{Ties, User, names, tied, users};

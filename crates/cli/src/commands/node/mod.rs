@@ -320,6 +320,12 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
             return Ok(1);
         }
     }
+    if !matches.list("label-add").is_empty() || !matches.list("label-rm").is_empty() {
+        let node = find(client, matches.arg(0)).await?;
+        let mut spec = node["Spec"].clone();
+        apply_flags(&mut spec, matches)?;
+        volumes::warn_about_labels(app, &node, &spec["Labels"]).await;
+    }
     let (node, _) = update_spec(client, matches.arg(0), |spec| apply_flags(spec, matches).map(|()| true)).await?;
     print(&format!("{}\n", matches.arg(0)))?;
     if matches.on("wait") && node["Spec"]["Availability"] == "drain" {

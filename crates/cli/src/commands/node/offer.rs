@@ -1,5 +1,7 @@
 //! Before a node is drained: moves the volumes of its services to the nodes on which their tasks will run.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use skep_json::json;
 
@@ -17,8 +19,11 @@ fn text(value: &Value) -> &str {
 
 /// Returns the node on which the tasks of a service will run, if the planner has chosen one. `forecast` is that of the drained node.
 fn target<'a>(forecast: &'a Value, service: &Value) -> Option<&'a str> {
-    let mut moves = forecast["Moves"].as_array().into_iter().flatten();
-    moves.find(|row| row["Service"] == service["ID"])?["To"].as_str().filter(|to| !to.is_empty())
+    let of = |kind: &str, field: &str| {
+        let rows = forecast[kind].as_array()?.iter().filter(|row| row["Service"] == service["ID"]);
+        rows.filter_map(|row| row[field].as_str()).find(|to| !to.is_empty())
+    };
+    of("Moves", "To").or_else(|| of("Waits", "MoveTo"))
 }
 
 fn question(service: &str, bytes: Option<i64>, from: &str, to: &str) -> String {
@@ -35,11 +40,17 @@ async fn measure(app: &App, node: &Value, volumes: &[&str]) -> Option<i64> {
 }
 
 /// Moves the volumes of services that would lose their files, and removes these services from `left`. Asks before each, unless
-/// `is_automatic`.
+/// `is_automatic`. `moved` are the volumes that have moved, each with its former node.
 ///
 /// # Errors
 /// A move failed or was cancelled. Then the nodes must not be drained.
-pub(super) async fn run(app: &App, left: &mut Left, nodes: &[&Value], is_automatic: bool) -> Result<(), Failure> {
+pub(super) async fn run(
+    app: &App,
+    left: &mut Left,
+    nodes: &[&Value],
+    is_automatic: bool,
+    moved: &mut BTreeSet<(String, String)>,
+) -> Result<(), Failure> {
     let client = app.client().await?;
     let (all, services) = (client.call("GET", "/nodes", None).await?, client.call("GET", "/services", None).await?);
     let (all, services) = (all.as_array().cloned().unwrap_or_default(), services.as_array().cloned().unwrap_or_default());
@@ -49,6 +60,12 @@ pub(super) async fn run(app: &App, left: &mut Left, nodes: &[&Value], is_automat
         let change = json!({"Node": node["ID"], "Availability": "drain"});
         let forecast = app.unversioned().call("POST", "/skep/v1/forecast", Some(&change)).await?;
         for name in at_risk.keys().cloned().collect::<Vec<_>>() {
+            let has_moved = |volume: &str, moved: &BTreeSet<_>| moved.contains(&(volume.to_owned(), from.to_owned()));
+            if at_risk.get(&name).is_some_and(|volumes| volumes.iter().all(|volume| has_moved(volume, moved))) {
+                // It shares its volumes with a service that has moved.
+                at_risk.remove(&name);
+                continue;
+            }
             let service = services.iter().find(|service| service["Spec"]["Name"] == *name);
             let to = service.and_then(|service| target(&forecast, service));
             let Some(to) = to.and_then(|id| all.iter().find(|node| node["ID"] == id)) else { continue };
@@ -59,16 +76,16 @@ pub(super) async fn run(app: &App, left: &mut Left, nodes: &[&Value], is_automat
                     continue;
                 }
             }
-            let mut moved: Vec<String> = Vec::new();
             for volume in volumes {
                 // A task moves with all of its volumes.
-                if !moved.iter().any(|name| name == volume) {
+                if !has_moved(volume, moved) {
                     let body = json!({"Node": to["ID"], "From": node["ID"]});
                     let failed = |e: Failure| match e.message.is_empty() {
                         true => e,
                         false => Failure::new(format!("{}\n{from} was not drained", e.message)),
                     };
-                    moved.extend(moving::carry_out(app, volume, to, &body).await.map_err(failed)?);
+                    let volumes = moving::carry_out(app, volume, to, &body).await.map_err(failed)?;
+                    moved.extend(volumes.into_iter().map(|volume| (volume, from.to_owned())));
                 }
             }
             at_risk.remove(&name);

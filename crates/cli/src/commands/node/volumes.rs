@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
 use serde_json::Value;
-use skep_explain::{Names, left_volumes};
+use skep_explain::{Names, awaited_volumes, left_volumes};
 use skep_json::json;
 
 use super::offer;
@@ -47,8 +47,13 @@ pub(in crate::commands) type Left = BTreeMap<String, BTreeMap<String, BTreeSet<S
 /// Returns the services that would start elsewhere without their files if these nodes were drained. If the nodes will return, services
 /// wait for them.
 pub(in crate::commands) async fn services_at_risk(app: &App, nodes: &[&Value], will_return: bool) -> Result<Left, Failure> {
+    Ok(affected(app, nodes, will_return).await?.0)
+}
+
+/// Returns the services at risk, and those that would wait for these nodes although their volumes can move.
+async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Left, Left), Failure> {
     let client = app.client().await?;
-    let mut left = Left::new();
+    let (mut left, mut waiting) = (Left::new(), Left::new());
     for node in nodes {
         let id = node["ID"].as_str().unwrap_or_default();
         let tasks = client.call("GET", &query("/tasks", &[("filters", &filter("node", &[id]))]), None).await?;
@@ -66,19 +71,27 @@ pub(in crate::commands) async fn services_at_risk(app: &App, nodes: &[&Value], w
             change["Returns"] = true.into();
         }
         let forecast = app.unversioned().call("POST", "/skep/v1/forecast", Some(&change)).await.ok();
-        let services = left_volumes(id, &tasks, forecast.as_ref(), &names);
-        if !services.is_empty() {
-            left.insert(text(&node["Description"]["Hostname"]), services);
-        }
+        let host = text(&node["Description"]["Hostname"]);
+        left.insert(host.clone(), left_volumes(id, &tasks, forecast.as_ref(), &names));
+        // A user who announces the return of a node wants its services to wait.
+        waiting
+            .extend(forecast.filter(|_| !will_return).map(|forecast| (host, awaited_volumes(id, &tasks, &forecast, &names))));
     }
-    Ok(left)
+    for found in [&mut left, &mut waiting] {
+        found.retain(|_, services| !services.is_empty());
+    }
+    Ok((left, waiting))
 }
 
 /// Describes the services. Returns an empty text if there are none.
 pub(in crate::commands) fn describe(left: &Left) -> String {
+    list(left, "start on other nodes, but the files of their volumes stay on")
+}
+
+fn list(left: &Left, effect: &str) -> String {
     let mut out = String::new();
     for (node, services) in left {
-        out += &format!("WARNING! These services start on other nodes, but the files of their volumes stay on {node}:\n");
+        out += &format!("WARNING! These services {effect} {node}:\n");
         for (service, volumes) in services {
             out += &format!("  {service}: {}\n", volumes.iter().map(String::as_str).collect::<Vec<_>>().join(", "));
         }
@@ -109,10 +122,17 @@ pub(in crate::commands) async fn may_drain(
     if policy == Policy::Leave || app.program == "docker" {
         return Ok(true);
     }
-    let mut left = services_at_risk(app, nodes, will_return).await?;
+    let (mut left, mut waiting) = affected(app, nodes, will_return).await?;
     let can_ask = policy == Policy::Ask && std::io::stdin().is_terminal();
-    if !left.is_empty() && (can_ask || policy == Policy::Move) {
-        offer::run(app, &mut left, nodes, policy == Policy::Move).await?;
+    if can_ask || policy == Policy::Move {
+        let mut moved = BTreeSet::new();
+        for services in [&mut waiting, &mut left].into_iter().filter(|services| !services.is_empty()) {
+            offer::run(app, services, nodes, policy == Policy::Move, &mut moved).await?;
+        }
+    }
+    if let Some(volume) = waiting.values().flat_map(BTreeMap::values).flatten().next() {
+        let services = list(&waiting, "stop and wait, because their volumes are on");
+        warn(&format!("{services}To run them elsewhere: skep volume move {volume} NODE"));
     }
     if left.is_empty() {
         return Ok(true);
@@ -128,6 +148,32 @@ pub(in crate::commands) async fn may_drain(
             warn(&warning);
             Ok(true)
         }
+    }
+}
+
+/// Warns about the services with a volume on a node whose constraints name a label that is about to change.
+pub(super) async fn warn_about_labels(app: &App, node: &Value, labels: &Value) {
+    let old = &node["Spec"]["Labels"];
+    let keys = [old, labels].into_iter().filter_map(Value::as_object).flat_map(|labels| labels.keys());
+    let changed: BTreeSet<String> =
+        keys.filter(|key| old[*key] != labels[*key]).map(|key| format!("node.labels.{key}")).collect();
+    if changed.is_empty() || app.program == "docker" {
+        return;
+    }
+    // Docker and older releases have no records, and the labels change anyway.
+    let Ok(records) = app.unversioned().call("GET", "/skep/v1/swarm-volumes", None).await else { return };
+    let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
+    for record in records.as_array().into_iter().flatten().filter(|record| record["NodeID"] == node["ID"]) {
+        let mut constraints = record["Constraints"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let names_label =
+            |constraint: &&str| constraint.split(['=', '!']).next().is_some_and(|key| changed.contains(key.trim()));
+        let Some(constraint) = constraints.find(names_label) else { continue };
+        let volume = record["Name"].as_str().unwrap_or_default();
+        let effect = match record["Protected"] == true {
+            true => format!("{volume} moves to another node, and its services wait for that"),
+            false => format!("the services of {volume} start elsewhere without its files"),
+        };
+        warn(&format!("WARNING: If {host} no longer meets {constraint}, {effect}"));
     }
 }
 

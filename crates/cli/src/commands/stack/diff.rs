@@ -56,6 +56,20 @@ impl ServicePreview {
 }
 
 impl DeployPreview {
+    /// Returns the changes in the form of a forecast.
+    #[must_use]
+    pub fn changes(&self) -> Vec<Value> {
+        let removed = self.leftover.iter().map(|(_, id)| serde_json::json!({"Service": id, "Remove": true}));
+        let written = self.services.iter().filter(|service| service.is_changed()).map(|service| {
+            let mut change = serde_json::json!({"Spec": self.existing_parts(service)});
+            if let Some(id) = &service.id {
+                change["Service"] = id.as_str().into();
+            }
+            change
+        });
+        removed.chain(written).collect()
+    }
+
     /// Returns the body of a service without the networks, secrets and configs that do not exist yet.
     #[must_use]
     pub fn existing_parts(&self, service: &ServicePreview) -> Value {
@@ -98,8 +112,34 @@ pub async fn diff(app: &App, matches: &Matches) -> Result<u8, Failure> {
         out = format!("Nothing would change in stack: {name}\n");
     }
     print(&out)?;
-    preview.warnings.iter().for_each(|warning| warn(warning));
+    preview.warnings.iter().chain(&separations(app, &preview).await).for_each(|warning| warn(warning));
     Ok(0)
+}
+
+/// Returns a warning for each service that a deploy would separate from the files of its volumes.
+async fn separations(app: &App, preview: &DeployPreview) -> BTreeSet<String> {
+    let has_volumes = |service: &&ServicePreview| !skep_explain::local_volumes(&service.body["TaskTemplate"]).is_empty();
+    let services: Vec<&ServicePreview> = preview.services.iter().filter(has_volumes).filter(|s| s.is_changed()).collect();
+    if services.is_empty() {
+        return BTreeSet::new();
+    }
+    let body = serde_json::json!({"Changes": preview.changes()});
+    // Docker has no forecasts.
+    let Ok(forecast) = app.unversioned().call("POST", "/skep/v1/forecast", Some(&body)).await else { return BTreeSet::new() };
+    let rows = ["Moves", "Waits"].into_iter().flat_map(|kind| forecast[kind].as_array().into_iter().flatten());
+    let warning = |row: &Value| {
+        let is_it = |service: &&&ServicePreview| {
+            row["Name"] == service.name || service.id.as_ref().is_some_and(|id| row["Service"] == *id)
+        };
+        let name = &services.iter().find(is_it)?.name;
+        match row["Reason"].as_str() {
+            Some(reason) => Some(format!("WARNING: {name} would be {reason}")).filter(|_| reason.starts_with("waiting")),
+            None => {
+                (row["From"] != row["To"]).then(|| format!("WARNING: {name} would start on another node, without its files"))
+            }
+        }
+    };
+    rows.filter_map(warning).collect()
 }
 
 /// Compares a stack with the swarm.

@@ -97,6 +97,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let builds = project.take_builds(&name, &directory)?;
     let mut stack = source::convert(&app.program, &project, &name)?;
     plan::prefer_rollback(&mut stack);
+    plan::protect_volumes(&mut stack);
     for object in shared {
         print(&format!("{name} shares {object} with others\n"))?;
     }

@@ -14,6 +14,8 @@ use crate::commands::stack::compare::SpecDifference;
 use crate::commands::stack::diff::{DeployPreview, ServicePreview};
 use crate::output::human::ellipsis;
 
+/// Label for the time that a task waits for its volumes.
+const WAIT: &str = "skep.volume.wait";
 /// Max nodes to name for a service.
 const MAX_NODES: usize = 5;
 /// Max length of the reason why a task waits.
@@ -32,6 +34,16 @@ pub(super) fn prefer_rollback(stack: &mut Stack) {
         }
         if service.body["UpdateConfig"]["FailureAction"].is_null() {
             service.body["UpdateConfig"]["FailureAction"] = json!("rollback");
+        }
+    }
+}
+
+/// Lets services wait for their volumes without a limit, unless the file chooses a time: on one host, a volume is always there. Tasks that
+/// share the name of a volume have their own files on each node, so they keep the default.
+pub(super) fn protect_volumes(stack: &mut Stack) {
+    for service in &mut stack.services {
+        if service.body["Labels"][WAIT].is_null() && skep_explain::has_own_volume(&service.body) {
+            service.body["Labels"][WAIT] = "forever".into();
         }
     }
 }
@@ -59,7 +71,7 @@ pub(super) struct StackChange {
 impl StackChange {
     /// Asks the managers what the changes would do to the tasks.
     pub(super) async fn of(app: &App, preview: DeployPreview, outdated: Vec<String>) -> Result<Self, Failure> {
-        let body = json!({"Changes": changes(&preview)});
+        let body = json!({"Changes": preview.changes()});
         let forecast = match app.unversioned().call("POST", "/skep/v1/forecast", Some(&body)).await {
             _ if body["Changes"].as_array().is_none_or(Vec::is_empty) => Value::Null,
             Ok(forecast) => forecast,
@@ -129,19 +141,6 @@ impl StackChange {
         }
         out
     }
-}
-
-/// Returns the changes in the form of a forecast.
-fn changes(preview: &DeployPreview) -> Vec<Value> {
-    let removed = preview.leftover.iter().map(|(_, id)| json!({"Service": id, "Remove": true}));
-    let written = preview.services.iter().filter(|service| service.is_changed()).map(|service| {
-        let mut change = json!({"Spec": preview.existing_parts(service)});
-        if let Some(id) = &service.id {
-            change["Service"] = json!(id);
-        }
-        change
-    });
-    removed.chain(written).collect()
 }
 
 /// Groups a forecast by service.

@@ -1,5 +1,7 @@
 //! `volume ls --swarm` and `volume use`: the volumes of all nodes. Each node reports its own.
 
+use std::collections::BTreeMap;
+
 use futures_util::stream::{StreamExt, iter};
 use serde_json::Value;
 use skep_json::json;
@@ -25,10 +27,14 @@ const COLUMNS: &[Column] = &[
     ("Services", "SERVICE"),
     ("Status", "STATUS"),
     ("Backup", "BACKUP"),
+    ("Files", "FILES"),
 ];
 const TABLE: &str = "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}";
 /// The table of a swarm with scheduled backups.
 const WITH_BACKUPS: &str = "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}\t{{.Backup}}";
+/// The same tables if a name has files on several nodes.
+const WITH_FILES: &str = "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}\t{{.Files}}";
+const WITH_BOTH: &str = "{{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Status}}\t{{.Files}}\t{{.Backup}}";
 
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -52,12 +58,16 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let services = app.client().await?.call("GET", "/services", None).await?;
     let services: Vec<&Value> = services.as_array().into_iter().flatten().filter(|s| s["Backup"].is_object()).collect();
     let answers: Vec<_> = iter(nodes.as_array().into_iter().flatten()).map(ask).buffered(PARALLEL).collect().await;
+    // Older releases have no records.
+    let records = app.unversioned().call("GET", "/skep/v1/swarm-volumes", None).await.unwrap_or_default();
+    let records = records.as_array().into_iter().flatten().map(|record| (text(&record["Name"]), record)).collect();
     let mut rows = Vec::new();
     for (id, name, found) in answers {
         match found {
             Ok(volumes) => rows.extend(volumes.as_array().into_iter().flatten().map(|volume| {
                 let mut row = row(volume, &name);
                 row["Backup"] = backup(volume, &id, &services).into();
+                row["Files"] = files(volume, &id, &records).into();
                 row
             })),
             Err(e) => warn(&format!("The volumes of {name} are missing: {e}")),
@@ -67,7 +77,13 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     rows.sort_by_cached_key(key);
     rows.shared_sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
     let quiet = matches.on("quiet");
-    let table = if services.is_empty() { TABLE } else { WITH_BACKUPS };
+    let has_others = rows.iter().any(|row| matches!(text(&row["Files"]), "older" | "other"));
+    let table = match (services.is_empty(), has_others) {
+        (true, false) => TABLE,
+        (true, true) => WITH_FILES,
+        (false, false) => WITH_BACKUPS,
+        (false, true) => WITH_BOTH,
+    };
     List { table, quiet: "{{.Name}}", columns: COLUMNS, rows }.show(app.format(matches.text("format"), "", quiet), quiet)?;
     Ok(0)
 }
@@ -94,9 +110,10 @@ pub(super) async fn choose(app: &App, matches: &Matches) -> Result<u8, Failure> 
     match matches.text("accept-age") {
         None if matches.on("empty") => {}
         None => require_files(app, volume, requested, &node).await?,
+        Some("any") => body["AcceptAge"] = i64::MAX.into(),
         Some(age) => {
             let nanos = skep_units::duration::parse(age).ok().filter(|nanos| *nanos > 0);
-            let wrong = || Failure::new(format!("invalid --accept-age {age:?}: use a duration such as 30m or 2h"));
+            let wrong = || Failure::new(format!("invalid --accept-age {age:?}: use a duration such as 30m or 2h, or any"));
             body["AcceptAge"] = nanos.ok_or_else(wrong)?.into();
         }
     }
@@ -130,6 +147,18 @@ fn status(volume: &Value) -> String {
         Some(time) => format!("standby, from {}", ago_text(time).to_lowercase()),
         None if volume["Standby"].is_object() => "standby, incomplete".to_owned(),
         None => if volume["InUse"] == true { "in use" } else { "unused" }.to_owned(),
+    }
+}
+
+/// Compares the files of a volume on a node with those that the swarm uses. Empty if they have no record, or are no volume.
+fn files(volume: &Value, node: &Value, records: &BTreeMap<&str, &Value>) -> &'static str {
+    let record = records.get(text(&volume["Name"])).filter(|_| volume["Standby"].is_null() && volume["Kept"].is_null());
+    let Some(record) = record else { return "" };
+    let copy = record["Copies"].as_array().into_iter().flatten().find(|copy| copy["NodeID"] == *node);
+    match copy {
+        _ if record["NodeID"] == *node => "current",
+        Some(copy) if copy["Origin"] == record["Origin"] => "older",
+        _ => "other",
     }
 }
 

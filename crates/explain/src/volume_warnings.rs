@@ -1,0 +1,93 @@
+//! Warnings for a new spec of a service that separates it from the files of a volume. Unlike the explanations, they are based on the
+//! managers' objects, which contain the records.
+
+use std::collections::BTreeSet;
+
+use skep_plan::constraint::fits_all;
+use skep_plan::moving::slot_volumes;
+use skep_types::object::{Node, Service};
+use skep_types::options::volume_wait;
+use skep_types::standby::is_requested;
+use skep_types::volume_record::{MAX_SLOT, recorded_names};
+
+/// Max warnings of one kind.
+const MAX_WARNINGS: usize = 3;
+
+fn recorded(service: &Service) -> BTreeSet<String> {
+    let slots = if service.spec.mode.is_job() { 0..=0 } else { 1..=service.spec.mode.replicas().clamp(1, MAX_SLOT) };
+    slots.flat_map(|slot| recorded_names(service, &service.spec.task.container, slot)).collect()
+}
+
+/// Returns the warnings for a service that was created or updated. `all` are all services.
+#[must_use]
+pub fn volume_warnings(service: &Service, all: &[&Service], nodes: &[&Node]) -> Vec<String> {
+    let (name, own) = (&service.spec.name, recorded(service));
+    let others: Vec<(&Service, BTreeSet<String>)> =
+        all.iter().filter(|other| other.id != service.id).map(|other| (*other, recorded(other))).collect();
+    let is_protected = |service: &Service| volume_wait(&service.spec.labels).is_none();
+    let excluded = nodes.iter().filter(|node| !fits_all(&service.spec.task.placement.constraints, node));
+    let held = excluded.flat_map(|node| node.volumes.values().map(move |record| (&node.description.hostname, record)));
+    let left = held.filter(|(_, record)| own.contains(&record.claim.name) && !record.apart.contains(&service.id));
+    let left = left.take(MAX_WARNINGS).map(|(host, record)| {
+        let volume = &record.claim.name;
+        let is_shared = || others.iter().any(|(other, names)| names.contains(volume) && is_protected(other));
+        let effect = match is_protected(service) || is_shared() {
+            true => format!("{name} waits until the files have moved to another node"),
+            false => format!("{name} starts elsewhere without these files. To return to them, change the constraints again"),
+        };
+        format!("the constraints of {name} exclude {host}, which has the volume {volume}: {effect}")
+    });
+    // A standby copies the files of one node, so tasks with their own files on several nodes cannot follow it.
+    let pairs = others.iter().flat_map(|(other, names)| [(service, &own, *other, names), (*other, names, service, &own)]);
+    let split = pairs.filter(|(first, ..)| is_requested(&first.spec.labels)).filter_map(|(first, copied, second, following)| {
+        let volume = slot_volumes(second, 1).into_iter().find(|name| copied.contains(name) && !following.contains(name))?;
+        let (first, second) = (&first.spec.name, &second.spec.name);
+        Some(format!(
+            "{second} has several tasks, each with the volume {volume} of its own node: they do not follow {first} to its standby. Give \
+             {second} one task, or another volume"
+        ))
+    });
+    left.chain(split.take(MAX_WARNINGS)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_types::spec::{Availability, Mount, Role, ServiceMode, ServiceSpec};
+    use skep_types::stamp::{ClaimedFiles, VolumeClaim};
+    use skep_types::volume_record::VolumeRecord;
+    use skep_types::{NodeId, ServiceId, Time};
+
+    use super::*;
+
+    fn service(id: u128, name: &str, replicas: u64, label: (&str, &str)) -> Service {
+        let mut spec =
+            ServiceSpec { name: name.to_owned(), mode: ServiceMode::Replicated { replicas }, ..ServiceSpec::default() };
+        spec.task.container.mounts = vec![Mount { source: "pg".to_owned(), ..Mount::default() }];
+        spec.labels.insert(label.0.to_owned(), label.1.to_owned());
+        Service::new(ServiceId(id), spec, Time(1))
+    }
+
+    #[test]
+    fn constraint_that_excludes_the_holder_is_named() {
+        let mut node = Node::new(NodeId(1), Role::Worker, Availability::Active);
+        "node1".clone_into(&mut node.description.hostname);
+        let claim = VolumeClaim { name: "pg".to_owned(), generation: 1, files: ClaimedFiles::Any };
+        node.volumes.insert("pg".to_owned(), VolumeRecord { claim, holder: node.id, since: Time(1), apart: BTreeSet::new() });
+        for (wait, effect) in [("forever", "db waits until the files have moved"), ("2m", "db starts elsewhere without")] {
+            let mut db = service(1, "db", 1, ("skep.volume.wait", wait));
+            assert_eq!(volume_warnings(&db, &[&db], &[&node]), [""; 0]);
+            db.spec.task.placement.constraints = vec!["node.hostname==node2".to_owned()];
+            let expected = format!("the constraints of db exclude node1, which has the volume pg: {effect}");
+            assert!(volume_warnings(&db, &[&db], &[&node])[0].starts_with(&expected));
+        }
+    }
+
+    #[test]
+    fn service_that_cannot_follow_a_standby_is_named() {
+        let db = service(1, "db", 1, ("skep.volume.copies", "2"));
+        for (replicas, count) in [(1, 0), (2, 1)] {
+            let web = service(2, "web", replicas, ("a", "b"));
+            assert_eq!([&db, &web].map(|changed| volume_warnings(changed, &[&db, &web], &[]).len()), [count; 2]);
+        }
+    }
+}
