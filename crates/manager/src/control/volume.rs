@@ -256,4 +256,29 @@ mod tests {
         refused(&tables(3, "node.role==worker"), "pg", 2, "3 tasks use the volume pg: choose their nodes with constraints");
         refused(&tables(1, "node.hostname==node1"), "pg", 2, "the constraints of db exclude node2: change them first");
     }
+
+    #[test]
+    fn choice_changes_the_holder_only_with_files_or_consent() {
+        let mut store = tables(1, "node.role==worker");
+        let mut service = Service::clone(store.service(S).unwrap());
+        service.spec.task.container.mounts[0].source = "pg-{{.Task.Slot}}".into();
+        let mut second = Node::clone(store.node(NodeId(2)).unwrap());
+        second.description.volumes = Some(Default::default());
+        let mut transaction =
+            Transaction::new(Time(2), vec![], vec![Op::PutService(service.into()), Op::PutNode(second.into())]);
+        let mut changes = VolumeChanges::new(&store);
+        changes.put(record_at(&store, "pg-1", NodeId(1), Time(2)));
+        changes.add_to(&mut transaction);
+        store.apply(2, &transaction).unwrap();
+
+        let choose = |node, empty| chosen(&store, "pg-1", store.node(NodeId(node)).unwrap(), empty, Time(3));
+        assert!(choose(1, false).unwrap_err().message.ends_with("the swarm already uses the files of pg-1 on node1"));
+        assert!(
+            choose(2, false).unwrap_err().message.ends_with("node2 has no volume pg-1: add --empty to start with an empty one")
+        );
+        let transaction = choose(2, true).unwrap();
+        store.apply(3, &transaction).unwrap();
+        let record = store.volume("pg-1").unwrap();
+        assert_eq!((record.holder, record.claim.generation, store.volumes().count()), (NodeId(2), 2, 1));
+    }
 }

@@ -365,3 +365,20 @@ async fn description_contains_the_current_settings() {
     assert_eq!((described.hostname.as_str(), described.engine_labels), ("alpha", labels));
     assert_eq!((described.wireguard, described.ipv6.map(|all| all.len())), (None, Some(MOST_ADDRESSES)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn task_is_neither_created_nor_started_without_its_files() {
+    let (host, runner) = runner();
+    let claiming = |files| {
+        let mut given = assignment(1);
+        given.task.desired = TaskState::Ready;
+        given.task.volumes.get_or_insert_default().claims = vec![VolumeClaim { name: "pg".to_owned(), generation: 2, files }];
+        given
+    };
+    let refused = runner.prepare(&claiming(ClaimedFiles::Stamped(Default::default()))).await.expect_err("no files");
+    assert!(!refused.temporary && host.containers().is_empty(), "{refused:?}");
+    // The files of a move arrive while the task is held.
+    let moving = claiming(ClaimedFiles::Installed { id: Default::default(), origin: Default::default() });
+    runner.prepare(&moving).await.expect("created");
+    assert!(runner.start(&moving, &[]).await.is_err_and(|refused| refused.message == "other files"));
+}
