@@ -10,6 +10,9 @@ use crate::{MoveId, OriginId};
 /// node, and an entry takes about 150 bytes.
 pub const MAX_VOLUMES: usize = 1000;
 
+/// Max length of a volume's name, which is that of a directory.
+const MAX_NAME: usize = 255;
+
 /// Identifies the files of a volume on a node. Volumes of earlier releases have the default value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Stamp {
@@ -84,6 +87,16 @@ pub struct NodeVolumes {
 }
 
 impl NodeVolumes {
+    /// Drops what exceeds the limits. A node that no longer fits into the managers' log could not be changed or drained.
+    pub fn limit(&mut self) {
+        let mut count = 0;
+        self.by_name.retain(|name, _| {
+            count += usize::from(name.len() <= MAX_NAME);
+            name.len() <= MAX_NAME && count <= MAX_VOLUMES
+        });
+        self.has_more |= count > MAX_VOLUMES;
+    }
+
     /// Returns what the node has under a name. `None` if that is not known.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<NodeVolume> {
@@ -159,6 +172,14 @@ mod tests {
             assert_eq!(admit(stamped, other, files(7, 4)), Admission::Discarded, "{other:?}");
             assert_eq!(admit(ClaimedFiles::Any, other, None), Admission::Granted(None));
         }
+    }
+
+    #[test]
+    fn report_above_the_limits_is_cut() {
+        let names = (0..=MAX_VOLUMES).map(|number| format!("v{number:04}")).chain(["a".repeat(MAX_NAME + 1)]);
+        let mut report = NodeVolumes { by_name: names.map(|name| (name, NodeVolume::default())).collect(), has_more: false };
+        report.limit();
+        assert_eq!((report.by_name.len(), report.get("v0000").is_some(), report.get("v1000")), (MAX_VOLUMES, true, None));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! node is never added again.
 
 use skep_types::object::NodeState;
+use skep_types::stamp::NodeVolumes;
 use skep_wire::{ControlAnswer, Registration};
 
 use crate::shared::Shared;
@@ -19,6 +20,7 @@ pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer
     let written = shared
         .edit_node(r.node, |n| {
             n.description.clone_from(&r.description);
+            n.description.volumes.iter_mut().for_each(NodeVolumes::limit);
             n.addr = r.addr.or(n.addr);
             (n.state, n.busy, n.replace_at) = (NodeState::Ready, false, None);
             n.message.clear();
