@@ -11,6 +11,8 @@ pub(crate) const USAGE: &str = "  sim [--hours N] [--within SECONDS] [--seed S] 
                          simulate N hours (default 1) of a swarm with 5 managers and 50 nodes, with seeds from S on, and start
                          no new simulation after SECONDS of real time. After a failure, the reported seed with `--seeds 1`
                          repeats it, and `--only` limits it to the events that matter
+  sim --sequences N [--seed S] [--keep-going]
+                         simulate N sequences of 30 actions and faults around a database, and check that it loses no rows
 ";
 
 /// Settings of glibc's allocator: large pages for the heap, and more free blocks of each size. Saves a tenth of the time.
@@ -23,17 +25,27 @@ const STRIDE: u64 = 1_000_000;
 /// # Errors
 /// If it cannot be built or started.
 pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
-    let (mut hours, mut seed, mut rest) = (1.0, 1, Vec::new());
+    let (mut hours, mut seed, mut sequences, mut rest) = (1.0, 1, None, Vec::new());
     let mut words = options.iter();
     while let Some(w) = words.next() {
         let mut value = || words.next().ok_or_else(|| format!("{w} needs a value"));
         match *w {
             "--hours" => hours = value()?.parse::<f64>().map_err(|e| format!("--hours: {e}"))?,
             "--seed" => seed = value()?.parse::<u64>().map_err(|e| format!("--seed: {e}"))?,
+            "--sequences" => sequences = Some(value()?.parse::<u64>().map_err(|e| format!("--sequences: {e}"))?),
             _ => rest.push(*w),
         }
     }
     let binary = build()?;
+    let processes = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
+    if let Some(count) = sequences {
+        let share = count.div_ceil(processes).max(1);
+        let part = |first: u64| {
+            let count = share.min(count - first).to_string();
+            start(&binary, seed + first, hours, &[&["--sequences", &count], &rest[..]].concat())
+        };
+        return finish((0..count).step_by(share as usize).map(part).collect::<Result<_, _>>()?);
+    }
     if rest.contains(&"--seeds") {
         return finish(vec![start(&binary, seed, hours, &rest)?]);
     }
@@ -47,7 +59,6 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     if trace(&traces[0]).is_empty() || trace(&traces[0]) != trace(&traces[1]) {
         return Err("the simulator is not deterministic: one seed produced two traces".into());
     }
-    let processes = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
     let share = hours / processes as f64;
     let all = (0..processes).map(|i| start(&binary, seed + i * STRIDE, share, &rest)).collect::<Result<_, _>>()?;
     finish(all)

@@ -40,7 +40,8 @@ fn period(unit: char, date: Date) -> (i16, i16) {
 impl Keep {
     /// Returns the origins and times of the backups to keep. Each origin is counted on its own, so an empty volume never displaces
     /// the files that it has replaced. Nor does a damaged backup displace an intact one, or a single backup one of a group.
-    pub(crate) fn among(&self, backups: &[&Backup]) -> BTreeSet<(String, i64)> {
+    #[must_use]
+    pub fn among(&self, backups: &[&Backup]) -> BTreeSet<(String, i64)> {
         let mut series: BTreeMap<(&str, bool, bool), Vec<i64>> = BTreeMap::new();
         for backup in backups {
             for only_intact in BTreeSet::from([false, backup.is_intact()]) {

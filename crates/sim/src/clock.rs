@@ -38,10 +38,14 @@ impl SimClock {
     }
 }
 
+/// Returns the time without any deviation, in a simulation that began at `start`.
+pub(crate) fn true_time(start: Instant) -> Time {
+    Time(EPOCH).after(start.elapsed())
+}
+
 impl Clock for SimClock {
     fn now(&self) -> Time {
-        let passed = i64::try_from(self.start.elapsed().as_nanos()).unwrap_or(i64::MAX);
-        Time(EPOCH.saturating_add(passed).saturating_add(self.skew.load(Ordering::Relaxed)))
+        Time(true_time(self.start).0.saturating_add(self.skew.load(Ordering::Relaxed)))
     }
 
     fn fill(&self, bytes: &mut [u8]) {

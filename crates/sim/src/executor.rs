@@ -18,7 +18,9 @@ use skep_types::{ServiceId, TaskId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::clock::true_time;
 use crate::demand::Demand;
+use crate::disks::{Disk, Disks};
 use crate::rng::Rng;
 
 #[derive(Debug, Clone)]
@@ -47,6 +49,9 @@ struct Inner {
 /// Processor time for starting a task on a slow host.
 const START_WORK: Duration = Duration::from_millis(150);
 
+/// Time for which a start waits for a lease.
+const LEASE_WAIT: Duration = Duration::from_secs(10);
+
 /// Start of the images whose containers exit successfully after the number of seconds that follows.
 pub(crate) const SHORT_JOB: &str = "job:";
 /// The image whose containers fail after a second.
@@ -55,7 +60,9 @@ pub(crate) const CRASHING: &str = "crash:1";
 /// The containers of one host.
 #[derive(Debug, Clone)]
 pub(crate) struct SimExecutor {
-    name: String,
+    host: usize,
+    start: Instant,
+    disks: Arc<Disks>,
     inner: Arc<Mutex<Inner>>,
     /// Held during changes of the host's network, as in the real engine.
     network: Arc<tokio::sync::Mutex<()>>,
@@ -67,12 +74,16 @@ pub(crate) struct SimExecutor {
 pub(crate) const NANO_CPUS: u64 = 4_000_000_000;
 pub(crate) const MEMORY: u64 = 8 << 30;
 
+fn permanent(message: String) -> ExecError {
+    ExecError { temporary: false, message }
+}
+
 fn no_such(task: TaskId) -> ExecError {
     ExecError { temporary: false, message: format!("No such container: {task}") }
 }
 
 impl SimExecutor {
-    pub(crate) fn new(name: &str, rng: Rng, gate: Arc<Gate>, demand: Arc<Demand>) -> Self {
+    pub(crate) fn new(host: usize, start: Instant, rng: Rng, gate: Arc<Gate>, demand: Arc<Demand>, disks: Arc<Disks>) -> Self {
         let inner = Inner {
             containers: BTreeMap::new(),
             rng,
@@ -82,11 +93,34 @@ impl SimExecutor {
             has_full_disk: false,
             plane: None,
         };
-        Self { name: name.to_owned(), inner: Arc::new(Mutex::new(inner)), network: Arc::default(), gate, demand }
+        Self { host, start, disks, inner: Arc::new(Mutex::new(inner)), network: Arc::default(), gate, demand }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Works on the volumes of this host.
+    pub(crate) fn with_disk<T>(&self, work: impl FnOnce(&mut Disk) -> T) -> T {
+        let disk = &mut self.disks.lock().hosts[self.host];
+        let result = work(disk);
+        disk.announce();
+        result
+    }
+
+    /// Lets a created container use its volumes, as soon as it has a lease if it needs one.
+    async fn mount(&self, a: &Assignment) -> Result<(), ExecError> {
+        self.with_disk(|disk| disk.claim(a)).map_err(permanent)?;
+        let limit = Instant::now() + LEASE_WAIT;
+        while self.state(a.task.id) == Some(ObservedState::Created)
+            && !self.with_disk(|disk| disk.start(a, true_time(self.start)))
+        {
+            if Instant::now() >= limit {
+                return Err(permanent("its volume has a standby that may have taken over".into()));
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        Ok(())
     }
 
     async fn takes(&self, ms: std::ops::Range<u64>) {
@@ -105,6 +139,7 @@ impl SimExecutor {
 
     /// The load of a container that has ended moves to the others.
     fn note_end(&self, task: TaskId, container: &Container) {
+        self.with_disk(|disk| disk.containers.remove(&task));
         if let Some(service) = container.service {
             self.demand.set_running(service, task, false);
         }
@@ -162,7 +197,7 @@ impl SimExecutor {
         self.end(task, code);
     }
 
-    fn end(&self, task: TaskId, code: i32) {
+    pub(crate) fn end(&self, task: TaskId, code: i32) {
         if let Some(c) = self.lock().containers.get_mut(&task) {
             c.state = ObservedState::Exited { code };
             c.changed.send_modify(|n| *n += 1);
@@ -190,14 +225,16 @@ impl Executor for SimExecutor {
     async fn describe(&self) -> NodeDescription {
         let _network = self.network.lock().await;
         NodeDescription {
-            hostname: self.name.clone(),
+            hostname: format!("host{}", self.host),
             os: "linux".into(),
             architecture: "x86_64".into(),
             nano_cpus: NANO_CPUS,
             memory: MEMORY,
             engine_version: "sim".into(),
-            form: skep_types::object::OBJECT_FORMAT,
+            form: skep_types::object::OBJECT_FORMAT - u32::from(self.with_disk(|disk| disk.is_earlier_release)),
+            volumes: self.with_disk(|disk| disk.report()),
             has_full_disk: self.lock().has_full_disk,
+            has_standbys: self.with_disk(|disk| disk.has_standbys()),
             ..NodeDescription::default()
         }
     }
@@ -223,6 +260,7 @@ impl Executor for SimExecutor {
             let temporary = inner.rng.chance(500);
             return Err(ExecError { temporary, message: "No such image: sim".into() });
         }
+        self.with_disk(|disk| disk.prepare(a)).map_err(permanent)?;
         let service = Some(a.task.service);
         let fresh = || Container { service, state: ObservedState::Created, changed: watch::channel(0).0 };
         inner.containers.entry(a.task.id).or_insert_with(fresh);
@@ -232,6 +270,7 @@ impl Executor for SimExecutor {
     async fn start(&self, a: &Assignment, _: &[Arc<StoredFile>]) -> Result<Started, ExecError> {
         let task = a.task.id;
         self.takes(5..100).await;
+        self.mount(a).await?;
         let mut inner = self.lock();
         let c = inner.containers.get_mut(&task).ok_or_else(|| no_such(task))?;
         if c.state == ObservedState::Created {
@@ -296,6 +335,7 @@ impl Executor for SimExecutor {
     async fn remove(&self, task: TaskId) -> Result<(), ExecError> {
         self.takes(1..20).await;
         self.lock().containers.remove(&task);
+        self.with_disk(|disk| disk.containers.remove(&task));
         Ok(())
     }
 

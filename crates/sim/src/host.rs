@@ -14,6 +14,7 @@ use skep_raft::sim_disk::SimDisk;
 use skep_raft::{KeyRing, LogKey, Turns};
 use skep_types::clock::Clock;
 use skep_types::control::{CertificateRequest, ControlError};
+use skep_types::object::DaemonStop;
 use skep_types::spec::{Availability, ClusterSpec, Role};
 use skep_types::{ClusterId, Ipv4Net, NodeId};
 use skep_wire::Handler;
@@ -24,6 +25,7 @@ use crate::certificates::SimAuthority;
 use crate::check::Checker;
 use crate::clock::{SimClock, SimTimeZones};
 use crate::demand::Demand;
+use crate::disks::{self, Disk, Disks};
 use crate::executor::SimExecutor;
 use crate::memory::SimMemory;
 use crate::net::Outlet;
@@ -39,6 +41,9 @@ const CLUSTER: ClusterId = ClusterId(4711);
 const RENEW: Duration = Duration::from_secs(10);
 /// Delay before joining raft or changing the role is retried.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// Min time between two reports of the volumes.
+const REPORT_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 struct State {
@@ -70,7 +75,13 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    pub(crate) fn new(index: usize, start: tokio::time::Instant, rng: &mut Rng, demand: &Arc<Demand>) -> Self {
+    pub(crate) fn new(
+        index: usize,
+        start: tokio::time::Instant,
+        rng: &mut Rng,
+        demand: &Arc<Demand>,
+        disks: &Arc<Disks>,
+    ) -> Self {
         let gate = Gate::new();
         Self {
             index,
@@ -79,7 +90,7 @@ impl Host {
             disk: Mutex::new(SimDisk::new(rng.next())),
             seed: Mutex::new(rng.fork()),
             memory: Arc::default(),
-            executor: SimExecutor::new(&format!("host{index}"), rng.fork(), gate.clone(), demand.clone()),
+            executor: SimExecutor::new(index, start, rng.fork(), gate.clone(), demand.clone(), disks.clone()),
             gate,
             state: Mutex::default(),
         }
@@ -287,6 +298,7 @@ impl Host {
             s.agent = Some(agent);
         }
         tokio::spawn(watch(world.clone(), self.index, incarnation, events));
+        tokio::spawn(report_volumes(world.clone(), self.index, incarnation));
     }
 
     fn join_raft(&self, world: &Arc<World>, manager: Arc<Manager>) {
@@ -315,6 +327,7 @@ impl Host {
         };
         self.disk().crash();
         drop(agent);
+        self.executor.with_disk(Disk::end_daemon);
         if let Some(m) = manager {
             // The old process cannot have any effect, because its disk and network connections belong to a previous
             // incarnation.
@@ -360,6 +373,16 @@ fn raft_id(clock: &Arc<dyn Clock>) -> u64 {
     u64::from_le_bytes(clock.random()).max(1)
 }
 
+/// Lets the agent send its description whenever the volumes change, until the host is restarted.
+async fn report_volumes(world: Arc<World>, index: usize, incarnation: u64) {
+    let host = &world.hosts[index];
+    let mut changes = host.executor.with_disk(|disk| disk.reports.subscribe());
+    while changes.changed().await.is_ok() && host.incarnation() == incarnation {
+        host.lock().agent.iter().for_each(Agent::describe);
+        tokio::time::sleep(REPORT_PAUSE).await;
+    }
+}
+
 /// Handles the events of an agent until the host is restarted.
 async fn watch(world: Arc<World>, index: usize, incarnation: u64, mut events: mpsc::Receiver<AgentEvent>) {
     let host = &world.hosts[index];
@@ -392,10 +415,34 @@ impl Host {
         self.disk_wiped();
     }
 
+    /// Stops the daemon in the order in which a real one does after SIGTERM.
+    pub(crate) async fn stop(&self, world: &World, stop: DaemonStop) {
+        if stop == DaemonStop::KeepsContainers {
+            disks::hand_over(world, self.index).await;
+        }
+        let agent = self.lock().agent.take();
+        if let Some(agent) = agent {
+            agent.announce_stop(stop).await;
+        }
+        if stop == DaemonStop::WithContainers {
+            self.executor.running().into_iter().for_each(|task| self.executor.end(task, 143));
+            disks::hand_over(world, self.index).await;
+        }
+    }
+
+    /// Leaves the swarm. The host keeps its volumes, and can join again.
+    pub(crate) fn leave(&self) {
+        self.kill(true);
+        self.disk_wiped();
+        let mut s = self.lock();
+        (s.node, s.removed) = (None, false);
+    }
+
     /// Deletes all data of the swarm.
     fn disk_wiped(&self) {
         self.memory.wipe();
         self.executor.power_off();
+        self.executor.with_disk(Disk::leave);
     }
 }
 

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use skep_sim::{Size, run, schedule, shrink};
+use skep_sim::{Size, data, run, schedule, shrink};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
@@ -18,6 +18,8 @@ struct Options {
     shrink: usize,
     verbose: bool,
     keep_going: bool,
+    /// Number of sequences of actions around a database, instead of schedules for a large swarm.
+    sequences: Option<u64>,
     /// Indexes of the events to keep; empty to keep all.
     only: Vec<usize>,
 }
@@ -42,6 +44,7 @@ fn options() -> Result<Options, String> {
         shrink: 60,
         verbose: false,
         keep_going: false,
+        sequences: None,
         only: Vec::new(),
     };
     let mut args = std::env::args().skip(1);
@@ -51,6 +54,7 @@ fn options() -> Result<Options, String> {
         match a.as_str() {
             "--seed" => o.seed = value()?.parse().map_err(|e| bad(&e))?,
             "--seeds" => o.seeds = Some(value()?.parse().map_err(|e| bad(&e))?),
+            "--sequences" => o.sequences = Some(value()?.parse().map_err(|e| bad(&e))?),
             "--hours" => o.hours = value()?.parse().map_err(|e| bad(&e))?,
             "--within" => o.within = value()?.parse().map_err(|e| bad(&e))?,
             "--managers" => o.size.managers = value()?.parse().map_err(|e| bad(&e))?,
@@ -77,6 +81,49 @@ fn options() -> Result<Options, String> {
     Ok(o)
 }
 
+/// Simulates sequences of actions around a database.
+fn sequences(o: &Options, count: u64) -> ExitCode {
+    let begin = Instant::now();
+    let (mut outcomes, mut failed) = (Vec::new(), 0);
+    for seed in (o.seed..).take_while(|seed| seed - o.seed < count && begin.elapsed().as_secs_f64() < o.within) {
+        let (setup, mut steps) = data::generate(seed);
+        steps.retain(|step| o.only.is_empty() || o.only.contains(&step.number));
+        let outcome = data::run(seed, setup, &steps);
+        steps.truncate(outcome.steps);
+        outcomes.push(outcome.clone());
+        let Some(mut violation) = outcome.violation else { continue };
+        failed += 1;
+        if o.shrink > 0 {
+            (steps, violation) = data::reduce(seed, setup, steps, violation);
+        }
+        println!("seed {seed}: {violation}");
+        if o.shrink > 0 {
+            println!("  {setup:?}");
+            steps.iter().for_each(|step| println!("  {:>2}  {:?}, {:?}", step.number, step.action, step.then));
+            let only: Vec<String> = steps.iter().map(|step| step.number.to_string()).collect();
+            println!("  repeat with: cargo xtask sim --sequences 1 --seed {seed} --only {}", only.join(","));
+        }
+        if !o.keep_going {
+            break;
+        }
+    }
+    let sum = |of: fn(&data::Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
+    println!(
+        "{failed} of {} sequences broke an invariant; {:.1} hours simulated in {:.0} s: {} rows, {} moves, {} failovers with a loss, \
+         {} accepted losses, {} backups, {} commands from advice",
+        outcomes.len(),
+        sum(|outcome| outcome.seconds) as f64 / 3600.0,
+        begin.elapsed().as_secs_f64(),
+        sum(|outcome| outcome.counts.rows),
+        sum(|outcome| outcome.counts.moves),
+        sum(|outcome| outcome.counts.failovers),
+        sum(|outcome| outcome.counts.accepted),
+        sum(|outcome| outcome.counts.backups),
+        sum(|outcome| outcome.counts.remedies),
+    );
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 fn main() -> ExitCode {
     let o = match options() {
         Ok(o) => o,
@@ -88,6 +135,9 @@ fn main() -> ExitCode {
     if o.verbose {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         tracing_subscriber::fmt().with_env_filter(filter).with_timer(SimulatedTime).init();
+    }
+    if let Some(count) = o.sequences {
+        return sequences(&o, count);
     }
     let begin = Instant::now();
     let (mut simulated, mut transactions, mut runs, mut failed) = (0, 0, 0, 0);

@@ -3,16 +3,18 @@
 //! connection stalls until it times out. Messages of an earlier incarnation of a host are never delivered.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use skep_agent::Uplink;
-use skep_manager::Links;
+use skep_manager::{Links, VolumeClient, VolumeOrders};
 use skep_raft::{MemberAddress, TransportError};
+use skep_types::NodeId;
 use skep_types::logs::LogMessage;
+use skep_types::moving::{VolumeOrder, VolumeReport};
 use skep_types::session::AgentMessage;
 use skep_wire::{ControlAnswer, ControlCall, Handler, RaftMessage, SessionStream, WireError};
 use tokio::sync::mpsc;
@@ -91,7 +93,7 @@ impl Net {
         (s.delay, s.loss, s.double) = ((0, 1), 0, 0);
     }
 
-    fn is_cut(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_cut(&self, from: usize, to: usize) -> bool {
         from != to && self.lock().cut.contains(&(from, to))
     }
 
@@ -225,6 +227,36 @@ impl Links for Outlet {
         };
         let late = WireError::Timeout { addr: addr.to_owned(), after: within };
         tokio::time::timeout(within, work).await.unwrap_or(Err(late))
+    }
+
+    fn volumes(&self, node: NodeId, _: Ipv4Addr) -> Result<Option<VolumeClient>, WireError> {
+        Ok(Some(Arc::new(VolumeOutlet { outlet: self.clone(), node })))
+    }
+}
+
+/// The connection of a manager to the volumes of a node.
+struct VolumeOutlet {
+    outlet: Outlet,
+    node: NodeId,
+}
+
+#[async_trait]
+impl VolumeOrders for VolumeOutlet {
+    async fn order(&self, order: VolumeOrder, within: Duration) -> Result<VolumeReport, WireError> {
+        let (outlet, world, addr) = (&self.outlet, &self.outlet.world, || self.node.to_string());
+        let gone = || WireError::Connect { addr: addr(), cause: "simulated".into() };
+        let work = async {
+            let host = world.host_of(self.node).ok_or_else(gone)?;
+            let to = (host, world.hosts[host].incarnation());
+            world.hosts[host].gate.opened().await;
+            if !outlet.pass(outlet.host, host, to).await || !world.hosts[host].is_up() {
+                return Err(gone());
+            }
+            let answer =
+                crate::disks::follow(world, host, order).map_err(|message| WireError::Failed { addr: addr(), message });
+            if outlet.pass(host, outlet.host, to).await { answer } else { Err(gone()) }
+        };
+        tokio::time::timeout(within, work).await.unwrap_or_else(|_| Err(WireError::Timeout { addr: addr(), after: within }))
     }
 }
 

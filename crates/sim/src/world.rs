@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use skep_types::{NodeId, Time};
 use tokio::time::Instant;
 
 use crate::alerts::Inbox;
 use crate::certificates::Authority;
 use crate::check::Checker;
 use crate::demand::Demand;
+use crate::disks::Disks;
 use crate::host::Host;
 use crate::net::Net;
 use crate::rng::Rng;
@@ -19,6 +21,8 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
     pub(crate) check: Arc<Checker>,
     pub(crate) demand: Arc<Demand>,
+    pub(crate) disks: Arc<Disks>,
+    start: Instant,
     pub(crate) inbox: Inbox,
     pub(crate) authority: Authority,
 }
@@ -28,16 +32,34 @@ impl World {
     pub(crate) fn new(seed: u64, size: Size, start: Instant) -> Arc<Self> {
         let mut rng = Rng::new(seed ^ 0xd1ce);
         let demand = Arc::new(Demand::new(start, seed));
-        let hosts: Vec<Host> = (0..size.hosts).map(|i| Host::new(i, start, &mut rng, &demand)).collect();
+        let disks = Arc::new(Disks::new(size.hosts));
+        let hosts: Vec<Host> = (0..size.hosts).map(|i| Host::new(i, start, &mut rng, &demand, &disks)).collect();
         let check = Arc::new(Checker::new(start, demand.clone()));
         Arc::new(Self {
             net: Net::new(rng.fork(), size.hosts),
             hosts,
             check,
             demand,
+            disks,
+            start,
             inbox: Inbox::default(),
             authority: Authority::default(),
         })
+    }
+
+    /// Returns the true time.
+    pub(crate) fn now(&self) -> Time {
+        crate::clock::true_time(self.start)
+    }
+
+    /// Returns the host of a node.
+    pub(crate) fn host_of(&self, node: NodeId) -> Option<usize> {
+        self.hosts.iter().position(|host| host.node() == Some(node))
+    }
+
+    /// True if the daemon of `to` runs, and both hosts reach each other.
+    pub(crate) fn can_talk(&self, from: usize, to: usize) -> bool {
+        self.hosts[to].is_up() && !self.net.is_cut(from, to) && !self.net.is_cut(to, from)
     }
 
     /// Cuts a host off from all others, or reconnects it.

@@ -49,7 +49,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "bench",
         &["types", "msgpack", "state", "plan", "pki", "raft", "wire", "manager", "netplan", "engine", "host-api", "linux"],
     ),
-    ("sim", &["types", "state", "plan", "task", "netplan", "raft", "pki", "wire", "manager", "agent"]),
+    ("sim", &["types", "backup", "state", "plan", "task", "netplan", "raft", "pki", "wire", "manager", "agent"]),
     ("fuzz", &["types", "units", "msgpack", "archive", "build", "compose", "dockerfile", "api", "cli", "engine", "engine-api"]),
     ("xtask", &[]),
 ];

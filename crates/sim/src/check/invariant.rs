@@ -27,6 +27,18 @@ pub enum Invariant {
     Schedules,
     /// The number of tasks follows the load within its limits.
     Autoscaling,
+    /// Tasks start with the newest files of their volumes.
+    NewestFiles,
+    /// Only one copy of a volume is written to.
+    OneWriter,
+    /// A loss is no larger than reported.
+    ReportedLoss,
+    /// Planned actions lose no rows.
+    PlannedActions,
+    /// Backups have the newest files, and outlast those of other files.
+    Backups,
+    /// A task that waits for its volumes has advice that helps.
+    Advice,
 }
 
 impl Invariant {
@@ -66,6 +78,16 @@ impl Invariant {
             Self::Autoscaling => {
                 "The number of tasks of an autoscaled service is within its limits. Without readings, no task is removed."
             }
+            Self::NewestFiles => {
+                "A task of a protected volume starts only with the newest files, unless a user has accepted the loss."
+            }
+            Self::OneWriter => "No container writes to one copy of a volume while the swarm continues with another one.",
+            Self::ReportedLoss => "Each start with empty or older files is reported. A failover loses no more than it reports.",
+            Self::PlannedActions => "A drain, reboot, deploy or stop of a daemon loses no acknowledged write.",
+            Self::Backups => {
+                "A backup contains the newest files of its time. Retention never deletes a backup in favour of one with another origin."
+            }
+            Self::Advice => "Without faults, a task runs, or it waits and `skep why` names a command that lets it run.",
             Self::BoundedHistory => "The history of each slot is bounded.",
             Self::Liveness => {
                 "A connected host that never stalls for more than 2 s is never down, however busy it is. A leader never marks its own \

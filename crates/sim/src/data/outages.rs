@@ -1,0 +1,118 @@
+//! Takes hosts away for a while, with or without notice.
+
+use std::time::Duration;
+
+use skep_types::object::DaemonStop;
+use skep_types::spec::Role;
+
+use super::{DATABASE, Outage, Scene, Target};
+use crate::check::Invariant;
+use crate::disks::Disk;
+use crate::run::apply_event;
+use crate::schedule::Event;
+
+/// Time after which a removed node joins again.
+const REJOIN: Duration = Duration::from_secs(10);
+/// Max attempts to join, one each second. The swarm may have no leader for some minutes.
+const JOIN_ATTEMPTS: usize = 600;
+
+impl Scene {
+    /// Returns the host that has a role at present.
+    pub(super) fn host(&self, target: Target) -> usize {
+        let world = &self.world;
+        let newest = self.ledger().newest.values().next().copied();
+        let holder = newest.map_or(0, |newest| newest.host);
+        let other = |which: usize| (holder + 1 + which % (world.hosts.len() - 1)) % world.hosts.len();
+        let standby = || world.host_of(world.leader()?.store().service_by_name(DATABASE)?.standbys.first()?.node);
+        match target {
+            Target::Holder => holder,
+            Target::Standby => standby().unwrap_or(other(0)),
+            Target::Former => newest.and_then(|newest| newest.former).unwrap_or(other(1)),
+            Target::Leader => world.hosts.iter().position(|host| host.manager().is_some_and(|m| m.is_leading())).unwrap_or(0),
+            Target::Other(which) => other(which),
+        }
+    }
+
+    /// Begins an outage, unless the host has one already.
+    pub(super) async fn lose(&self, host: usize, outage: Outage, time: Duration) {
+        let (world, now, standby) = (self.world.clone(), self.world.now(), self.host(Target::Standby));
+        if self.ledger().is_out(host, now) || !world.hosts[host].is_up() {
+            return;
+        }
+        let stop = match outage {
+            Outage::StopDaemon => Some(DaemonStop::KeepsContainers),
+            Outage::Reboot => Some(DaemonStop::WithContainers),
+            _ => None,
+        };
+        self.ledger().note_outage(host, (now, now.after(time)), stop.is_some());
+        let is_cut = |other: &usize| match outage {
+            Outage::Cut => true,
+            Outage::CutExceptStandby => *other != standby,
+            Outage::CutFromStandby => *other == standby,
+            _ => false,
+        };
+        let links: Vec<usize> = (0..world.hosts.len()).filter(|other| *other != host).filter(is_cut).collect();
+        let cut = move |is_on: bool| -> Vec<Event> {
+            links.iter().flat_map(|other| [Event::Cut(host, *other, is_on), Event::Cut(*other, host, is_on)]).collect()
+        };
+        if outage == Outage::CutFromStandby {
+            // The standby may be the only manager, and the host may be the leader.
+            self.ledger().note_outage(standby, (now, now.after(time)), false);
+        }
+        let (begin, end) = match outage {
+            Outage::StopDaemon | Outage::KillDaemon => (vec![Event::Kill(host)], vec![Event::Start(host)]),
+            Outage::Reboot | Outage::PowerLoss | Outage::LoseVolumes => (vec![Event::PowerOff(host)], vec![Event::Start(host)]),
+            Outage::Cut | Outage::CutExceptStandby | Outage::CutFromStandby => (cut(true), cut(false)),
+        };
+        // Without stamps, nothing distinguishes a lost volume from one that was never created.
+        let has_stamps = !world.hosts[host].executor.with_disk(|disk| disk.is_earlier_release);
+        if let Some(stop) = stop {
+            world.check.healthy.note(&Event::Kill(host), world.hosts.len());
+            world.hosts[host].stop(&world, stop).await;
+            self.ledger().note_outage(host, (now, world.now().after(time)), true);
+        }
+        begin.iter().for_each(|event| apply_event(&world, event));
+        if outage == Outage::LoseVolumes && has_stamps {
+            world.hosts[host].executor.with_disk(Disk::wipe);
+        }
+        tokio::spawn(async move {
+            tokio::time::sleep(time).await;
+            end.iter().for_each(|event| apply_event(&world, event));
+        });
+    }
+
+    /// Kills the daemons of most managers, if possible not that of the holder.
+    pub(super) async fn lose_quorum(&self, time: Duration) {
+        let (holder, hosts) = (self.host(Target::Holder), &self.world.hosts);
+        let is_manager = |host: &usize| hosts[*host].identity().is_some_and(|who| who.role == Role::Manager);
+        let mut managers: Vec<usize> = (0..hosts.len()).filter(is_manager).collect();
+        managers.sort_by_key(|host| *host == holder);
+        for host in &managers[..managers.len().div_ceil(2)] {
+            self.lose(*host, Outage::KillDaemon, time).await;
+        }
+    }
+
+    /// Lets a worker whose node was removed leave the swarm, and join it again with its volumes.
+    pub(super) fn rejoin(&self, host: usize) {
+        let (scene, now) = (self.clone(), self.world.now());
+        self.ledger().note_outage(host, (now, now.after(REJOIN)), false);
+        self.world.check.healthy.note(&Event::Kill(host), self.world.hosts.len());
+        tokio::spawn(async move {
+            let world = &scene.world;
+            tokio::time::sleep(REJOIN).await;
+            world.hosts[host].leave();
+            for _ in 0..JOIN_ATTEMPTS {
+                let now = world.now();
+                scene.ledger().note_outage(host, (now, now.after(REJOIN)), false);
+                let _ =
+                    tokio::time::timeout(REJOIN / 2, world.hosts[host].join(world, scene.host(Target::Leader), Role::Worker))
+                        .await;
+                if world.hosts[host].is_up() {
+                    return world.check.healthy.note(&Event::Start(host), world.hosts.len());
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            world.check.broken(Invariant::Convergence, format!("host{host} cannot join again"));
+        });
+    }
+}
