@@ -128,7 +128,8 @@ impl OldTasks {
                     let replaced = || is_renewed(store, self.service, self.current, t.slot_key());
                     let possible = !t.pinned || node().is_some_and(|n| n.accepts_tasks()) || replaced();
                     let fits = |all: &Vec<Constraint>| node().is_some_and(|n| all.iter().all(|c| c.fits(n)));
-                    possible && !same.as_ref().is_some_and(fits)
+                    // A start-first update may have started its replacement before the constraints changed again.
+                    possible && (!same.as_ref().is_some_and(fits) || replaced())
                 })
             })
         })

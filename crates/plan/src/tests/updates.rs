@@ -388,3 +388,19 @@ fn revision_restored_by_concurrent_rollback_is_not_deleted() {
     assert!(w.store.apply(w.index + 1, &forgets).is_err());
     assert!(w.store.revision(S, 1).is_some());
 }
+
+#[test]
+fn start_first_update_keeps_one_task_if_its_constraint_is_removed_again() {
+    let mut w = Testbed::new(2);
+    w.service(1, |s| {
+        s.update = Some(UpdateConfig { order: UpdateOrder::StartFirst, ..UpdateConfig::default() });
+        s.task.placement.constraints = vec!["node.hostname==host1".into()];
+    });
+    w.settle();
+    w.update(|s| s.task.placement.constraints = vec!["node.hostname==none".into()]);
+    w.settle();
+    w.update(|s| s.task.placement.constraints.clear());
+    w.settle();
+    w.pass(60);
+    assert_eq!(w.running().len(), 1);
+}
