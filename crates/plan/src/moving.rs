@@ -198,6 +198,9 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     if !ties.volumes.is_empty() && ties.held_by(store, state.from).is_empty() {
         return Some(format!("the swarm no longer uses the files on {from}"));
     }
+    if let Some(volume) = ties.held_by(store, state.from).into_iter().find(|volume| !state.volumes.contains(volume)) {
+        return Some(format!("a service has begun to use {volume} together with these volumes: move them again"));
+    }
     let Some(target) = store.node(state.to).filter(|node| node.accepts_tasks()) else {
         return Some(format!("{to} no longer accepts tasks"));
     };

@@ -224,7 +224,9 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     let holder = store.volume(volume).map(|record| record.holder).filter(|holder| from.is_none_or(|from| from == *holder));
     let ties = tied(store, [volume.to_owned()]);
     let runs = |user: &User| user.tasks(store).any(|task| task.status.state == TaskState::Running);
-    let first = ties.users.iter().min_by_key(|user| (user.service.spec.mode.is_job(), !runs(user)));
+    // The other volumes of the users may be on another node.
+    let mounts = |user: &&User| names(store, &user.service, user.slot).contains(volume);
+    let first = ties.users.iter().filter(mounts).min_by_key(|user| (user.service.spec.mode.is_job(), !runs(user)));
     let (first, from) = match first.cloned().zip(holder) {
         Some(found) => found,
         None => running(store, volume, from)?,

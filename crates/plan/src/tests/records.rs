@@ -453,3 +453,27 @@ fn failed_order_for_a_certificate_is_a_problem() {
     let problems = crate::alerts::problems(&swarm.0.store, &BTreeMap::new(), swarm.0.now);
     assert_eq!(problems[0].text, "service web: the certificate for a.example.com is not issued: too many requests");
 }
+
+#[test]
+fn files_of_an_upgraded_node_are_recorded_while_their_task_runs() {
+    let mut swarm = Swarm::new(1);
+    swarm.0.node(1, |n| n.description.volumes = None);
+    swarm.0.service_of(S, spec("db", &["pg"], &[FOREVER]));
+    swarm.0.settle();
+    let by_name = [("pg".to_owned(), files(0, 0))].into();
+    swarm.0.node(1, |n| n.description.volumes = Some(NodeVolumes { by_name, has_more: false }));
+    swarm.0.settle();
+    assert_eq!(swarm.0.store.volume("pg").unwrap().claim.admit(&NodeVolume::default()), Admission::Refused);
+}
+
+#[test]
+fn move_is_cancelled_if_it_would_split_the_volumes_of_a_new_service() {
+    let (mut swarm, home) = Swarm::database(FOREVER);
+    swarm.move_to(home % 3 + 1, &["pg"], S);
+    swarm.create(OTHER, spec("other", &["pg", "wal"], &[]));
+    let (store, service) = (&swarm.0.store, swarm.0.store.service(S).unwrap());
+    let done = service.volume_move.as_deref().unwrap();
+    let back = VolumeMove { from: done.to, to: done.from, step: MoveStep::Copying, ..done.clone() };
+    let verdict = moving::judge(store, service, &back, &Reports::default(), swarm.0.now);
+    assert!(matches!(&verdict, moving::Verdict::Cancel(reason) if reason.contains("begun to use wal")), "{verdict:?}");
+}

@@ -10,7 +10,7 @@ use std::time::Duration;
 use skep_state::{Store, VolumeChanges};
 use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
 use skep_types::options::volume_wait;
-use skep_types::stamp::{Admission, ClaimedFiles, VolumeClaim};
+use skep_types::stamp::{Admission, ClaimedFiles, Stamp, VolumeClaim};
 use skep_types::volume::on_node;
 use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord, recorded_names};
 use skep_types::{NodeId, ServiceId, Time};
@@ -246,6 +246,8 @@ pub(crate) fn follow_reports(draft: &mut Draft<'_>, node: NodeId) {
         let Some(volume) = node.volume(name) else { continue };
         let stamp = match (record.claim.admit(&volume), volume.files) {
             (Admission::Granted(_), Some(files)) if files.stamp.generation == record.claim.generation => files.stamp,
+            // The task has started on a release without stamps, and its node was upgraded since.
+            (Admission::Granted(None), Some(files)) if !volume.is_empty && files.stamp == Stamp::default() => files.stamp,
             (Admission::Discarded, Some(files)) if files.stamp.generation <= record.claim.generation => files.stamp,
             (Admission::Discarded, None) => {
                 ended.push(name);

@@ -91,3 +91,19 @@ fn reports_of_the_nodes_are_checked() {
     refused(of(volume(100, &[]), 1000, vec![volume(2, &["db.2"])], true), "which db.2 uses: choose another node");
     refused(of(FoundVolume { is_plain: false, ..volume(100, &[]) }, 1000, vec![], false), "the options of pg place its files");
 }
+
+#[test]
+fn volume_moves_alone_to_the_node_with_the_other_volume_of_its_service() {
+    let mut store = tables(&[1], |_| {});
+    let mut spec = ServiceSpec { name: "both".into(), ..store.service(S).unwrap().spec.clone() };
+    spec.task.container.mounts.push(Mount { source: "log".into(), ..Mount::default() });
+    let mut ops = vec![Op::PutRevision { service: ServiceId(2), revision: 1, spec: Arc::new(spec.task.clone()) }];
+    ops.push(Op::PutService(Box::new(Service::new(ServiceId(2), spec, Time(1)))));
+    for (name, id) in [("pg", 1), ("log", 2)] {
+        let volumes = [(name.to_owned(), skep_plan::volume::record_at(&store, name, NodeId(id), Time(1)))].into();
+        ops.push(Op::PutNode(Box::new(Node { volumes, ..Node::clone(store.node(NodeId(id)).unwrap()) })));
+    }
+    store.apply(2, &Transaction::new(Time(2), vec![], ops)).unwrap();
+    let found = find(&store, "log", None, &node(1), false).unwrap_or_else(|e| panic!("{e}"));
+    assert_eq!((found.service.id, found.from, found.volumes), (ServiceId(2), NodeId(2), vec!["log".to_owned()]));
+}
