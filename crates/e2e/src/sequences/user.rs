@@ -222,8 +222,7 @@ impl Sequence {
 
     /// Protects the volumes again, after advice has changed the time for which the task waits.
     pub(super) fn restore_wait_label(&mut self) -> Result<(), Finding> {
-        let option = self.labels.get(WAIT).map_or(format!("--label-rm {WAIT}"), |value| format!("--label-add {WAIT}={value}"));
-        self.swarm.must(&format!("service update -d {option} {SERVICE}")).map(drop)
+        self.swarm.must(&format!("service update -d --label-add {WAIT}=forever {SERVICE}")).map(drop)
     }
 
     /// Adds a standby, or removes it. The next action may begin before its first copy.

@@ -52,6 +52,7 @@ mod scaling;
 mod scheduled_backups;
 mod sctp;
 mod secrets;
+mod sequences;
 mod service;
 mod shells;
 mod shown;
