@@ -17,6 +17,12 @@ fn item(item: &BackupItem) -> Value {
     if let Some(last) = &item.last {
         out["Last"] = json!({"Time": last.at.rfc3339(), "Node": last.node, "Size": last.size, "Sent": last.sent});
     }
+    if let Some(warning) = &item.warning {
+        out["Warning"] = json!(warning);
+    }
+    if item.unchanged.is_some() && item.due.is_none() {
+        out["IsUnchanged"] = json!(true);
+    }
     if let Some(failure) = &item.failure {
         out["Failure"] = json!({"Time": failure.at.rfc3339(), "Error": failure.text});
     }
@@ -24,7 +30,11 @@ fn item(item: &BackupItem) -> Value {
 }
 
 pub(crate) fn shown(state: &BackupSchedule) -> Value {
-    let volumes: Map<String, Value> = state.items.iter().map(|(name, of)| (name.clone(), item(of))).collect();
+    let shown = |(name, of): (&String, &BackupItem)| {
+        let shared = || state.items.values().filter(|other| other.together.contains(name)).find_map(|other| other.attempt);
+        (name.clone(), item(&BackupItem { attempt: of.attempt.or_else(shared), ..of.clone() }))
+    };
+    let volumes: Map<String, Value> = state.items.iter().map(shown).collect();
     let mut out = json!({"Volumes": volumes});
     if let Some(next) = &state.next {
         out["NextRun"] = json!(local(next));

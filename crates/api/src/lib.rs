@@ -88,6 +88,7 @@ mod spec_read;
 mod spec_write;
 mod standby_json;
 mod swarm;
+mod swarm_backups;
 mod swarm_events;
 mod swarm_images;
 mod swarm_volumes;

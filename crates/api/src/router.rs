@@ -14,8 +14,9 @@ use crate::error::{ApiError, json_rejection};
 use crate::{
     ApiState, admission, alerts, buildkit, builds, cluster, containers, disk_usage, entry, entry_logs, events, exec, failures,
     files, forecast, history, image_uploads, images, load, netreport, network_create, networks, node_volumes, nodes,
-    page_access, page_logs, prune, reach, scale_json, service_load, service_logs, services, shell, skep, swarm, swarm_events,
-    swarm_images, swarm_volumes, system, tasks, timeline, url_check, usage, volume_backups, volume_moves, volumes, watch, why,
+    page_access, page_logs, prune, reach, scale_json, service_load, service_logs, services, shell, skep, swarm, swarm_backups,
+    swarm_events, swarm_images, swarm_volumes, system, tasks, timeline, url_check, usage, volume_backups, volume_moves,
+    volumes, watch, why,
 };
 
 pub(crate) fn router(app: ApiState) -> Router {
@@ -127,6 +128,8 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/volumes/{name}/move", get(volume_moves::get).post(volume_moves::begin).delete(volume_moves::cancel))
         .route("/skep/v1/volumes/{name}/backup", post(volume_backups::back_up))
         .route("/skep/v1/backups", post(volume_backups::list))
+        .route("/skep/v1/backups/check", post(volume_backups::check))
+        .route("/skep/v1/swarm-backups/{name}/{work}", post(swarm_backups::handle))
         .route("/skep/v1/backups/restore", post(volume_backups::restore))
         .route("/skep/v1/ui/links", post(page_access::create_link))
         .route("/skep/v1/ui/sessions", get(page_access::sessions))

@@ -158,8 +158,15 @@ pub(crate) static VOLUME_USE: Schema = plain("Node AcceptAge Empty");
 pub(crate) static VOLUME_MOVE: Schema = plain("From Node Repin Replace");
 /// `POST /skep/v1/volumes/{name}/backup`, `POST /skep/v1/backups` and `POST /skep/v1/backups/restore`.
 pub(crate) static BACKUP: Schema = Schema {
-    supported: "Directory FormerKeys Keep Key Target Until Volume",
-    objects: &[("S3", &plain("CABundle Endpoint ID Region Secret Token"))],
+    supported: "Directory FormerKeys Keep Kept Key Origin Target Until Volume",
+    objects: &[("S3", &S3)],
+    unsupported: "",
+};
+static S3: Schema = plain("CABundle Endpoint ID Region Secret Token");
+/// `POST /skep/v1/swarm-backups/{name}/{work}`.
+pub(crate) static SWARM_BACKUPS: Schema = Schema {
+    supported: "Alone Backups Directory FormerKeys Kept Key Node Origin Repin Target Until",
+    objects: &[("S3", &S3)],
     unsupported: "",
 };
 /// `POST /skep/v1/alerts`.

@@ -38,7 +38,7 @@
 //! | `DELETE /skep/v1/kept-volumes/{name}/{ID or all}` | | empty |
 //! | `DELETE /skep/v1/preview-volumes` | `stack` | removes the volumes of a preview on this host: `{InUse: [name]}`, those that containers still use |
 //! | `POST /skep/v1/volumes/{name}/use` | `{Node}`: a node with other files of the volume | empty; the task that uses the volume moves there |
-//! | `POST /skep/v1/volumes/{name}/move` | `{Node, From, Replace}`: the target, the source if several nodes have the volume, and whether a volume of the target is put aside | `{Service, ServiceID, Volumes, From, To, Size, Sent, Step, Since, Error}`. `Step` is `copying`, `preparing`, `stopping`, `last-pass`, `switched`, `done` or `cancelled` |
+//! | `POST /skep/v1/volumes/{name}/move` | `{Node, From, Replace}`: the target, the source if several nodes have the volume, and whether a volume of the target is put aside | `{Service, ServiceID, Volumes, From, To, Size, Sent, Step, Since, Error, ID, IsRestore}`. `Step` is `copying`, `preparing`, `stopping`, `last-pass`, `switched`, `done` or `cancelled` |
 //! | `GET /skep/v1/volumes/{name}/move` | | the same for the latest move |
 //! | `DELETE /skep/v1/volumes/{name}/move` | | the same; the move is cancelled |
 //! | `POST /skep/v1/images/{image}` | | `{ID}`: the daemon has got an image that no registry has from another node |
@@ -46,8 +46,10 @@
 //! | `PATCH /skep/v1/uploads/layers/{DiffID}` | up to 8 MiB of the uncompressed layer, optionally with `Content-Encoding: gzip`; `offset` | empty |
 //! | `POST /skep/v1/uploads/image` | the configuration; `name` | `{ID}`: the layers are verified, and the image has the name |
 //! | `POST /skep/v1/volumes/{name}/backup` | `{Target, Key, S3: {Endpoint, Region, ID, Secret, Token}, Keep}`: an absolute path or `s3://BUCKET/PREFIX`, the text of the key file, access to the object store, such as `7d 4w` | progress as JSON lines, as for `POST /images/create`. The last line has the status `done`, with the sent bytes and the size, or an error. Disconnecting cancels the backup |
-//! | `POST /skep/v1/backups` | `{Target, Key, S3, Volume}`: all volumes if the name is empty | `[{Volume, Time, Host, Files, Size, Sent}]`, oldest first |
-//! | `POST /skep/v1/backups/restore` | `{Target, Key, S3, Volume, Directory, Until}`: into a directory instead of the volume; the newest backup until a time in seconds since 1970 | progress as for a backup |
+//! | `POST /skep/v1/backups` | `{Target, Key, S3, Volume}`: all volumes if the name is empty | `[{Volume, Time, Host, Files, Size, Sent, Origin, Group, Damaged, Damage, LostFiles}]`, oldest first |
+//! | `POST /skep/v1/backups/check` | the same | the same, after all packs were read |
+//! | `POST /skep/v1/swarm-backups/{name}/{work}` | `{Node, Until, Origin, Alone, Repin}`, and `{Target, Key, S3}` or `Kept` unless the backups are scheduled. `work` is `list`, `check`, `choose`, `to-volume`, `to-directory` with `Directory`, or `restore` with the `Backups` that `choose` has returned | `{ID, NodeID, Hostname, Services: [{Name, HasTask}], Backups, Omitted}` when the node has done the work. `restore` answers at once, and continues as a move with this `ID` |
+//! | `POST /skep/v1/backups/restore` | `{Target, Key, S3, Volume, Directory, Until, Origin, Kept}`: into a directory instead of the volume; the newest backup until a time in seconds since 1970; replaced files instead of a backup | progress as for a backup |
 //! | `GET /skep/v1/manifests/{image}` | header `X-Registry-Auth` | the manifest or index of an image in its registry, unchanged |
 //! | `GET /skep/v1/stacks/{name}/history` | | deploys, newest first: `[{Time, ID, Number, Services: [{ID, Name, Change, Spec}]}]` |
 //! | `POST /skep/v1/services/{id}/rebalance` | | empty. The service has the field `RebalancingSince` until its tasks are evenly spread over the nodes |

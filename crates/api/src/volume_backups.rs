@@ -8,15 +8,15 @@ use axum::response::IntoResponse;
 use serde_json::Value;
 use skep_engine_api::{BackupInfo, BackupTarget, RestoreOrder, S3Access};
 use skep_json::json;
-use skep_types::{Secret, Time};
+use skep_types::{OriginId, Secret, Time};
 
 use crate::ApiState;
 use crate::body::{JsonBody, progress};
-use crate::error::Handled;
+use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
 use crate::schema::BACKUP;
 
-fn target(fields: &mut JsonFields) -> Handled<BackupTarget> {
+pub(crate) fn target(fields: &mut JsonFields) -> Handled<BackupTarget> {
     let mut s3 = fields.object("S3")?;
     let s3 = S3Access {
         endpoint: s3.get("Endpoint")?,
@@ -42,17 +42,34 @@ pub(crate) async fn list(State(app): State<ApiState>, body: JsonBody) -> Handled
     Ok(Json(found.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
-fn shown(backup: &BackupInfo) -> Value {
+pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
+    let mut fields = body.fields(&BACKUP)?;
+    let volume: String = fields.get("Volume")?;
+    let found = app.volumes.check_backups(&volume, target(&mut fields)?).await?;
+    Ok(Json(found.iter().map(shown).collect::<Vec<_>>()).into_response())
+}
+
+pub(crate) fn shown(backup: &BackupInfo) -> Value {
     json!({
         "Volume": backup.volume, "Time": backup.time.rfc3339(), "Host": backup.host, "Files": backup.files, "Size": backup.size,
-        "Sent": backup.sent, "Damaged": backup.is_damaged,
+        "Sent": backup.sent, "Damaged": backup.is_damaged, "Origin": backup.origin, "Group": backup.group, "Damage": backup.damage,
+        "LostFiles": backup.lost_files,
     })
+}
+
+pub(crate) fn until(fields: &mut JsonFields) -> Handled<Option<Time>> {
+    Ok(fields.option::<u64>("Until")?.map(|seconds| Time::default().after(Duration::from_secs(seconds))))
+}
+
+pub(crate) fn origin(fields: &mut JsonFields) -> Handled<Option<OriginId>> {
+    let wrong = |text: &str| ApiError::invalid(format!("invalid origin {text:?}: use one that skep volume backups lists"));
+    fields.option::<String>("Origin")?.map(|text| text.parse().map_err(|_| wrong(&text))).transpose()
 }
 
 pub(crate) async fn restore(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let mut fields = body.fields(&BACKUP)?;
-    let until = fields.option::<u64>("Until")?.map(|seconds| Time::default().after(Duration::from_secs(seconds)));
-    let (volume, directory) = (fields.get("Volume")?, fields.get("Directory")?);
-    let order = RestoreOrder { volume, directory, until, origin: None, target: target(&mut fields)? };
+    let (until, origin) = (until(&mut fields)?, origin(&mut fields)?);
+    let (volume, directory, kept) = (fields.get("Volume")?, fields.get("Directory")?, fields.get("Kept")?);
+    let order = RestoreOrder { volume, directory, until, origin, kept, target: target(&mut fields)? };
     Ok(progress(app.volumes.restore(order).await?))
 }

@@ -18,7 +18,7 @@ use crate::{ApiState, nodes};
 pub(crate) fn shown(state: &VolumeMove) -> Value {
     json!({
         "Volumes": state.volumes, "From": state.from, "To": state.to, "Size": state.size, "Step": state.step.as_str(),
-        "Since": state.since.rfc3339(), "Error": state.error,
+        "Since": state.since.rfc3339(), "Error": state.error, "ID": state.id, "IsRestore": state.restore.is_some(),
     })
 }
 

@@ -8,6 +8,7 @@ use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
 use skep_types::spec::Labels;
 use skep_types::standby::StandbyVolume;
+pub use skep_types::stored_backup::BackupInfo;
 use skep_types::volume::KeptFiles;
 use skep_types::{OriginId, Secret, Time};
 use tokio::sync::mpsc;
@@ -75,35 +76,6 @@ pub struct S3Access {
     pub ca_bundle: String,
 }
 
-/// A backup of a volume.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct BackupInfo {
-    /// Name of the volume.
-    pub volume: String,
-    /// Time of its files.
-    pub time: Time,
-    /// Name of the host that made the backup.
-    pub host: String,
-    /// Number of files and directories.
-    pub files: u64,
-    /// Size of all files in bytes.
-    pub size: u64,
-    /// Bytes that were sent for it.
-    pub sent: u64,
-    /// True if the backup cannot be read. Then only its volume and time are known.
-    pub is_damaged: bool,
-    /// Origin of its files. 0 for volumes and backups of earlier releases.
-    pub origin: OriginId,
-    /// The other volumes that were read at the same moment.
-    pub group: Vec<String>,
-    /// The packs that it needs and that are missing, have another size, or were found damaged.
-    pub damaged_packs: Vec<String>,
-    /// Describes the damage in a sentence. Empty if none is known.
-    pub damage: String,
-    /// Only after a check: paths of the files that cannot be restored, at most 1,000. `damage` has their number.
-    pub lost_files: Vec<String>,
-}
-
 /// A backup to restore.
 #[derive(Debug, Clone, Default)]
 pub struct RestoreOrder {
@@ -116,6 +88,8 @@ pub struct RestoreOrder {
     /// Backups of other origins are ignored. Without this and `until`, the origin of this host's volume is preferred. If that has no
     /// backups and there are several origins, the restore fails with a list of them.
     pub origin: Option<OriginId>,
+    /// If this is not empty, the volume gets its replaced files whose ID begins with it, and no backup.
+    pub kept: String,
     /// Where the backup is stored.
     pub target: BackupTarget,
 }

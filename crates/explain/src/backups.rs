@@ -12,14 +12,16 @@ fn items(service: &Value) -> impl Iterator<Item = (&String, &Value)> {
     service.pointer("/Backup/Volumes").and_then(Value::as_object).into_iter().flatten()
 }
 
-/// True if the files of a service cannot change, because it has no tasks.
-fn is_stopped(service: &Value) -> bool {
+/// True if a user has stopped a service whose backups need its container.
+fn rests(service: &Value) -> bool {
     service.pointer("/Spec/Mode/Replicated/Replicas").is_some_and(|replicas| *replicas == 0)
+        && service["Scale"]["Asleep"] != true
+        && service["Spec"]["Labels"][DUMP].as_str().is_some_and(|command| !command.trim().is_empty())
 }
 
 /// True if a backup failed or is too old.
 pub(crate) fn has_failed(service: &Value) -> bool {
-    !is_stopped(service) && items(service).any(|(_, item)| item["Failure"].is_object() || item["IsOverdue"] == true)
+    !rests(service) && items(service).any(|(_, item)| item["Failure"].is_object() || item["IsOverdue"] == true)
 }
 
 /// Describes the last backup of a volume, and what went wrong since then.
@@ -31,8 +33,12 @@ fn line(name: &str, item: &Value, now: Moment) -> String {
     let next = text(item, "/NextAttempt");
     let state = match (text(item, "/Failure/Error"), item["StartedAt"].is_string()) {
         ("", true) => "; one is being made".to_owned(),
+        ("", false) if item["DueAt"].is_string() && name.ends_with(".dump") => {
+            "; the next one waits for a running task or its target".to_owned()
+        }
         ("", false) if item["DueAt"].is_string() => "; the next one waits for its node or its target".to_owned(),
-        ("", false) => String::new(),
+        ("", false) if item["IsUnchanged"] == true => ", and no task has run since".to_owned(),
+        ("", false) => item["Warning"].as_str().map(|warning| format!(", but {warning}")).unwrap_or_default(),
         (error, is_working) => {
             let again = match parse(next).map(|next| next - now) {
                 _ if is_working => "; trying again".to_owned(),
@@ -139,7 +145,14 @@ mod tests {
             first(failed.clone()),
             "  Backup of pg: the last one is from 12 hours ago. The last attempt failed 2 minutes ago: node1: full; trying again in 5 minutes"
         );
-        assert!(has_failed(&service(failed.clone(), 1)) && !has_failed(&service(failed, 0)));
+        let mut stopped = service(failed.clone(), 0);
+        assert!(has_failed(&service(failed, 1)) && has_failed(&stopped));
+        stopped["Spec"]["Labels"] = json!({DUMP: "pg_dump"});
+        assert!(!has_failed(&stopped));
+        assert!(
+            first(json!({"Last": last, "Warning": "its command has printed: x"}))
+                .ends_with("ago, but its command has printed: x")
+        );
         assert_eq!(lines(&json!({"Spec": {"Name": "web"}}), now), [""; 0]);
     }
 }

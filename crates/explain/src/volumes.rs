@@ -86,19 +86,23 @@ pub(crate) fn moving(service: &Value, runs: bool, names: &Names, now: Moment) ->
     let (volumes, from, to) = (volumes.join(", "), names.node(text(state, "/From")), names.node(text(state, "/To")));
     let since = text(state, "/Since");
     let error = text(state, "/Error");
+    let is_restore = state["IsRestore"] == true;
     let current = match text(state, "/Step") {
         "" | "done" => return None,
         "cancelled" => {
             let is_recent = skep_units::date::parse(since).is_some_and(|since| now - since < DAY);
-            return is_recent.then(|| format!("  {volumes} did not move to {to} at {}: {error}", clock(since, now)));
+            let what = if is_restore { "was not restored on" } else { "did not move to" };
+            return is_recent.then(|| format!("  {volumes} {what} {to} at {}: {error}", clock(since, now)));
         }
         "copying" | "preparing" if runs => "its task keeps running",
         "copying" | "preparing" => "its files are being copied",
+        "stopping" | "last-pass" if is_restore => "its task is stopped for the restore",
         "stopping" | "last-pass" => "its task is stopped for the last changes",
         _ => "its task starts there",
     };
     let failure = if error.is_empty() { String::new() } else { format!(". Trying again after an error: {error}") };
-    Some(format!("  {volumes} is moving from {from} to {to}; {current}{failure}"))
+    let what = if is_restore { "being restored on".to_owned() } else { format!("moving from {from} to") };
+    Some(format!("  {volumes} is {what} {to}; {current}{failure}"))
 }
 
 /// Names the running tasks whose volumes also have files on another node, because an earlier task ran there.

@@ -7,13 +7,18 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use skep_plan::backups::{BackupResult, Settings, advance, attempts, finish, pending, sources};
+use skep_plan::backups::{
+    BackupResult, Settings, advance, attempts, finish, has_container, is_being_replaced, pending, sources,
+};
 use skep_state::Store;
 use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand, FORMAT, NODE, NODE_FORMAT};
 use skep_types::control::{Code, ControlError};
+use skep_types::file::FileKind;
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::object::{NodeState, Service};
+use skep_types::stored_backup::{self, StoredBackup};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
+use skep_units::key_file::former_secret_key;
 use tokio::time::Instant;
 
 use crate::control::{backup_access, backup_keeper};
@@ -46,7 +51,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         let store = shared.store();
         for (service, name, attempt) in attempts(&store) {
             if known.insert(attempt.id) {
-                running.push(follow(shared, service.id, name.clone(), attempt));
+                let others = service.backup.iter().filter_map(|state| state.items.get(name)).flat_map(|item| &item.together);
+                running.push(follow(shared, service.id, std::iter::once(name).chain(others).cloned().collect(), attempt));
             }
         }
         drop(store);
@@ -103,27 +109,31 @@ impl Connection {
 }
 
 /// Follows an attempt until its result is stored. Returns its id.
-async fn follow(shared: &Arc<Shared>, service: ServiceId, name: String, attempt: BackupAttempt) -> MoveId {
-    let id = attempt.id;
+async fn follow(shared: &Arc<Shared>, service: ServiceId, names: Vec<String>, attempt: BackupAttempt) -> MoveId {
+    let (id, name) = (attempt.id, names.join(", "));
     let (mut connection, mut keeper) = (Connection::new(attempt.node), None);
     while is_open(&shared.store(), id) {
-        let Some(result) = ask(shared, service, &name, attempt, (&mut connection, &mut keeper)).await else {
+        let Some(result) = ask(shared, service, &names, attempt, (&mut connection, &mut keeper)).await else {
             tokio::time::sleep(POLL).await;
             continue;
         };
         match &result {
-            BackupResult::Complete { size, sent } => tracing::info!(name, size, sent, "backups: a backup is complete"),
+            BackupResult::Complete(backups) => {
+                for StoredBackup { volume, size, sent, .. } in backups {
+                    tracing::info!(name = volume, size, sent, "backups: a backup is complete");
+                }
+            }
             BackupResult::Failed(error) | BackupResult::Impossible(error) => {
                 tracing::warn!(name, error, "backups: a scheduled backup failed");
             }
         }
-        if let Err(error) = shared.change_service(service, |service, _, now| finish(service, id, result.clone(), now)).await {
+        if let Err(error) = shared.change_service(service, |service, _, now| finish(service, id, &result, now)).await {
             tracing::warn!(%error, name, "backups: cannot store the result of a backup; trying again");
             tokio::time::sleep(RETRY).await;
         }
     }
     // Without this order, the node forgets the backup later. If its service was removed, the backup ends.
-    let release = VolumeOrder { id, volumes: vec![name], action: VolumeAction::Release };
+    let release = VolumeOrder { id, volumes: names, action: VolumeAction::Release };
     for mut connection in std::iter::once(connection).chain(keeper) {
         let _ = connection.send(shared, release.clone()).await;
     }
@@ -134,22 +144,22 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, name: String, attempt:
 async fn ask(
     shared: &Shared,
     service: ServiceId,
-    name: &str,
+    names: &[String],
     attempt: BackupAttempt,
     (connection, keeper): (&mut Connection, &mut Option<Connection>),
 ) -> Option<BackupResult> {
     let store = shared.store();
     let service = Arc::clone(store.service(service)?);
-    let backup = match order(&store, &service, name, attempt.node) {
+    let backup = match order(&store, &service, names, attempt) {
         Ok(backup) => backup,
         Err(result) => return Some(result),
     };
     drop(store);
-    let order = |action| VolumeOrder { id: attempt.id, volumes: vec![name.to_owned()], action };
+    let order = |action| VolumeOrder { id: attempt.id, volumes: names.to_vec(), action };
     if let Some((node, _)) = backup.node {
         let keep = order(VolumeAction::KeepBackup { from: attempt.node, service: service.spec.name.clone() });
         match send_order(shared, keeper.get_or_insert_with(|| Connection::new(node)), keep).await {
-            Some(BackupResult::Complete { .. }) => {}
+            Some(BackupResult::Complete(_)) => {}
             other => return other,
         }
     }
@@ -159,10 +169,15 @@ async fn ask(
 /// Sends an order to a node. Returns `None` as long as there is no result.
 async fn send_order(shared: &Shared, connection: &mut Connection, order: VolumeOrder) -> Option<BackupResult> {
     let host = shared.store().node(connection.node).map(|node| node.description.hostname.clone()).unwrap_or_default();
+    let volume = order.volumes.first().cloned().unwrap_or_default();
     match connection.send(shared, order).await {
-        Ok(VolumeReport { state, size, sent, .. }) => match state {
+        Ok(VolumeReport { state, size, sent, backups, .. }) => match state {
             OrderState::Working => None,
-            OrderState::Complete => Some(BackupResult::Complete { size, sent }),
+            // The previous release makes one backup, and reports only its numbers.
+            OrderState::Complete if backups.is_empty() => {
+                Some(BackupResult::Complete(vec![StoredBackup { volume, size, sent, ..StoredBackup::default() }]))
+            }
+            OrderState::Complete => Some(BackupResult::Complete(backups)),
             OrderState::Failed(text) => Some(BackupResult::Failed(format!("{host}: {text}"))),
             OrderState::Impossible(text) => Some(BackupResult::Impossible(format!("{host}: {text}"))),
         },
@@ -184,8 +199,9 @@ async fn send_order(shared: &Shared, connection: &mut Connection, order: VolumeO
 ///
 /// # Errors
 /// The result, if the node cannot make the backup.
-fn order(store: &Store, service: &Service, name: &str, node: NodeId) -> Result<BackupOrder, BackupResult> {
-    let Some(node) = store.node(node).filter(|node| !matches!(node.state, NodeState::Down | NodeState::Disconnected)) else {
+fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAttempt) -> Result<BackupOrder, BackupResult> {
+    let Some(node) = store.node(attempt.node).filter(|node| !matches!(node.state, NodeState::Down | NodeState::Disconnected))
+    else {
         return Err(BackupResult::Failed("its node was lost during the backup".to_owned()));
     };
     let host = &node.description.hostname;
@@ -197,7 +213,12 @@ fn order(store: &Store, service: &Service, name: &str, node: NodeId) -> Result<B
         let text = format!("{host} runs a release of Skep without such scheduled backups: update it");
         return Err(BackupResult::Impossible(text));
     }
-    let access = backup_access(store, &settings).map_err(BackupResult::Impossible)?;
+    let mut access = backup_access(store, &settings).map_err(BackupResult::Impossible)?;
+    if node.description.form < stored_backup::FORMAT {
+        // Such a node tries only one key, and its earlier backups have the one that its release took from the secret.
+        let secret = store.file_by_name(FileKind::Secret, &settings.secret);
+        access.key = secret.and_then(|secret| former_secret_key(&secret.spec.data.0)).map_or(access.key, Into::into);
+    }
     let keeper = match backup_keeper(store, &settings).map_err(BackupResult::Impossible)? {
         None => None,
         Some(keeper) if keeper.id == node.id => {
@@ -210,11 +231,21 @@ fn order(store: &Store, service: &Service, name: &str, node: NodeId) -> Result<B
             Some((keeper.id, addr.ok_or_else(|| BackupResult::Failed(format!("{} is down", keeper.description.hostname)))?))
         }
     };
-    let container = || {
-        let source = sources(store, service, &settings).remove(name).filter(|source| source.node == Some(node.id));
-        source.map(|source| source.task.container_name()).unwrap_or_default()
-    };
-    let [dump, lock] = [&settings.dump, &settings.lock]
-        .map(|command| command.clone().map(|command| ContainerCommand { container: container(), command }));
-    Ok(BackupOrder { to: settings.to, node: keeper, keep: settings.keep, access, dump, lock })
+    let mut sources = sources(store, service, &settings);
+    sources.retain(|name, _| names.contains(name));
+    // A dump goes on when another task of the service begins to run.
+    let has_left = |name: &&String| sources.get(*name).is_none_or(|source| source.node != Some(node.id));
+    if let Some(name) = names.iter().find(|name| settings.dump.is_none() && (has_left(name) || is_being_replaced(store, name)))
+    {
+        return Err(BackupResult::Failed(format!("the files of {name} on {host} were moved or replaced during the backup")));
+    }
+    let task = sources.values().find(|source| has_container(source)).and_then(|source| source.task.as_ref());
+    if settings.lock.is_some() && attempt.is_unlocked && task.is_some() {
+        return Err(BackupResult::Failed("the service has started during a backup without its lock".to_owned()));
+    }
+    let container = task.map(|task| task.container_name()).unwrap_or_default();
+    let [dump, lock] = [settings.dump, settings.lock.filter(|_| !attempt.is_unlocked)]
+        .map(|command| command.map(|command| ContainerCommand { container: container.clone(), command }));
+    let claims = sources.into_values().filter_map(|source| source.claim).collect();
+    Ok(BackupOrder { to: settings.to, node: keeper, keep: settings.keep, access, dump, lock, claims })
 }

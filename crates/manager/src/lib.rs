@@ -38,6 +38,7 @@ mod quorum;
 mod reachability;
 mod records;
 mod repair;
+mod restore;
 mod roles;
 mod rotation;
 mod shared;

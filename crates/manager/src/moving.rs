@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 use crate::control::follow_constraints;
 use crate::error::WriteError;
 use crate::links::VolumeClient;
+use crate::restore::{self, Orders};
 use crate::shared::Shared;
 use crate::task_command;
 
@@ -200,6 +201,9 @@ async fn ask(
     state: &VolumeMove,
     reports: &mut Reports,
 ) {
+    if let Some(restore) = &state.restore {
+        return restore::ask(Orders { shared, clients, id: state.id, volumes: &state.volumes }, state, restore, reports).await;
+    }
     let store = shared.store();
     let source_first = state.step == MoveStep::LastPass;
     for is_source in [source_first, !source_first] {

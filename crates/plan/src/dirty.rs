@@ -117,7 +117,7 @@ impl Dirty {
                 }
                 // The other users of the volumes stop and start with each step of a move.
                 let step = |service: &Option<Arc<Service>>| {
-                    service.as_ref()?.volume_move.as_ref().map(|state| (state.step, state.from, state.to))
+                    service.as_ref()?.volume_move.as_ref().map(|state| ((state.step, state.is_confirmed), state.from, state.to))
                 };
                 if step(old) != step(new) {
                     self.nodes.extend([step(old), step(new)].into_iter().flatten().flat_map(|(_, from, to)| [from, to]));
@@ -185,7 +185,7 @@ fn service_inputs(service: &Service) -> impl PartialEq {
         service.revision,
         service.iteration(),
         service.rebalance,
-        service.volume_move.as_ref().map(|volumes| (volumes.id, volumes.step)),
+        service.volume_move.as_ref().map(|volumes| (volumes.id, volumes.step, volumes.is_confirmed)),
         service.standbys.iter().map(|standby| (standby.id, standby.step, standby.error.is_some())).collect::<Vec<_>>(),
         service.update_status.as_ref().map(|u| (u.state, u.started_at)),
     )

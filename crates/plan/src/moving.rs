@@ -10,6 +10,8 @@
 //! turns the result into a transaction. Everything that a new leader needs is in the tables, and nodes can get each order several
 //! times.
 
+pub mod restore;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,7 +125,7 @@ fn switched(store: &Store, service: &Service, state: &VolumeMove, now: Time) -> 
     let records = state.volumes.iter().filter(|name| ties.volumes.contains(*name)).filter_map(|name| store.volume(name));
     records
         .filter(|record| record.holder == state.from)
-        .map(|record| installed(store, record, state.id, state.to, now))
+        .map(|record| restore::record(state, record, now).unwrap_or_else(|| installed(store, record, state.id, state.to, now)))
         .collect()
 }
 
@@ -250,6 +252,9 @@ fn next_task<'a>(store: &'a Store, service: &Service, state: &VolumeMove) -> Opt
 /// Decides how a move continues.
 #[must_use]
 pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports, now: Time) -> Verdict {
+    if state.restore.is_some() {
+        return restore::judge(store, service, state, reports, now);
+    }
     let both = is_complete(reports.source.as_ref()) && is_complete(reports.target.as_ref());
     let age = now.since(state.since);
     match state.step {
@@ -348,6 +353,7 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
     if step != state.step {
         (next.step, next.since, next.failures) = (step, now, 0);
         next.has_switched |= step == MoveStep::Switched;
+        next.restore = state.restore.as_ref().map(|restore| Box::new(restore::enter(restore, step)));
     }
     let home = |node| VolumeHome { node, since: now, left: None, is_chosen: true };
     let edit = |task: &Arc<Task>| -> Option<VolumeHome> {
@@ -395,9 +401,10 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
     Some(transaction)
 }
 
-/// True if a task is part of a move whose step fits.
+/// True if a task is part of a move whose step fits, or of a restore that is being rolled back.
 fn concerns(store: &Store, task: &Task, fits: fn(MoveStep) -> bool) -> bool {
-    moves(store, fits).any(|(service, state)| {
+    let rolling_back = moves(store, MoveStep::is_final).filter(|(_, state)| restore::is_rolling_back(store, state));
+    moves(store, fits).chain(rolling_back).any(|(service, state)| {
         let holder = if state.step == MoveStep::Switched { state.to } else { state.from };
         let is_moved = |name: &String| state.volumes.contains(name) && is_held(store, name, holder);
         (task.service, task.slot_key()) == (service.id, SlotKey::number(state.slot))

@@ -5,6 +5,7 @@ use skep_state::Op;
 use skep_types::backup::BackupSchedule;
 use skep_types::moving::VolumeMove;
 use skep_types::object::{Node, Service, Task};
+use skep_types::restore::{Restore, RestoreSource};
 use skep_types::spec::{Labels, PortConfig, ServiceSpec, TaskSpec};
 use skep_types::stamp::VolumeClaim;
 use skep_types::standby::Standby;
@@ -60,7 +61,9 @@ fn service(s: &Service) -> usize {
     let message = s.update_status.as_ref().map_or(0, |u| u.message.len());
     let previous = s.previous_spec.as_ref().map_or(0, |p| spec(p));
     let scale = s.scale.as_ref().map_or(0, |scale| (3 + scale.changes.len()) * PART);
-    let moved = |m: &VolumeMove| 8 * PART + texts(&m.volumes) + m.error.as_ref().map_or(0, String::len);
+    let moved = |m: &VolumeMove| {
+        8 * PART + texts(&m.volumes) + m.error.as_ref().map_or(0, String::len) + m.restore.as_deref().map_or(0, restore)
+    };
     let copied = |c: &Standby| 3 * PART + texts(&c.volumes) + c.error.as_ref().map_or(0, String::len);
     let standbys = s.standbys.iter().map(copied).sum::<usize>() + s.failovers.len() * 3 * PART;
     let volumes = s.volume_nodes.len() * PART + s.volume_move.as_deref().map_or(0, moved) + standbys;
@@ -68,9 +71,26 @@ fn service(s: &Service) -> usize {
     OBJECT + volumes + backups + spec(&s.spec) + previous + ports(&s.ports) + s.vips.len() * PART + message + scale
 }
 
+fn restore(state: &Restore) -> usize {
+    let source = match &state.source {
+        Some(RestoreSource::Target { location, access }) => {
+            let keys = access.former_keys.iter().chain([&access.key, &access.secret, &access.token]).map(|key| key.len());
+            4 * PART + location.len() + keys.sum::<usize>() + access.endpoint.len() + access.ca_bundle.len()
+        }
+        _ => PART,
+    };
+    source + state.backups.iter().map(|backup| 2 * PART + backup.volume.len()).sum::<usize>()
+}
+
 fn backups(state: &BackupSchedule) -> usize {
     let error = |text: Option<&String>| text.map_or(0, String::len);
-    let items = state.items.iter().map(|(name, item)| 4 * PART + name.len() + error(item.failure.as_ref().map(|f| &f.text)));
+    let items = state.items.iter().map(|(name, item)| {
+        4 * PART
+            + name.len()
+            + texts(&item.together)
+            + error(item.warning.as_ref())
+            + error(item.failure.as_ref().map(|f| &f.text))
+    });
     PART + state.zone.len() * PART + items.sum::<usize>()
 }
 

@@ -72,6 +72,16 @@ pub struct BackupItem {
     /// The present attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<BackupAttempt>,
+    /// The other backups that the attempt makes at the same moment. They have no attempt of their own, so a leader of the previous release
+    /// makes them afterwards.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub together: Vec<String>,
+    /// The generation of the files, if no task has used them since the latest attempt began. 0 without a record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchanged: Option<u64>,
+    /// A problem that the latest backup has found, although it is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// Number of failed attempts since the due time.
     #[serde(default)]
     pub failures: u32,
@@ -101,6 +111,9 @@ pub struct BackupAttempt {
     pub node: NodeId,
     /// Start of the attempt.
     pub since: Time,
+    /// No task of the service used the files at that time, so there was no database to lock.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unlocked: bool,
 }
 
 /// A complete backup.
@@ -146,6 +159,9 @@ pub struct BackupOrder {
     /// The command that locks the database during the last pass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<ContainerCommand>,
+    /// The files that the node must have. Others would be stored as the newest backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<crate::stamp::VolumeClaim>,
 }
 
 /// A command for a backup.

@@ -18,6 +18,7 @@ use crate::load::TaskLoad;
 use crate::moving::{MoveRequest, MoveView};
 use crate::object::{Cluster, Network, Node, Service, Task, TaskState, TaskStatus, Version};
 use crate::page::{PageAccess, PageRequest};
+use crate::restore::{BackupAnswer, BackupRequest};
 use crate::scale::ScaleTrial;
 use crate::site::{EntryRequest, EntryStatus};
 use crate::spec::{Availability, ClusterSpec, Labels, NetworkSpec, NodeSpec, Role, ServiceSpec, TaskSpec};
@@ -207,6 +208,8 @@ pub enum ControlRequest {
     },
     /// Move a volume with its task to another node, or get or cancel such a move.
     MoveVolume(MoveRequest),
+    /// Read or restore the backups of a volume.
+    Backups(Box<BackupRequest>),
     /// Get or change the alerts, or send a test message.
     Alerts(AlertRequest),
     /// Get the host names of services, or change the settings for their certificates.
@@ -308,6 +311,8 @@ pub enum ControlResponse {
     },
     /// The move of a volume.
     VolumeMove(Box<MoveView>),
+    /// State of work on backups.
+    Backups(Box<BackupAnswer>),
     /// Settings and state of the alerts. Of the address, it contains only the server.
     Alerts(Box<Alerts>),
     /// Host names of services and their certificates.

@@ -44,6 +44,7 @@ pub mod path;
 pub mod peers;
 pub mod reference;
 pub mod resources;
+pub mod restore;
 pub mod runtime;
 pub mod scale;
 pub mod schedule;

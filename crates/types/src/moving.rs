@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::backup::BackupOrder;
 use crate::image::ImagePin;
 use crate::standby::{StandbyOrders, StandbyReport};
-use crate::stored_backup::{FetchOrder, StoredBackup};
+use crate::stored_backup::{BackupInfo, FetchOrder, Reading, StoredBackup};
 use crate::{MoveId, NodeId, ServiceId, Time};
 
 /// Object format of nodes that can move volumes; see [`crate::object::OBJECT_FORMAT`].
@@ -101,6 +101,9 @@ pub struct VolumeMove {
     /// The managers have begun the move, because constraints exclude the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_automatic: bool,
+    /// The files come from backups and not from the source, which is then the previous holder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Box<crate::restore::Restore>>,
 }
 
 /// An order of the managers for a node: part of a move, or a backup. Nodes can get the same order several times.
@@ -149,6 +152,8 @@ pub enum VolumeAction {
     BackUp(Box<BackupOrder>),
     /// Download a backup of each volume as received files. When that is complete, `Install`, `Discard` and `Release` apply to them.
     Fetch(Box<FetchOrder>),
+    /// Read the backups that such an order selects.
+    Read(Box<FetchOrder>, Reading),
     /// Let another node read and write the objects of the volumes' backups.
     KeepBackup {
         /// The node that makes or fetches the backups.
@@ -218,6 +223,12 @@ pub struct VolumeReport {
     /// The backup of each volume, when [`VolumeAction::BackUp`] or [`VolumeAction::Fetch`] is complete. `size` and `sent` are their sums.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<StoredBackup>,
+    /// The newest backups in the target, oldest first. Only for [`Reading::List`] and [`Reading::Check`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listed: Vec<BackupInfo>,
+    /// Number of older ones.
+    #[serde(default)]
+    pub omitted: u64,
     /// The standbys in which the node has a part. Only for [`VolumeAction::Standbys`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<StandbyReport>,

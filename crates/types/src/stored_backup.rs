@@ -35,6 +35,54 @@ pub struct FetchOrder {
     /// the node's own volume. If it has no backups, the order fails with a list of the origins.
     #[serde(default)]
     pub preferred: BTreeMap<String, OriginId>,
+    /// If this is not empty, the node copies its replaced files whose ID begins with it, and reads no backups.
+    #[serde(default)]
+    pub kept: String,
+}
+
+/// Work on backups that a user has requested through the managers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reading {
+    /// List them.
+    List,
+    /// Read all of their packs, and list them.
+    Check,
+    /// Report those that a [`FetchOrder`] would download.
+    Choose,
+    /// Restore a volume that no container uses.
+    ToVolume,
+    /// Restore into an empty or missing directory with this absolute path.
+    ToDirectory(String),
+}
+
+/// A backup of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupInfo {
+    /// Name of the volume.
+    pub volume: String,
+    /// Time of its files.
+    pub time: Time,
+    /// Name of the host that made the backup.
+    pub host: String,
+    /// Number of files and directories.
+    pub files: u64,
+    /// Size of all files in bytes.
+    pub size: u64,
+    /// Bytes that were sent for it.
+    pub sent: u64,
+    /// True if the backup cannot be read. Then only its volume and time are known.
+    pub is_damaged: bool,
+    /// Origin of its files. 0 for volumes and backups of earlier releases.
+    pub origin: OriginId,
+    /// The other volumes that were read at the same moment.
+    pub group: Vec<String>,
+    /// The packs that it needs and that are missing, have another size, or were found damaged.
+    pub damaged_packs: Vec<String>,
+    /// Describes the damage in a sentence. Empty if none is known.
+    pub damage: String,
+    /// Only after a check: paths of the files that cannot be restored, at most 1,000. `damage` has their number.
+    pub lost_files: Vec<String>,
 }
 
 /// A backup that a node has made or downloaded.
@@ -53,4 +101,7 @@ pub struct StoredBackup {
     /// Number of packs of earlier backups that were found damaged while this one was made. It does not need them.
     #[serde(default)]
     pub damaged_packs: u64,
+    /// For a dump, the end of the command's error output.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub errors: String,
 }

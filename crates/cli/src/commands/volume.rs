@@ -3,6 +3,7 @@
 mod backup;
 pub(in crate::commands) mod moving;
 pub(in crate::commands) mod place;
+mod restore;
 mod swarm;
 
 use serde_json::Value;
@@ -60,10 +61,16 @@ const TARGET: &str = "
 const BACKUP: &str = "
     --keep string Numbers of daily, weekly, monthly and yearly backups to keep, such as \"7d 4w 12m\"
     --to string Directory, or s3://BUCKET/PREFIX";
-const FROM: &str = "--from string Directory, or s3://BUCKET/PREFIX";
+const FROM: &str = "--from string Directory, or s3://BUCKET/PREFIX (default: the target of the scheduled backups)";
+const BACKUPS: &str = "--check bool Read all of the backups, and fail if any is damaged";
 const RESTORE: &str = "
+    --alone bool Leave the other volumes of its services as they are
     --at string Restore the last backup until this time
-    --to string Restore to an empty directory instead of the volume";
+    --kept string Restore the replaced files with this ID instead of a backup
+    --origin string Restore a backup with this origin
+    --repin bool Bind the services to the node if a constraint binds them to the previous one
+    --to string Restore to an empty directory instead of the volume
+    -y --yes bool Do not prompt for confirmation";
 const PRUNE: &str = "
     -a --all bool Remove all unused volumes, not just anonymous ones
     -f --force bool Do not prompt for confirmation";
@@ -122,19 +129,22 @@ pub const GROUP: Command = Command::group(
             "[OPTIONS] [VOLUME]",
             "List the backups of volumes",
             Arity::AtMost(1),
-            &[FORMAT, FROM, TARGET],
+            &[BACKUPS, FORMAT, FROM, NODE, TARGET],
             |a, m| Box::pin(backup::ls(a, m)),
         )
-        .with_examples(&["volume backups --from /mnt/nas/backups --key backup.key"]),
+        .with_examples(&["volume backups shop_pgdata", "volume backups --from /mnt/nas/backups --key backup.key"]),
         Command::new(
             "restore",
             "[OPTIONS] [VOLUME]",
             "Restore a volume, or a directory, from a backup",
             Arity::AtMost(1),
-            &[FROM, RESTORE, TARGET],
-            |a, m| Box::pin(backup::restore(a, m)),
+            &[FROM, NODE, RESTORE, TARGET],
+            |a, m| Box::pin(restore::run(a, m)),
         )
-        .with_examples(&["volume restore pgdata --from /mnt/nas/backups --key backup.key --at 2026-12-19"]),
+        .with_examples(&[
+            "volume restore shop_pgdata",
+            "volume restore pgdata --from /mnt/nas/backups --key backup.key --at 2026-12-19",
+        ]),
         Command::new("prune", "[OPTIONS]", "Remove unused local volumes", Arity::None, &[FILTER_LONG, PRUNE], |a, m| {
             Box::pin(prune(a, m))
         }),

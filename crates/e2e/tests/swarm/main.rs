@@ -47,6 +47,7 @@ mod recovery;
 mod refusals;
 mod registry;
 mod requests;
+mod restore;
 mod rounds;
 mod scaling;
 mod scheduled_backups;

@@ -8,6 +8,7 @@ mod locked;
 mod make;
 mod node;
 mod ordered;
+mod reading;
 mod restore;
 mod s3;
 
@@ -65,7 +66,7 @@ fn stored(volume: &str, backup: &Backup) -> StoredBackup {
         origin: origin_of(backup),
         size: backup.size,
         sent: backup.sent,
-        damaged_packs: 0,
+        ..StoredBackup::default()
     }
 }
 
@@ -296,17 +297,18 @@ pub(crate) async fn list(volume: String, target: BackupTarget) -> Result<Vec<Bac
 /// Those of [`list`].
 pub(crate) async fn check(volume: String, target: BackupTarget) -> Result<Vec<BackupInfo>> {
     let operation = format!("check the backups in {}", target.location);
-    describe(operation, (volume, target), |volume, repository, counters| {
-        let (checked, unmarked) = repository.check(counters)?;
-        let mut found: Vec<_> = checked.into_iter().map(|checked| checked_info(volume, checked)).collect();
-        if let Some(error) = unmarked {
-            for info in found.iter_mut().filter(|info| !info.damaged_packs.is_empty()) {
-                info.damage += &format!("; the next backup may use the same packs, because they were not marked: {error}");
-            }
+    describe(operation, (volume, target), checked).await
+}
+
+fn checked(volume: &str, repository: &Repository, counters: &Counters) -> io::Result<Vec<BackupInfo>> {
+    let (checked, unmarked) = repository.check(counters)?;
+    let mut found: Vec<_> = checked.into_iter().map(|checked| checked_info(volume, checked)).collect();
+    if let Some(error) = unmarked {
+        for info in found.iter_mut().filter(|info| !info.damaged_packs.is_empty()) {
+            info.damage += &format!("; the next backup may use the same packs, because they were not marked: {error}");
         }
-        Ok(found)
-    })
-    .await
+    }
+    Ok(found)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use skep_backup::{Counters, Storage};
 use skep_engine_api::{BackupTarget, S3Access, SwarmVolumes};
 use skep_types::backup::{BackupAccess, BackupOrder};
 use skep_types::moving::{OrderState, VolumeReport};
-use skep_types::stored_backup::{FetchOrder, StoredBackup};
+use skep_types::stored_backup::{FetchOrder, Reading, StoredBackup};
 use skep_types::{MoveId, NodeId, OriginId};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::dump::Dump;
 use super::make::{Making, Tree};
 use super::node::NodeStorage;
-use super::restore::Download;
+use super::restore::{Download, source};
 use super::{failure, until_dropped};
 use crate::Engine;
 use crate::error::{Code, EngineError, Result, invalid};
@@ -67,6 +67,23 @@ fn node_storage(
     Ok(node.map(|node| swarm.link(node)).transpose()?.map(|link| Arc::new(NodeStorage::new(link, id)) as _))
 }
 
+fn download(
+    engine: &Arc<Engine>,
+    swarm: &dyn SwarmVolumes,
+    id: MoveId,
+    names: Vec<String>,
+    order: FetchOrder,
+    counters: &Arc<Counters>,
+) -> Result<Download> {
+    let mut download = Download::new(engine, names, target(&order.from, &order.access), Arc::clone(counters));
+    download.node = node_storage(swarm, id, order.node)?;
+    download.until = order.until;
+    download.origins = order.origins;
+    download.preferred = order.preferred;
+    download.kept = order.kept;
+    Ok(download)
+}
+
 fn check_names(names: &[String]) -> Result<()> {
     if names.is_empty() || names.iter().collect::<BTreeSet<_>>().len() < names.len() {
         return Err(invalid("an order for backups names at least one volume, and each only once"));
@@ -109,12 +126,8 @@ impl OrderedBackups {
         check_names(&names)?;
         let counters = Arc::new(Counters::default());
         self.follow(id, Some(Arc::clone(&counters)), || {
-            let operation = format!("restore {} from {}", names.join(", "), order.from);
-            let mut download = Download::new(engine, names, target(&order.from, &order.access), Arc::clone(&counters));
-            download.node = node_storage(swarm, id, order.node)?;
-            download.until = order.until;
-            download.origins = order.origins;
-            download.preferred = order.preferred;
+            let operation = format!("restore {} from {}", names.join(", "), source(&order.from, &order.kept));
+            let download = download(engine, swarm, id, names, order, &counters)?;
             Ok(async move {
                 match until_dropped(counters, move || download.to_received(id)).await {
                     // The backups do not change by waiting.
@@ -128,6 +141,31 @@ impl OrderedBackups {
                     }
                     result => report(&operation, result),
                 }
+            })
+        })
+    }
+
+    /// Begins other work on the backups of volumes, or returns its state.
+    ///
+    /// # Errors
+    /// Those of [`fetch`](Self::fetch).
+    pub(crate) fn read(
+        &self,
+        engine: &Arc<Engine>,
+        swarm: &dyn SwarmVolumes,
+        id: MoveId,
+        names: Vec<String>,
+        (order, reading): (FetchOrder, Reading),
+    ) -> Result<VolumeReport> {
+        check_names(&names)?;
+        self.follow(id, None, || {
+            let what = if matches!(reading, Reading::List | Reading::Check) { "read the backups of" } else { "restore" };
+            let operation = format!("{what} {} from {}", names.join(", "), source(&order.from, &order.kept));
+            let counters = Arc::default();
+            let download = download(engine, swarm, id, names, order, &counters)?;
+            Ok(async move {
+                let read = until_dropped(counters, move || download.read(&reading)).await;
+                read.unwrap_or_else(|e| ended(OrderState::Failed(failure(&operation, &e).message)))
             })
         })
     }
@@ -213,6 +251,10 @@ fn dump_origin(engine: &Engine, container: &str) -> OriginId {
 
 /// Makes the backups. Dropping the future cancels them.
 async fn make(engine: Arc<Engine>, names: Vec<String>, node: Option<Arc<dyn Storage>>, order: BackupOrder) -> VolumeReport {
+    // The claim also gives files that a move or a restore has just put in place their origin.
+    if let Err(error) = order.claims.iter().try_for_each(|claim| engine.volumes.claim(claim)) {
+        return ended(OrderState::Failed(error.message));
+    }
     // The files of a dump are deleted at the end.
     let (trees, dump) = match &order.dump {
         None => (names.iter().map(|name| Tree::of_volume(&engine, name)).collect(), None),
@@ -224,9 +266,6 @@ async fn make(engine: Arc<Engine>, names: Vec<String>, node: Option<Arc<dyn Stor
             }
         }
     };
-    if let Some(dump) = dump.as_ref().filter(|dump| !dump.errors.is_empty()) {
-        tracing::warn!(name = names[0], output = dump.errors, "backups: the command of a dump has printed errors");
-    }
     let mut making = match trees.and_then(|trees| Making::new(&engine, trees, target(&order.to, &order.access), &order.keep)) {
         Ok(making) => making,
         // Names and settings do not get valid by waiting.
@@ -240,5 +279,9 @@ async fn make(engine: Arc<Engine>, names: Vec<String>, node: Option<Arc<dyn Stor
         (None, _) => "volumes ",
     };
     let operation = format!("back up {what}{} to {}", names.join(", "), order.to);
-    report(&operation, until_dropped(Arc::clone(&making.counters), move || making.run()).await)
+    let mut report = report(&operation, until_dropped(Arc::clone(&making.counters), move || making.run()).await);
+    if let Some((backup, dump)) = report.backups.first_mut().zip(dump) {
+        backup.errors.clone_from(&dump.errors);
+    }
+    report
 }

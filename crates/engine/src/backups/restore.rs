@@ -52,19 +52,30 @@ pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc:
         return Err(invalid(format!("restore to {directory}: it is not an absolute path")));
     }
     let what = if volume.is_empty() { directory } else { volume };
-    let operation = format!("restore {what} from {}", order.target.location);
-    let RestoreOrder { volume, directory, until, origin, target } = order;
+    if !order.kept.is_empty() && !directory.is_empty() {
+        return Err(invalid("replaced files can only be restored into their volume"));
+    }
+    let operation = format!("restore {what} from {}", source(&order.target.location, &order.kept));
+    let RestoreOrder { volume, directory, until, origin, kept, target } = order;
     let mut download = Download::new(engine, Vec::new(), target, Arc::default());
-    download.until = until;
+    (download.until, download.kept) = (until, kept);
     let (counters, total) = (Arc::clone(&download.counters), Arc::clone(&download.total));
     let work = move || {
         let volume = if volume.is_empty() { only_volume(&*download.storage()?)? } else { volume };
         download.origins.extend(origin.map(|origin| (volume.clone(), origin)));
         download.names.push(volume);
-        let size = if directory.is_empty() { download.to_volumes()? } else { download.to_directory(Path::new(&directory))? };
+        let size = match directory.as_str() {
+            "" => download.to_volumes()?.iter().map(|backup| backup.size).sum(),
+            path => download.to_directory(Path::new(path))?.size,
+        };
         Ok(Outcome { bytes: (size, size), warning: None })
     };
     Ok(run(operation, "restoring", counters, total, work))
+}
+
+/// Names the source of a restore in errors.
+pub(super) fn source<'a>(location: &'a str, kept: &str) -> &'a str {
+    if kept.is_empty() { location } else { "its replaced files" }
 }
 
 /// Returns the only volume with backups in a target.
@@ -81,14 +92,15 @@ fn only_volume(storage: &dyn Storage) -> io::Result<String> {
 
 /// Backups that are being restored. The public fields are those of [`FetchOrder`](skep_types::stored_backup::FetchOrder).
 pub(super) struct Download {
-    engine: Arc<Engine>,
-    names: Vec<String>,
-    target: BackupTarget,
+    pub(super) engine: Arc<Engine>,
+    pub(super) names: Vec<String>,
+    pub(super) target: BackupTarget,
     pub(super) node: Option<Arc<dyn Storage>>,
     pub(super) until: Option<Time>,
     pub(super) origins: BTreeMap<String, OriginId>,
     pub(super) preferred: BTreeMap<String, OriginId>,
-    counters: Arc<Counters>,
+    pub(super) kept: String,
+    pub(super) counters: Arc<Counters>,
     total: Arc<OnceLock<u64>>,
     runtime: Handle,
 }
@@ -103,18 +115,19 @@ impl Download {
             until: None,
             origins: BTreeMap::new(),
             preferred: BTreeMap::new(),
+            kept: String::new(),
             counters,
             total: Arc::default(),
             runtime: Handle::current(),
         }
     }
 
-    fn storage(&self) -> io::Result<Arc<dyn Storage>> {
+    pub(super) fn storage(&self) -> io::Result<Arc<dyn Storage>> {
         self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)
     }
 
     /// Returns the backup of each volume.
-    fn chosen(&self) -> io::Result<Vec<(Repository, Backup)>> {
+    pub(super) fn chosen(&self) -> io::Result<Vec<(Repository, Backup)>> {
         let (storage, mut repositories, mut all) = (self.storage()?, Vec::new(), Vec::new());
         for volume in &self.names {
             let repository = super::repository(&storage, volume, &self.target)?;
@@ -149,8 +162,10 @@ impl Download {
             );
             Err(io::Error::new(io::ErrorKind::InvalidData, text))
         };
-        let received: io::Result<Vec<_>> =
-            self.chosen().and_then(|chosen| self.names.iter().zip(chosen).map(receive).collect());
+        let received: io::Result<Vec<_>> = match self.kept.is_empty() {
+            true => self.chosen().and_then(|chosen| self.names.iter().zip(chosen).map(receive).collect()),
+            false => self.copy_kept(id),
+        };
         if received.is_ok() && !self.counters.is_cancelled.load(Ordering::Relaxed) {
             return received;
         }
@@ -158,19 +173,19 @@ impl Download {
         received.and(removed).and(Err(io::Error::other("the restore was cancelled")))
     }
 
-    /// Replaces the files of the volumes. Returns their size in bytes.
-    fn to_volumes(&self) -> io::Result<u64> {
+    /// Replaces the files of the volumes.
+    pub(super) fn to_volumes(&self) -> io::Result<Vec<StoredBackup>> {
         let id = MoveId(u128::from_ne_bytes(crate::random().map_err(io::Error::other)?));
         let backups = self.to_received(id)?;
         let replace = |backup: &StoredBackup| self.engine.volumes.install_restored(id, &backup.volume, backup.origin);
         let is_unused = backups.iter().try_for_each(|backup| must_be_unused(&self.engine, &backup.volume));
         let installed = is_unused.and_then(|()| backups.iter().try_for_each(replace));
         installed.and(self.engine.volumes.forget_received(id)).map_err(io::Error::other)?;
-        Ok(backups.iter().map(|backup| backup.size).sum())
+        Ok(backups)
     }
 
-    /// Creates the intact files of the only volume in a directory. Returns their size in bytes.
-    fn to_directory(&self, to: &Path) -> io::Result<u64> {
+    /// Creates the intact files of the only volume in a directory.
+    pub(super) fn to_directory(&self, to: &Path) -> io::Result<StoredBackup> {
         let (repository, backup) = self.chosen()?.swap_remove(0);
         match DirBuilder::new().mode(0o700).create(to) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
@@ -187,7 +202,7 @@ impl Download {
         let losses =
             repository.restore(&backup, &mut TreeReceiver::into_empty(PathBuf::from(to)), &self.counters).map_err(fail)?;
         if losses.is_empty() {
-            return Ok(backup.size);
+            return Ok(stored(&self.names[0], &backup));
         }
         let text = format!(
             "the backup of {} is damaged: {}. The intact files are in {}. An earlier backup may have the others: choose it with --at",

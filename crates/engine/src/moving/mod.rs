@@ -198,6 +198,9 @@ impl VolumeMoves {
             }
             VolumeAction::BackUp(order) => self.backups.back_up(&self.engine, &**self.swarm()?, id, volumes, *order),
             VolumeAction::Fetch(order) => self.backups.fetch(&self.engine, &**self.swarm()?, id, volumes, *order),
+            VolumeAction::Read(order, reading) => {
+                self.backups.read(&self.engine, &**self.swarm()?, id, volumes, (*order, reading))
+            }
             VolumeAction::KeepBackup { from, service } => {
                 self.hosted.accept(&self.engine.config.data_root, id, (&service, volumes), from).map(|()| complete)
             }

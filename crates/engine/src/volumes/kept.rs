@@ -29,7 +29,7 @@ pub(super) const KEPT: &str = ".kept";
 /// Name of the file with the id of the move that brought a volume's files.
 const MOVED: &str = "moved";
 /// Time in seconds for which replaced files are kept.
-const KEEP: i64 = 86_400;
+pub(super) const KEEP: i64 = 86_400;
 
 /// Ignores that a file does not exist.
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {

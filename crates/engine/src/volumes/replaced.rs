@@ -10,7 +10,7 @@ use skep_types::volume::{KeptFiles, VolumeInfo};
 use skep_types::{MoveId, Time};
 
 use super::VolumeStore;
-use super::kept::KEPT;
+use super::kept::{KEEP, KEPT};
 use crate::error::{Result, internal, invalid, not_found};
 use crate::files::read_json;
 
@@ -26,6 +26,11 @@ fn read(dir: &Path) -> Option<KeptFiles> {
     let stamp = read_json::<VolumeInfo>(&dir.join("volume.json")).ok().map(|info| info.stamp);
     let until = Time::default().after(Duration::from_secs(until));
     Some(KeptFiles { name, id, until, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())
+}
+
+/// Returns the time at which files were replaced, in whole seconds.
+pub(crate) fn put_aside_at(kept: &KeptFiles) -> Time {
+    Time::default().after(Duration::from_secs(u64::try_from(kept.until.unix_seconds() - KEEP).unwrap_or(0)))
 }
 
 fn directory(kept: &KeptFiles) -> PathBuf {
@@ -86,7 +91,6 @@ impl VolumeStore {
 ///
 /// # Errors
 /// The disk reports an error, or `is_cancelled` returns true.
-#[cfg_attr(not(test), expect(dead_code))]
 pub(crate) fn copy_kept(kept: &KeptFiles, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
     let size = skep_archive::size(&kept.path)?;
     let (reader, writer) = io::pipe()?;

@@ -12,6 +12,7 @@ mod moving;
 mod network;
 mod node;
 mod rebalance;
+mod restore;
 mod scale;
 mod schedule;
 mod service;
@@ -39,6 +40,7 @@ use skep_types::control::{ControlError, ControlRequest, ControlResponse, Manager
 use skep_types::moving::MoveRequest;
 use skep_types::object::{Network, Node, NodeState, Task};
 use skep_types::page::PageRequest;
+use skep_types::restore::BackupGoal;
 use skep_types::site::EntryRequest;
 
 use crate::alerts;
@@ -121,6 +123,7 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             standby::take_over(shared, &volume, &node, age).await
         }
         ControlRequest::MoveVolume(request) => moving::answer(shared, request).await,
+        ControlRequest::Backups(request) => restore::answer(shared, &request).await,
         ControlRequest::Alerts(request) => alerts::answer(shared, request).await,
         ControlRequest::Entry(request) => certificates::answer(shared, request).await,
     }
@@ -140,6 +143,7 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
         ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
         ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
         ControlRequest::MoveVolume(_) => moving::require_support(store),
+        ControlRequest::Backups(_) => restore::require_support(store),
         ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
         _ => Ok(()),
     }
@@ -153,6 +157,7 @@ pub(crate) fn addresses(store: &Store, network: NetworkId) -> ControlResponse {
 /// Whether a request can change the tables.
 pub(crate) fn writes(r: &ControlRequest) -> bool {
     match r {
+        ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_)),
         ControlRequest::GetCluster
         | ControlRequest::PageAccess(PageRequest::List)
         | ControlRequest::GetUnlockKey

@@ -76,6 +76,9 @@ async fn cancel(shared: &Shared, volume: &str) -> Result<(), ControlError> {
             if state.step >= MoveStep::Switched {
                 let text = match state.step {
                     MoveStep::Cancelled => format!("the move of {volume} was cancelled before"),
+                    _ if state.restore.is_some() => {
+                        format!("{volume} is restored already: skep volume ls --swarm lists the replaced files, which --kept restores")
+                    }
                     _ => format!("{volume} is on {to} already: move it back with skep volume move {volume} NODE"),
                 };
                 return Err(rpc(Code::FailedPrecondition, text).into());
@@ -197,6 +200,7 @@ fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u6
         is_confirmed: false,
         repin: changes.repin,
         is_automatic: changes.is_automatic,
+        restore: None,
     }
 }
 

@@ -171,6 +171,7 @@ fn target_of_a_volume_may_read_the_image_of_its_task() {
             is_confirmed: false,
             repin: false,
             is_automatic: false,
+            restore: None,
         };
         let moving = Service { volume_move: Some(Box::new(state)), ..service.clone() };
         store

@@ -9,9 +9,10 @@
 //! ```
 //!
 //! [`pending`] finds the services for which there is something to decide, [`advance`] decides, and [`finish`] records the result of an
-//! attempt. A service can have several backups: one for each volume.
+//! attempt. A service can have several backups: one for each volume. One attempt makes those of a group ([`sources`]).
 
 mod settings;
+mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -21,13 +22,15 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::backup::{BACKUP, BackupAttempt, BackupFailure, BackupItem, BackupSchedule, LastBackup};
-use skep_types::object::{NodeState, Service, Task, TaskState};
+use skep_types::object::{NodeState, Service, Task};
 use skep_types::schedule::OffsetChange;
 use skep_types::spec::{Labels, ServiceMode};
-use skep_types::template::{TemplateContext, expand};
-use skep_types::{MoveId, NodeId, ServiceId, Time};
+use skep_types::stored_backup::{self, StoredBackup};
+use skep_types::{MoveId, ServiceId, Time};
 
+use crate::{moving, volume};
 pub use settings::Settings;
+pub use sources::{Source, held_with, sources};
 
 /// Attempts for each due time.
 const MAX_ATTEMPTS: u32 = 3;
@@ -43,13 +46,8 @@ const MAX_ERROR: usize = 300;
 /// The result of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupResult {
-    /// The backup is in the target.
-    Complete {
-        /// Size of the files in bytes.
-        size: u64,
-        /// Bytes that were sent.
-        sent: u64,
-    },
+    /// The backups are in the target.
+    Complete(Vec<StoredBackup>),
     /// It failed. Another attempt may succeed.
     Failed(String),
     /// It failed, and another attempt would fail as well.
@@ -95,6 +93,9 @@ pub fn revise(old: Option<&Service>, service: &mut Service, zone: Vec<OffsetChan
             item.retry_at = None;
         }
     }
+    if !is_stopped(service) {
+        state.items.values_mut().for_each(|item| item.unchanged = None);
+    }
     service.backup = Some(Box::new(state));
     Ok(())
 }
@@ -110,63 +111,6 @@ pub fn with_zone(service: &Service, zone: Vec<OffsetChange>, now: Time) -> Optio
     Some(Service { backup: Some(Box::new(state)), ..service.clone() })
 }
 
-/// The task and the node of a backup.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Source {
-    /// The task that uses the files, or runs the command.
-    pub task: Arc<Task>,
-    /// The node with the files.
-    pub node: Option<NodeId>,
-}
-
-/// Returns the name of a volume without placeholders, as the node of the task sees it.
-fn volume_name(store: &Store, service: &Service, task: &Task, node: Option<NodeId>, name: &str) -> Option<String> {
-    if !name.contains("{{") {
-        return Some(name.to_owned());
-    }
-    let node = store.node(node?)?;
-    let (node_id, description) = (node.id.to_string(), &node.description);
-    let context = TemplateContext {
-        service_id: service.id.to_string(),
-        service_name: service.spec.name.clone(),
-        service_labels: service.spec.labels.clone(),
-        node_hostname: description.hostname.clone(),
-        architecture: description.architecture.clone(),
-        os: description.os.clone(),
-        task_id: task.id.to_string(),
-        task_name: task.container_name(),
-        task_slot: if task.pinned { node_id.clone() } else { task.slot.to_string() },
-        node_id,
-    };
-    expand(name, &context).ok()
-}
-
-/// Returns the backups of a service at present, by their name in the target.
-#[must_use]
-pub fn sources(store: &Store, service: &Service, settings: &Settings) -> BTreeMap<String, Source> {
-    let mut tasks: Vec<&Arc<Task>> = store.tasks_of_service(service.id).filter(|task| task.is_desired()).collect();
-    // During an update with `start-first`, a slot has two tasks.
-    tasks.sort_by_key(|task| (task.status.state != TaskState::Running, task.slot, task.id));
-    let mut found = BTreeMap::new();
-    for task in tasks {
-        let node = task.node.or(task.home.as_ref().map(|home| home.node));
-        let source = || Source { task: Arc::clone(task), node };
-        if settings.dump.is_some() {
-            // The command needs a container.
-            let node = node.filter(|_| task.status.state == TaskState::Running);
-            found.entry(format!("{}.dump", service.spec.name)).or_insert_with(|| Source { node, ..source() });
-            continue;
-        }
-        let Some(spec) = store.revision(service.id, task.revision) else { continue };
-        for name in settings::volumes(&spec.container) {
-            if let Some(name) = volume_name(store, service, task, node, name) {
-                found.entry(name).or_insert_with(source);
-            }
-        }
-    }
-    found
-}
-
 /// True for a backup that can begin unless its target or its node is busy.
 fn waits(item: &BackupItem, now: Time) -> bool {
     // A time that is too far ahead comes from a wrong clock.
@@ -174,9 +118,31 @@ fn waits(item: &BackupItem, now: Time) -> bool {
     item.due.is_some() && item.attempt.is_none() && !is_delayed
 }
 
-/// True if the files of a service cannot change at present.
+/// True if a service sleeps, or a user has stopped it.
 fn is_stopped(service: &Service) -> bool {
     matches!(service.spec.mode, ServiceMode::Replicated { replicas: 0 })
+}
+
+/// True if a user has stopped a service whose backups need its container. Nothing is wrong with them until it runs again.
+fn rests(service: &Service) -> bool {
+    is_stopped(service)
+        && !service.scale.as_ref().is_some_and(|scale| scale.is_asleep)
+        && Settings::read(&service.spec).is_ok_and(|settings| settings.is_some_and(|settings| settings.dump.is_some()))
+}
+
+/// Returns the generation of a volume's files if no task can change them until the service starts. Tasks of other services may come and
+/// go unnoticed, so they always can.
+fn idle_generation(store: &Store, service: &Service, name: &str, source: &Source) -> Option<u64> {
+    let is_idle = is_stopped(service)
+        && store.tasks_of_service(service.id).all(|task| task.status.state.is_terminal())
+        && volume::users(store, name).iter().all(|user| user.service.id == service.id);
+    is_idle.then(|| source.claim.as_ref().map_or(0, |claim| claim.generation))
+}
+
+/// True if a container of the service may be using the files of a source.
+#[must_use]
+pub fn has_container(source: &Source) -> bool {
+    source.task.as_deref().is_some_and(|task: &Task| task.node.is_some() && task.node == source.node)
 }
 
 /// Returns the services with a backup to decide about. Those that have waited longest come first.
@@ -188,7 +154,8 @@ pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
         let waiting = state.items.values().filter(|item| waits(item, now)).filter_map(|item| item.due);
         let becomes_overdue = |item: &&BackupItem| !item.is_overdue && item.overdue_at.is_some_and(|at| at <= now);
         let overdue = state.items.values().filter(becomes_overdue).filter_map(|item| item.overdue_at);
-        waiting.chain(next).chain(overdue).min().map(|since| (since, service.id))
+        let has_woken = !is_stopped(service) && state.items.values().any(|item| item.unchanged.is_some());
+        waiting.chain(next).chain(overdue).chain(has_woken.then_some(now)).min().map(|since| (since, service.id))
     };
     let mut found: Vec<(Time, ServiceId)> = store.services().filter_map(of).collect();
     found.sort_unstable();
@@ -212,8 +179,12 @@ pub fn advance(store: &Store, service: &Service, now: Time, ids: &mut dyn FnMut(
     let settings = Settings::read(&service.spec).ok()??;
     let mut state = old.clone();
     let sources = sources(store, service, &settings);
+    for (name, item) in &mut state.items {
+        let idle = sources.get(name).and_then(|source| idle_generation(store, service, name, source));
+        item.unchanged = item.unchanged.filter(|generation| idle == Some(*generation));
+    }
     note_due(&mut state, &settings, &sources, now);
-    for item in state.items.values_mut().filter(|_| !is_stopped(service)) {
+    for item in state.items.values_mut().filter(|_| !rests(service)) {
         item.is_overdue |= item.overdue_at.is_some_and(|at| at <= now);
     }
     let (mut count, mut is_free) = (0, true);
@@ -222,16 +193,43 @@ pub fn advance(store: &Store, service: &Service, now: Time, ids: &mut dyn FnMut(
         is_free &= Settings::read(&other.spec).ok().flatten().is_none_or(|other| other.to != settings.to);
     }
     if is_free && count < MAX_ATTEMPTS_AT_ONCE {
-        let can_begin = |name: &String, item: &BackupItem| {
-            let node = sources.get(name).and_then(|source| source.node).filter(|_| waits(item, now))?;
-            store.node(node).filter(|node| node.state == NodeState::Ready).map(|node| node.id)
-        };
-        let ready = state.items.iter_mut().filter_map(|(name, item)| Some((can_begin(name, item)?, item)));
-        if let Some((node, item)) = ready.min_by_key(|(_, item)| (item.failures, item.due)) {
-            item.attempt = Some(BackupAttempt { id: MoveId(ids()), node, since: now });
-        }
+        begin(store, service, &mut state, &sources, now, ids);
     }
     (state != *old).then(|| Service { backup: Some(Box::new(state)), ..service.clone() })
+}
+
+/// Begins the attempt that has waited longest, if its node can make it.
+fn begin(
+    store: &Store,
+    service: &Service,
+    state: &mut BackupSchedule,
+    sources: &BTreeMap<String, Source>,
+    now: Time,
+    ids: &mut dyn FnMut() -> u128,
+) {
+    let can_begin = |(name, item): (&String, &BackupItem)| {
+        let (name, source) = sources.get_key_value(name).filter(|_| waits(item, now))?;
+        let node = store.node(source.node?).filter(|node| node.state == NodeState::Ready)?;
+        // Retention could delete the backup that is being restored.
+        let is_free = !source.group.iter().any(|name| is_being_replaced(store, name));
+        is_free.then_some(((item.failures, item.due), name, source, node))
+    };
+    let Some((_, name, source, node)) = state.items.iter().filter_map(can_begin).min_by_key(|ready| ready.0) else { return };
+    let knows_groups = node.description.form >= stored_backup::FORMAT;
+    let together: Vec<String> = source.group.iter().filter(|other| knows_groups && *other != name).cloned().collect();
+    for (name, source) in together.iter().chain([name]).filter_map(|name| sources.get_key_value(name)) {
+        state.items.entry(name.clone()).or_default().unchanged = idle_generation(store, service, name, source);
+    }
+    let attempt = BackupAttempt { id: MoveId(ids()), node: node.id, since: now, is_unlocked: !has_container(source) };
+    state.items.entry(name.clone()).and_modify(|item| (item.attempt, item.together) = (Some(attempt), together));
+}
+
+/// True while a restore, or the end of a move, can replace the files of a volume.
+#[must_use]
+pub fn is_being_replaced(store: &Store, volume: &str) -> bool {
+    let mut states = store.moving().filter_map(|service| service.volume_move.as_deref());
+    moving::in_progress(store, volume).is_some_and(|(_, state)| state.restore.is_some() || state.step.holds_task())
+        || states.any(|state| moving::restore::is_rolling_back(store, state) && state.volumes.iter().any(|name| name == volume))
 }
 
 /// If a due time has come, all backups of the service are due. After an outage, one backup replaces all that were missed.
@@ -245,9 +243,16 @@ fn note_due(state: &mut BackupSchedule, settings: &Settings, sources: &BTreeMap<
         // Volumes that the service no longer uses.
         state.items.retain(|name, item| sources.contains_key(name) || item.attempt.is_some());
     }
-    for name in sources.keys() {
+    for (name, source) in sources {
+        let is_current = |name: &String| {
+            let item = state.items.get(name).filter(|item| item.unchanged.is_some() && item.due.is_none());
+            item.and_then(|item| item.last).is_some_and(|last| Some(last.node) == source.node)
+        };
+        let is_current = source.group.iter().all(is_current);
         let item = state.items.entry(name.clone()).or_default();
-        if item.due.is_none() {
+        if is_current {
+            (item.overdue_at, item.is_overdue) = (settings.overdue(&state.zone, due), false);
+        } else if item.due.is_none() {
             (item.due, item.failures, item.retry_at) = (Some(due), 0, None);
         }
         if item.last.is_none() && item.overdue_at.is_none() {
@@ -259,35 +264,54 @@ fn note_due(state: &mut BackupSchedule, settings: &Settings, sources: &BTreeMap<
 
 /// Records the result of an attempt. Returns `None` if the attempt is no longer of interest.
 #[must_use]
-pub fn finish(service: &Service, id: MoveId, result: BackupResult, now: Time) -> Option<Service> {
+pub fn finish(service: &Service, id: MoveId, result: &BackupResult, now: Time) -> Option<Service> {
     let mut state = service.backup.clone()?;
     let settings = Settings::read(&service.spec).ok()??;
-    let zone = std::mem::take(&mut state.zone);
-    let item = state.items.values_mut().find(|item| item.attempt.is_some_and(|attempt| attempt.id == id))?;
+    let (name, item) = state.items.iter_mut().find(|(_, item)| item.attempt.is_some_and(|attempt| attempt.id == id))?;
     let attempt = item.attempt.take()?;
-    let (text, is_final) = match result {
-        BackupResult::Complete { size, sent } => {
-            let last = Some(LastBackup { at: attempt.since, node: attempt.node, size, sent });
-            *item = BackupItem { last, overdue_at: settings.overdue(&zone, attempt.since), ..BackupItem::default() };
-            state.zone = zone;
-            return Some(Service { backup: Some(state), ..service.clone() });
+    let (failures, mut names) = (item.failures + 1, std::mem::take(&mut item.together));
+    names.push(name.clone());
+    let overdue_at = settings.overdue(&state.zone, attempt.since);
+    for (name, item) in state.items.iter_mut().filter(|(name, _)| names.contains(name)) {
+        let (text, is_final) = match result {
+            BackupResult::Complete(backups) => match backups.iter().find(|backup| backup.volume == *name) {
+                Some(backup) => {
+                    let last = Some(LastBackup { at: attempt.since, node: attempt.node, size: backup.size, sent: backup.sent });
+                    let (unchanged, warning) = (item.unchanged, warning(backup));
+                    *item = BackupItem { last, overdue_at, unchanged, warning, ..BackupItem::default() };
+                    continue;
+                }
+                None => ("its node has not reported it", false),
+            },
+            BackupResult::Failed(text) => (text.as_str(), false),
+            BackupResult::Impossible(text) => (text.as_str(), true),
+        };
+        (item.failures, item.unchanged) = (failures, None);
+        item.failure = Some(BackupFailure { at: now, text: text.chars().take(MAX_ERROR).collect() });
+        item.retry_at = RETRY.get(failures as usize - 1).map(|delay| now.after(*delay));
+        if is_final || failures >= MAX_ATTEMPTS {
+            (item.due, item.retry_at) = (None, None);
         }
-        BackupResult::Failed(text) => (text, false),
-        BackupResult::Impossible(text) => (text, true),
-    };
-    item.failures += 1;
-    item.failure = Some(BackupFailure { at: now, text: text.chars().take(MAX_ERROR).collect() });
-    item.retry_at = RETRY.get(item.failures as usize - 1).map(|delay| now.after(*delay));
-    if is_final || item.failures >= MAX_ATTEMPTS {
-        (item.due, item.retry_at) = (None, None);
     }
-    state.zone = zone;
     Some(Service { backup: Some(state), ..service.clone() })
+}
+
+/// Returns what a user should know about a complete backup.
+fn warning(backup: &StoredBackup) -> Option<String> {
+    let text = match (backup.damaged_packs, backup.errors.as_str()) {
+        (0, "") => return None,
+        (0, errors) => format!("its command has printed: {errors}"),
+        (packs, _) => format!(
+            "the target has lost or changed {packs} of the packs of earlier backups: skep volume backups --check {}",
+            backup.volume
+        ),
+    };
+    Some(text.chars().take(2 * MAX_ERROR).collect())
 }
 
 /// Returns what is wrong with the backups of a service, and since when.
 pub(crate) fn problem(service: &Service) -> Option<(Option<Time>, String)> {
-    let items = || service.backup.iter().filter(|_| !is_stopped(service)).flat_map(|state| &state.items);
+    let items = || service.backup.iter().filter(|_| !rests(service)).flat_map(|state| &state.items);
     let failed = items().find_map(|(name, item)| {
         let failure = item.failure.as_ref()?;
         Some((Some(failure.at), format!("the backup of {name} failed: {}", failure.text)))

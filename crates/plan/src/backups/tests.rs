@@ -1,11 +1,11 @@
 //! Tests of scheduled backups, with tables of three nodes.
 
-use skep_state::{Op, Transaction};
-use skep_types::TaskId;
+use skep_state::{Op, Transaction, VolumeChanges};
 use skep_types::backup::{DUMP, KEEP, SECRET, TO, ZONE};
-use skep_types::object::{Node, VolumeHome};
+use skep_types::object::{Node, TaskState, VolumeHome};
 use skep_types::options::SCALE_MAX;
 use skep_types::spec::{Availability, Mount, MountKind, Role, ServiceSpec};
+use skep_types::{NodeId, TaskId};
 
 use super::*;
 
@@ -38,6 +38,7 @@ impl Tables {
         for id in 1..=3 {
             let mut node = Node::new(NodeId(id), Role::Worker, Availability::Active);
             (node.state, node.description.hostname) = (NodeState::Ready, format!("node{id}"));
+            node.description.form = stored_backup::FORMAT;
             tables.write(vec![Op::PutNode(Box::new(node))]);
         }
         tables
@@ -85,9 +86,38 @@ impl Tables {
         let all: Vec<(Arc<Service>, MoveId)> =
             attempts(&self.store).map(|(service, _, attempt)| (Arc::clone(service), attempt.id)).collect();
         for (service, id) in all {
-            let new = finish(&service, id, result.clone(), at(now)).expect("an attempt");
+            let new = finish(&service, id, result, at(now)).expect("an attempt");
             self.write(vec![Op::PutService(Box::new(new))]);
         }
+    }
+
+    /// Ends all attempts with success.
+    fn complete(&mut self, now: i64) {
+        let stored = |volume: String| StoredBackup { volume, size: 10, sent: 1, ..StoredBackup::default() };
+        self.end(now, &BackupResult::Complete(self.names().into_iter().map(stored).collect()));
+    }
+
+    /// Returns the backups that are being made.
+    fn names(&self) -> Vec<String> {
+        let of = |(service, name, _): (&Arc<Service>, &String, _)| {
+            [vec![name.clone()], service.backup.as_ref().expect("backups").items[name].together.clone()].concat()
+        };
+        attempts(&self.store).flat_map(of).collect()
+    }
+
+    fn record(&mut self, name: &str, node: u128) {
+        let mut changes = VolumeChanges::new(&self.store);
+        assert!(changes.put(volume::record_at(&self.store, name, NodeId(node), at(0))));
+        let ops = changes.into_writes().into_iter().map(|(_, _, op)| op).collect();
+        self.write(ops);
+    }
+
+    /// Changes the number of tasks as autoscaling does, without a new spec from a user. Only 0 removes the task.
+    fn scale(&mut self, id: u128, replicas: u64) {
+        let mut service = Service::clone(self.store.service(ServiceId(id)).expect("exists"));
+        service.spec.mode = ServiceMode::Replicated { replicas };
+        let task = self.store.task(TaskId(id)).map(|task| Op::DeleteTask(task.id));
+        self.write(task.into_iter().chain([Op::PutService(Box::new(service))]).collect());
     }
 
     fn item(&self, id: u128) -> BackupItem {
@@ -100,7 +130,90 @@ impl Tables {
     }
 }
 
-const COMPLETE: BackupResult = BackupResult::Complete { size: 10, sent: 1 };
+fn with_volumes(mut spec: ServiceSpec, names: &[&str]) -> ServiceSpec {
+    let mount = |name: &&str| Mount { source: (*name).into(), target: format!("/{name}"), ..Mount::default() };
+    spec.task.container.mounts = names.iter().map(mount).collect();
+    spec
+}
+
+#[test]
+fn volumes_of_a_task_and_of_its_companions_are_backed_up_at_one_moment() {
+    let mut tables = Tables::new();
+    tables.service(1, with_volumes(spec("db", &[]), &["data", "wal"]), 0);
+    tables.service(2, with_volumes(ServiceSpec { labels: Labels::new(), ..spec("archiver", &[]) }, &["wal", "old"]), 0);
+    ["data", "wal", "old"].into_iter().for_each(|name| tables.record(name, 1));
+    tables.decide(3 * HOUR);
+    assert_eq!((tables.nodes(), tables.names()), (vec![1], ["data", "old", "wal"].map(String::from).into()));
+    tables.end(3 * HOUR, &BackupResult::Failed("full".into()));
+    tables.decide(3 * HOUR + 59);
+    assert_eq!(tables.nodes(), [], "no volume is tried on its own");
+    tables.decide(3 * HOUR + 60);
+    tables.complete(3 * HOUR + 61);
+    assert!(pending(&tables.store, at(4 * HOUR)).is_empty() && tables.problem(1).is_none());
+
+    // The previous release accepts one volume in an order.
+    let mut node = Node::clone(tables.store.node(NodeId(1)).expect("exists"));
+    node.description.form = stored_backup::FORMAT - 1;
+    tables.write(vec![Op::PutNode(Box::new(node))]);
+    for name in ["data", "old", "wal"] {
+        tables.decide(DAY + 3 * HOUR);
+        assert_eq!(tables.names(), [name]);
+        tables.complete(DAY + 3 * HOUR);
+    }
+}
+
+#[test]
+fn backup_reads_the_recorded_files_and_not_those_of_a_task() {
+    let mut tables = Tables::new();
+    tables.service(1, spec("db", &[]), 0);
+    tables.record("db-data", 2);
+    tables.decide(3 * HOUR);
+    assert_eq!(tables.nodes(), [2]);
+    let service = tables.store.service(ServiceId(1)).expect("exists");
+    let found = sources(&tables.store, service, &Settings::read(&service.spec).expect("valid").expect("backups"));
+    assert_eq!(found["db-data"].claim.as_ref(), tables.store.volume("db-data").map(|record| &record.claim));
+}
+
+#[test]
+fn sleeping_service_is_backed_up_if_it_has_run_since_the_last_backup() {
+    let mut tables = Tables::new();
+    tables.service(1, spec("wiki", &[]), 0);
+    tables.record("wiki-data", 1);
+    tables.scale(1, 0);
+    let is_backed_up = |tables: &mut Tables, day: i64| {
+        tables.decide(day * DAY + 3 * HOUR);
+        let has_begun = tables.nodes() == [1];
+        tables.complete(day * DAY + 3 * HOUR + 1);
+        has_begun
+    };
+    assert_eq!([0, 1, 2, 3].map(|day| is_backed_up(&mut tables, day)), [true, false, false, false]);
+    assert_eq!(tables.problem(1), None);
+    // It wakes by day, and sleeps again at night.
+    tables.scale(1, 1);
+    tables.decide(3 * DAY + 12 * HOUR);
+    tables.scale(1, 0);
+    assert_eq!([4, 5].map(|day| is_backed_up(&mut tables, day)), [true, false]);
+    // A restore gives it other files.
+    tables.record("wiki-data", 1);
+    assert!(is_backed_up(&mut tables, 6));
+
+    tables.record("wiki-data", 1);
+    let mut node = Node::clone(tables.store.node(NodeId(1)).expect("exists"));
+    node.state = NodeState::Down;
+    tables.write(vec![Op::PutNode(Box::new(node))]);
+    assert_eq!([7, 8].map(|day| is_backed_up(&mut tables, day)), [false, false]);
+    assert_eq!(tables.problem(1).as_deref(), Some("the last backup of wiki-data is from 1970-01-07 03:00:00 UTC"));
+}
+
+#[test]
+fn error_output_of_a_dump_is_kept() {
+    let mut tables = Tables::new();
+    tables.service(1, spec("db", &[(DUMP, "pg_dump")]), 0);
+    tables.decide(3 * HOUR);
+    let stored = StoredBackup { volume: "db.dump".into(), errors: "skipped a table".into(), ..StoredBackup::default() };
+    tables.end(3 * HOUR, &BackupResult::Complete(vec![stored]));
+    assert_eq!(tables.item(1).warning.as_deref(), Some("its command has printed: skipped a table"));
+}
 
 #[test]
 fn each_due_time_gives_one_backup_whoever_leads() {
@@ -113,7 +226,7 @@ fn each_due_time_gives_one_backup_whoever_leads() {
         tables.decide(3 * HOUR + delay);
         assert_eq!((tables.nodes(), tables.next), (vec![1], 101));
     }
-    tables.end(4 * HOUR, &COMPLETE);
+    tables.complete(4 * HOUR);
     let last = tables.item(1).last.expect("a backup");
     assert_eq!((last.at, last.node, last.size, last.sent), (at(3 * HOUR), NodeId(1), 10, 1));
     tables.decide(5 * HOUR);
@@ -121,7 +234,7 @@ fn each_due_time_gives_one_backup_whoever_leads() {
     // After an outage of three days, there is one backup.
     tables.decide(4 * DAY);
     assert_eq!(tables.nodes(), [1]);
-    tables.end(4 * DAY + 1, &COMPLETE);
+    tables.complete(4 * DAY + 1);
     tables.decide(4 * DAY + 2);
     assert_eq!(tables.nodes(), []);
     assert!(pending(&tables.store, at(4 * DAY + 3)).is_empty());
@@ -136,7 +249,7 @@ fn a_target_has_one_writer() {
     tables.decide(3 * HOUR);
     tables.decide(3 * HOUR + 1);
     assert_eq!(tables.nodes(), [1, 3]);
-    tables.end(3 * HOUR + 2, &COMPLETE);
+    tables.complete(3 * HOUR + 2);
     tables.decide(3 * HOUR + 3);
     assert_eq!(tables.nodes(), [2]);
 }
@@ -164,7 +277,7 @@ fn failed_backup_is_repeated_and_reported() {
     tables.decide(DAY + 4 * HOUR);
     assert_eq!(tables.nodes(), []);
     tables.decide(2 * DAY + 3 * HOUR);
-    tables.end(2 * DAY + 3 * HOUR, &COMPLETE);
+    tables.complete(2 * DAY + 3 * HOUR);
     assert_eq!((tables.problem(1), tables.item(1).failures), (None, 0));
 }
 
@@ -173,7 +286,7 @@ fn backup_older_than_two_periods_is_a_problem() {
     let mut tables = Tables::new();
     tables.service(1, spec("db", &[]), 0);
     tables.decide(3 * HOUR);
-    tables.end(3 * HOUR, &COMPLETE);
+    tables.complete(3 * HOUR);
     let mut node = (**tables.store.node(NodeId(1)).expect("exists")).clone();
     node.state = NodeState::Down;
     tables.write(vec![Op::PutNode(Box::new(node.clone()))]);
@@ -191,7 +304,7 @@ fn backup_older_than_two_periods_is_a_problem() {
     tables.write(vec![Op::PutTask(Box::new(task))]);
     tables.decide(2 * DAY + 4 * HOUR);
     assert_eq!(tables.nodes(), [1]);
-    tables.end(2 * DAY + 5 * HOUR, &COMPLETE);
+    tables.complete(2 * DAY + 5 * HOUR);
     assert_eq!(tables.problem(1), None);
 }
 

@@ -23,6 +23,7 @@ mod placement;
 mod random;
 mod rebalance;
 mod records;
+mod restore;
 mod runs;
 mod services;
 mod standby;

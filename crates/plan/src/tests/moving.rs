@@ -52,6 +52,7 @@ impl Moving {
             is_confirmed: false,
             repin: false,
             is_automatic: false,
+            restore: None,
         };
         let service = Service { volume_move: Some(Box::new(state)), ..(**w.store.service(S).unwrap()).clone() };
         w.write(vec![Op::PutService(Box::new(service))]);

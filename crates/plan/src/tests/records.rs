@@ -138,6 +138,7 @@ impl Swarm {
             is_confirmed: false,
             repin: false,
             is_automatic: false,
+            restore: None,
         };
         let service = Service { volume_move: Some(Box::new(state)), ..(**self.0.store.service(S).unwrap()).clone() };
         self.0.write(vec![Op::PutService(Box::new(service))]);

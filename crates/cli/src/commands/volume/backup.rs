@@ -1,5 +1,6 @@
-//! `volume backup`, `volume backups` and `volume restore`.
+//! `volume backup` and `volume backups`, and the options that name a target.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 
 use serde_json::Value;
@@ -7,21 +8,31 @@ use skep_json::json;
 use skep_units::key_file::{KeyFile, former_file_key};
 
 use super::place::{Place, Swarm, hostname};
+use super::swarm::text;
 use crate::app::{App, Failure};
-use crate::client::escape;
+use crate::client::{ClientError, escape};
 use crate::grammar::Matches;
 use crate::output::human::{cause, size};
 use crate::output::list::{Column, List};
-use crate::output::time::{Moment, parse_local, rfc3339_seconds};
+use crate::output::time::{parse_local, rfc3339_seconds};
 use crate::output::warn;
 use crate::progress::show::Screen;
 
 /// Max size of a key file in bytes. A token of AWS has a few thousand characters.
 const MAX_KEY: u64 = 64 << 10;
-const COLUMNS: &[Column] =
-    &[("Volume", "VOLUME"), ("Time", "TIME"), ("Host", "HOST"), ("Files", "FILES"), ("Size", "SIZE"), ("Sent", "SENT")];
+const COLUMNS: &[Column] = &[
+    ("Volume", "VOLUME"),
+    ("Time", "TIME"),
+    ("Host", "HOST"),
+    ("Files", "FILES"),
+    ("Size", "SIZE"),
+    ("Sent", "SENT"),
+    ("Origin", "ORIGIN"),
+    ("Damage", "DAMAGE"),
+];
 const TABLE: &str = "{{.Volume}}\t{{.Time}}\t{{.Host}}\t{{.Files}}\t{{.Size}}\t{{.Sent}}";
-const SECOND: Moment = 1_000_000_000;
+/// Max lost files that are named for a damaged backup.
+const MAX_NAMED: usize = 10;
 
 /// Returns the value of an environment variable, or an empty text. The first one that is set counts.
 fn variable(names: &[&str]) -> String {
@@ -29,7 +40,7 @@ fn variable(names: &[&str]) -> String {
 }
 
 /// Makes a path absolute, because the daemon has another directory.
-fn absolute(path: &str) -> Result<String, Failure> {
+pub(super) fn absolute(path: &str) -> Result<String, Failure> {
     let path = std::path::absolute(path).map_err(|e| Failure::new(format!("{path}: {}", cause(&e))))?;
     Ok(path.display().to_string())
 }
@@ -93,7 +104,7 @@ fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
 }
 
 /// Shows the progress of a request. Returns its last numbers.
-async fn follow(place: &Place, path: &str, body: &Value, what: &str) -> Result<(i64, i64), Failure> {
+pub(super) async fn follow(place: &Place, path: &str, body: &Value, what: &str) -> Result<(i64, i64), Failure> {
     let mut lines = place.client.start(path, body).await.map_err(|e| place.failure(e))?;
     let mut screen = Screen::new(false);
     while let Some(line) = lines.json().await? {
@@ -131,53 +142,105 @@ pub(super) async fn back_up(app: &App, matches: &Matches) -> Result<u8, Failure>
     Ok(0)
 }
 
+/// Builds the part of the request body that describes the target to read. It is empty for scheduled backups.
+pub(super) fn source(matches: &Matches) -> Result<Value, Failure> {
+    if ["from", "key", "endpoint"].iter().any(|flag| matches.given(flag)) { target(matches, "from") } else { Ok(json!({})) }
+}
+
+/// Lets the managers order a node to work on the backups of a volume.
+pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: &Value) -> Result<Value, Failure> {
+    let path = format!("/skep/v1/swarm-backups/{}/{work}", escape(volume));
+    app.unversioned().call("POST", &path, Some(body)).await.map_err(|e| match e {
+        ClientError::Refused { status: 404, message } if message == "page not found" => {
+            Failure::new("this manager runs a release of Skep that needs --from and --key: add them, or update it")
+        }
+        other => other.into(),
+    })
+}
+
+/// Returns the backups that the options select.
+async fn backups(app: &App, matches: &Matches) -> Result<Value, Failure> {
+    let (volume, is_check, mut body) = (matches.arg(0), matches.on("check"), source(matches)?);
+    if volume.is_empty() && !matches.given("from") {
+        return Err(Failure::new("name a volume with scheduled backups, or a target: for example --from /mnt/nas/backups"));
+    }
+    let swarm = Swarm::of(app).await?;
+    if !matches.given("from") {
+        swarm.require_manager()?;
+        body["Node"] = matches.text_or_empty("node").into();
+        let mut answer = through_managers(app, volume, if is_check { "check" } else { "list" }, &body).await?;
+        if let Some(omitted) = answer["Omitted"].as_u64().filter(|omitted| *omitted > 0) {
+            warn(&format!("{omitted} older backups are not shown. --from and --key list all of them."));
+        }
+        return Ok(answer["Backups"].take());
+    }
+    body["Volume"] = volume.into();
+    let path = if is_check { "/skep/v1/backups/check" } else { "/skep/v1/backups" };
+    let place = swarm.chosen(matches).await?.unwrap_or_else(|| Place::here(app));
+    let found = place.client.call("POST", path, Some(&body)).await;
+    // `volume backup` has written to the directory of the node with the volume.
+    if matches!(found, Err(ClientError::Refused { status: 404, .. }))
+        && !matches.given("node")
+        && !volume.is_empty()
+        && let Ok(holder @ Place { node: Some(_), .. }) = swarm.locate(matches, volume).await
+    {
+        return holder.client.call("POST", path, Some(&body)).await.map_err(|e| holder.failure(e));
+    }
+    found.map_err(|e| place.failure(e))
+}
+
 pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let mut body = target(matches, "from")?;
-    body["Volume"] = matches.arg(0).into();
-    let found = app.unversioned().call("POST", "/skep/v1/backups", Some(&body)).await?;
-    let rows = found.as_array().into_iter().flatten().map(row).collect();
-    List { table: TABLE, quiet: "{{.Time}}", columns: COLUMNS, rows }
+    let found = backups(app, matches).await?;
+    let found = found.as_array().ok_or_else(|| Failure::new("the daemon has not sent a list of backups"))?;
+    List { table: &table(found), quiet: "{{.Time}}", columns: COLUMNS, rows: found.iter().map(row).collect() }
         .show(app.format(matches.text("format"), "", false), false)?;
+    if !matches.on("check") {
+        return Ok(0);
+    }
+    Failure::all(found.iter().filter_map(damage).collect())?;
+    warn(&format!("No damage in {} backups.", found.len()));
     Ok(0)
 }
 
+/// Returns the default table. It has the columns for origins and damage only if they tell backups apart.
+fn table(backups: &[Value]) -> String {
+    let readable = backups.iter().filter(|backup| backup["Damaged"] != true);
+    let origins: BTreeSet<(&str, &str)> = readable.map(|backup| (text(&backup["Volume"]), text(&backup["Origin"]))).collect();
+    let volumes: BTreeSet<&str> = origins.iter().map(|(volume, _)| *volume).collect();
+    let origin = if origins.len() > volumes.len() { "\t{{.Origin}}" } else { "" };
+    let damage = if backups.iter().any(|backup| damage(backup).is_some()) { "\t{{.Damage}}" } else { "" };
+    format!("{TABLE}{origin}{damage}")
+}
+
+/// Describes the damage of a backup.
+fn damage(backup: &Value) -> Option<Failure> {
+    let damage = Some(text(&backup["Damage"])).filter(|damage| !damage.is_empty())?;
+    let lost = backup["LostFiles"].as_array().into_iter().flatten().take(MAX_NAMED);
+    let lost: String = lost.flat_map(|path| ["\n  ", text(path)]).collect();
+    Some(Failure::new(format!(
+        "the backup of {} of {}: {damage}{lost}",
+        text(&backup["Volume"]),
+        local_time(text(&backup["Time"]))
+    )))
+}
+
+pub(super) fn local_time(time: &str) -> String {
+    parse_local(time).map_or_else(|| time.to_owned(), rfc3339_seconds)
+}
+
 fn row(backup: &Value) -> Value {
-    let time = backup["Time"].as_str().unwrap_or_default();
-    let time = parse_local(time).map_or_else(|| time.to_owned(), rfc3339_seconds);
+    let (time, damage) = (local_time(text(&backup["Time"])), text(&backup["Damage"]));
     if backup["Damaged"] == true {
-        return json!({"Volume": backup["Volume"], "Time": time, "Host": "-", "Files": "-", "Size": "damaged", "Sent": "-"});
+        return json!({
+            "Volume": backup["Volume"], "Time": time, "Host": "-", "Files": "-", "Size": "damaged", "Sent": "-", "Origin": "-",
+            "Damage": damage,
+        });
     }
     let bytes = |key: &str| size(backup[key].as_i64().unwrap_or(0));
     json!({
         "Volume": backup["Volume"], "Host": backup["Host"], "Files": backup["Files"].to_string(), "Size": bytes("Size"),
-        "Time": time, "Sent": bytes("Sent"),
+        "Time": time, "Sent": bytes("Sent"), "Origin": text(&backup["Origin"]), "Damage": damage,
     })
-}
-
-/// Reads the value of `--at` in seconds since 1970. A date without a time stands for the end of the day.
-fn until(text: &str) -> Result<Moment, Failure> {
-    let at = parse_local(text).ok_or_else(|| Failure::invalid_flag("at", text, "use a time such as 2026-12-19T03:00:00"))?;
-    Ok(at / SECOND + if text.contains([':', 'T']) { 0 } else { 86_399 })
-}
-
-pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let (volume, to) = (matches.arg(0), matches.text("to").unwrap_or_default());
-    if volume.is_empty() && to.is_empty() {
-        return Err(Failure::new("name a volume, or a directory with --to"));
-    }
-    let mut body = target(matches, "from")?;
-    body["Volume"] = volume.into();
-    if !to.is_empty() {
-        body["Directory"] = absolute(to)?.into();
-    }
-    if let Some(at) = matches.text("at") {
-        body["Until"] = i64::try_from(until(at)?).unwrap_or(0).max(0).into();
-    }
-    let what = if to.is_empty() { volume } else { to };
-    let (_, all) = follow(&Place::here(app), "/skep/v1/backups/restore", &body, &format!("Restoring {what}")).await?;
-    let kept = if to.is_empty() { " Replaced files are kept for a day." } else { "" };
-    crate::output::print(&format!("{what} is restored: {}.{kept}\n", size(all)))?;
-    Ok(0)
 }
 
 #[cfg(test)]
@@ -206,10 +269,11 @@ mod tests {
     }
 
     #[test]
-    fn date_stands_for_the_end_of_the_day() {
-        let day = |text: &str| until(text).unwrap();
-        assert_eq!(day("2026-12-19") - day("2026-12-19T00:00:00"), 86_399);
-        assert!(until("yesterday").is_err());
+    fn origins_and_damage_get_a_column_when_they_matter() {
+        let of = |volume: &str, origin: &str, damage: &str| json!({"Volume": volume, "Origin": origin, "Damage": damage});
+        assert_eq!(table(&[of("a", "1", ""), of("a", "1", ""), of("b", "2", "")]), TABLE);
+        assert!(table(&[of("a", "1", ""), of("a", "2", "")]).ends_with("{{.Sent}}\t{{.Origin}}"));
+        assert!(table(&[of("a", "1", "a pack is missing")]).ends_with("{{.Sent}}\t{{.Damage}}"));
     }
 
     #[test]

@@ -76,6 +76,23 @@ impl<'a> Swarm<'a> {
         self.info["Swarm"]["ControlAvailable"] == true
     }
 
+    pub(super) fn is_worker(&self) -> bool {
+        !self.is_manager() && !self.node_id().is_empty()
+    }
+
+    /// Fails unless the daemon can use the target and the secret of scheduled backups.
+    pub(super) fn require_manager(&self) -> Result<(), Failure> {
+        let advice = if self.is_worker() { ". For scheduled backups, run the command on a manager" } else { "" };
+        match self.is_manager() {
+            true => Ok(()),
+            false => Err(Failure::new(format!("--from is missing: for example --from /mnt/nas/backups{advice}"))),
+        }
+    }
+
+    pub(super) fn node_id(&self) -> &str {
+        text(&self.info["Swarm"]["NodeID"])
+    }
+
     pub(super) fn hostname(&self) -> &str {
         text(&self.info["Name"])
     }
@@ -118,11 +135,11 @@ impl<'a> Swarm<'a> {
     /// Returns the daemon with the files of a record.
     pub(super) async fn holder(&self, record: &Value) -> Result<Place, Failure> {
         let volume = text(&record["Name"]);
-        let node = match self.app.client().await?.call("GET", &format!("/nodes/{}", escape(text(&record["Node"]))), None).await
-        {
-            Err(ClientError::Refused { status: 404, .. }) => Err(Failure::new("its node was removed")),
-            found => self.place(found?),
-        };
+        let node =
+            match self.app.client().await?.call("GET", &format!("/nodes/{}", escape(text(&record["NodeID"]))), None).await {
+                Err(ClientError::Refused { status: 404, .. }) => Err(Failure::new("its node was removed")),
+                found => self.place(found?),
+            };
         node.map_err(|e| {
             Failure::new(format!("the files of {volume} cannot be reached: {}. --node chooses another node", e.message))
         })
@@ -166,6 +183,14 @@ impl<'a> Swarm<'a> {
             return Ok(Some(here));
         }
         self.only(&format!("volume {volume}"), async |place| place.has(volume).await).await
+    }
+
+    /// Like [`search`](Self::search), but this host has no priority over other nodes with the volume.
+    pub(super) async fn anywhere(&self, volume: &str) -> Result<Option<Place>, Failure> {
+        match self.is_manager() {
+            true => self.only(&format!("volume {volume}"), async |place| place.has(volume).await).await,
+            false => self.search(volume).await,
+        }
     }
 
     /// Returns the daemon with the files that count: the chosen one, the holder, or any with the volume. If there is none, it is this host,

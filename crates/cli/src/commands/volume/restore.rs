@@ -1,0 +1,316 @@
+//! `volume restore`. The managers restore a volume that services use: they stop the services, and start them again. Other volumes and
+//! directories are restored by one daemon.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::backup::{absolute, follow, local_time, source, through_managers};
+use super::place::{Place, Swarm};
+use super::swarm::text;
+use crate::app::{App, Failure};
+use crate::client::{ClientError, escape};
+use crate::grammar::Matches;
+use crate::output::human::{ago_text, size};
+use crate::output::time::{Moment, parse_local};
+use crate::output::{print, warn};
+use crate::progress::show::Screen;
+use crate::terminal::confirm;
+
+const SECOND: Moment = 1_000_000_000;
+/// Interval between two queries.
+const POLL: Duration = Duration::from_millis(200);
+/// Time for which the managers may be unable to answer, for example during an election.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Reads the value of `--at` in seconds since 1970. A date without a time stands for the end of the day.
+fn until(text: &str) -> Result<Moment, Failure> {
+    let at = parse_local(text).ok_or_else(|| Failure::invalid_flag("at", text, "use a time such as 2026-12-19T03:00:00"))?;
+    Ok(at / SECOND + if text.contains([':', 'T']) { 0 } else { 86_399 })
+}
+
+/// Builds the part of the request body that selects the files.
+fn selection(matches: &Matches) -> Result<Value, Failure> {
+    if let Some(id) = matches.text("kept") {
+        if let Some(flag) = ["from", "key", "endpoint", "at", "origin", "to"].iter().find(|flag| matches.given(flag)) {
+            return Err(Failure::new(format!("--{flag} is for backups, and --kept for replaced files: use one of them")));
+        }
+        if id.is_empty() {
+            return Err(Failure::invalid_flag("kept", id, "use an ID from skep volume ls --swarm"));
+        }
+        return Ok(json!({"Kept": id}));
+    }
+    let mut body = source(matches)?;
+    if let Some(at) = matches.text("at") {
+        body["Until"] = i64::try_from(until(at)?).unwrap_or(0).max(0).into();
+    }
+    if let Some(origin) = matches.text("origin") {
+        body["Origin"] = origin.into();
+    }
+    Ok(body)
+}
+
+pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let (volume, to) = (matches.arg(0), matches.text_or_empty("to"));
+    let is_scheduled = !matches.given("from") && !matches.given("kept");
+    if volume.is_empty() && (to.is_empty() || is_scheduled) {
+        return Err(Failure::new(if is_scheduled { "name a volume" } else { "name a volume, or a directory with --to" }));
+    }
+    let mut body = selection(matches)?;
+    let swarm = Swarm::of(app).await?;
+    if is_scheduled {
+        swarm.require_manager()?;
+    }
+    if !to.is_empty() {
+        if let Some(flag) = ["alone", "repin"].iter().find(|flag| matches.given(flag)) {
+            return Err(Failure::new(format!("--{flag} has no effect with --to")));
+        }
+        body["Directory"] = absolute(to)?.into();
+        let (place, bytes) = if is_scheduled {
+            body["Node"] = matches.text("node").unwrap_or("self").into();
+            let done = through_managers(app, volume, "to-directory", &body).await?;
+            (matches.text("node").map(|node| format!(" on {node}")).unwrap_or_default(), total(&done))
+        } else {
+            let place = swarm.chosen(matches).await?.unwrap_or_else(|| Place::here(app));
+            (place.on(), on_node(&place, volume, to, body).await?)
+        };
+        print(&format!("{to}{place} is restored: {}.\n", size(bytes)))?;
+        return Ok(0);
+    }
+    let record = match swarm.record(volume).await {
+        // Without a quorum, a user can still restore the files of this host.
+        Err(_) if !is_scheduled && matches.text("node") == Some("self") => None,
+        found => found?,
+    };
+    let has_users = record.as_ref().is_some_and(|record| list(&record["Services"]).next().is_some());
+    if !is_scheduled && !has_users {
+        return alone(app, matches, &swarm, record.as_ref(), body).await;
+    }
+    body["Node"] = match (matches.text("node"), matches.text("kept")) {
+        (Some(node), _) => node.into(),
+        (None, Some(id)) => swarm.locate_kept(matches, volume, id).await?.node.map_or("self".into(), |node| node["ID"].clone()),
+        (None, None) => "".into(),
+    };
+    (body["Alone"], body["Repin"]) = (matches.on("alone").into(), matches.on("repin").into());
+    with_services(app, matches, body, is_scheduled).await
+}
+
+/// Lets one daemon restore files. Returns their size.
+async fn on_node(place: &Place, volume: &str, what: &str, mut body: Value) -> Result<i64, Failure> {
+    body["Volume"] = volume.into();
+    Ok(follow(place, "/skep/v1/backups/restore", &body, &format!("Restoring {what}")).await?.1)
+}
+
+/// Restores a volume that no service uses, as far as this daemon knows.
+async fn alone(app: &App, matches: &Matches, swarm: &Swarm<'_>, record: Option<&Value>, body: Value) -> Result<u8, Failure> {
+    let volume = matches.arg(0);
+    let place = match (swarm.chosen(matches).await?, matches.text("kept"), record) {
+        (Some(place), _, _) => place,
+        (None, Some(id), _) => swarm.locate_kept(matches, volume, id).await?,
+        (None, None, Some(record)) => swarm.holder(record).await?,
+        (None, None, None) => match swarm.anywhere(volume).await? {
+            Some(place) => place,
+            None if swarm.is_worker() => {
+                return Err(Failure::new(format!(
+                    "{} has no volume {volume}, and only managers know which node does: run the command on a manager. To create the \
+                     volume here, add --node self",
+                    swarm.hostname()
+                )));
+            }
+            None => Place::here(app),
+        },
+    };
+    let bytes = on_node(&place, volume, volume, body).await?;
+    let node = place.node.as_ref().map_or(swarm.node_id(), |node| text(&node["ID"]));
+    if record.is_some_and(|record| record["NodeID"] != node) {
+        // Otherwise the next service with this volume would get the files of the previous holder.
+        let used = use_files(app, volume, node).await;
+        used.map_err(|e| Failure::new(format!("the files are restored{}, but the swarm does not use them: {e}", place.on())))?;
+    }
+    let on = if place.node.is_none() && !node.is_empty() { format!(" on {}", swarm.hostname()) } else { place.on() };
+    print(&format!("{volume} is restored{on}: {}. Replaced files are kept for a day.\n", size(bytes)))?;
+    Ok(0)
+}
+
+/// Lets the swarm use the files of a node. The managers refuse that until the node has reported its new volume.
+async fn use_files(app: &App, volume: &str, node: &str) -> Result<Value, ClientError> {
+    let (path, begun) = (format!("/skep/v1/volumes/{}/use", escape(volume)), Instant::now());
+    loop {
+        match app.unversioned().call("POST", &path, Some(&json!({"Node": node}))).await {
+            Err(ClientError::Refused { message, .. }) if message.contains("has no volume") && begun.elapsed() < PATIENCE => {
+                tokio::time::sleep(POLL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn total(answer: &Value) -> i64 {
+    list(&answer["Backups"]).filter_map(|backup| backup["Size"].as_i64()).sum()
+}
+
+/// Returns the services that a restore stops.
+fn stopped(chosen: &Value) -> Vec<&str> {
+    list(&chosen["Services"]).filter(|service| service["HasTask"] == true).map(|service| text(&service["Name"])).collect()
+}
+
+/// Describes what a restore would do.
+fn question(chosen: &Value) -> String {
+    let host = text(&chosen["Hostname"]);
+    let line = |backup: &Value| {
+        let (time, bytes) = (text(&backup["Time"]), size(backup["Size"].as_i64().unwrap_or(0)));
+        let age = ago_text(time).to_lowercase();
+        format!("{} on {host} gets the files of {} ({age}, {bytes}).\n", text(&backup["Volume"]), local_time(time))
+    };
+    let services = match stopped(chosen).join(", ") {
+        names if names.is_empty() => names,
+        names => format!("This restarts {names} on {host}. "),
+    };
+    list(&chosen["Backups"]).map(line).collect::<String>() + &services + "Replaced files are kept for a day."
+}
+
+/// Lets the managers choose the backups, asks the user, and follows the restore.
+async fn with_services(app: &App, matches: &Matches, mut body: Value, is_scheduled: bool) -> Result<u8, Failure> {
+    let volume = matches.arg(0);
+    let chosen = match through_managers(app, volume, "choose", &body).await {
+        // `volume backup` reads one volume. A script that has stopped the service restores such backups one after the other.
+        Err(apart) if !is_scheduled && apart.message.ends_with("add --alone") => {
+            body["Alone"] = true.into();
+            let chosen = through_managers(app, volume, "choose", &body).await?;
+            if !stopped(&chosen).is_empty() {
+                return Err(apart);
+            }
+            warn(&format!(
+                "The other volumes of its services have no files of the same moment there, so only {volume} is restored."
+            ));
+            chosen
+        }
+        chosen => chosen?,
+    };
+    let question = question(&chosen);
+    // A script that stops the service itself and names the backups has nothing left to confirm.
+    if matches.on("yes") || (!is_scheduled && stopped(&chosen).is_empty()) {
+        print(&format!("{question}\n"))?;
+    } else if !std::io::stdin().is_terminal() {
+        return Err(Failure::new(format!("{question}\nNothing was changed. To restore, add --yes")));
+    } else if !confirm(false, &question)? {
+        return Err(Failure::new("Nothing was changed"));
+    }
+    body["Node"] = chosen["NodeID"].clone();
+    let host = text(&chosen["Hostname"]);
+    if list(&chosen["Services"]).next().is_none() {
+        let first = &chosen["Backups"][0];
+        (body["Until"], body["Origin"]) = (json!(until(text(&first["Time"]))? as i64), first["Origin"].clone());
+        let done = through_managers(app, volume, "to-volume", &body).await?;
+        print(&format!("{volume} is restored on {host}: {}.\n", size(total(&done))))?;
+        return Ok(0);
+    }
+    body["Backups"] = chosen["Backups"].clone();
+    let begun = through_managers(app, volume, "restore", &body).await?;
+    let path = format!("/skep/v1/volumes/{}/move", escape(volume));
+    let mut screen = Screen::new(false);
+    tokio::select! {
+        ended = watch(app, &path, &begun["ID"], &chosen, &mut screen) => ended?,
+        _ = tokio::signal::ctrl_c() => {
+            screen.end()?;
+            match app.unversioned().call("DELETE", &path, None).await {
+                Ok(_) => warn(&format!("cancelled: {volume} keeps its files")),
+                Err(e) => warn(&Failure::from(e).message),
+            }
+            return Err(Failure::quiet(130));
+        }
+    }
+    let volumes: Vec<&str> = list(&chosen["Backups"]).map(|backup| text(&backup["Volume"])).collect();
+    let verb = if volumes.len() == 1 { "is" } else { "are" };
+    print(&format!("{} {verb} restored on {host}: {}.\n", volumes.join(", "), size(total(&chosen))))?;
+    report_services(app, &stopped(&chosen)).await
+}
+
+/// Shows the progress until the restore has ended.
+async fn watch(app: &App, path: &str, id: &Value, chosen: &Value, screen: &mut Screen) -> Result<(), Failure> {
+    let mut answered = Instant::now();
+    loop {
+        match app.unversioned().call("GET", path, None).await {
+            Ok(state) if state["ID"] != *id => return Err(Failure::new("another move or restore of the volume has begun")),
+            Ok(state) if state["Step"] == "done" => return screen.end(),
+            Ok(state) if state["Step"] == "cancelled" => {
+                screen.end()?;
+                return Err(Failure::new(format!("Nothing was restored: {}", text(&state["Error"]))));
+            }
+            Ok(state) => {
+                answered = Instant::now();
+                screen.rows(&[row(&state, chosen)])?;
+            }
+            Err(ClientError::Refused { status: 500 | 503, .. }) if answered.elapsed() < PATIENCE => {}
+            Err(e) => return Err(Failure::new(format!("{e}\nThe managers continue the restore: see skep why"))),
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Describes the current step.
+fn row(state: &Value, chosen: &Value) -> String {
+    let (host, services) = (text(&chosen["Hostname"]), stopped(chosen).join(", "));
+    let row = match text(&state["Step"]) {
+        "copying" => {
+            // Without a terminal, each change is a line.
+            let (sent, all) = (state["Sent"].as_i64().unwrap_or(0), total(chosen));
+            format!("Copying {} to {host} ({} %).", size(all), (sent.saturating_mul(20) / all.max(1)).min(20) * 5)
+        }
+        "stopping" if !services.is_empty() => format!("Stopping {services}."),
+        "switched" if !services.is_empty() => format!("Starting {services} on {host}."),
+        _ => "Replacing the files.".to_owned(),
+    };
+    match text(&state["Error"]) {
+        "" => row,
+        error => format!("{row} Trying again after an error: {error}"),
+    }
+}
+
+/// Fails unless the services that were stopped run again.
+async fn report_services(app: &App, names: &[&str]) -> Result<u8, Failure> {
+    let all = app.client().await?.call("GET", "/services?status=true", None).await?;
+    let is_waiting = |service: &&Value| {
+        let (status, mode) = (&service["ServiceStatus"], &service["Spec"]["Mode"]);
+        mode["Replicated"].is_object() && status["RunningTasks"].as_u64() < status["DesiredTasks"].as_u64()
+    };
+    let waiting =
+        list(&all).filter(is_waiting).map(|service| text(&service["Spec"]["Name"])).filter(|name| names.contains(name));
+    Failure::all(waiting.map(|name| Failure::new(format!("{name} does not run yet: see skep why {name}"))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::tests::read;
+
+    #[test]
+    fn date_stands_for_the_end_of_the_day() {
+        let day = |text: &str| until(text).unwrap();
+        assert_eq!(day("2026-12-19") - day("2026-12-19T00:00:00"), 86_399);
+        assert!(until("yesterday").is_err());
+    }
+
+    #[test]
+    fn options_without_an_effect_are_rejected() {
+        let of = |line: &str| selection(&read(&format!("volume restore v {line}"))).map_err(|e| e.message);
+        assert_eq!(of("--origin abc"), Ok(json!({"Origin": "abc"})));
+        assert!(of("--kept abc --at 2026-12-19").unwrap_err().starts_with("--at is for backups"));
+        assert!(of("--key backup.key").unwrap_err().starts_with("--from is missing"));
+    }
+
+    #[test]
+    fn question_names_the_files_and_the_services() {
+        let services = json!([{"Name": "db", "HasTask": true}, {"Name": "dump", "HasTask": false}]);
+        let backups = json!([{"Volume": "pg", "Time": "2020-06-15T12:00:00Z", "Size": 2000}]);
+        let asked = question(&json!({"Hostname": "node2", "Services": services, "Backups": backups}));
+        assert!(asked.starts_with("pg on node2 gets the files of 2020-06-1"), "{asked}");
+        assert!(asked.ends_with(" years ago, 2kB).\nThis restarts db on node2. Replaced files are kept for a day."), "{asked}");
+    }
+}

@@ -1,0 +1,243 @@
+//! Requests about the backups of a volume: finds their target and a node for the work, and begins restores. `crate::moving` then carries
+//! out a restore.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use skep_plan::backups::{self, Settings};
+use skep_plan::moving::{in_progress, restore};
+use skep_plan::volume::{Ties, tied, users};
+use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::control::{Code, ControlError, ControlResponse};
+use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
+use skep_types::object::{Node, NodeState, Service};
+use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, Restore, RestoreSource};
+use skep_types::stored_backup::{FORMAT, Reading, StoredBackup};
+use skep_types::{MoveId, NodeId, Time};
+
+use super::lookup;
+use super::service::DecisionError;
+use super::validate::require_managers;
+use crate::error::{invalid, rpc};
+use crate::restore::{Download, Orders};
+use crate::shared::Shared;
+
+/// Checks that each manager can read the request. Another leader would take a restore for a move.
+pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
+    require_managers(store, FORMAT, "restoring volumes through the managers")
+}
+
+fn refused(text: String) -> ControlError {
+    rpc(Code::FailedPrecondition, text)
+}
+
+/// The volumes of a request, and the node for its work.
+struct Job {
+    source: RestoreSource,
+    node: Arc<Node>,
+    /// The holder of the volume, if it has a record and services use it.
+    holder: Option<NodeId>,
+    /// The volume of the request comes first.
+    volumes: Vec<String>,
+    /// Empty without a holder.
+    ties: Ties,
+}
+
+/// Returns the service that backs up a volume or has this dump, and the node that makes the backups.
+fn scheduled(store: &Store, volume: &str) -> Result<(RestoreSource, Option<NodeId>), ControlError> {
+    let candidate = |service: &Arc<Service>| {
+        let item = service.backup.as_ref()?.items.get(volume);
+        let source = backups::sources(store, service, &Settings::read(&service.spec).ok()??).remove(volume);
+        let last = item.and_then(|item| item.last);
+        let node = source.as_ref().and_then(|source| source.node).or(last.map(|last| last.node));
+        (item.is_some() || source.is_some()).then(|| (last.map(|last| last.at), service.id, node))
+    };
+    if let Some((_, service, node)) = store.services().filter_map(candidate).max() {
+        return Ok((RestoreSource::Scheduled(service), node));
+    }
+    let dump = users(store, volume).into_iter().find(|user| user.service.backup.is_some());
+    Err(rpc(
+        Code::NotFound,
+        match dump.as_ref().map(|user| &user.service.spec.name) {
+            Some(name) => {
+                format!("the scheduled backups of {name} do not contain the files of {volume}: its dumps are {name}.dump")
+            }
+            None => format!("no service has scheduled backups of {volume}: name their place with --from and --key"),
+        },
+    ))
+}
+
+/// Chooses the node for the work: the one with the files or else, best first, one on which their users can continue.
+fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ties: &Ties) -> Result<Arc<Node>, ControlError> {
+    let is_ready = |node: &&Arc<Node>| node.state == NodeState::Ready;
+    if let Some(node) = home.and_then(|id| store.node(id)).filter(is_ready) {
+        return Ok(Arc::clone(node));
+    }
+    let ranked = store.ranked().filter_map(|(_, id)| store.node(id)).chain(store.nodes());
+    let rank = |node: &&Arc<Node>| {
+        let is_unsuitable = |repin| home.is_some_and(|from| restore::unsuitable(store, ties, (from, node.id), repin).is_some());
+        (node.description.form < FORMAT, is_unsuitable(request.repin), is_unsuitable(true))
+    };
+    ranked.filter(is_ready).min_by_key(rank).cloned().ok_or_else(|| refused("no node is ready".to_owned()))
+}
+
+impl Job {
+    fn new(store: &Store, request: &BackupRequest) -> Result<Self, ControlError> {
+        let volume = &request.volume;
+        let (source, made_on) = match &request.source {
+            Some(source) => (source.clone(), None),
+            None => scheduled(store, volume)?,
+        };
+        let record = store.volume(volume);
+        let ties = record.map(|_| tied(store, [volume.clone()])).filter(|ties| !ties.users.is_empty());
+        let holder = record.map(|record| record.holder).filter(|_| ties.is_some());
+        let ties = ties.unwrap_or_default();
+        let node = match request.node.as_str() {
+            "" => default_node(store, request, record.map(|record| record.holder).or(made_on), &ties)?,
+            name => lookup::node(store, name)?,
+        };
+        let host = &node.description.hostname;
+        if node.state != NodeState::Ready {
+            return Err(refused(format!("{host} is {}: choose another node with --node", node.state.as_str())));
+        }
+        if node.description.form < FORMAT {
+            return Err(refused(format!(
+                "{host} runs a release of Skep that the managers cannot use for this: update it, or run the command there with --from \
+                 and --key"
+            )));
+        }
+        let mut volumes = vec![volume.clone()];
+        let is_for_all = matches!(request.goal, BackupGoal::Read(Reading::Choose, _) | BackupGoal::Restore(_));
+        if let Some(holder) = holder.filter(|_| is_for_all && !request.is_alone) {
+            volumes.extend(backups::held_with(store, &ties, holder).into_iter().filter(|name| name != volume));
+        }
+        Ok(Self { source, node, holder, volumes, ties })
+    }
+
+    /// Checks that the services of the volumes can be stopped, and started on the node. Returns the holder.
+    fn check(&self, store: &Store, request: &BackupRequest) -> Result<NodeId, ControlError> {
+        let (volume, to) = (&request.volume, self.node.id);
+        let from = self.holder.ok_or_else(|| refused(format!("no service uses {volume} any more: run the command again")))?;
+        if let Some((_, state)) = self.volumes.iter().find_map(|name| in_progress(store, name)) {
+            let (what, host) =
+                (if state.restore.is_some() { "being restored on" } else { "moving to" }, store.node_name(state.to));
+            return Err(refused(format!("{volume} is {what} {host}: wait, or use skep volume move --cancel {volume}")));
+        }
+        let mut moves = self.ties.users.iter().filter_map(|user| user.service.volume_move.as_deref());
+        if moves.any(|state| restore::is_rolling_back(store, state) && state.to == to) {
+            return Err(refused(format!("the previous restore of {volume} is still being rolled back: try again")));
+        }
+        if self.volumes.iter().any(|name| self.node.volume(name).is_some_and(|volume| volume.has_options)) {
+            let host = &self.node.description.hostname;
+            return Err(refused(format!(
+                "the options of {volume} on {host} place its files elsewhere: restore them with --to"
+            )));
+        }
+        match restore::unsuitable(store, &self.ties, (from, to), request.repin) {
+            Some(reason) => Err(refused(format!("{volume} cannot be restored on {}: {reason}", store.node_name(to)))),
+            None => Ok(from),
+        }
+    }
+
+    fn answer(&self, store: &Store, id: MoveId, report: VolumeReport) -> ControlResponse {
+        let users = self.ties.users.iter().map(|user| (user.service.spec.name.clone(), user.tasks(store).next().is_some()));
+        let host = self.node.description.hostname.clone();
+        ControlResponse::Backups(Box::new(BackupAnswer { id, node: self.node.id, host, users: users.collect(), report }))
+    }
+}
+
+/// Answers a request.
+pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<ControlResponse, ControlError> {
+    let store = shared.store();
+    let job = Job::new(&store, request)?;
+    let (id, report) = match &request.goal {
+        BackupGoal::Restore(backups) => (begin(shared, request, backups).await?, VolumeReport::default()),
+        BackupGoal::Release(id) => (*id, read(shared, request, &job, *id, None).await?),
+        BackupGoal::Read(reading, id) => {
+            match reading {
+                Reading::Choose if job.holder.is_some() => drop(job.check(&store, request)?),
+                Reading::ToVolume if job.holder.is_some() => {
+                    return Err(refused("a service uses the volume: try again".to_owned()));
+                }
+                _ => {}
+            }
+            let id = id.unwrap_or_else(|| MoveId(shared.clock.new_id()));
+            (id, read(shared, request, &job, id, Some(reading)).await?)
+        }
+    };
+    Ok(job.answer(&store, id, report))
+}
+
+/// Orders the node to read backups, or queries the state of that. Without `reading`, the nodes forget the work.
+async fn read(
+    shared: &Shared,
+    request: &BackupRequest,
+    job: &Job,
+    id: MoveId,
+    reading: Option<&Reading>,
+) -> Result<VolumeReport, ControlError> {
+    let store = shared.store();
+    let mut download = Download::new(&store, &job.source).map_err(refused)?;
+    let origin = |name: &String| Some((name.clone(), store.volume(name)?.claim.files.origin()?));
+    download.order.preferred = job.volumes.iter().filter_map(origin).collect();
+    download.order.origins.extend(request.origin.map(|origin| (request.volume.clone(), origin)));
+    download.order.until = request.until;
+    let keeper = download.keeper(job.node.id);
+    let last = reading.map(|reading| VolumeAction::Read(Box::new(download.order), reading.clone()));
+    let mut orders = Orders { shared, clients: &mut BTreeMap::new(), id, volumes: &job.volumes };
+    let mut report = VolumeReport::default();
+    for (node, action) in keeper.into_iter().chain([(job.node.id, last.unwrap_or(VolumeAction::Release))]) {
+        let action = if reading.is_some() { action } else { VolumeAction::Release };
+        let named = |text: &str| format!("{}: {text}", store.node_name(node));
+        report = orders.send(node, action).await.map_err(|e| rpc(e.code, named(&e.message)))?;
+        if let OrderState::Failed(text) | OrderState::Impossible(text) = &mut report.state {
+            let cause = text.split_once(": ").map_or("", |(_, cause)| cause);
+            let advice =
+                match job.volumes.iter().skip(1).any(|other| cause.split([' ', ':', ',', '/']).any(|word| word == other)) {
+                    true => format!(". To restore only {}, add --alone", request.volume),
+                    false => String::new(),
+                };
+            *text = named(text) + &advice;
+            break;
+        }
+    }
+    Ok(report)
+}
+
+/// Stores a restore with a service that uses the volume.
+async fn begin(shared: &Shared, request: &BackupRequest, backups: &[StoredBackup]) -> Result<MoveId, ControlError> {
+    let id = MoveId(shared.clock.new_id());
+    let decide =
+        |store: &Store| -> Result<_, DecisionError> { Ok((started(store, request, backups, id, shared.clock.now())?, ())) };
+    shared.decide(decide).await?;
+    shared.moves.wake();
+    Ok(id)
+}
+
+fn started(
+    store: &Store,
+    request: &BackupRequest,
+    backups: &[StoredBackup],
+    id: MoveId,
+    now: Time,
+) -> Result<Transaction, ControlError> {
+    let job = Job::new(store, request)?;
+    let from = job.check(store, request)?;
+    let volumes: Vec<String> = backups.iter().map(|backup| backup.volume.clone()).collect();
+    if volumes != job.volumes {
+        return Err(invalid(format!("a restore of {} needs backups of {}", request.volume, job.volumes.join(", "))));
+    }
+    // A job may have no task, and runs for a short time.
+    let user = users(store, &request.volume).into_iter().min_by_key(|user| user.service.spec.mode.is_job());
+    let user = user.ok_or_else(|| refused(format!("no service uses {}", request.volume)))?;
+    let name = &user.service.spec.name;
+    if user.service.volume_move.as_ref().is_some_and(|state| state.step < MoveStep::Switched) {
+        return Err(refused(format!("other volumes of {name} are moving or being restored: wait for that")));
+    }
+    let restore = Restore { source: Some(job.source), backups: backups.to_vec(), may_be_installed: false };
+    let state = restore::begin(id, user.slot, (from, job.node.id), restore, now);
+    let state = VolumeMove { repin: request.repin && from != job.node.id, ..state };
+    let reads = vec![(ObjectKey::Service(user.service.id), user.service.meta.version)];
+    let service = Service { volume_move: Some(Box::new(state)), ..Service::clone(&user.service) };
+    Ok(Transaction::new(now, reads, vec![Op::PutService(Box::new(service))]))
+}

@@ -1,0 +1,141 @@
+//! Sends the orders of a restore. `skep_plan::moving::restore` decides, and [`crate::moving`] stores each step.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use skep_plan::backups::Settings;
+use skep_plan::moving::{Reports, restore};
+use skep_state::Store;
+use skep_types::control::{Code, ControlError};
+use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
+use skep_types::object::NodeState;
+use skep_types::restore::{Restore, RestoreSource};
+use skep_types::stored_backup::FetchOrder;
+use skep_types::{MoveId, NodeId};
+
+use crate::control::{backup_access, backup_keeper};
+use crate::links::VolumeClient;
+use crate::moving::{client, send};
+use crate::shared::Shared;
+
+/// The orders that let a node read backups.
+pub(crate) struct Download {
+    pub(crate) order: FetchOrder,
+    /// Name of the service, under which another node keeps its backups.
+    service: String,
+}
+
+impl Download {
+    /// Creates the orders for a source.
+    ///
+    /// # Errors
+    /// Returns a text that names what is missing.
+    pub(crate) fn new(store: &Store, source: &RestoreSource) -> Result<Self, String> {
+        let direct = |order| Ok(Self { order, service: String::new() });
+        let service = match source {
+            RestoreSource::Kept(id) => return direct(FetchOrder { kept: id.clone(), ..FetchOrder::default() }),
+            RestoreSource::Target { location, access } => {
+                return direct(FetchOrder { from: location.clone(), access: (**access).clone(), ..FetchOrder::default() });
+            }
+            RestoreSource::Scheduled(id) => store.service(*id).ok_or("the service with the backups was removed")?,
+        };
+        let service_name = service.spec.name.clone();
+        let settings = Settings::read(&service.spec)?.ok_or_else(|| format!("{service_name} has no scheduled backups"))?;
+        let address = |id: NodeId, addr: Option<Ipv4Addr>, is_ready: bool| {
+            let down = || format!("{}, which has the backups, is down", store.node_name(id));
+            addr.filter(|_| is_ready).map(|addr| (id, addr)).ok_or_else(down)
+        };
+        let keeper = backup_keeper(store, &settings)?;
+        let node = keeper.map(|node| address(node.id, node.addr, node.state != NodeState::Down)).transpose()?;
+        let access = backup_access(store, &settings)?;
+        Ok(Self { order: FetchOrder { from: settings.to, node, access, ..FetchOrder::default() }, service: service_name })
+    }
+
+    /// Returns the node that keeps the backups, with the order that lets `reader` reach them.
+    pub(crate) fn keeper(&self, reader: NodeId) -> Option<(NodeId, VolumeAction)> {
+        Some((self.order.node?.0, VolumeAction::KeepBackup { from: reader, service: self.service.clone() }))
+    }
+}
+
+/// Connections that stay open for the orders about some volumes.
+pub(crate) struct Orders<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) clients: &'a mut BTreeMap<NodeId, VolumeClient>,
+    pub(crate) id: MoveId,
+    pub(crate) volumes: &'a [String],
+}
+
+impl Orders<'_> {
+    /// Sends an order.
+    ///
+    /// # Errors
+    /// [`Code::FailedPrecondition`] if the node has answered that it cannot follow it.
+    pub(crate) async fn send(&mut self, node: NodeId, action: VolumeAction) -> Result<VolumeReport, ControlError> {
+        let client = self.clients.remove(&node).map_or_else(|| client(self.shared, node), Ok)?;
+        let report = send(&client, VolumeOrder { id: self.id, volumes: self.volumes.to_vec(), action }).await?;
+        self.clients.insert(node, client);
+        Ok(report)
+    }
+
+    /// Like [`send`](Self::send). Returns `None` if the node does not answer.
+    async fn report(&mut self, node: NodeId, action: VolumeAction) -> Option<VolumeReport> {
+        match self.send(node, action).await {
+            Ok(report) => Some(report),
+            Err(error) if error.code == Code::FailedPrecondition => Some(ended(OrderState::Failed(error.message))),
+            Err(error) => {
+                tracing::debug!(%node, %error, "volumes: no answer to an order");
+                None
+            }
+        }
+    }
+}
+
+fn ended(state: OrderState) -> VolumeReport {
+    VolumeReport { state, ..VolumeReport::default() }
+}
+
+/// Sends the orders of the current step.
+pub(crate) async fn ask(mut orders: Orders<'_>, state: &VolumeMove, restore: &Restore, reports: &mut Reports) {
+    if matches!(state.step, MoveStep::Copying | MoveStep::LastPass) {
+        reports.source = download(&mut orders, state, restore).await;
+    }
+    reports.target = match restore::target_order(state, reports) {
+        None => None,
+        // A removed node has nothing to confirm.
+        Some(_) if orders.shared.store().node(state.to).is_none() => Some(ended(OrderState::Complete)),
+        Some(action) => orders.report(state.to, action).await,
+    };
+    if state.step.is_final() {
+        // The loop of the moves asks again soon only if both reports are there.
+        reports.source.clone_from(&reports.target);
+    }
+}
+
+/// Orders the download, or queries its state.
+async fn download(orders: &mut Orders<'_>, state: &VolumeMove, restore: &Restore) -> Option<VolumeReport> {
+    let download = Download::new(&orders.shared.store(), restore.source.as_ref()?);
+    let mut download = match download {
+        Ok(download) => download,
+        Err(text) => return Some(ended(OrderState::Failed(text))),
+    };
+    download.order.until = restore.backups.iter().map(|backup| backup.time).max();
+    download.order.origins = restore.backups.iter().map(|backup| (backup.volume.clone(), backup.origin)).collect();
+    let keeper = download.keeper(state.to);
+    if let Some((node, action)) = keeper.clone() {
+        let report = orders.report(node, action).await?;
+        if report.state != OrderState::Complete {
+            return Some(report);
+        }
+    }
+    let report = orders.report(state.to, VolumeAction::Fetch(Box::new(download.order))).await?;
+    // Without these orders, a node forgets the work after an hour. The target would repeat its failure until then.
+    match &report.state {
+        OrderState::Failed(_) => drop(orders.report(state.to, VolumeAction::Release).await),
+        OrderState::Working => return Some(report),
+        OrderState::Complete | OrderState::Impossible(_) => {}
+    }
+    if let Some((node, _)) = keeper.filter(|(node, _)| *node != state.to) {
+        orders.report(node, VolumeAction::Release).await;
+    }
+    Some(report)
+}

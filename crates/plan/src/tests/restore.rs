@@ -1,0 +1,134 @@
+//! Tests that services continue with restored files, or with their previous ones after each failure.
+
+use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
+use skep_types::restore::{Restore, RestoreSource};
+use skep_types::stamp::ClaimedFiles;
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{MoveId, OriginId};
+
+use super::*;
+use crate::moving::{Reports, Verdict, change, judge, restore};
+
+const RESTORED: ClaimedFiles = ClaimedFiles::Installed { id: MoveId(1), origin: OriginId(7) };
+
+fn backups(time: i64) -> Vec<StoredBackup> {
+    vec![StoredBackup { volume: "pg".into(), time: Time(time), origin: OriginId(7), ..StoredBackup::default() }]
+}
+
+/// Reports of a node that has downloaded the backup of this time, and has completed its other order.
+fn complete(time: i64) -> Reports {
+    let report = VolumeReport { state: OrderState::Complete, backups: backups(time), ..VolumeReport::default() };
+    Reports { source: Some(report.clone()), target: Some(report), command: None }
+}
+
+/// Two services that share a volume on one of three nodes.
+struct Restoring {
+    w: Testbed,
+    holder: u128,
+}
+
+impl Restoring {
+    fn new() -> Self {
+        let mut w = Testbed::new(3);
+        for (id, name) in [(S, "db"), (ServiceId(S.0 + 1), "archiver")] {
+            let mut spec = ServiceSpec { name: name.into(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+            spec.task.container.mounts = vec![Mount { source: "pg".into(), target: "/data".into(), ..Mount::default() }];
+            spec.labels.insert("skep.volume.wait".into(), "forever".into());
+            w.service_of(id, spec);
+            w.settle();
+        }
+        let holder = w.store.volume("pg").unwrap().holder.0;
+        Self { w, holder }
+    }
+
+    fn begin(&mut self, to: u128) {
+        let restore = Restore { source: Some(RestoreSource::Scheduled(S)), backups: backups(5), may_be_installed: false };
+        let state = restore::begin(MoveId(1), 1, (NodeId(self.holder), NodeId(to)), restore, self.w.now);
+        let service = Service { volume_move: Some(Box::new(state)), ..(**self.w.store.service(S).unwrap()).clone() };
+        self.w.write(vec![Op::PutService(Box::new(service))]);
+    }
+
+    fn state(&self) -> VolumeMove {
+        (**self.w.store.service(S).unwrap().volume_move.as_ref().unwrap()).clone()
+    }
+
+    fn apply(&mut self, verdict: Verdict) {
+        let service = self.w.store.service(S).unwrap().clone();
+        if let Some(transaction) = change(&self.w.store, &service, &self.state(), verdict, self.w.now) {
+            self.w.index += 1;
+            self.w.apply(&transaction);
+        }
+        self.w.settle();
+    }
+
+    fn decide(&mut self, reports: &Reports) -> Verdict {
+        let verdict = judge(&self.w.store, self.w.store.service(S).unwrap(), &self.state(), reports, self.w.now);
+        self.apply(verdict.clone());
+        verdict
+    }
+
+    fn reach(&mut self, step: MoveStep) {
+        while self.state().step != step {
+            assert_ne!(self.decide(&complete(5)), Verdict::Wait, "{:?}", self.state());
+        }
+    }
+
+    /// Returns the node of each running task, and whether it has the restored files.
+    fn running(&self) -> Vec<(u128, bool)> {
+        let runs = |task: &&Arc<Task>| task.is_desired() && task.status.state == TaskState::Running;
+        self.w.store.tasks().filter(runs).map(|task| (task.node.unwrap().0, task.claims()[0].files == RESTORED)).collect()
+    }
+}
+
+#[test]
+fn all_users_stop_and_start_with_the_restored_files() {
+    for offset in [0, 1] {
+        let mut r = Restoring::new();
+        let (holder, to) = (r.holder, (r.holder - 1 + offset) % 3 + 1);
+        r.begin(to);
+        assert_eq!((r.decide(&Reports::default()), r.running()), (Verdict::Wait, vec![(holder, false); 2]));
+        r.reach(MoveStep::LastPass);
+        assert_eq!((r.running(), restore::target_order(&r.state(), &complete(5))), (vec![], Some(VolumeAction::Install)));
+        r.reach(MoveStep::Done);
+        assert_eq!(r.running(), [(to, true); 2]);
+        assert_eq!(r.state().restore.unwrap().source, None, "keys are not kept");
+        assert_eq!(restore::target_order(&r.state(), &Reports::default()), Some(VolumeAction::Release));
+    }
+}
+
+#[test]
+fn restore_needs_no_holder() {
+    let mut r = Restoring::new();
+    r.w.node(r.holder, |node| node.state = NodeState::Down);
+    r.w.pass(600);
+    let to = r.holder % 3 + 1;
+    r.begin(to);
+    r.reach(MoveStep::Done);
+    assert_eq!(r.running(), [(to, true); 2]);
+}
+
+#[test]
+fn no_task_starts_until_a_cancelled_restore_is_rolled_back() {
+    for step in [MoveStep::Copying, MoveStep::Stopping, MoveStep::LastPass] {
+        let mut r = Restoring::new();
+        r.begin(r.holder);
+        r.reach(step);
+        r.apply(Verdict::Cancel("a user cancelled it".into()));
+        if step == MoveStep::LastPass {
+            assert_eq!(restore::target_order(&r.state(), &Reports::default()), Some(VolumeAction::Discard));
+            r.w.pass(2 * 86_400);
+            assert_eq!((r.decide(&Reports::default()), r.running()), (Verdict::Wait, vec![]));
+        }
+        assert_eq!(r.decide(&complete(5)), Verdict::Confirm);
+        assert_eq!(r.running(), [(r.holder, false); 2], "{step:?}");
+    }
+}
+
+#[test]
+fn another_backup_than_the_confirmed_one_is_not_installed() {
+    let mut r = Restoring::new();
+    r.begin(r.holder);
+    r.reach(MoveStep::LastPass);
+    assert_eq!(restore::target_order(&r.state(), &complete(4)), None);
+    assert_eq!(r.decide(&complete(4)), Verdict::Cancel("the chosen backup was deleted meanwhile".into()));
+}
