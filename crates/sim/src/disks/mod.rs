@@ -13,6 +13,7 @@ use std::time::Duration;
 use skep_types::control::Assignment;
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::stamp::{NodeVolumes, Stamp, VolumeFiles};
+use skep_types::stored_backup::StoredBackup;
 use skep_types::volume::on_node;
 use skep_types::{MoveId, TaskId, Time};
 use tokio::sync::watch;
@@ -190,7 +191,11 @@ fn carry_out(world: &World, host: usize, order: VolumeOrder) -> Result<VolumeRep
     let state = match action {
         VolumeAction::Inspect => return Ok(all.hosts[host].inspect(&volumes)),
         VolumeAction::Send { to, goal, .. } => moves::send(world, &mut all, (host, to), id, &volumes, goal),
-        VolumeAction::BackUp(order) => all.back_up(host, id, &volumes, &order, world.now()),
+        VolumeAction::BackUp(order) => {
+            let state = all.back_up(host, id, &volumes, &order, world.now());
+            let backups = volumes.into_iter().map(|volume| StoredBackup { volume, ..StoredBackup::default() }).collect();
+            return Ok(VolumeReport { state, backups, ..VolumeReport::default() });
+        }
         action => all.hosts[host].follow_move(id, &volumes, &action).map(|()| OrderState::Complete)?,
     };
     Ok(VolumeReport { state, ..VolumeReport::default() })
