@@ -91,3 +91,50 @@ fn container_continues_after_the_daemon_was_killed_during_a_backup() {
     let _ = bed.skep("manager", &backup).ok();
     assert_eq!(paused().trim(), "false");
 }
+
+#[test]
+fn backups_survive_an_empty_volume_and_a_damaged_pack() {
+    needs!();
+    let bed = Testbed::bare(1, &[]);
+    let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
+    bed.load(images::archive(&image, "busybox:latest"));
+    let (target, files, key) = (bed.scratch().join("target"), bed.scratch().join("files"), bed.scratch().join("key"));
+    std::fs::create_dir(&target).expect("created");
+    std::fs::write(&key, "0123456789abcdef0123456789abcdef").expect("written");
+    let place = format!("{} --key {}", target.display(), key.display());
+    let skep = |line: &str| bed.skep("manager", &line.split_whitespace().collect::<Vec<_>>());
+    let shell = |script: &str| bed.docker("manager", &["run", "--rm", "-v", "pg:/data", "busybox", "sh", "-c", script]).ok();
+    let back_up = || skep(&format!("volume backup pg --to {place} --keep 7d"));
+
+    let _ = shell("head -c 2000000 /dev/urandom > /data/large; echo rows > /data/small");
+    let sum = shell("md5sum /data/large");
+    let _ = back_up().ok();
+    let pack = std::fs::read_dir(target.join("pg/packs")).expect("packs").flatten().next().expect("a pack").path();
+    let mut bytes = std::fs::read(&pack).expect("read");
+    bytes[100_000] ^= 1;
+    std::fs::write(&pack, bytes).expect("written");
+
+    // A volume keeps its files, and a directory gets the intact ones.
+    skep(&format!("volume restore pg --from {place}")).fails("1 file is lost: large. No volume was changed");
+    assert_eq!(shell("md5sum /data/large"), sum);
+    skep(&format!("volume restore pg --to {} --from {place}", files.display())).fails("1 file is lost: large");
+    assert_eq!(std::fs::read_to_string(files.join("small")).expect("restored"), "rows\n");
+    assert!(!files.join("large").exists());
+    let repaired = back_up();
+    assert!(repaired.code == 0 && repaired.err.contains("has lost or changed 1 of its packs"), "{}", repaired.err);
+
+    // Retention keeps the files beside the backup of the empty volume, and a restore does not choose between them.
+    let _ = bed.d("manager", "volume rm pg").ok();
+    let _ = shell("true");
+    let _ = back_up().ok();
+    let _ = bed.d("manager", "volume rm pg").ok();
+    let question = skep(&format!("volume restore pg --from {place}"));
+    let origin = question.err.rsplit("), ").next().and_then(|last| last.split(' ').next()).expect("an origin").to_owned();
+    question.fails("have several origins");
+    let _ = skep(&format!("volume restore pg --origin {origin} --from {place}")).ok();
+    assert_eq!(shell("md5sum /data/large"), sum);
+    // The volume has the origin of its backup now.
+    let _ = shell("rm /data/large");
+    let _ = skep(&format!("volume restore pg --from {place}")).ok();
+    assert_eq!(shell("md5sum /data/large"), sum);
+}
