@@ -110,7 +110,7 @@ impl SimExecutor {
 
     /// Lets a created container use its volumes, as soon as it has a lease if it needs one.
     async fn mount(&self, a: &Assignment) -> Result<(), ExecError> {
-        self.with_disk(|disk| disk.claim(a)).map_err(permanent)?;
+        self.with_disk(|disk| disk.claim(a.task.claims())).map_err(permanent)?;
         let limit = Instant::now() + LEASE_WAIT;
         while self.state(a.task.id) == Some(ObservedState::Created)
             && !self.with_disk(|disk| disk.start(a, true_time(self.start)))

@@ -107,6 +107,8 @@ pub enum Action {
     CancelMove,
     /// `volume use`.
     Use(Target),
+    /// `volume restore`.
+    Restore,
     /// `volume rm` for both volumes.
     RemoveVolumes(Target),
     /// Add or remove the standby.
@@ -174,7 +176,8 @@ fn action(rng: &mut Rng) -> Action {
         14 => Action::RemoveLabel(any),
         15 | 16 => Action::Drain(any),
         17 => Action::Pause(any),
-        18..=20 => Action::Unconstrain,
+        18 | 19 => Action::Unconstrain,
+        20 => Action::Restore,
         21 => Action::RemoveNode(any),
         22..=24 => Action::Move(elsewhere),
         25 => pick(rng, &[Action::CancelMove, Action::Idle]),

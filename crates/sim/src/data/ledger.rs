@@ -10,7 +10,7 @@ use skep_types::object::NodeState;
 use skep_types::options::VOLUME_WAIT;
 use skep_types::spec::{Availability, Labels};
 use skep_types::standby::Failover;
-use skep_types::{MoveId, ServiceId, TaskId, Time, backup, standby};
+use skep_types::{MoveId, OriginId, ServiceId, TaskId, Time, backup, standby};
 
 use super::{DATABASE, TICK, VOLUMES};
 use crate::check::Invariant;
@@ -154,8 +154,9 @@ impl Ledger {
                 let has_claim = task.claims().iter().any(|claim| claim.name == name);
                 if !has_claim && store.volume(name).is_some_and(|record| record.apart.contains(&task.service)) {
                     self.apart.insert((task.id, name));
-                    if self.apart_services.insert((task.service, name)) {
+                    if !self.apart_services.contains(&(task.service, name)) {
                         self.judge_unprotected(name, task.meta.created_at, &format!("{} has its own {name}", task.name()))?;
+                        self.apart_services.insert((task.service, name));
                     }
                 }
             }
@@ -168,7 +169,9 @@ impl Ledger {
         let Some(newest) = self.newest.get(name) else { return Ok(()) };
         // An earlier task may have got the node, and never started.
         let since = if self.reported_at >= newest.since { created.min(self.decided_at) } else { created };
-        if self.unprotected_at.after(TICK) < since {
+        // A database with its own files does not protect those of the other services.
+        let is_shared = self.apart_services.iter().all(|(_, apart)| *apart != name);
+        if is_shared && self.unprotected_at.after(TICK) < since {
             return Err((Invariant::NewestFiles, format!("{text}, although the volume is protected")));
         }
         if self.displaced_at.after(TICK) < since {
@@ -320,7 +323,9 @@ impl Ledger {
             let (name, host, files) = (backup.name.as_str(), backup.host, backup.volume.files);
             let is_left = |birth: u64| all.backups.of(name).any(|other| other.volume.files.birth == birth);
             let mut deleted = all.backups.all.iter().filter(|other| other.name == name && other.is_deleted);
-            if deleted.any(|other| other.volume.files.last.is_some() && !is_left(other.volume.files.birth)) {
+            // Nodes of an earlier release give all volumes the same origin.
+            let has_origin = backup.volume.stamp.origin != OriginId::default();
+            if has_origin && deleted.any(|other| other.volume.files.last.is_some() && !is_left(other.volume.files.birth)) {
                 return Err((Invariant::Backups, format!("a backup of {name} has displaced the last one of other files")));
             }
             let Some(newest) = self.newest.get(name) else { continue };

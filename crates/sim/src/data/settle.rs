@@ -85,7 +85,8 @@ impl User {
             self.accept_loss(self.call(ControlRequest::UseVolume { volume, node: node.to_string(), accept_age, empty }))
         };
         match remedy {
-            Remedy::Follow { .. } | Remedy::Restore { .. } => Ok(()),
+            Remedy::Follow { .. } => Ok(()),
+            Remedy::Restore { volume, node } => self.restore(volume, node.to_string()).await,
             Remedy::Activate(node) => {
                 let host = self.scene.world.host_of(node).ok_or_else(|| ControlError::new(Code::NotFound, "no such node"))?;
                 self.update_node(host, |spec| spec.availability = Availability::Active).await
@@ -104,8 +105,7 @@ impl User {
 
     /// Follows one of the remedies of a waiting task. Returns a description, or `None` if it needs no command.
     async fn follow_advice(&mut self, task: &Task) -> Option<Result<String, String>> {
-        let remedies: Vec<&Remedy> =
-            task.remedies().iter().filter(|remedy| !matches!(remedy, Remedy::Follow { .. } | Remedy::Restore { .. })).collect();
+        let remedies: Vec<&Remedy> = task.remedies().iter().filter(|remedy| !matches!(remedy, Remedy::Follow { .. })).collect();
         let remedy = *remedies.get(self.rng.below(remedies.len()))?;
         let text = format!("{remedy:?} for \"{}\"", task.status.err.as_deref().unwrap_or_default());
         tracing::info!(text, "sim: following advice");

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::control::{Code, ControlError, ControlRequest};
+use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::file::{Bytes, FileKind, FileSpec};
-use skep_types::moving::MoveRequest;
+use skep_types::moving::{MoveRequest, OrderState};
 use skep_types::options::VOLUME_WAIT;
+use skep_types::restore::{BackupGoal, BackupRequest};
 use skep_types::spec::*;
+use skep_types::stored_backup::Reading;
 use skep_types::{backup, standby};
 
-use super::{Action, DATABASE, Database, EARLIER_RELEASE, Scene, Target, VOLUMES};
+use super::{Action, DATABASE, Database, EARLIER_RELEASE, Scene, TICK, Target, VOLUMES};
 use crate::executor::SHORT_JOB;
 use crate::rng::Rng;
 
@@ -89,10 +91,14 @@ impl User {
     }
 
     pub(super) async fn call(&self, request: ControlRequest) -> Result<(), ControlError> {
+        self.ask(request).await.map(drop)
+    }
+
+    async fn ask(&self, request: ControlRequest) -> Result<ControlResponse, ControlError> {
         let unavailable = |text: &str| ControlError::new(Code::Unavailable, text);
         let leader = self.scene.world.leader().ok_or_else(|| unavailable("there is no leader"))?;
         let answer = tokio::time::timeout(PATIENCE, leader.call(request)).await.map_err(|_| unavailable("no answer"))?;
-        answer.map(drop).inspect_err(|error| tracing::info!(error = error.message, "sim: a call has failed"))
+        answer.inspect_err(|error| tracing::info!(error = error.message, "sim: a call has failed"))
     }
 
     /// Makes a call that names the version of an object, again if the object has changed meanwhile.
@@ -220,6 +226,26 @@ impl User {
         }
     }
 
+    /// Restores the latest backups, as `volume restore` does. An empty `node` lets the managers choose.
+    pub(super) async fn restore(&self, volume: String, node: String) -> Result<(), ControlError> {
+        let goal = BackupGoal::Read(Reading::Choose, None);
+        let mut request =
+            BackupRequest { volume, node, source: None, until: None, origin: None, is_alone: false, repin: false, goal };
+        let chosen = loop {
+            let ControlResponse::Backups(answer) = self.ask(ControlRequest::Backups(Box::new(request.clone()))).await? else {
+                return Err(ControlError::new(Code::InvalidArgument, "unexpected answer"));
+            };
+            (request.node, request.goal) = (answer.node.to_string(), BackupGoal::Read(Reading::Choose, Some(answer.id)));
+            match answer.report.state {
+                OrderState::Working => tokio::time::sleep(TICK).await,
+                OrderState::Complete => break answer.report.backups,
+                OrderState::Failed(text) | OrderState::Impossible(text) => return Err(ControlError::new(Code::NotFound, text)),
+            }
+        };
+        request.goal = BackupGoal::Restore(chosen);
+        self.accept_loss(self.call(ControlRequest::Backups(Box::new(request)))).await
+    }
+
     async fn run_job(&self) -> Result<(), ControlError> {
         if self.has(JOB) {
             return self.update(JOB, |spec| spec.task.force_update += 1).await;
@@ -291,6 +317,7 @@ impl User {
                 self.call(ControlRequest::RemoveService { target: SECOND.into() }).await
             }
             Action::SwitchSecondService => self.create(service(SECOND, &VOLUMES[1..])).await,
+            Action::Restore => self.restore(volume, String::new()).await,
             Action::RunJob => self.run_job().await,
             Action::RemoveVolumes(target) => return self.remove_volumes(scene.host(target)),
             Action::Crash => return scene.world.hosts[scene.host(Target::Holder)].executor.exit_one(0, 1),

@@ -13,7 +13,7 @@ use std::time::Duration;
 use skep_types::control::Assignment;
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::stamp::{NodeVolumes, Stamp, VolumeFiles};
-use skep_types::stored_backup::StoredBackup;
+use skep_types::stored_backup::Reading;
 use skep_types::volume::on_node;
 use skep_types::{MoveId, TaskId, Time};
 use tokio::sync::watch;
@@ -69,8 +69,7 @@ impl Container {
 struct Memory {
     moves: moves::Moves,
     standbys: standby::Roles,
-    /// The state of the ordered backups.
-    backups: BTreeMap<MoveId, OrderState>,
+    backups: BTreeMap<MoveId, backups::Ordered>,
 }
 
 /// The volumes of one host.
@@ -191,11 +190,9 @@ fn carry_out(world: &World, host: usize, order: VolumeOrder) -> Result<VolumeRep
     let state = match action {
         VolumeAction::Inspect => return Ok(all.hosts[host].inspect(&volumes)),
         VolumeAction::Send { to, goal, .. } => moves::send(world, &mut all, (host, to), id, &volumes, goal),
-        VolumeAction::BackUp(order) => {
-            let state = all.back_up(host, id, &volumes, &order, world.now());
-            let backups = volumes.into_iter().map(|volume| StoredBackup { volume, ..StoredBackup::default() }).collect();
-            return Ok(VolumeReport { state, backups, ..VolumeReport::default() });
-        }
+        VolumeAction::BackUp(order) => return Ok(all.back_up((host, id), &volumes, &order, world.now())),
+        VolumeAction::Fetch(order) => return Ok(all.fetch((host, id), &volumes, &order, true)),
+        VolumeAction::Read(order, Reading::Choose) => return Ok(all.fetch((host, id), &volumes, &order, false)),
         action => all.hosts[host].follow_move(id, &volumes, &action).map(|()| OrderState::Complete)?,
     };
     Ok(VolumeReport { state, ..VolumeReport::default() })

@@ -46,12 +46,17 @@ impl Disk {
             }
             VolumeAction::Install => {
                 let received = moves.incoming.get(&id).filter(|incoming| incoming.has_last_pass).map(|all| all.files.clone());
+                let fetched = self.memory.backups.get(&id).and_then(|ordered| ordered.fetched.clone());
                 if !names.iter().all(|name| self.has_installed(id, name)) {
-                    self.install(id, &received.ok_or("the last pass is missing")?);
+                    if let Some((_, user)) = self.users(names).next().filter(|_| fetched.is_some()) {
+                        return Err(format!("the volume is in use by {}", user.name));
+                    }
+                    self.install(id, &fetched.or(received).ok_or("the last pass is missing")?);
                 }
             }
             VolumeAction::Discard => {
                 moves.incoming.remove(&id);
+                self.memory.backups.remove(&id);
                 names.iter().for_each(|name| self.uninstall(id, name));
             }
             VolumeAction::Retire => {

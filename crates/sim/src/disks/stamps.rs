@@ -82,8 +82,8 @@ impl Disk {
         self.reports.send_if_modified(|known| std::mem::replace(known, report.clone()) != report);
     }
 
-    fn claims<'a>(&self, assignment: &'a Assignment) -> &'a [VolumeClaim] {
-        if self.is_earlier_release { &[] } else { assignment.task.claims() }
+    fn understood<'a>(&self, claims: &'a [VolumeClaim]) -> &'a [VolumeClaim] {
+        if self.is_earlier_release { &[] } else { claims }
     }
 
     fn admit(&self, claim: &VolumeClaim) -> Result<Admission, String> {
@@ -98,16 +98,16 @@ impl Disk {
         let arrives = |claim: &&VolumeClaim| {
             assignment.task.desired == TaskState::Ready && matches!(claim.files, ClaimedFiles::Installed { .. })
         };
-        for claim in self.claims(assignment).iter().filter(|claim| !arrives(claim)) {
+        for claim in self.understood(assignment.task.claims()).iter().filter(|claim| !arrives(claim)) {
             self.admit(claim)?;
         }
         self.create_all(assignment);
         Ok(())
     }
 
-    /// Checks the claims of a task, and gives the files their stamps.
-    pub(crate) fn claim(&mut self, assignment: &Assignment) -> Result<(), String> {
-        for claim in self.claims(assignment) {
+    /// Checks the claims of a task or a backup, and gives the files their stamps.
+    pub(crate) fn claim(&mut self, claims: &[VolumeClaim]) -> Result<(), String> {
+        for claim in self.understood(claims) {
             let admission = self.admit(claim)?;
             let volume = self.volumes.get_mut(&claim.name).ok_or_else(|| format!("get {}: no such volume", claim.name))?;
             volume.stamp.generation = claim.generation;
