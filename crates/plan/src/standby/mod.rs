@@ -300,7 +300,8 @@ pub fn advance(
             let facts = StandbyFacts {
                 primary: primary_state(store, old, now),
                 can_run: can_take_over(store, service, old),
-                of_primary: report(old.primary),
+                // A primary without its files has nothing to continue with, so it must not prevent the takeover.
+                of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),
                 of_standby: report(old.node),
                 max_age: settings.max_age,
             };

@@ -478,3 +478,18 @@ fn move_is_cancelled_if_it_would_split_the_volumes_of_a_new_service() {
     let verdict = moving::judge(store, service, &back, &Reports::default(), swarm.0.now);
     assert!(matches!(&verdict, moving::Verdict::Cancel(reason) if reason.contains("begun to use wal")), "{verdict:?}");
 }
+
+#[test]
+fn primary_without_its_files_cannot_prevent_the_takeover() {
+    let (mut swarm, home) = Swarm::database(STANDBY);
+    let other = swarm.protect();
+    swarm.0.report(&swarm.task(S), TaskState::Failed);
+    swarm.set(home, "pg", NodeVolume::default());
+    swarm.follow_standbys(&StandbyReports::new());
+    let Standby { id, version, primary, .. } = swarm.standby();
+    let report = StandbyReport { id, version, request: Some(StepRequest::MarkOutdated), ..StandbyReport::default() };
+    swarm.follow_standbys(&[(primary, vec![report])].into());
+    swarm.fail_over(3);
+    swarm.pass(10);
+    assert_eq!(swarm.place(S), other);
+}
