@@ -184,7 +184,13 @@ fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
     let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current");
     wait("the image on the standby", || that(!db.d(second, "image ls -aq").ok().is_empty(), "it has none"));
+    db.load_on(second, images::archive(&images::busybox().expect("found before"), "busybox:latest"));
     db.await_lines(first, 20);
+    let _ = db.d(second, "run --name other --mount=src=a,dst=/a busybox touch /a/file").ok();
+    db.await_why("would replace its own volume a, which the container other uses");
+    let _ = db.d(second, "rm other").ok();
+    db.await_why("would replace its own volume a: remove that volume");
+    let _ = db.d(second, "volume rm a").ok();
     let frozen = db.await_running("manager", "db", 1)[0].pid;
     db.stop_daemon(first);
     wait("the node to be down", || {
@@ -204,6 +210,27 @@ fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
     db.power_off(first);
     let state = std::fs::read_to_string(format!("/proc/{frozen}/stat")).unwrap_or_default();
     assert!(state.is_empty() || state.contains(") Z "), "the frozen container has survived the loss of power: {state}");
+}
+
+#[test]
+fn drain_and_shutdown_hand_over_without_loss() {
+    needs!();
+    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    db.await_lines(first, 5);
+    let _ = db.d("manager", &format!("node update --availability drain {first}")).ok();
+    assert_eq!(db.await_task(second), db.lines(first));
+    db.await_why(&format!("from {first}. No changes are missing."));
+    let _ = db.d("manager", &format!("node update --availability active {first}")).ok();
+
+    // The managers would not notice the silence within this test.
+    let _ = db.d("manager", "swarm update --dispatcher-heartbeat 10m").ok();
+    crate::unit::daemon_of_a_host_that_goes_down(&db, second);
+    db.await_lines(second, 20);
+    assert_eq!(db.await_standby("current"), [second, first]);
+    db.stop_daemon(second);
+    assert_eq!(db.await_task(first), db.lines(second));
+    db.await_why(&format!("from {second}. No changes are missing."));
 }
 
 #[test]

@@ -18,6 +18,8 @@ use crate::moving::{ImageFetch, PieceReader, RESERVE, blocking};
 
 /// Interval at which the image is checked, and fetched again after a failure. Unused images are deleted after a day.
 const IMAGE_CHECK: Duration = Duration::from_secs(60);
+/// Label of the containers of tasks.
+const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
 /// Progress of turning the copy into volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,6 +114,7 @@ impl Keeper {
     }
 
     pub(super) fn report(&self) -> StandbyReport {
+        let unrelated = self.check_names().err().map(|error| error.message);
         let (state, now) = (crate::lock(&self.state), self.now());
         let copy =
             state.time.map(|time| crate::now().since(time)).map(|age| CopyAge { age, missing: state.lease.missing(age, now) });
@@ -119,7 +122,31 @@ impl Keeper {
             Installation::Complete => Some(StepRequest::Switch),
             _ => state.lease.request(copy.is_some(), now),
         };
-        StandbyReport { id: self.id, version: state.lease.step().1, request, copy, error: state.error.clone() }
+        StandbyReport { id: self.id, version: state.lease.step().1, request, copy, error: state.error.clone().or(unrelated) }
+    }
+
+    /// Fails if a takeover would replace a volume that has nothing to do with the task. Files that a move or a failover has left have a
+    /// generation. Those of earlier releases have no origin, so only their containers identify them.
+    fn check_names(&self) -> Result<()> {
+        let engine = &self.around.engine;
+        for name in self.volumes.iter().filter(|name| !engine.volumes.has_installed(self.id, name)) {
+            let Ok(volume) = engine.volumes.get(name) else { continue };
+            let users = engine.containers().into_iter().filter(|container| container.uses_any(std::slice::from_ref(name)));
+            if let Some(user) = users.map(|user| user.info()).find(|user| !user.config.labels.contains_key(TASK_LABEL)) {
+                let user = user.name.trim_start_matches('/');
+                return Err(conflict(format!(
+                    "a takeover would replace its own volume {name}, which the container {user} uses: remove both there, or exclude \
+                     the node with a constraint"
+                )));
+            }
+            let has_files = || std::fs::read_dir(&volume.mountpoint).is_ok_and(|mut entries| entries.next().is_some());
+            if volume.stamp.generation == 0 && volume.stamp.origin.0 != 0 && has_files() {
+                return Err(conflict(format!(
+                    "a takeover would replace its own volume {name}: remove that volume there, or exclude the node with a constraint"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Works on the copies, after the previous work has ended.
@@ -231,6 +258,7 @@ impl Keeper {
         if let Some(user) = engine.writers(&self.volumes).first() {
             return Err(conflict(format!("the container {} uses a volume of the same name: stop it", user.info().name)));
         }
+        self.check_names()?;
         copies.apply().map_err(|e| self.failure("update the copy", e))?;
         if copies.time().is_none() {
             return Err(conflict("the copy is not complete"));
