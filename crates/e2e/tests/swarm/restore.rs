@@ -76,7 +76,8 @@ impl Shop {
     /// Runs a command in the task of `db`. Returns its node and the output.
     fn exec(&self, script: &str) -> (&'static str, String) {
         let task = self.bed.await_running("manager", "db", 1).remove(0);
-        let host = if task.node == self.bed.node_id("worker1") { "worker1" } else { "worker2" };
+        let hostname = self.run(&format!("node inspect -f {{{{.Description.Hostname}}}} {}", task.node)).ok();
+        let host = if hostname == "worker1" { "worker1" } else { "worker2" };
         (host, self.bed.docker(host, &["exec", &task.container, "sh", "-c", script]).ok())
     }
 
