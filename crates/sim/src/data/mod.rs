@@ -103,6 +103,12 @@ pub fn run(seed: u64, setup: Setup, steps: &[Step]) -> Outcome {
             begun += 1;
             tracing::info!(?action, ?then, "sim");
             user.act(*action).await;
+            // The next action may undo this one before the next tick.
+            if let Some(leader) = scene.world.leader()
+                && let Err((invariant, what)) = scene.ledger().observe(&scene.world, &leader.store())
+            {
+                check.broken(invariant, what);
+            }
             user.settle(*then).await;
         }
         if check.violation().is_none() {
