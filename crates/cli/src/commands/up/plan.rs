@@ -234,7 +234,7 @@ mod tests {
             ],
             ..DeployPreview::default()
         };
-        let sent = changes(&preview);
+        let sent = preview.changes();
         assert_eq!(sent.len(), 3, "{sent:?}");
         let forecast = json!({
             "Starts": [{"Service": null, "Name": "shop_web", "To": "n2"}, {"Service": null, "Name": "shop_web", "To": "n1"}],
