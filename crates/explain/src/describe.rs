@@ -107,7 +107,10 @@ fn missing(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Ve
     let reason = text(task, "/Status/Err");
     match waits_for_volumes(reason) {
         true => match task["VolumeRemedies"].as_array() {
-            Some(remedies) => remedies.iter().filter_map(|remedy| volumes::remedy(remedy, service, names)).collect(),
+            Some(remedies) => {
+                let commands = remedies.iter().filter_map(|remedy| volumes::remedy(remedy, service, names));
+                volumes::earlier_backups(remedies, service).into_iter().chain(commands).collect()
+            }
             None => vec![volumes::next_step(reason, names.service(text(task, "/ServiceID")))],
         },
         false => fit::shortcomings(task, service, swarm, names),

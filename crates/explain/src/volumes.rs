@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use skep_types::backup::{BACKUP, DUMP};
 use skep_types::options::SCALE_MAX;
 use skep_types::spec::ServiceSpec;
 use skep_types::volume::is_on_disk;
@@ -69,7 +70,7 @@ pub(crate) fn remedy(remedy: &Value, service: &Value, names: &Names) -> Option<S
         "use" if remedy["Empty"] == true => {
             format!("To start on {node} with empty volumes where it has none: skep volume use --empty {volume} {node}")
         }
-        "use" => format!("To continue with the files that {node} has: skep volume use {volume} {node}"),
+        "use" => format!("To continue with the files that {node} has, which may be old: skep volume use {volume} {node}"),
         "remove-constraint" => {
             let (service, constraint) = (text(remedy, "/Service"), text(remedy, "/Constraint").replace('\'', "'\\''"));
             format!("To remove the constraint that is in the way: skep service update --constraint-rm '{constraint}' {service}")
@@ -77,6 +78,17 @@ pub(crate) fn remedy(remedy: &Value, service: &Value, names: &Names) -> Option<S
         _ => return None,
     };
     Some(format!("    {line}"))
+}
+
+/// Returns the way to backups that the managers do not know, because the service was created after them. A user must see it before the
+/// remedies that give up the files.
+pub(crate) fn earlier_backups(remedies: &[Value], service: &Value) -> Option<String> {
+    let labels = &service["Spec"]["Labels"];
+    let has_backups = labels[BACKUP].is_string() && labels[DUMP].is_null();
+    let volume = text(remedies.first().filter(|first| has_backups && first["Kind"] == "use")?, "/Volume");
+    Some(format!(
+        "    Earlier backups may exist. skep volume backups {volume} lists them, and skep volume restore {volume} uses the last one."
+    ))
 }
 
 /// Describes a move of a service's volumes that is in progress, or that was cancelled during the last day.
@@ -239,6 +251,14 @@ mod tests {
         assert!(
             line("copying", 0).unwrap_or_default().starts_with("  pg is moving from node1 to node2; its task keeps running")
         );
+    }
+
+    #[test]
+    fn backups_of_a_removed_service_are_named_before_older_files() {
+        let service = json!({"Spec": {"Labels": {BACKUP: "@daily"}}});
+        let first = |kind: &str, service: &Value| earlier_backups(&[json!({"Kind": kind, "Volume": "pg"})], service);
+        assert!(first("use", &service).unwrap_or_default().contains("skep volume restore pg"));
+        assert_eq!((first("restore", &service), first("use", &Value::Null)), (None, None));
     }
 
     #[test]

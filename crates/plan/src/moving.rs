@@ -26,6 +26,7 @@ use skep_types::volume_record::{self, Remedy, VolumeRecord, slot_name};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
+use crate::standby;
 use crate::volume::{self, Ties};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
@@ -150,6 +151,12 @@ pub(crate) fn arriving(store: &Store, record: &VolumeRecord) -> Option<VolumeRec
     let moves =
         moves(store, MoveStep::holds_task).filter(|(_, state)| state.from == record.holder && state.volumes.contains(name));
     moves.flat_map(|(service, state)| switched(store, service, state, state.since)).find(|next| next.claim.name == *name)
+}
+
+/// True if a node gives up its files of a volume, because they move or have just moved.
+pub(crate) fn retires(store: &Store, volume: &str, node: NodeId) -> bool {
+    let mut all = moves(store, |step| step != MoveStep::Cancelled);
+    all.any(|(_, state)| state.restore.is_none() && state.from == node && state.volumes.iter().any(|name| name == volume))
 }
 
 /// Returns the move of a volume from or to its holder that has not switched yet, with the service that stores it.
@@ -362,7 +369,9 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
             MoveStep::Stopping => Some(home(state.to)),
             MoveStep::Cancelled if state.step.holds_task() => Some(home(state.from)),
             // The files on the source are no alternative for users.
-            MoveStep::Switched => task.home.as_deref().map(|home| VolumeHome { left: None, ..*home }),
+            MoveStep::Switched if state.restore.is_none() => {
+                task.home.as_deref().map(|home| VolumeHome { left: None, ..*home })
+            }
             _ => None,
         }
     };
@@ -389,6 +398,17 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
     if step == MoveStep::Switched && step != state.step {
         for record in switched(store, &service, state, now) {
             records.put(record);
+        }
+        // A restore on the holder keeps the primary, but the copy of its standby has the replaced files.
+        for owner in store.with_standbys().filter(|owner| state.from == state.to && owner.id != service.id) {
+            let mut other = Service::clone(owner);
+            if standby::end(&mut other, &state.volumes) {
+                reads.push((ObjectKey::Service(other.id), other.meta.version));
+                ops.push(Op::PutService(Box::new(other)));
+            }
+        }
+        if state.from == state.to {
+            standby::end(&mut service, &state.volumes);
         }
     }
     if let Some((task, home)) = next_task(store, &service, state).and_then(|task| Some((task, edit(task)?))) {

@@ -280,7 +280,15 @@ async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 None => (swarm.search(name).await?.unwrap_or_else(|| Place::here(app)), path(&escape(name))),
             },
         };
-        place.client.call("DELETE", &path, None).await.map_err(|e| place.failure(e))?;
+        place.client.call("DELETE", &path, None).await.map_err(|e| match place.failure(e) {
+            // Ended tasks keep their containers for a while, and only their node can remove those.
+            used if place.node.is_some() && used.message.contains("volume is in use") => Failure::new(format!(
+                "{}\nIf these containers have ended, remove them with skep rm{}",
+                used.message,
+                place.on()
+            )),
+            other => other,
+        })?;
         if place.node.is_some() {
             warn(&format!("Removed{}:", place.on()));
         }

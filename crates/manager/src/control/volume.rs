@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::{in_progress, slot_volumes};
-use skep_plan::should_restart;
 use skep_plan::volume::{Ties, User, is_disputed, is_missing, record_at, tied};
+use skep_plan::{should_restart, standby};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, VolumeMove};
@@ -65,14 +65,14 @@ fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> R
     let names = check_choice(store, &ties, volume, node, empty)?;
     let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
     let mut changes = VolumeChanges::new(store);
-    for name in names {
+    for name in &names {
         if !changes.put(record_at(store, name, node.id, now)) {
             let host = &node.description.hostname;
             return Err(refused(format!("{host} holds {MAX_VOLUMES} volumes: remove some, or choose another node")));
         }
     }
     changes.add_to(&mut transaction);
-    let mut services = BTreeSet::new();
+    let (mut services, names) = (BTreeSet::new(), names.into_iter().cloned().collect::<Vec<_>>());
     for user in &ties.users {
         for task in user.tasks(store) {
             transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
@@ -80,9 +80,9 @@ fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> R
         }
         if services.insert(user.service.id) {
             transaction.reads.push((ObjectKey::Service(user.service.id), user.service.meta.version));
-            transaction
-                .ops
-                .extend(without_move(&user.service, &ties.volumes, now).map(|service| Op::PutService(service.into())));
+            let mut next = without_move(&user.service, &ties.volumes, now).unwrap_or_else(|| Service::clone(&user.service));
+            standby::end(&mut next, &names);
+            transaction.ops.extend((next != *user.service).then(|| Op::PutService(next.into())));
         }
     }
     Ok(transaction)

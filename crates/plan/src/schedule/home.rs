@@ -183,6 +183,7 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
             Destination::Home(node) => {
                 let before = draft.tables.load(node.id).tasks;
                 assign(draft, group, &task, &node, "scheduler assigned task to node");
+                volume::note_left(draft, &task);
                 pools.note(node.id, before, draft.tables.load(node.id).tasks);
                 continue;
             }

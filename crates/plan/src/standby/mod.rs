@@ -17,7 +17,7 @@ use skep_types::standby::{
     CopyAge, FORMAT, Failover, MAX_AGE, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep, is_requested,
 };
 use skep_types::volume_record::{self, VolumeRecord};
-use skep_types::{MoveId, NodeId, Time};
+use skep_types::{MoveId, NodeId, Time, backup};
 
 use crate::constraint::fits_all;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
@@ -162,8 +162,16 @@ fn volumes(store: &Store, service: &Service, slot: u64, primary: NodeId) -> (Vec
     (names.into_iter().collect(), ties)
 }
 
-/// Returns the best node for a new standby: one whose loss leaves a quorum, that suits all users of the volumes, and that has few other
-/// parts of the service, standbys and tasks.
+/// True if a node keeps the backups of these volumes. After a failover to it, they would fail.
+fn keeps_backups(ties: &Ties, node: &Node) -> bool {
+    let mut targets =
+        ties.users.iter().filter_map(|user| user.service.spec.labels.get(backup::TO)?.trim().strip_prefix(backup::NODE));
+    targets
+        .any(|name| name == node.description.hostname || node.spec.name.as_deref() == Some(name) || name == node.id.to_string())
+}
+
+/// Returns the best node for a new standby: one whose loss leaves a quorum, that suits all users of the volumes, that does not keep their
+/// backups, and that has few other parts of the service, standbys and tasks.
 fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Option<NodeId> {
     let mut copies: BTreeMap<NodeId, usize> = BTreeMap::new();
     let others = store.with_standbys().filter(|other| other.id != service.id).flat_map(|other| &other.standbys);
@@ -178,7 +186,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
     };
     let rank = |node: &&Arc<Node>| {
         let load = (store.live_on(service.id, node.id), copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
-        (ends_quorum(store, node), !ties.fit(node), load, node.id)
+        (ends_quorum(store, node), !ties.fit(node), keeps_backups(&ties, node), load, node.id)
     };
     store.nodes().filter(is_suitable).min_by_key(rank).map(|node| node.id)
 }
@@ -241,6 +249,14 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
     let node = choose(store, service, slot, primary)?;
     let (id, volumes, step) = (MoveId(ids()), volumes(store, service, slot, primary).0, StandbyStep::Outdated);
     Some(Standby { id, slot, volumes, primary, node, version: 1, step, since: now, error: None, accepted_age: None })
+}
+
+/// Ends the standbys of some volumes whose files are replaced. A failover would bring the replaced ones back. Returns true if there were
+/// any.
+pub fn end(service: &mut Service, volumes: &[String]) -> bool {
+    let before = service.standbys.len();
+    service.standbys.retain(|standby| !standby.volumes.iter().any(|name| volumes.contains(name)));
+    service.standbys.len() < before
 }
 
 /// Begins a step.

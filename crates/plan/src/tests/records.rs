@@ -2,9 +2,11 @@
 
 use skep_types::alert::Alerts;
 use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeReport};
+use skep_types::restore::Restore;
 use skep_types::site::Site;
 use skep_types::stamp::{Admission, NodeVolume, NodeVolumes, Stamp, VolumeFiles};
 use skep_types::standby::{COPIES, CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
+use skep_types::stored_backup::StoredBackup;
 use skep_types::volume_record::{FORMAT, Remedy};
 use skep_types::{MoveId, OriginId};
 
@@ -492,4 +494,41 @@ fn primary_without_its_files_cannot_prevent_the_takeover() {
     swarm.fail_over(3);
     swarm.pass(10);
     assert_eq!(swarm.place(S), other);
+}
+
+#[test]
+fn standby_avoids_the_node_with_the_backups() {
+    for keeper in 1..=3 {
+        let (mut swarm, home) = Swarm::database(STANDBY);
+        swarm.0.update(|s| drop(s.labels.insert("skep.backup.to".into(), format!("node:host{keeper}"))));
+        assert!(keeper == home || swarm.protect() != keeper);
+    }
+}
+
+#[test]
+fn standby_ends_when_a_restore_replaces_the_files_of_its_primary() {
+    let (mut swarm, home) = Swarm::database(STANDBY);
+    swarm.protect();
+    let backups = vec![StoredBackup { volume: "pg".into(), ..StoredBackup::default() }];
+    let restore = Restore { source: None, backups, may_be_installed: true };
+    let state = moving::restore::begin(MoveId(1), 1, (NodeId(home), NodeId(home)), restore, swarm.0.now);
+    let state = VolumeMove { step: MoveStep::LastPass, ..state };
+    let store = swarm.0.store.clone();
+    let switch =
+        moving::change(&store, store.service(S).unwrap(), &state, moving::Verdict::Enter(MoveStep::Switched), swarm.0.now);
+    swarm.0.index += 1;
+    swarm.0.apply(&switch.unwrap());
+    assert_eq!(swarm.0.store.service(S).unwrap().standbys, []);
+}
+
+#[test]
+fn task_that_has_waited_names_the_files_that_it_leaves() {
+    let (mut swarm, home) = Swarm::database(FOREVER);
+    swarm.change_node(home, |n| n.state = NodeState::Down);
+    let store = swarm.0.store.clone();
+    let (mut changes, mut choice) = (skep_state::VolumeChanges::new(&store), Transaction::new(swarm.0.now, vec![], vec![]));
+    changes.put(volume::record_at(&store, "pg", NodeId(home % 3 + 1), swarm.0.now));
+    changes.add_to(&mut choice);
+    swarm.commit(Some(choice));
+    assert_eq!(swarm.task(S).left_files().map(|(node, _)| node), Some(NodeId(home)));
 }

@@ -21,7 +21,7 @@ use skep_types::object::{Node, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::Availability;
 use skep_types::volume::on_node;
 use skep_types::volume_record::MAX_SLOT;
-use skep_types::{NodeId, Time, options};
+use skep_types::{Time, options};
 
 use crate::draft::Draft;
 use crate::moving;
@@ -53,24 +53,28 @@ pub(crate) fn home(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<
     }
     let earlier = latest_home(draft, service, task.slot_key());
     let task = Task { home: earlier.map(Box::new), ..task.clone() };
-    let names = names_of(&draft.tables, &task);
-    let home = match locate(&draft.tables, &task, &names) {
+    match locate(&draft.tables, &task, &names_of(&draft.tables, &task)) {
         Location::At(node) if earlier.is_none_or(|home| home.node != node) => {
-            VolumeHome { node, since: draft.now, left: None, is_chosen: false }
+            Some(VolumeHome { node, since: draft.now, left: None, is_chosen: false })
         }
-        _ => earlier?,
-    };
-    // The source of a move gives up its files.
-    let left = || names.iter().filter(|_| !moving::binds(&draft.tables, &task)).find_map(|name| left(&draft.tables, name));
-    Some(VolumeHome { left: home.left.or_else(left), ..home })
+        _ => earlier,
+    }
 }
 
-/// Returns the node with the newest earlier files of a volume, and the time since which the swarm uses other ones.
-fn left(store: &Store, name: &str) -> Option<(NodeId, Time)> {
-    let record = store.volume(name)?;
-    let others = store.nodes_with_volume(name).filter(|(node, _)| node.id != record.holder);
-    let newest = others.filter_map(|(node, volume)| Some((volume.files?.stamp.generation, node.id))).max();
-    newest.filter(|(generation, _)| *generation > 0 && record.apart.is_empty()).map(|(_, node)| (node, record.since))
+/// Lets a task that is assigned to its home name the node with the newest other files of its volumes, so that users find them.
+pub(crate) fn note_left(draft: &mut Draft<'_>, task: &Task) {
+    let store = &draft.tables;
+    let left = |name: &String| {
+        let record = locate::expected(store, name).filter(|record| record.apart.is_empty())?;
+        let is_left = |node: &Node| node.id != record.holder && !moving::retires(store, name, node.id);
+        let others = store.nodes_with_volume(name).filter(|(node, _)| is_left(node));
+        let newest = others.filter_map(|(node, volume)| Some((volume.files?.stamp.generation, node.id))).max();
+        newest.filter(|(generation, _)| *generation > 0).map(|(_, node)| (node, record.since))
+    };
+    if let Some(left) = names_of(store, task).iter().find_map(left) {
+        let is_known = |home: &VolumeHome| home.left.is_some_and(|(node, _)| node == left.0);
+        draft.edit(task.id, |task| task.home.iter_mut().filter(|home| !is_known(home)).for_each(|home| home.left = Some(left)));
+    }
 }
 
 fn latest_home(draft: &Draft<'_>, service: &Service, key: SlotKey) -> Option<VolumeHome> {

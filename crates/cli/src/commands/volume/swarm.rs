@@ -77,7 +77,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     rows.sort_by_cached_key(key);
     rows.shared_sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
     let quiet = matches.on("quiet");
-    let has_others = rows.iter().any(|row| matches!(text(&row["Files"]), "older" | "other"));
+    let has_others = rows.iter().any(|row| matches!(text(&row["Files"]), "former" | "other"));
     let table = match (services.is_empty(), has_others) {
         (true, false) => TABLE,
         (true, true) => WITH_FILES,
@@ -157,7 +157,7 @@ fn files(volume: &Value, node: &Value, records: &BTreeMap<&str, &Value>) -> &'st
     let copy = record["Copies"].as_array().into_iter().flatten().find(|copy| copy["NodeID"] == *node);
     match copy {
         _ if record["NodeID"] == *node => "current",
-        Some(copy) if copy["Origin"] == record["Origin"] => "older",
+        Some(copy) if copy["Origin"] == record["Origin"] => "former",
         _ => "other",
     }
 }
