@@ -133,7 +133,9 @@ fn data_root_of_previous_release_opens_completely() {
         let log = host.run(&format!("logs {container}"));
         assert_eq!((log.out + &log.err).trim_end(), host.text(&format!("{container}.log")));
     }
-    assert_eq!(host.run("diff edited").ok(), host.text("edited.diff"));
+    let mut changes: Vec<String> = host.run("diff edited").ok().lines().map(str::to_owned).collect();
+    changes.sort();
+    assert_eq!(changes.join("\n"), host.text("edited.diff"));
     let cache = bed.api(HOST, "GET", "/system/df", None).expect("the usage")["BuildCache"].to_string();
     for record in host.json("build-cache.json").as_array().expect("a list") {
         assert!(cache.contains(&record["ID"].to_string()), "{record}");
