@@ -122,7 +122,7 @@ impl Places {
                 revision: task.revision,
                 waits: (!is_placed).then(String::new),
                 move_to: task.remedies().iter().find_map(|remedy| match remedy {
-                    Remedy::Move { node, replace: false, .. } | Remedy::Follow { node, .. } => Some(*node),
+                    Remedy::Move { node, .. } | Remedy::Follow { node, .. } => Some(*node),
                     _ => None,
                 }),
             };

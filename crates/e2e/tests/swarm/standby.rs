@@ -238,6 +238,8 @@ fn standby_gets_all_of_a_direct_write_that_outlasts_a_pass() {
     needs!();
     let Some(db) = Database::start("1s") else { return skip("needs the static busybox") };
     let [first, second] = db.await_standby("current");
+    // The image of the task has no name on its node.
+    db.load_on(first, images::archive(&images::busybox().expect("it was found before"), "busybox:latest"));
     let device = std::fs::metadata(db.volumes(first)).expect("a directory").dev();
     let sys = PathBuf::from(format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device)));
     // Limits apply to whole disks.

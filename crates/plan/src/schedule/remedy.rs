@@ -110,7 +110,8 @@ impl Waiting<'_> {
         let volumes = self.ties.held_by(self.store, holder.id);
         let is_taken = |node: &Node| volumes.iter().any(|name| has_unrelated_files(self.store, node, name));
         let mut nodes = self.nodes();
-        nodes.sort_by_key(|node| is_taken(node));
+        let has_any = |node: &Node| volumes.iter().any(|name| node.volume(name).is_some_and(|other| has_files(&other)));
+        nodes.sort_by_key(|node| (is_taken(node), has_any(node)));
         let target = nodes.into_iter().find_map(|node| Some((node, self.move_to(&self.volume, holder, node)?)));
         let mut found = Vec::new();
         match target {

@@ -532,3 +532,19 @@ fn task_that_has_waited_names_the_files_that_it_leaves() {
     swarm.commit(Some(choice));
     assert_eq!(swarm.task(S).left_files().map(|(node, _)| node), Some(NodeId(home)));
 }
+
+#[test]
+fn forecast_of_a_drain_names_a_target_although_other_nodes_have_former_files() {
+    let (mut swarm, home) = Swarm::database(FOREVER);
+    let (other, third) = (home % 3 + 1, (home + 1) % 3 + 1);
+    let target = |swarm: &Swarm| {
+        let mut node = Node::clone(swarm.0.store.node(NodeId(home)).unwrap());
+        node.spec.availability = Availability::Drain;
+        let effects = crate::forecast(&swarm.0.store, &[Op::PutNode(Box::new(node))], swarm.0.now, &mut || 77).unwrap();
+        effects[0].move_to
+    };
+    swarm.set(other, "pg", files(100 + home, 0));
+    assert_eq!(target(&swarm), Some(NodeId(third)));
+    swarm.set(third, "pg", files(100 + home, 0));
+    assert!(target(&swarm).is_some());
+}

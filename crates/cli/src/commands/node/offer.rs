@@ -82,6 +82,12 @@ pub(super) async fn run(
                     let body = json!({"Node": to["ID"], "From": node["ID"]});
                     let failed = |e: Failure| match e.message.is_empty() {
                         true => e,
+                        false if e.message.contains("--replace") => {
+                            let (text, to) = (&e.message, text(&to["Description"]["Hostname"]));
+                            Failure::new(format!(
+                                "{text}\n{from} was not drained. First run: skep volume move --replace {volume} {to}"
+                            ))
+                        }
                         false => Failure::new(format!("{}\n{from} was not drained", e.message)),
                     };
                     let volumes = moving::carry_out(app, volume, to, &body).await.map_err(failed)?;
