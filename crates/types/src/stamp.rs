@@ -36,11 +36,11 @@ pub struct VolumeClaim {
 /// Describes the files of a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClaimedFiles {
-    /// Those that the node has, or else an empty directory.
+    /// The files that the node has, or else an empty directory.
     Any,
-    /// Those that have or had this stamp.
+    /// The files that have or had this stamp.
     Stamped(Stamp),
-    /// Those that a move, a standby or a restore has put in place.
+    /// The files that a move, a standby or a restore has put in place.
     Installed {
         /// The move, standby or restore.
         id: MoveId,
@@ -59,7 +59,7 @@ pub struct VolumeFiles {
     pub installed: Option<MoveId>,
 }
 
-/// What a node knows about the name of a volume.
+/// A node's knowledge about the name of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeVolume {
     /// The present files. `None` if there is no such volume.

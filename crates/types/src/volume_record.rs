@@ -44,13 +44,13 @@ impl VolumeRecord {
     }
 }
 
-/// What the managers know about the volumes of a task.
+/// The managers' knowledge about the volumes of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TaskVolumes {
     /// The files that the node must have. Set together with the node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<VolumeClaim>,
-    /// What ends the wait of a task without a node, best first.
+    /// The ways to end the wait of a task without a node, best first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remedies: Vec<Remedy>,
     /// The task starts without the newest files of a volume.

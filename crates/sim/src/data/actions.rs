@@ -45,7 +45,7 @@ pub enum Target {
     Former,
     /// The one with the leader.
     Leader,
-    /// One that is not the holder.
+    /// A node other than the holder.
     Other(usize),
 }
 
@@ -129,7 +129,7 @@ pub enum Action {
     LoseQuorum(u64),
 }
 
-/// What happens between an action and the next one.
+/// The time between an action and the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Then {
     /// The next action follows after these milliseconds.

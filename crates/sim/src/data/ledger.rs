@@ -43,7 +43,7 @@ pub(super) struct Newest {
     abandoned_at: Time,
 }
 
-/// What has happened in a simulation.
+/// The numbers of events in a simulation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Acknowledged rows.

@@ -40,7 +40,7 @@ pub struct Outcome {
     pub seconds: u64,
     /// Number of steps that have begun.
     pub steps: usize,
-    /// What has happened.
+    /// The numbers of events.
     pub counts: Counts,
     /// The first violation, if any.
     pub violation: Option<Violation>,

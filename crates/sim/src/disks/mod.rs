@@ -64,7 +64,7 @@ impl Container {
     }
 }
 
-/// What a daemon loses when it ends.
+/// The state that a daemon loses when it ends.
 #[derive(Debug, Default)]
 struct Memory {
     moves: moves::Moves,
