@@ -136,9 +136,9 @@ fn data_root_of_previous_release_opens_completely() {
     let mut changes: Vec<String> = host.run("diff edited").ok().lines().map(str::to_owned).collect();
     changes.sort();
     assert_eq!(changes.join("\n"), host.text("edited.diff"));
-    let cache = bed.api(HOST, "GET", "/system/df", None).expect("the usage")["BuildCache"].to_string();
+    let cache = bed.api(HOST, "GET", "/system/df?verbose=1", None).expect("the usage")["BuildCacheUsage"].to_string();
     for record in host.json("build-cache.json").as_array().expect("a list") {
-        assert!(cache.contains(&record["ID"].to_string()), "{record}");
+        assert!(cache.contains(&record["ID"].to_string()), "{record} is not in {cache}");
     }
 
     // Ports, of which 18120 wakes its service, and host names.
