@@ -165,7 +165,10 @@ fn data_root_of_previous_release_opens_completely() {
     let _ = host.run("service scale -d slots=2").ok();
     bed.await_running(HOST, "slots", 2);
     let _ = host.run("service rollback -d app").ok();
-    let _ = host.run("start created limits mounts edited of-build").ok();
+    let _ = host.run("start created limits edited of-build").ok();
+    // This container asks for the propagation of /usr/share. As in Docker, that needs a machine whose mounts are shared.
+    let mounts = host.run("start mounts");
+    assert!(mounts.code == 0 || mounts.err.contains("is not a shared or slave mount"), "{mounts:?}");
     bed.await_running(HOST, "app", 1);
 }
 
