@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use skep_types::Time;
-use skep_types::container::ContainerInfo;
+use skep_types::container::{ContainerInfo, TASK_LABEL};
 use skep_types::host::ImageInfo;
 
 use crate::error::{ApiError, Handled};
@@ -93,7 +93,7 @@ impl ContainerFilters {
 
     /// True if a container matches all filters.
     pub(crate) fn matches(&self, info: &ContainerInfo) -> bool {
-        let is_task = info.config.labels.contains_key("com.docker.swarm.task.id");
+        let is_task = info.config.labels.contains_key(TASK_LABEL);
         let health = info.health.as_ref().map_or("none", |h| h.status.as_str());
         let has_ended = info.pid == 0 && info.started_at != Time::default();
         let has_volume = |v: &str| {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use skep_json::json;
 use skep_types::Time;
-use skep_types::container::{ContainerInfo, ContainerState};
+use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL};
 use skep_types::host::{ImageInfo, Removed};
 use skep_types::spec::Labels;
 use skep_units::SharedSort;
@@ -56,7 +56,7 @@ pub(crate) async fn containers(State(app): State<ApiState>, QueryFields(query): 
     let filter = PruneFilter::read(query.filters.as_deref(), &[])?;
     let is_stopped = |c: &ContainerInfo| !matches!(c.state, ContainerState::Running | ContainerState::Restarting);
     // The swarm removes the containers of its tasks.
-    let is_task = |c: &ContainerInfo| c.config.labels.contains_key("com.docker.swarm.task.id");
+    let is_task = |c: &ContainerInfo| c.config.labels.contains_key(TASK_LABEL);
     let (mut deleted, mut space) = (Vec::new(), 0u64);
     for c in admission::containers(&app).await? {
         if !is_stopped(&c) || is_task(&c) || !filter.matches(c.created, &c.config.labels) {

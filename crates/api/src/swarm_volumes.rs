@@ -9,10 +9,9 @@ use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
-use skep_types::options::volume_wait;
 use skep_types::spec::ServiceSpec;
 use skep_types::volume::on_node;
-use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord, recorded_names};
+use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord, is_protected, recorded_names};
 
 use crate::cluster::unexpected;
 use crate::error::Handled;
@@ -34,7 +33,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         let users = users.get(name).into_iter().flatten().filter(|service| !record.apart.contains(&service.id));
         let constraints: BTreeSet<&String> =
             users.clone().flat_map(|service| &service.spec.task.placement.constraints).collect();
-        let is_protected = users.clone().any(|service| volume_wait(&service.spec.labels).is_none());
+        let is_protected = users.clone().any(|service| is_protected(service));
         let copies = copies.get(name).into_iter().flatten().filter(|copy| copy["NodeID"] != record.holder.to_string());
         json!({
             "Name": name, "NodeID": record.holder, "Origin": record.claim.files.origin(), "Generation": record.claim.generation,

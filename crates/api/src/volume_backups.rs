@@ -1,7 +1,5 @@
 //! `/skep/v1/volumes/{name}/backup` and `/skep/v1/backups…`: backups of this host's volumes.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -58,7 +56,7 @@ pub(crate) fn shown(backup: &BackupInfo) -> Value {
 }
 
 pub(crate) fn until(fields: &mut JsonFields) -> Handled<Option<Time>> {
-    Ok(fields.option::<u64>("Until")?.map(|seconds| Time::default().after(Duration::from_secs(seconds))))
+    Ok(fields.option::<u64>("Until")?.map(Time::from_unix_seconds))
 }
 
 pub(crate) fn origin(fields: &mut JsonFields) -> Handled<Option<OriginId>> {

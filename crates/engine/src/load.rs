@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use skep_types::container::TASK_LABEL;
 use skep_types::usage::{HostLoad, Load, LoadCounters, LoadFilter, LoadHistory, LoadSeries};
 
 use crate::error::{Result, internal};
@@ -211,7 +212,7 @@ impl Engine {
             .map(|container| {
                 let info = container.info();
                 let label = |key: &str| info.config.labels.get(key).cloned().unwrap_or_default();
-                let (task, service) = (label("com.docker.swarm.task.id"), label("com.docker.swarm.service.id"));
+                let (task, service) = (label(TASK_LABEL), label("com.docker.swarm.service.id"));
                 // The name of a task's container ends with the ID of the task.
                 let name = info.name.strip_suffix(&format!(".{task}")).unwrap_or(&info.name).to_owned();
                 let id = if task.is_empty() { container.id.clone() } else { task };

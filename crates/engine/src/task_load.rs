@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use skep_types::TaskId;
+use skep_types::container::TASK_LABEL;
 use skep_types::load::TaskLoad;
 use skep_types::usage::{LoadCounters, TcpCounters};
 
@@ -74,7 +75,7 @@ impl Engine {
             .filter(|container| container.is_running())
             .filter_map(|container| {
                 let info = container.info();
-                let task: TaskId = info.config.labels.get("com.docker.swarm.task.id")?.parse().ok()?;
+                let task: TaskId = info.config.labels.get(TASK_LABEL)?.parse().ok()?;
                 let pid = (!info.netns.is_empty()).then_some(info.pid);
                 Some((task, now.since(info.started_at), self.cgroup(&container), pid))
             })

@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
 use skep_types::object::{Node, Service};
-use skep_types::options::volume_wait;
 use skep_types::standby::is_requested;
-use skep_types::volume_record::{MAX_SLOT, recorded_names};
+use skep_types::volume_record::{MAX_SLOT, is_protected, recorded_names};
 
 /// Max warnings of one kind.
 const MAX_WARNINGS: usize = 3;
@@ -24,7 +23,6 @@ pub fn volume_warnings(service: &Service, all: &[&Service], nodes: &[&Node]) -> 
     let (name, own) = (&service.spec.name, recorded(service));
     let others: Vec<(&Service, BTreeSet<String>)> =
         all.iter().filter(|other| other.id != service.id).map(|other| (*other, recorded(other))).collect();
-    let is_protected = |service: &Service| volume_wait(&service.spec.labels).is_none();
     let excluded = nodes.iter().filter(|node| !fits_all(&service.spec.task.placement.constraints, node));
     let held = excluded.flat_map(|node| node.volumes.values().map(move |record| (&node.description.hostname, record)));
     let left = held.filter(|(_, record)| own.contains(&record.claim.name) && !record.apart.contains(&service.id));

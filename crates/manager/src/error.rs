@@ -45,6 +45,10 @@ pub(crate) fn invalid(text: impl std::fmt::Display) -> ControlError {
     rpc(Code::InvalidArgument, text)
 }
 
+pub(crate) fn refused(text: String) -> ControlError {
+    rpc(Code::FailedPrecondition, text)
+}
+
 /// Docker's message, extended by the number of reachable managers. If there are too few, the message names the unreachable
 /// managers (`silent`) and the next step.
 pub(crate) fn no_leader(q: Quorum, silent: &[String]) -> ControlError {

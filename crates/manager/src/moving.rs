@@ -214,9 +214,7 @@ async fn ask(
         let report = match action {
             None => None,
             // A removed node has nothing to confirm.
-            Some(_) if store.node(node).is_none() => {
-                Some(VolumeReport { state: OrderState::Complete, ..VolumeReport::default() })
-            }
+            Some(_) if store.node(node).is_none() => Some(VolumeReport::from(OrderState::Complete)),
             Some(action) => {
                 let client = match clients.get(&node) {
                     Some(client) => Ok(client.clone()),
@@ -234,7 +232,7 @@ async fn ask(
                     Ok(report) => Some(report),
                     // The node answered that it cannot follow the order.
                     Err(error) if error.code == Code::FailedPrecondition => {
-                        Some(VolumeReport { state: OrderState::Failed(error.message), ..VolumeReport::default() })
+                        Some(VolumeReport::from(OrderState::Failed(error.message)))
                     }
                     Err(error) => {
                         tracing::debug!(%node, %error, "volumes: no answer to an order");

@@ -81,17 +81,13 @@ impl Orders<'_> {
     async fn report(&mut self, node: NodeId, action: VolumeAction) -> Option<VolumeReport> {
         match self.send(node, action).await {
             Ok(report) => Some(report),
-            Err(error) if error.code == Code::FailedPrecondition => Some(ended(OrderState::Failed(error.message))),
+            Err(error) if error.code == Code::FailedPrecondition => Some(VolumeReport::from(OrderState::Failed(error.message))),
             Err(error) => {
                 tracing::debug!(%node, %error, "volumes: no answer to an order");
                 None
             }
         }
     }
-}
-
-fn ended(state: OrderState) -> VolumeReport {
-    VolumeReport { state, ..VolumeReport::default() }
 }
 
 /// Sends the orders of the current step.
@@ -102,7 +98,7 @@ pub(crate) async fn ask(mut orders: Orders<'_>, state: &VolumeMove, restore: &Re
     reports.target = match restore::target_order(state, reports) {
         None => None,
         // A removed node has nothing to confirm.
-        Some(_) if orders.shared.store().node(state.to).is_none() => Some(ended(OrderState::Complete)),
+        Some(_) if orders.shared.store().node(state.to).is_none() => Some(VolumeReport::from(OrderState::Complete)),
         Some(action) => orders.report(state.to, action).await,
     };
     if state.step.is_final() {
@@ -116,7 +112,7 @@ async fn download(orders: &mut Orders<'_>, state: &VolumeMove, restore: &Restore
     let download = Download::new(&orders.shared.store(), restore.source.as_ref()?);
     let mut download = match download {
         Ok(download) => download,
-        Err(text) => return Some(ended(OrderState::Failed(text))),
+        Err(text) => return Some(VolumeReport::from(OrderState::Failed(text))),
     };
     download.order.until = restore.backups.iter().map(|backup| backup.time).max();
     download.order.origins = restore.backups.iter().map(|backup| (backup.volume.clone(), backup.origin)).collect();

@@ -27,7 +27,7 @@ use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
 use crate::standby;
-use crate::volume::{self, Ties};
+use crate::volume::{self, Ties, is_held};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
 pub const MAX_LAST_PASS: Duration = Duration::from_secs(30);
@@ -108,10 +108,6 @@ fn is_complete(report: Option<&VolumeReport>) -> bool {
 
 pub(crate) fn name(store: &Store, node: NodeId) -> String {
     store.node(node).map_or_else(|| node.to_string(), |node| node.description.hostname.clone())
-}
-
-fn is_held(store: &Store, volume: &str, node: NodeId) -> bool {
-    store.volume(volume).is_some_and(|record| record.holder == node)
 }
 
 /// Returns the volumes of a move that have records. Tasks with their own files under a shared name move without them.
@@ -241,19 +237,21 @@ pub fn slot_volumes(service: &Service, slot: u64) -> BTreeSet<String> {
     on_node(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, "")).collect()
 }
 
+/// True if a task is in the slot of a move, or claims one of its volumes.
+fn uses(task: &Task, service: &Service, state: &VolumeMove) -> bool {
+    (task.service, task.slot) == (service.id, state.slot) || task.claims().iter().any(|c| state.volumes.contains(&c.name))
+}
+
 /// True if no task uses the files of the source any more.
 fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
-    let uses = |task: &Task| {
-        (task.service, task.slot) == (service.id, state.slot) || task.claims().iter().any(|c| state.volumes.contains(&c.name))
-    };
-    !store.tasks_of_node(state.from).any(|task| uses(task) && !task.status.state.is_terminal())
+    !store.tasks_of_node(state.from).any(|task| uses(task, service, state) && !task.status.state.is_terminal())
 }
 
 /// Returns the task of a move's slot that is prepared on the target during the last pass. A task that waited before the move is only
 /// assigned after it, and a service that is stopped has none.
 fn next_task<'a>(store: &'a Store, service: &Service, state: &VolumeMove) -> Option<&'a Arc<Task>> {
-    let is_held = |task: &&Arc<Task>| task.desired == TaskState::Ready || task.node.is_some();
-    desired_task(store, service, state.slot).filter(|task| is_held(task) && task.status.state != TaskState::Complete)
+    let is_prepared = |task: &&Arc<Task>| task.desired == TaskState::Ready || task.node.is_some();
+    desired_task(store, service, state.slot).filter(|task| is_prepared(task) && task.status.state != TaskState::Complete)
 }
 
 /// Decides how a move continues.
@@ -395,21 +393,22 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
         ops.extend(repin(store, &mut service, from, to));
     }
     let mut records = VolumeChanges::new(store);
-    if step == MoveStep::Switched && step != state.step {
+    let switches = step == MoveStep::Switched && step != state.step;
+    if switches {
         for record in switched(store, &service, state, now) {
             records.put(record);
         }
+    }
+    if switches && state.from == state.to {
         // A restore on the holder keeps the primary, but the copy of its standby has the replaced files.
-        for owner in store.with_standbys().filter(|owner| state.from == state.to && owner.id != service.id) {
+        for owner in store.with_standbys().filter(|owner| owner.id != service.id) {
             let mut other = Service::clone(owner);
             if standby::end(&mut other, &state.volumes) {
                 reads.push((ObjectKey::Service(other.id), other.meta.version));
                 ops.push(Op::PutService(Box::new(other)));
             }
         }
-        if state.from == state.to {
-            standby::end(&mut service, &state.volumes);
-        }
+        standby::end(&mut service, &state.volumes);
     }
     if let Some((task, home)) = next_task(store, &service, state).and_then(|task| Some((task, edit(task)?))) {
         reads.push((ObjectKey::Task(task.id), task.meta.version));

@@ -4,12 +4,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use skep_types::NetworkId;
+pub(crate) use skep_types::container::TASK_LABEL;
 use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap};
 use skep_types::control::Assignment;
 use skep_types::spec::{ContainerSpec, PublishMode, Resources};
-
-/// Label with the task's ID.
-pub(crate) const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
 /// Returns the container of a task. `c` is its spec with expanded placeholders.
 pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateContainer {

@@ -17,6 +17,9 @@ use crate::{Ipv6Net, Time};
 pub use crate::exec::{ExecConfig, ExecInfo};
 pub use crate::volume::VolumeInfo;
 
+/// Label of a task's container, with the ID of the task.
+pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
+
 /// Process settings of a container. After the container was created, they include the image's values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct ContainerConfig {

@@ -106,6 +106,31 @@ pub struct VolumeMove {
     pub restore: Option<Box<crate::restore::Restore>>,
 }
 
+impl VolumeMove {
+    /// Returns the first state of a move that a user has requested. The sizes are not known yet.
+    #[must_use]
+    pub fn new(id: MoveId, volumes: Vec<String>, slot: u64, (from, to): (NodeId, NodeId), now: Time) -> Self {
+        Self {
+            id,
+            volumes,
+            slot,
+            from,
+            to,
+            size: None,
+            free: 0,
+            step: MoveStep::Copying,
+            since: now,
+            failures: 0,
+            error: None,
+            has_switched: false,
+            is_confirmed: false,
+            repin: false,
+            is_automatic: false,
+            restore: None,
+        }
+    }
+}
+
 /// An order of the managers for a node: part of a move, or a backup. Nodes can get the same order several times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeOrder {
@@ -232,6 +257,12 @@ pub struct VolumeReport {
     /// The standbys in which the node has a part. Only for [`VolumeAction::Standbys`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<StandbyReport>,
+}
+
+impl From<OrderState> for VolumeReport {
+    fn from(state: OrderState) -> Self {
+        Self { state, ..Self::default() }
+    }
 }
 
 /// A volume of a node.

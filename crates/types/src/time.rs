@@ -10,6 +10,12 @@ use serde::{Deserialize, Serialize};
 pub struct Time(pub i64);
 
 impl Time {
+    /// Converts seconds since 1970, limited like [`after`](Self::after).
+    #[must_use]
+    pub fn from_unix_seconds(seconds: u64) -> Self {
+        Self::default().after(Duration::from_secs(seconds))
+    }
+
     /// Returns a later point in time, limited to the end of the range in the year 2262.
     #[must_use]
     pub fn after(self, by: Duration) -> Self {

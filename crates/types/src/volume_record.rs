@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::object::Service;
-use crate::options::SCALE_MAX;
+use crate::options::{SCALE_MAX, volume_wait};
 use crate::spec::{ContainerSpec, ServiceMode, ServiceSpec};
 use crate::stamp::{ClaimedFiles, VolumeClaim};
 use crate::template::{TemplateContext, expand};
@@ -121,6 +121,12 @@ pub enum Remedy {
         /// The constraint.
         constraint: String,
     },
+}
+
+/// True if the tasks of a service never start without their files.
+#[must_use]
+pub fn is_protected(service: &Service) -> bool {
+    volume_wait(&service.spec.labels).is_none()
 }
 
 /// Returns the name of a volume for a slot. `place` stands for all values that depend on the node or the task.

@@ -1,20 +1,29 @@
 //! Backups of volumes, on a host without a swarm.
 
+use std::path::PathBuf;
+
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait};
 use skep_testkit::images;
 
 use crate::needs;
 
-#[test]
-fn volume_of_a_running_container_is_backed_up_and_restored() {
-    needs!();
+/// Starts a host with busybox. Returns it with an empty directory for backups and a key file.
+fn host_with_target() -> (Testbed, PathBuf, PathBuf) {
     let bed = Testbed::bare(1, &[]);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:latest"));
-    let (target, files, key) = (bed.scratch().join("target"), bed.scratch().join("files"), bed.scratch().join("key"));
+    let (target, key) = (bed.scratch().join("target"), bed.scratch().join("key"));
     std::fs::create_dir(&target).expect("created");
     std::fs::write(&key, "0123456789abcdef0123456789abcdef").expect("written");
+    (bed, target, key)
+}
+
+#[test]
+fn volume_of_a_running_container_is_backed_up_and_restored() {
+    needs!();
+    let (bed, target, key) = host_with_target();
+    let files = bed.scratch().join("files");
     let place = format!("{} --key {}", target.display(), key.display());
     let skep = |line: &str| bed.skep("manager", &line.split_whitespace().collect::<Vec<_>>());
     let d = |args: &str| bed.d("manager", args);
@@ -65,12 +74,7 @@ fn volume_of_a_running_container_is_backed_up_and_restored() {
 #[test]
 fn container_continues_after_the_daemon_was_killed_during_a_backup() {
     needs!();
-    let bed = Testbed::bare(1, &[]);
-    let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
-    bed.load(images::archive(&image, "busybox:latest"));
-    let (target, key) = (bed.scratch().join("target"), bed.scratch().join("key"));
-    std::fs::create_dir(&target).expect("created");
-    std::fs::write(&key, "0123456789abcdef0123456789abcdef").expect("written");
+    let (bed, target, key) = host_with_target();
     let (target, key) = (target.display().to_string(), key.display().to_string());
     let backup = ["volume", "backup", "pg", "--to", &target, "--key", &key];
     let paused = || bed.d("manager", "inspect --format {{.State.Paused}} db").out;
@@ -95,12 +99,8 @@ fn container_continues_after_the_daemon_was_killed_during_a_backup() {
 #[test]
 fn backups_survive_an_empty_volume_and_a_damaged_pack() {
     needs!();
-    let bed = Testbed::bare(1, &[]);
-    let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
-    bed.load(images::archive(&image, "busybox:latest"));
-    let (target, files, key) = (bed.scratch().join("target"), bed.scratch().join("files"), bed.scratch().join("key"));
-    std::fs::create_dir(&target).expect("created");
-    std::fs::write(&key, "0123456789abcdef0123456789abcdef").expect("written");
+    let (bed, target, key) = host_with_target();
+    let files = bed.scratch().join("files");
     let place = format!("{} --key {}", target.display(), key.display());
     let skep = |line: &str| bed.skep("manager", &line.split_whitespace().collect::<Vec<_>>());
     let shell = |script: &str| bed.docker("manager", &["run", "--rm", "-v", "pg:/data", "busybox", "sh", "-c", script]).ok();

@@ -50,7 +50,7 @@ fn origin_of(backup: &Backup) -> OriginId {
 }
 
 fn time_of(backup: &Backup) -> Time {
-    Time::default().after(Duration::from_secs(u64::try_from(backup.time).unwrap_or(0)))
+    Time::from_unix_seconds(u64::try_from(backup.time).unwrap_or(0))
 }
 
 /// Returns the time of a backup as `--at` accepts it.
@@ -285,10 +285,7 @@ async fn describe(
 /// 404 if there are none of the volume, 400 for an invalid name or another key, 500 if the target reports an error.
 pub(crate) async fn list(volume: String, target: BackupTarget) -> Result<Vec<BackupInfo>> {
     let operation = format!("list the backups in {}", target.location);
-    describe(operation, (volume, target), |volume, repository, _| {
-        Ok(repository.backups()?.into_iter().map(|backup| info(volume, backup)).collect())
-    })
-    .await
+    describe(operation, (volume, target), |volume, repository, _| listed(volume, repository)).await
 }
 
 /// Reads all packs of the backups in a target, and returns the backups with their damage.
@@ -298,6 +295,10 @@ pub(crate) async fn list(volume: String, target: BackupTarget) -> Result<Vec<Bac
 pub(crate) async fn check(volume: String, target: BackupTarget) -> Result<Vec<BackupInfo>> {
     let operation = format!("check the backups in {}", target.location);
     describe(operation, (volume, target), checked).await
+}
+
+fn listed(volume: &str, repository: &Repository) -> io::Result<Vec<BackupInfo>> {
+    Ok(repository.backups()?.into_iter().map(|backup| info(volume, backup)).collect())
 }
 
 fn checked(volume: &str, repository: &Repository, counters: &Counters) -> io::Result<Vec<BackupInfo>> {

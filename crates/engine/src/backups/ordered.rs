@@ -137,7 +137,7 @@ impl OrderedBackups {
                             io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::NotFound
                         ) =>
                     {
-                        ended(OrderState::Impossible(failure(&operation, &e).message))
+                        VolumeReport::from(OrderState::Impossible(failure(&operation, &e).message))
                     }
                     result => report(&operation, result),
                 }
@@ -165,7 +165,7 @@ impl OrderedBackups {
             let download = download(engine, swarm, id, names, order, &counters)?;
             Ok(async move {
                 let read = until_dropped(counters, move || download.read(&reading)).await;
-                read.unwrap_or_else(|e| ended(OrderState::Failed(failure(&operation, &e).message)))
+                read.unwrap_or_else(|e| VolumeReport::from(OrderState::Failed(failure(&operation, &e).message)))
             })
         })
     }
@@ -215,10 +215,6 @@ impl OrderedBackups {
     }
 }
 
-fn ended(state: OrderState) -> VolumeReport {
-    VolumeReport { state, ..VolumeReport::default() }
-}
-
 fn report(operation: &str, result: io::Result<Vec<StoredBackup>>) -> VolumeReport {
     match result {
         Ok(backups) => {
@@ -227,13 +223,13 @@ fn report(operation: &str, result: io::Result<Vec<StoredBackup>>) -> VolumeRepor
                 sent: sum(|backup| backup.sent),
                 size: sum(|backup| backup.size),
                 backups,
-                ..ended(OrderState::Complete)
+                ..VolumeReport::from(OrderState::Complete)
             }
         }
         Err(error) => {
             let error = failure(operation, &error).message;
             tracing::warn!(error, "volumes: no success with a backup");
-            ended(OrderState::Failed(error))
+            VolumeReport::from(OrderState::Failed(error))
         }
     }
 }
@@ -253,7 +249,7 @@ fn dump_origin(engine: &Engine, container: &str) -> OriginId {
 async fn make(engine: Arc<Engine>, names: Vec<String>, node: Option<Arc<dyn Storage>>, order: BackupOrder) -> VolumeReport {
     // The claim also gives files that a move or a restore has just put in place their origin.
     if let Err(error) = order.claims.iter().try_for_each(|claim| engine.volumes.claim(claim)) {
-        return ended(OrderState::Failed(error.message));
+        return VolumeReport::from(OrderState::Failed(error.message));
     }
     // The files of a dump are deleted at the end.
     let (trees, dump) = match &order.dump {
@@ -262,14 +258,14 @@ async fn make(engine: Arc<Engine>, names: Vec<String>, node: Option<Arc<dyn Stor
             let origin = dump_origin(&engine, &command.container);
             match Dump::run(&engine, command).await {
                 Ok(dump) => (Ok(vec![Tree { name: names[0].clone(), at: dump.path().to_owned(), origin }]), Some(dump)),
-                Err(error) => return ended(OrderState::Failed(error.message)),
+                Err(error) => return VolumeReport::from(OrderState::Failed(error.message)),
             }
         }
     };
     let mut making = match trees.and_then(|trees| Making::new(&engine, trees, target(&order.to, &order.access), &order.keep)) {
         Ok(making) => making,
         // Names and settings do not get valid by waiting.
-        Err(error) => return ended(OrderState::Impossible(error.message)),
+        Err(error) => return VolumeReport::from(OrderState::Impossible(error.message)),
     };
     making.node = node;
     making.lock = order.lock;

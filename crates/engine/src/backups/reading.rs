@@ -12,7 +12,7 @@ use skep_types::volume::KeptFiles;
 use skep_types::{MoveId, OriginId};
 
 use super::restore::Download;
-use super::{NAMED, checked, info, repository, stored};
+use super::{NAMED, checked, listed, repository, stored};
 use crate::volumes::replaced::{copy_kept, put_aside_at};
 
 /// Max backups in a report: the newest ones. Messages between nodes have at most 4 MiB.
@@ -62,7 +62,7 @@ impl Download {
             let repository = repository(&storage, name, &self.target)?;
             match check {
                 Some(counters) => found.extend(checked(name, &repository, counters)?),
-                None => found.extend(repository.backups()?.into_iter().map(|backup| info(name, backup))),
+                None => found.extend(listed(name, &repository)?),
             }
         }
         Ok(found)
@@ -70,7 +70,7 @@ impl Download {
 
     /// Does the work that the managers have ordered. Blocks.
     pub(super) fn read(&self, reading: &Reading) -> io::Result<VolumeReport> {
-        let mut report = VolumeReport { state: OrderState::Complete, ..VolumeReport::default() };
+        let mut report = VolumeReport::from(OrderState::Complete);
         match reading {
             Reading::List | Reading::Check => {
                 let all = self.listed((*reading == Reading::Check).then_some(&self.counters))?;

@@ -46,15 +46,8 @@ fn roots(tls: &LogTls) -> io::Result<RootCertStore> {
         // Ignore invalid certificates among the host's authorities.
         roots.add_parsable_certificates(certificates(Path::new(host)).unwrap_or_default());
     }
-    for ca in tls
-        .ca
-        .iter()
-        .map(|p| certificates(p))
-        .collect::<io::Result<Vec<_>>>()?
-        .concat()
-        .into_iter()
-        .chain(tls.authorities.clone())
-    {
+    let of_file = tls.ca.as_deref().map(certificates).transpose()?.unwrap_or_default();
+    for ca in of_file.into_iter().chain(tls.authorities.clone()) {
         roots.add(ca).map_err(io::Error::other)?;
     }
     Ok(roots)

@@ -158,7 +158,7 @@ impl VolumeMoves {
             crate::volumes::check_name(name)?;
         }
         let VolumeOrder { id, volumes, action } = order;
-        let complete = VolumeReport { state: OrderState::Complete, ..VolumeReport::default() };
+        let complete = VolumeReport::from(OrderState::Complete);
         match action {
             VolumeAction::Inspect => self.inspect(&volumes).await,
             VolumeAction::Receive { from, max_bytes, image } => {

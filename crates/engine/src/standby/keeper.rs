@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_task::lease::StandbyLease;
+use skep_types::container::TASK_LABEL;
 use skep_types::moving::{ImageOrder, OrderState};
 use skep_types::standby::{CopyAge, StandbyDuty, StandbyReport, StandbyStep, StepRequest};
 use skep_types::volume_call::{VolumeAnswer, VolumeRequest};
@@ -18,8 +19,6 @@ use crate::moving::{ImageFetch, PieceReader, RESERVE, blocking};
 
 /// Interval at which the image is checked, and fetched again after a failure. Unused images are deleted after a day.
 const IMAGE_CHECK: Duration = Duration::from_secs(60);
-/// Label of the containers of tasks.
-const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
 /// Progress of turning the copy into volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use skep_archive::pass::{TreeReceiver, TreeSender, block_size};
 use skep_types::volume::{KeptFiles, VolumeInfo};
@@ -24,13 +23,13 @@ fn read(dir: &Path) -> Option<KeptFiles> {
     let mut parts = dir.file_name()?.to_str()?.split('@');
     let (name, until, id) = (parts.next()?.to_owned(), parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let stamp = read_json::<VolumeInfo>(&dir.join("volume.json")).ok().map(|info| info.stamp);
-    let until = Time::default().after(Duration::from_secs(until));
+    let until = Time::from_unix_seconds(until);
     Some(KeptFiles { name, id, until, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())
 }
 
 /// Returns the time at which files were replaced, in whole seconds.
 pub(crate) fn put_aside_at(kept: &KeptFiles) -> Time {
-    Time::default().after(Duration::from_secs(u64::try_from(kept.until.unix_seconds() - KEEP).unwrap_or(0)))
+    Time::from_unix_seconds(u64::try_from(kept.until.unix_seconds() - KEEP).unwrap_or(0))
 }
 
 fn directory(kept: &KeptFiles) -> PathBuf {
@@ -136,7 +135,7 @@ mod tests {
             fs::write(copy.join("file"), number.to_string()).expect("written");
             volumes.keep(MoveId(number), "v", &copy).expect("put aside");
             // Times of directories have the resolution of a timer tick.
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(std::time::Duration::from_millis(20));
         }
         let mut left = contents(&volumes);
         left.sort();

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::lookup;
 use super::service::DecisionError;
 use super::validate::require_managers;
-use crate::error::{invalid, rpc};
+use crate::error::{invalid, refused, rpc};
 use crate::moving;
 use crate::shared::Shared;
 
@@ -135,7 +135,8 @@ pub(crate) async fn follow_constraints(shared: &Shared, volume: &str, to: NodeId
     }
 }
 
-fn with_move(service: &Service, state: VolumeMove, now: Time) -> Transaction {
+/// Returns the transaction that stores a move or a restore with a service.
+pub(super) fn with_move(service: &Service, state: VolumeMove, now: Time) -> Transaction {
     let reads = vec![(ObjectKey::Service(service.id), service.meta.version)];
     let service = Service { volume_move: Some(Box::new(state)), ..service.clone() };
     Transaction::new(now, reads, vec![Op::PutService(Box::new(service))])
@@ -184,28 +185,8 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
 }
 
 fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u64), changes: Changes, now: Time) -> VolumeMove {
-    VolumeMove {
-        id,
-        volumes: found.volumes.clone(),
-        slot: found.slot,
-        from: found.from,
-        to,
-        size,
-        free,
-        step: MoveStep::Copying,
-        since: now,
-        failures: 0,
-        error: None,
-        has_switched: false,
-        is_confirmed: false,
-        repin: changes.repin,
-        is_automatic: changes.is_automatic,
-        restore: None,
-    }
-}
-
-fn refused(text: String) -> ControlError {
-    rpc(Code::FailedPrecondition, text)
+    let state = VolumeMove::new(id, found.volumes.clone(), found.slot, (found.from, to), now);
+    VolumeMove { size, free, repin: changes.repin, is_automatic: changes.is_automatic, ..state }
 }
 
 fn name(store: &Store, node: NodeId) -> String {

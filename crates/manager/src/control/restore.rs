@@ -7,7 +7,7 @@ use std::sync::Arc;
 use skep_plan::backups::{self, Settings};
 use skep_plan::moving::{in_progress, restore};
 use skep_plan::volume::{Ties, tied, users};
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service};
@@ -16,19 +16,16 @@ use skep_types::stored_backup::{FORMAT, Reading, StoredBackup};
 use skep_types::{MoveId, NodeId, Time};
 
 use super::lookup;
+use super::moving::with_move;
 use super::service::DecisionError;
 use super::validate::require_managers;
-use crate::error::{invalid, rpc};
+use crate::error::{invalid, refused, rpc};
 use crate::restore::{Download, Orders};
 use crate::shared::Shared;
 
 /// Checks that each manager can read the request. Another leader would take a restore for a move.
 pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
     require_managers(store, FORMAT, "restoring volumes through the managers")
-}
-
-fn refused(text: String) -> ControlError {
-    rpc(Code::FailedPrecondition, text)
 }
 
 /// The volumes of a request, and the node for its work.
@@ -237,7 +234,5 @@ fn started(
     let restore = Restore { source: Some(job.source), backups: backups.to_vec(), may_be_installed: false };
     let state = restore::begin(id, user.slot, (from, job.node.id), restore, now);
     let state = VolumeMove { repin: request.repin && from != job.node.id, ..state };
-    let reads = vec![(ObjectKey::Service(user.service.id), user.service.meta.version)];
-    let service = Service { volume_move: Some(Box::new(state)), ..Service::clone(&user.service) };
-    Ok(Transaction::new(now, reads, vec![Op::PutService(Box::new(service))]))
+    Ok(with_move(&user.service, state, now))
 }

@@ -20,7 +20,7 @@ use skep_types::{NodeId, Time};
 use super::lookup;
 use super::service::DecisionError;
 use super::validate::require_managers;
-use crate::error::{invalid, rpc};
+use crate::error::{invalid, refused, rpc};
 use crate::shared::Shared;
 
 /// Object format that contains the nodes of volumes.
@@ -58,7 +58,7 @@ pub(super) async fn choose(shared: &Shared, volume: &str, node: &str, empty: boo
 fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> Result<Transaction, ControlError> {
     let ties = tied(store, [volume.to_owned()]);
     let is_mounted = || store.tasks().any(|task| mounts(store, task, volume));
-    if ties.users.is_empty() && (is_mounted() || (store.volume(volume).is_none() && !has_files(node, volume))) {
+    if ties.users.is_empty() && (is_mounted() || (store.volume(volume).is_none() && !may_have(node, volume))) {
         let (task, service) = movable(store, volume, node)?;
         return Ok(moved(&task, &service, node.id, now));
     }
@@ -88,12 +88,8 @@ fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> R
     Ok(transaction)
 }
 
-fn refused(text: String) -> ControlError {
-    rpc(Code::FailedPrecondition, text)
-}
-
 /// True unless the node reports that it has no such volume.
-fn has_files(node: &Node, name: &str) -> bool {
+fn may_have(node: &Node, name: &str) -> bool {
     node.volume(name).is_none_or(|volume| volume.files.is_some())
 }
 
@@ -120,7 +116,7 @@ fn check_choice<'a>(
             "{name} is moving: wait until that has ended, or cancel it with skep volume move --cancel {name}"
         )));
     }
-    if let Some(name) = names.iter().find(|name| !empty && !has_files(node, name)) {
+    if let Some(name) = names.iter().find(|name| !empty && !may_have(node, name)) {
         return Err(refused(format!("{host} has no volume {name}: add --empty to start with an empty one")));
     }
     if !ties.users.is_empty() && !node.accepts_tasks() {

@@ -155,24 +155,7 @@ fn target_of_a_volume_may_read_the_image_of_its_task() {
     let revision =
         Op::PutRevision { service: service.id, revision: service.revision, spec: Arc::new(service.spec.task.clone()) };
     for (index, step, may_read) in [(2, MoveStep::Copying, true), (3, MoveStep::Cancelled, false)] {
-        let state = VolumeMove {
-            id: MoveId(1),
-            volumes: vec!["data".to_owned()],
-            slot: 1,
-            from: BUILDER,
-            to: WORKER,
-            size: None,
-            free: 0,
-            step,
-            since: Time(1),
-            failures: 0,
-            error: None,
-            has_switched: false,
-            is_confirmed: false,
-            repin: false,
-            is_automatic: false,
-            restore: None,
-        };
+        let state = VolumeMove { step, ..VolumeMove::new(MoveId(1), vec!["data".to_owned()], 1, (BUILDER, WORKER), Time(1)) };
         let moving = Service { volume_move: Some(Box::new(state)), ..service.clone() };
         store
             .apply(index, &Transaction::new(Time(1), vec![], vec![revision.clone(), Op::PutService(Box::new(moving))]))

@@ -17,9 +17,9 @@ use skep_types::stamp::ClaimedFiles;
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{MoveId, NodeId, Time};
 
-use super::{MAX_CONFIRMATION, Reports, Verdict, failure, is_complete, is_held, name, recorded};
+use super::{MAX_CONFIRMATION, Reports, Verdict, failure, is_complete, name, recorded, uses};
 use crate::constraint::{fits_all, repinned};
-use crate::volume::{Ties, User};
+use crate::volume::{Ties, User, is_held};
 
 /// Max time for putting the files in place, while the services do not run. It takes longer only if the daemon has restarted and must
 /// download them again.
@@ -30,24 +30,9 @@ const MAX_START: Duration = Duration::from_secs(60);
 /// Returns the first state of a restore for a slot, from the holder to the node that gets the files.
 #[must_use]
 pub fn begin(id: MoveId, slot: u64, (from, to): (NodeId, NodeId), restore: Restore, now: Time) -> VolumeMove {
-    VolumeMove {
-        id,
-        volumes: restore.backups.iter().map(|backup| backup.volume.clone()).collect(),
-        slot,
-        from,
-        to,
-        size: Some(restore.backups.iter().fold(0, |sum, backup| backup.size.saturating_add(sum))),
-        free: 0,
-        step: MoveStep::Copying,
-        since: now,
-        failures: 0,
-        error: None,
-        has_switched: false,
-        is_confirmed: false,
-        repin: false,
-        is_automatic: false,
-        restore: Some(Box::new(restore)),
-    }
+    let volumes = restore.backups.iter().map(|backup| backup.volume.clone()).collect();
+    let size = Some(restore.backups.iter().fold(0, |sum, backup| backup.size.saturating_add(sum)));
+    VolumeMove { size, restore: Some(Box::new(restore)), ..VolumeMove::new(id, volumes, slot, (from, to), now) }
 }
 
 /// Returns the order for the target that follows the download.
@@ -143,11 +128,8 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
 
 /// True if no task uses the files of the holder any more. The next tasks may be prepared on the same node, but they are held.
 fn has_stopped(store: &Store, service: &Service, state: &VolumeMove) -> bool {
-    let uses = |task: &Task| {
-        (task.service, task.slot) == (service.id, state.slot) || task.claims().iter().any(|c| state.volumes.contains(&c.name))
-    };
     let may_run = |task: &Task| task.desired > TaskState::Ready && !task.status.state.is_terminal();
-    !store.tasks_of_node(state.from).any(|task| uses(task) && may_run(task))
+    !store.tasks_of_node(state.from).any(|task| uses(task, service, state) && may_run(task))
 }
 
 /// True if the services have started with the restored files, or cannot because another volume of theirs is elsewhere.

@@ -16,7 +16,7 @@ use skep_types::volume_record::Remedy;
 use super::filter::Group;
 use super::home::Cause;
 use crate::constraint::fits_all;
-use crate::volume::{Ties, User, has_files, has_unrelated_files, tied};
+use crate::volume::{Ties, User, has_files, has_unrelated_files, is_held, tied};
 use crate::{moving, standby};
 
 /// Max nodes whose files are offered.
@@ -33,10 +33,9 @@ struct Waiting<'a> {
 
 /// Returns the remedies for a task that waits for these volumes on a node, best first. There are none if the managers end the wait.
 pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, id: NodeId, cause: &Cause) -> Vec<Remedy> {
-    let is_held = |name: &&String| store.volume(name).is_some_and(|record| record.holder == id);
     let volume = match cause {
         Cause::Missing(volume) | Cause::Unclear(volume, _) => Some(volume),
-        _ => names.iter().find(is_held).or(names.first()),
+        _ => names.iter().find(|name| is_held(store, name, id)).or(names.first()),
     };
     let Some(volume) = volume.cloned() else { return Vec::new() };
     let waiting = Waiting { store, group, ties: tied(store, names.iter().cloned()), volume };

@@ -36,24 +36,7 @@ impl Moving {
         let from = w.running()[0].node.unwrap().0;
         let to = from % 3 + 1;
         w.node(to, |n| n.addr = Some("10.9.0.1".parse().unwrap()));
-        let state = VolumeMove {
-            id: MoveId(1),
-            volumes: vec!["pg".into()],
-            slot: 1,
-            from: NodeId(from),
-            to: NodeId(to),
-            size: None,
-            free: 0,
-            step: MoveStep::Copying,
-            since: w.now,
-            failures: 0,
-            error: None,
-            has_switched: false,
-            is_confirmed: false,
-            repin: false,
-            is_automatic: false,
-            restore: None,
-        };
+        let state = VolumeMove::new(MoveId(1), vec!["pg".into()], 1, (NodeId(from), NodeId(to)), w.now);
         let service = Service { volume_move: Some(Box::new(state)), ..(**w.store.service(S).unwrap()).clone() };
         w.write(vec![Op::PutService(Box::new(service))]);
         Self { w, from, to }

@@ -124,24 +124,8 @@ impl Swarm {
     /// Carries out a move that is stored with `S`. Returns the places of `watched` after each step.
     fn move_to(&mut self, to: u128, volumes: &[&str], watched: ServiceId) -> Vec<u128> {
         let (id, volumes) = (MoveId(self.0.index.into()), volumes.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-        let state = VolumeMove {
-            id,
-            volumes: volumes.clone(),
-            slot: 1,
-            from: self.0.store.volume(&volumes[0]).unwrap().holder,
-            to: NodeId(to),
-            size: None,
-            free: 0,
-            step: MoveStep::Copying,
-            since: self.0.now,
-            failures: 0,
-            error: None,
-            has_switched: false,
-            is_confirmed: false,
-            repin: false,
-            is_automatic: false,
-            restore: None,
-        };
+        let from = self.0.store.volume(&volumes[0]).unwrap().holder;
+        let state = VolumeMove::new(id, volumes.clone(), 1, (from, NodeId(to)), self.0.now);
         let service = Service { volume_move: Some(Box::new(state)), ..(**self.0.store.service(S).unwrap()).clone() };
         self.0.write(vec![Op::PutService(Box::new(service))]);
         let done = Some(VolumeReport { state: OrderState::Complete, ..VolumeReport::default() });

@@ -30,7 +30,7 @@ pub use locate::{has_files, is_disputed, is_missing};
 pub use records::record_at;
 pub(crate) use records::{adopt, adopt_stopped, claim, follow_reports, is_displaced, record_found};
 pub use ties::{Ties, User, names, tied, users};
-pub(crate) use ties::{names_of, wait};
+pub(crate) use ties::{is_held, names_of, wait};
 
 pub(crate) fn has_volumes(service: &Service) -> bool {
     on_node(&service.spec.task.container).next().is_some()

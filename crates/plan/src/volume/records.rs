@@ -12,11 +12,11 @@ use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
 use skep_types::options::volume_wait;
 use skep_types::stamp::{Admission, ClaimedFiles, Stamp, VolumeClaim};
 use skep_types::volume::on_node;
-use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord, recorded_names};
+use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord, is_protected, recorded_names};
 use skep_types::{NodeId, ServiceId, Time};
 
 use super::locate::{Location, expected, generation, is_missing, locate, search};
-use super::ties::{is_protected, names, names_of, other_users};
+use super::ties::{names, names_of, other_users};
 use crate::draft::Draft;
 use crate::moving;
 

@@ -8,7 +8,7 @@ use skep_state::Store;
 use skep_types::object::{Node, Service, SlotKey, Task};
 use skep_types::options::{VOLUME_WAIT, volume_wait};
 use skep_types::spec::ContainerSpec;
-use skep_types::volume_record::{MAX_SLOT, recorded_names};
+use skep_types::volume_record::{MAX_SLOT, is_protected, recorded_names};
 use skep_types::{NodeId, ServiceId};
 
 use crate::constraint::fits_all;
@@ -50,8 +50,7 @@ impl Ties {
     /// Returns the volumes that a node holds.
     #[must_use]
     pub fn held_by(&self, store: &Store, node: NodeId) -> BTreeSet<String> {
-        let is_held = |name: &&String| store.volume(name).is_some_and(|record| record.holder == node);
-        self.volumes.iter().filter(is_held).cloned().collect()
+        self.volumes.iter().filter(|name| is_held(store, name, node)).cloned().collect()
     }
 
     /// True if the constraints of all users permit a node.
@@ -126,9 +125,9 @@ pub fn tied(store: &Store, volumes: impl IntoIterator<Item = String>) -> Ties {
     Ties { volumes, users: found.into_values().collect() }
 }
 
-/// True if the tasks of a service never start without their files.
-pub(crate) fn is_protected(service: &Service) -> bool {
-    volume_wait(&service.spec.labels).is_none()
+/// True if a node is the holder of a volume.
+pub(crate) fn is_held(store: &Store, volume: &str, node: NodeId) -> bool {
+    store.volume(volume).is_some_and(|record| record.holder == node)
 }
 
 /// Returns how long a task with these volumes waits for their holder. `None` means without limit. Without a label of its own, a service

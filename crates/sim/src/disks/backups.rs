@@ -106,7 +106,7 @@ impl AllDisks {
                 report: VolumeReport { backups: backups.iter().map(Backup::reported).collect(), ..complete() },
                 fetched: is_download.then(|| backups.into_iter().map(|backup| (backup.name, backup.volume)).collect()),
             },
-            Err(state) => Ordered { report: VolumeReport { state, ..VolumeReport::default() }, fetched: None },
+            Err(state) => Ordered { report: state.into(), fetched: None },
         };
         self.hosts[host].memory.backups.insert(id, ordered);
         VolumeReport::default()

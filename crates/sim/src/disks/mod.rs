@@ -171,7 +171,7 @@ fn uptime(now: Time) -> Duration {
 }
 
 fn complete() -> VolumeReport {
-    VolumeReport { state: OrderState::Complete, ..VolumeReport::default() }
+    VolumeReport::from(OrderState::Complete)
 }
 
 /// Follows an order of a manager on a host, or returns the state of its work.
@@ -195,7 +195,7 @@ fn carry_out(world: &World, host: usize, order: VolumeOrder) -> Result<VolumeRep
         VolumeAction::Read(order, Reading::Choose) => return Ok(all.fetch((host, id), &volumes, &order, false)),
         action => all.hosts[host].follow_move(id, &volumes, &action).map(|()| OrderState::Complete)?,
     };
-    Ok(VolumeReport { state, ..VolumeReport::default() })
+    Ok(state.into())
 }
 
 pub(crate) use standby::{hand_over, work};
