@@ -37,7 +37,8 @@
 //! | `GET /skep/v1/kept-volumes` | `filters` | replaced files on this host, in the same form, with `Kept: {ID, Until}` |
 //! | `DELETE /skep/v1/kept-volumes/{name}/{ID or all}` | | empty |
 //! | `DELETE /skep/v1/preview-volumes` | `stack` | removes the volumes of a preview on this host: `{InUse: [name]}`, those that containers still use |
-//! | `POST /skep/v1/volumes/{name}/use` | `{Node}`: a node with other files of the volume | empty; the task that uses the volume moves there |
+//! | `GET /skep/v1/swarm-volumes` | | the records of the managers: `[{Name, NodeID, Origin, Generation, Since, Services, Constraints, Protected, Copies: [{NodeID, Origin, Generation}]}]` |
+//! | `POST /skep/v1/volumes/{name}/use` | `{Node, AcceptAge, Empty}`: a node with other files of the volume, the max age of a standby's copy in nanoseconds, and whether missing volumes start empty | empty; the tasks that use the volume move there |
 //! | `POST /skep/v1/volumes/{name}/move` | `{Node, From, Replace}`: the target, the source if several nodes have the volume, and whether a volume of the target is put aside | `{Service, ServiceID, Volumes, From, To, Size, Sent, Step, Since, Error, ID, IsRestore}`. `Step` is `copying`, `preparing`, `stopping`, `last-pass`, `switched`, `done` or `cancelled` |
 //! | `GET /skep/v1/volumes/{name}/move` | | the same for the latest move |
 //! | `DELETE /skep/v1/volumes/{name}/move` | | the same; the move is cancelled |

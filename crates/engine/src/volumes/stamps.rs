@@ -24,7 +24,7 @@ const MAX_DISCARDED: usize = 200;
 /// Names of volumes with their discarded files, oldest first.
 pub(super) type Discarded = Vec<(String, VolumeFiles)>;
 
-/// Reads the list of discarded files. Without it, tasks wait and ask instead of starting empty.
+/// Reads the list of discarded files. Without it, tasks wait for a user instead of starting empty.
 pub(super) fn read_discarded(root: &Path) -> Discarded {
     read_json(&root.join(DISCARDED)).unwrap_or_default()
 }

@@ -93,7 +93,7 @@ fn has_lost_files(store: &Store, standby: &Standby) -> bool {
     records(store, standby).any(|record| volume::is_missing(store, record))
 }
 
-/// True if the tasks must leave a primary that is ready, and the standby can tell when it has all changes.
+/// True if the tasks must leave a primary that is ready, and the standby can detect that it has all changes.
 fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let Some(node) = store.node(standby.node) else { return false };
     let ties = volume::tied(store, standby.volumes.iter().cloned());

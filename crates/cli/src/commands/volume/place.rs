@@ -145,7 +145,7 @@ impl<'a> Swarm<'a> {
         })
     }
 
-    /// Asks all nodes, and returns the only one that has something. `None` if all have answered that they do not.
+    /// Queries all nodes, and returns the only one for which `has` is true. `None` if it is false for all.
     pub(super) async fn only(
         &self,
         what: &str,
