@@ -1,175 +1,135 @@
-//! Bodies of requests and responses. They are passed on in pieces as they arrive, and never collected.
+//! The body of a response. It is passed on in pieces as they arrive, and never collected.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use h2::RecvStream;
-use hyper::Request;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use skep_types::TaskId;
-use tokio::sync::oneshot;
 
 use crate::client::CurrentRequest;
-use crate::http1::Link;
+use crate::headers::{is_permitted_in_response_trailers, retain};
+use crate::link::Link;
+use crate::shares::RequestShare;
+use crate::stall;
 use crate::tasks::BusyTask;
 
-/// A request on its way to a task. It is boxed because each level of a future would contain another copy of it.
-pub(crate) type ClientRequest = Box<Request<RequestBody>>;
+/// The cause for which a body is incomplete.
+pub(crate) type BodyError = Box<dyn Error + Send + Sync>;
 
-/// The connection or stream from which the body of a request comes.
+/// Returns the next piece of a body. hyper reports an HTTP/2 stream that is reset with `NO_ERROR` as complete, so this checks its end.
+pub(crate) fn poll_incoming(
+    body: &mut Incoming,
+    is_http2: bool,
+    cx: &mut Context<'_>,
+) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    Poll::Ready(match ready!(Pin::new(&mut *body).poll_frame(cx)) {
+        None if is_http2 && !body.is_end_stream() => Some(Err("the stream was reset before its end".into())),
+        next => next.map(|frame| frame.map_err(Into::into)),
+    })
+}
+
+/// The body of a task's response, with the connection on which it arrives.
 #[derive(Debug)]
-enum Source {
-    Http1(Incoming),
-    /// With the number of remaining bytes, if it is known.
-    Http2(RecvStream, Option<u64>),
-}
-
-/// Body of a request for a task.
-#[derive(Debug, Default)]
-pub(crate) struct RequestBody {
-    /// `None` if the body is empty.
-    body: Option<Source>,
-    /// Dropped with the body, as soon as all of it has been sent.
-    _end: Option<oneshot::Sender<Infallible>>,
-}
-
-impl RequestBody {
-    pub(crate) fn http1(body: Incoming) -> Self {
-        Self { body: (!body.is_end_stream()).then_some(Source::Http1(body)), _end: None }
-    }
-
-    pub(crate) fn http2(body: RecvStream, length: Option<u64>) -> Self {
-        Self { body: (length != Some(0)).then_some(Source::Http2(body, length)), _end: None }
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.body.is_none()
-    }
-
-    /// Returns a channel that is closed when the whole body has been sent. `None` if there is nothing to send.
-    pub(crate) fn end(&mut self) -> Option<oneshot::Receiver<Infallible>> {
-        self.body.as_ref()?;
-        let (sender, end) = oneshot::channel();
-        self._end = Some(sender);
-        Some(end)
-    }
-}
-
-impl Body for RequestBody {
-    type Data = Bytes;
-    type Error = Box<dyn Error + Send + Sync>;
-
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        match &mut self.get_mut().body {
-            None => Poll::Ready(None),
-            Some(Source::Http1(body)) => Pin::new(body).poll_frame(cx).map_err(Into::into),
-            Some(Source::Http2(stream, left)) => {
-                let Some(data) = ready!(stream.poll_data(cx)).transpose()? else {
-                    return Poll::Ready(ready!(stream.poll_trailers(cx))?.map(|trailers| Ok(Frame::trailers(trailers))));
-                };
-                stream.flow_control().release_capacity(data.len())?;
-                *left = left.map(|left| left.saturating_sub(data.len() as u64));
-                Poll::Ready(Some(Ok(Frame::data(data))))
-            }
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        match &self.body {
-            None => true,
-            Some(Source::Http1(body)) => body.is_end_stream(),
-            Some(Source::Http2(stream, _)) => stream.is_end_stream(),
-        }
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        match &self.body {
-            None => SizeHint::with_exact(0),
-            Some(Source::Http1(body)) => body.size_hint(),
-            Some(Source::Http2(_, left)) => left.map_or_else(SizeHint::new, SizeHint::with_exact),
-        }
-    }
-}
-
-/// The rest of a response's body.
-#[derive(Debug)]
-pub(crate) enum Download {
-    /// All of it is here.
-    Whole(Bytes),
-    Http1(Box<Link>),
-    Http2(Incoming),
+pub(crate) struct Download {
+    pub(crate) body: Incoming,
+    pub(crate) link: Link,
 }
 
 /// Body of a response for a client.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ResponseBody {
-    rest: Download,
-    /// The task that sends the body, which counts as busy until the end.
-    sender: Option<BusyTask>,
+    /// A text of the entry itself.
+    text: Bytes,
+    /// The rest of a task's response. The task counts as busy until the end.
+    download: Option<(Download, BusyTask)>,
     /// The task that got the request, for the log.
     pub(crate) task: Option<TaskId>,
-    /// Set by [`Self::during`].
     _request: Option<CurrentRequest>,
+    share: Option<Arc<RequestShare>>,
+}
+
+/// A piece of a response. Its request counts until the piece has left the buffers of hyper, which can be long after the body has ended.
+struct CountedPiece {
+    data: Bytes,
+    _share: Option<Arc<RequestShare>>,
+}
+
+impl AsRef<[u8]> for CountedPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
 }
 
 impl ResponseBody {
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
-        Self { rest: Download::Whole(text.into()), sender: None, task: None, _request: None }
+        Self { text: text.into(), ..Self::default() }
     }
 
-    pub(crate) fn of_task(rest: Download, task: BusyTask) -> Self {
-        Self { rest, sender: Some(task), task: None, _request: None }
+    pub(crate) fn of_task(download: Download, task: BusyTask) -> Self {
+        let is_empty = download.body.is_end_stream();
+        let mut body = Self { download: Some((download, task)), ..Self::default() };
+        if is_empty {
+            body.release_link();
+        }
+        body
     }
 
     /// Keeps the client's request current until the body has been sent.
-    pub(crate) fn during(self, request: CurrentRequest) -> Self {
-        Self { _request: Some(request), ..self }
+    pub(crate) fn during(self, request: CurrentRequest, share: Option<Arc<RequestShare>>) -> Self {
+        Self { _request: Some(request), share, ..self }
     }
 
-    /// Returns the connection to its task if the body has ended. hyper does not ask for more after the last byte.
+    /// Discards the content.
+    pub(crate) fn clear(&mut self) {
+        self.text.clear();
+        self.download = None;
+    }
+
+    /// Returns the connection to its task after the end of the body.
     fn release_link(&mut self) {
-        if matches!(&self.rest, Download::Http1(link) if link.remaining() == Some(0))
-            && let Download::Http1(link) = std::mem::replace(&mut self.rest, Download::Whole(Bytes::new()))
-            && let Some(sender) = &self.sender
-        {
-            sender.task().keep(link);
+        if let Some((download, busy)) = self.download.take() {
+            busy.task().keep(download.link);
         }
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        let Some((Download { body, link }, _)) = &mut self.download else {
+            return Poll::Ready((!self.text.is_empty()).then(|| Ok(Frame::data(std::mem::take(&mut self.text)))));
+        };
+        let mut frame = ready!(poll_incoming(body, link.is_http2(), cx)).transpose()?;
+        if let Some(trailers) = frame.as_mut().and_then(Frame::trailers_mut) {
+            retain(trailers, is_permitted_in_response_trailers);
+        }
+        // hyper does not request more after the last byte or the trailers.
+        if body.is_end_stream() || frame.as_ref().is_none_or(Frame::is_trailers) {
+            self.release_link();
+        }
+        Poll::Ready(frame.map(Ok))
     }
 }
 
 impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = Box<dyn Error + Send + Sync>;
+    type Error = BodyError;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
-        match &mut this.rest {
-            Download::Whole(bytes) => Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(std::mem::take(bytes))))),
-            Download::Http1(link) => {
-                let frame = ready!(link.poll_frame(cx))?;
-                this.release_link();
-                Poll::Ready(frame.map(Ok))
-            }
-            Download::Http2(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
-        }
+        let polled = this.poll_next(cx);
+        stall::record_piece(polled.is_ready());
+        polled.map_ok(|frame| frame.map_data(|data| Bytes::from_owner(CountedPiece { data, _share: this.share.clone() })))
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.rest {
-            Download::Whole(bytes) => bytes.is_empty(),
-            Download::Http1(_) => false,
-            Download::Http2(body) => body.is_end_stream(),
-        }
+        self.download.is_none() && self.text.is_empty()
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.rest {
-            Download::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Download::Http1(link) => link.remaining().map_or_else(SizeHint::new, SizeHint::with_exact),
-            Download::Http2(body) => body.size_hint(),
+        match &self.download {
+            Some((download, _)) => download.body.size_hint(),
+            None => SizeHint::with_exact(self.text.len() as u64),
         }
     }
 }

@@ -3,18 +3,18 @@
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
+use tokio_util::sync::CancellationToken;
 
-use crate::framing::HeadScanner;
-use crate::headers::OriginCache;
-use crate::timer::SpareTimer;
+use crate::framing::{Fault, HeadScanner};
+use crate::shares::ConnectionShare;
 
 /// Max time for the headers of a request. Browsers send them in one packet. Without this limit, a few slow clients could occupy
 /// all connections.
@@ -26,39 +26,23 @@ const IDLE: Duration = Duration::from_secs(90);
 /// The same when the process ends. Clients that send requests all the time learn from a response that the connection ends.
 const LAST_IDLE: Duration = Duration::from_secs(5);
 
-/// State of a client's connection, shared by its requests.
+/// The use of a connection, from which [`crate::shares`] chooses those to close.
 #[derive(Debug)]
-pub(crate) struct ClientConnection {
-    pub(crate) client: IpAddr,
-    pub(crate) is_encrypted: bool,
-    /// A request has an ambiguous length.
-    is_ambiguous: AtomicBool,
-    /// The connection no longer carries HTTP.
-    is_upgraded: AtomicBool,
-    /// The process ends after its current requests.
-    is_ending: AtomicBool,
+pub(crate) struct Activity {
     /// Number of current requests, and the end of the last one.
     requests: Mutex<(usize, Instant)>,
-    /// Limits the wait for a response.
-    pub(crate) timer: SpareTimer,
-    pub(crate) origin: OriginCache,
-    /// Counts the connection, also while it carries a WebSocket.
-    _permit: OwnedSemaphorePermit,
+    /// The connection no longer carries HTTP.
+    is_upgraded: AtomicBool,
+    evicted: CancellationToken,
 }
 
-impl ClientConnection {
-    pub(crate) fn new(client: IpAddr, is_encrypted: bool, permit: OwnedSemaphorePermit) -> Arc<Self> {
-        Arc::new(Self {
-            client,
-            is_encrypted,
-            is_ambiguous: AtomicBool::new(false),
-            is_upgraded: AtomicBool::new(false),
-            is_ending: AtomicBool::new(false),
+impl Activity {
+    pub(crate) fn new() -> Self {
+        Self {
             requests: Mutex::new((0, Instant::now())),
-            timer: SpareTimer::default(),
-            origin: OriginCache::default(),
-            _permit: permit,
-        })
+            is_upgraded: AtomicBool::new(false),
+            evicted: CancellationToken::new(),
+        }
     }
 
     fn requests(&self) -> MutexGuard<'_, (usize, Instant)> {
@@ -66,18 +50,10 @@ impl ClientConnection {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn is_ambiguous(&self) -> bool {
-        self.is_ambiguous.load(Ordering::Relaxed)
-    }
-
-    /// Ends the connection with the next response, or after a short pause without requests.
-    pub(crate) fn end_soon(&self) {
-        self.is_ending.store(true, Ordering::Relaxed);
-    }
-
-    /// True if the client must send its next request on another connection.
-    pub(crate) fn is_last_request(&self) -> bool {
-        self.is_ambiguous() || self.is_ending.load(Ordering::Relaxed)
+    /// Returns the time since which the connection has had no request. `None` if it is in use.
+    pub(crate) fn idle_since(&self) -> Option<Instant> {
+        let (count, last) = *self.requests();
+        (count == 0 && !self.is_upgraded()).then_some(last)
     }
 
     /// Records that the connection carries another protocol from now on. Must be called before the client learns about it.
@@ -85,12 +61,70 @@ impl ClientConnection {
         self.is_upgraded.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.is_upgraded.load(Ordering::Relaxed)
+    }
+
+    /// Closes the connection at once, to make room for another one.
+    pub(crate) fn evict(&self) {
+        self.evicted.cancel();
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.evicted.is_cancelled()
+    }
+
+    /// Runs work that uses the connection. Returns `None` if the connection is evicted before its end.
+    pub(crate) fn unless_evicted<F: Future>(&self, work: F) -> impl Future<Output = Option<F::Output>> {
+        // On the heap, because each level of a future would contain another copy of it.
+        self.evicted.run_until_cancelled(Box::pin(work))
+    }
+}
+
+/// State of a client's connection, shared by its requests.
+#[derive(Debug)]
+pub(crate) struct ClientConnection {
+    pub(crate) client: IpAddr,
+    pub(crate) is_encrypted: bool,
+    /// Number of requests that have begun.
+    begun: AtomicU64,
+    /// The first fault in the bytes of an HTTP/1.1 connection, with the number of requests before it.
+    fault: OnceLock<(u64, Fault)>,
+    /// The process ends after its current requests.
+    is_ending: AtomicBool,
+    share: ConnectionShare,
+    /// Counts the connection, also while it carries a WebSocket.
+    _permit: OwnedSemaphorePermit,
+}
+
+impl ClientConnection {
+    pub(crate) fn new(client: IpAddr, is_encrypted: bool, share: ConnectionShare, permit: OwnedSemaphorePermit) -> Arc<Self> {
+        Arc::new(Self {
+            client,
+            is_encrypted,
+            begun: AtomicU64::new(0),
+            fault: OnceLock::new(),
+            is_ending: AtomicBool::new(false),
+            share,
+            _permit: permit,
+        })
+    }
+
+    pub(crate) fn activity(&self) -> &Arc<Activity> {
+        &self.share.activity
+    }
+
+    /// Ends the connection with the next response, or after a short pause without requests.
+    pub(crate) fn end_soon(&self) {
+        self.is_ending.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the earliest time at which the connection can be idle for too long, or `None` if it is.
     fn next_idle_check(&self) -> Option<Instant> {
-        let (count, last) = *self.requests();
         let now = Instant::now();
         let idle = if self.is_ending.load(Ordering::Relaxed) { LAST_IDLE } else { IDLE };
-        let end = if count > 0 { now + idle } else { last + idle };
+        let end = self.activity().idle_since().unwrap_or(now) + idle;
         (end > now).then_some(end)
     }
 
@@ -104,18 +138,32 @@ impl ClientConnection {
 
 /// Counts a request until it is dropped.
 #[derive(Debug)]
-pub(crate) struct CurrentRequest(Arc<ClientConnection>);
+pub(crate) struct CurrentRequest {
+    connection: Arc<ClientConnection>,
+    /// Number of earlier requests on the connection.
+    position: u64,
+}
 
 impl CurrentRequest {
     pub(crate) fn begin(connection: &Arc<ClientConnection>) -> Self {
-        connection.requests().0 += 1;
-        Self(Arc::clone(connection))
+        connection.activity().requests().0 += 1;
+        Self { connection: Arc::clone(connection), position: connection.begun.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    /// Returns the fault in the bytes of this request or an earlier one. Those of later requests may already be known, too.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        self.connection.fault.get().filter(|(position, _)| *position <= self.position).map(|(_, fault)| *fault)
+    }
+
+    /// True if the client must send its next request on another connection.
+    pub(crate) fn is_last(&self) -> bool {
+        self.fault().is_some() || self.connection.is_ending.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for CurrentRequest {
     fn drop(&mut self) {
-        let mut requests = self.0.requests();
+        let mut requests = self.connection.activity().requests();
         *requests = (requests.0.saturating_sub(1), Instant::now());
     }
 }
@@ -141,14 +189,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for CheckedStream<S> {
         let this = self.get_mut();
         let before = buf.filled().len();
         let polled = Pin::new(&mut this.stream).poll_read(cx, buf);
-        if this.connection.is_upgraded.load(Ordering::Relaxed) {
+        if this.connection.activity().is_upgraded() {
             return polled;
         }
         if polled.is_ready() {
-            let new = &buf.filled()[before..];
+            let new = &mut buf.filled_mut()[before..];
             this.is_new &= new.is_empty();
-            if this.scanner.read(new) {
-                this.connection.is_ambiguous.store(true, Ordering::Relaxed);
+            if let Some(fault) = this.scanner.read(new) {
+                this.connection.fault.get_or_init(|| fault);
             }
             if !this.scanner.is_in_head() {
                 this.timeout = None;
@@ -196,7 +244,8 @@ mod tests {
 
     async fn connection() -> Arc<ClientConnection> {
         let permit = Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap();
-        ClientConnection::new([127, 0, 0, 1].into(), false, permit)
+        let (address, shares) = ([127, 0, 0, 1].into(), Arc::<crate::shares::Shares>::default());
+        ClientConnection::new(address, false, shares.connection(address, false).unwrap(), permit)
     }
 
     #[tokio::test(start_paused = true)]
@@ -211,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn bodies_pauses_and_websockets_have_no_time_limit() {
+    async fn limit_for_headers_spares_bodies_pauses_and_websockets() {
         for (sent, is_upgraded) in [
             ("POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\nabc", false),
             ("GET / HTTP/1.1\r\n\r\n", false),
@@ -220,7 +269,7 @@ mod tests {
             let (mut client, server) = tokio::io::duplex(1024);
             let connection = connection().await;
             if is_upgraded {
-                connection.set_upgraded();
+                connection.activity().set_upgraded();
             }
             let mut server = CheckedStream::new(server, connection);
             client.write_all(sent.as_bytes()).await.unwrap();
@@ -239,7 +288,7 @@ mod tests {
         drop(request);
         assert_eq!(connection.next_idle_check(), Some(Instant::now() + IDLE));
         connection.end_soon();
-        assert!(connection.is_last_request());
+        assert!(CurrentRequest::begin(&connection).is_last());
         assert_eq!(connection.next_idle_check(), Some(Instant::now() + LAST_IDLE));
         tokio::time::advance(LAST_IDLE).await;
         assert_eq!(connection.next_idle_check(), None);

@@ -1,11 +1,38 @@
-//! Finds requests with an ambiguous length on an HTTP/1.1 connection.
+//! Finds faults in the bytes of an HTTP/1.1 connection that hyper would hide.
 //!
 //! hyper rejects a request with two different lengths. If a request has a length and `Transfer-Encoding`, it ignores the length
 //! and removes it. Servers that disagree about this let clients smuggle requests (RFC 9112, 11.2), so such a request must be
 //! rejected, too. This scanner follows the same bytes, because the length is gone when hyper passes the request on.
+//!
+//! hyper also rejects some characters in an address without naming them. The scanner replaces them, so that the entry can answer.
+
+use std::fmt;
 
 /// Bytes of a line that are kept. The longest text that matters is `Transfer-Encoding: chunked`, or a length with 20 digits.
 const KEPT: usize = 64;
+
+/// The reason for which a request and the rest of its connection are rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// The request has a length and `Transfer-Encoding`.
+    TwoLengths,
+    /// A length, the size of a chunk or the end of its line is invalid or too long.
+    Length,
+    /// The address contains this character.
+    Character(u8),
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::TwoLengths => write!(f, "The request has both Content-Length and Transfer-Encoding."),
+            Self::Length => write!(f, "The request has an invalid Content-Length or an invalid chunk."),
+            Self::Character(byte) => {
+                write!(f, "The address contains the character {}. Write it as %{byte:02X}.", char::from(byte))
+            }
+        }
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
@@ -19,7 +46,7 @@ enum Part {
     Chunk(u64),
     /// Headers after the last chunk.
     Trailers,
-    /// hyper will reject the request and close the connection.
+    /// Anything after a fault.
     Invalid,
 }
 
@@ -27,17 +54,38 @@ enum Part {
 #[derive(Debug)]
 pub(crate) struct HeadScanner {
     part: Part,
+    /// Number of complete requests.
+    complete: u64,
     /// Start of the current line.
     line: Vec<u8>,
+    /// The current line has more bytes than [`KEPT`].
+    is_cut: bool,
+    /// The last byte of the current line is a carriage return.
+    has_return: bool,
     /// The request line is complete.
     has_begun: bool,
+    /// The request line has reached its query.
+    is_in_query: bool,
     length: Option<u64>,
     is_chunked: bool,
+    /// The first fault, with the number of requests before it.
+    fault: Option<(u64, Fault)>,
 }
 
 impl HeadScanner {
     pub(crate) fn new() -> Self {
-        Self { part: Part::Head, line: Vec::new(), has_begun: false, length: None, is_chunked: false }
+        Self {
+            part: Part::Head,
+            complete: 0,
+            line: Vec::new(),
+            is_cut: false,
+            has_return: false,
+            has_begun: false,
+            is_in_query: false,
+            length: None,
+            is_chunked: false,
+            fault: None,
+        }
     }
 
     /// True if the headers of a request have arrived only in part.
@@ -45,104 +93,158 @@ impl HeadScanner {
         self.part == Part::Head && (self.has_begun || !self.line.is_empty())
     }
 
-    /// Reads the next bytes of the connection. Returns true if a request has a length and `Transfer-Encoding`.
-    pub(crate) fn read(&mut self, mut bytes: &[u8]) -> bool {
-        let mut is_ambiguous = false;
+    /// Reads the next bytes of the connection. Returns the first fault until now, with the number of requests before it.
+    pub(crate) fn read(&mut self, mut bytes: &mut [u8]) -> Option<(u64, Fault)> {
         while !bytes.is_empty() {
-            match self.part {
+            let count = match self.part {
                 Part::Invalid => break,
-                Part::Body(left) | Part::Chunk(left) => {
-                    let count = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-                    bytes = &bytes[count..];
-                    let left = left - count as u64;
-                    self.part = match self.part {
-                        Part::Chunk(_) if left == 0 => Part::ChunkSize,
-                        Part::Chunk(_) => Part::Chunk(left),
-                        _ if left == 0 => Part::Head,
-                        _ => Part::Body(left),
-                    };
-                }
-                Part::Head | Part::ChunkSize | Part::Trailers => {
-                    let end = bytes.iter().position(|b| *b == b'\n');
-                    let text = &bytes[..end.unwrap_or(bytes.len())];
-                    let free = KEPT.saturating_sub(self.line.len());
-                    self.line.extend_from_slice(&text[..text.len().min(free)]);
-                    bytes = end.map_or(&[], |end| &bytes[end + 1..]);
-                    if end.is_some() {
-                        is_ambiguous |= self.end_line();
-                    }
-                }
-            }
+                Part::Body(left) | Part::Chunk(left) => self.skip(left, bytes.len()),
+                Part::Head | Part::ChunkSize | Part::Trailers => self.read_line(bytes),
+            };
+            bytes = &mut bytes[count..];
         }
-        is_ambiguous
+        self.fault
     }
 
-    fn end_line(&mut self) -> bool {
+    /// Skips data of a body. Returns the number of bytes.
+    fn skip(&mut self, left: u64, available: usize) -> usize {
+        let count = available.min(usize::try_from(left).unwrap_or(usize::MAX));
+        match (self.part, left - count as u64) {
+            (Part::Chunk(_), 0) => self.part = Part::ChunkSize,
+            (Part::Chunk(_), left) => self.part = Part::Chunk(left),
+            (_, 0) => self.end_request(),
+            (_, left) => self.part = Part::Body(left),
+        }
+        count
+    }
+
+    /// Reads up to the end of a line. Returns the number of bytes.
+    fn read_line(&mut self, bytes: &mut [u8]) -> usize {
+        let end = bytes.iter().position(|b| *b == b'\n');
+        let length = end.unwrap_or(bytes.len());
+        let text = &mut bytes[..length];
+        if self.part == Part::Head && !self.has_begun {
+            self.check_address(text);
+        }
+        let free = KEPT.saturating_sub(self.line.len());
+        self.line.extend_from_slice(&text[..length.min(free)]);
+        self.is_cut |= length > free;
+        self.has_return = text.last().map_or(self.has_return, |last| *last == b'\r');
+        if end.is_none() {
+            return length;
+        }
         let mut line = std::mem::take(&mut self.line);
-        let text = line.strip_suffix(b"\r").unwrap_or(&line);
-        let mut is_ambiguous = false;
-        match self.part {
-            Part::Head if !text.is_empty() => self.read_header(text),
-            // Empty lines before a request are permitted (RFC 9112, 2.2).
-            Part::Head if self.has_begun => is_ambiguous = self.end_head(),
-            Part::ChunkSize => {
-                let digits = text.split(|b| matches!(b, b';' | b' ' | b'\t')).next().unwrap_or_default();
-                let size = std::str::from_utf8(digits).ok().and_then(|digits| u64::from_str_radix(digits, 16).ok());
-                self.part = match size {
-                    Some(0) => Part::Trailers,
-                    Some(size) => Part::Chunk(size.saturating_add(2)),
-                    None => Part::Invalid,
-                };
-            }
-            Part::Trailers if text.is_empty() => self.part = Part::Head,
-            _ => {}
+        if let Err(fault) = self.end_line(line.strip_suffix(b"\r").unwrap_or(&line)) {
+            self.fault.get_or_insert((self.complete, fault));
+            self.part = Part::Invalid;
         }
         // Keeps the allocation for the next line.
         line.clear();
-        self.line = line;
-        is_ambiguous
+        (self.line, self.is_cut, self.has_return, self.is_in_query) = (line, false, false, false);
+        length + 1
     }
 
-    fn read_header(&mut self, text: &[u8]) {
-        if !std::mem::replace(&mut self.has_begun, true) {
-            return;
+    /// Replaces the printable characters that hyper rejects in a request line.
+    fn check_address(&mut self, text: &mut [u8]) {
+        for byte in text {
+            self.is_in_query |= *byte == b'?';
+            if matches!((*byte, self.is_in_query), (b'<' | b'>', _) | (b'"', true) | (b'`', false)) {
+                self.fault.get_or_insert((self.complete, Fault::Character(*byte)));
+                *byte = b'_';
+            }
         }
-        let Some(colon) = text.iter().position(|b| *b == b':') else { return };
+    }
+
+    fn end_line(&mut self, text: &[u8]) -> Result<(), Fault> {
+        match self.part {
+            Part::Head if !text.is_empty() => self.read_header(text)?,
+            Part::Head if self.has_begun => self.end_head()?,
+            // Empty lines before a request are permitted (RFC 9112, 2.2).
+            Part::Head => {}
+            // Programs disagree about whether a single line feed ends these lines.
+            _ if !self.has_return => return Err(Fault::Length),
+            Part::ChunkSize => {
+                let digits = text.split(|b| matches!(b, b';' | b' ' | b'\t')).next().unwrap_or_default();
+                if self.is_cut && digits.len() == text.len() {
+                    return Err(Fault::Length);
+                }
+                let size = number(digits, 16)?;
+                self.part = if size == 0 { Part::Trailers } else { Part::Chunk(size.saturating_add(2)) };
+            }
+            Part::Trailers if text.is_empty() => self.end_request(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn read_header(&mut self, text: &[u8]) -> Result<(), Fault> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            return Ok(());
+        }
+        let Some(colon) = text.iter().position(|b| *b == b':') else { return Ok(()) };
         let (name, value) = (&text[..colon], text[colon + 1..].trim_ascii());
         if name.eq_ignore_ascii_case(b"transfer-encoding") {
             self.is_chunked = true;
         } else if name.eq_ignore_ascii_case(b"content-length") {
-            let length = std::str::from_utf8(value).ok().and_then(|value| value.parse().ok());
-            self.length = Some(length.unwrap_or(0));
+            if self.is_cut {
+                return Err(Fault::Length);
+            }
+            self.length = Some(number(value, 10)?);
         }
+        Ok(())
     }
 
-    /// Ends the headers. Returns true if the length is ambiguous.
-    fn end_head(&mut self) -> bool {
+    fn end_head(&mut self) -> Result<(), Fault> {
         self.has_begun = false;
-        let (length, is_chunked) = (self.length.take(), std::mem::take(&mut self.is_chunked));
-        self.part = match length {
-            _ if is_chunked => Part::ChunkSize,
-            Some(length) if length > 0 => Part::Body(length),
-            _ => Part::Head,
-        };
-        is_chunked && length.is_some()
+        match (self.length.take(), std::mem::take(&mut self.is_chunked)) {
+            (Some(_), true) => return Err(Fault::TwoLengths),
+            (None, true) => self.part = Part::ChunkSize,
+            (None | Some(0), false) => self.end_request(),
+            (Some(length), false) => self.part = Part::Body(length),
+        }
+        Ok(())
     }
+
+    fn end_request(&mut self) {
+        self.part = Part::Head;
+        self.complete += 1;
+    }
+}
+
+fn number(digits: &[u8], radix: u32) -> Result<u64, Fault> {
+    std::str::from_utf8(digits).ok().and_then(|digits| u64::from_str_radix(digits, radix).ok()).ok_or(Fault::Length)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns whether the text is ambiguous, independent of the pieces in which it arrives.
-    fn is_ambiguous(text: &str) -> bool {
-        let whole = HeadScanner::new().read(text.as_bytes());
-        for size in [1, 2, 3, 7] {
+    /// Returns the fault of a text, independent of the pieces in which it arrives.
+    fn fault(text: &str) -> Option<(u64, Fault)> {
+        let [whole, others @ ..] = [usize::MAX, 1, 2, 3, 7].map(|size| {
             let mut scanner = HeadScanner::new();
-            let found = text.as_bytes().chunks(size).fold(false, |found, piece| scanner.read(piece) | found);
-            assert_eq!(found, whole, "in pieces of {size}: {text}");
-        }
+            text.as_bytes().to_vec().chunks_mut(size).fold(None, |_, piece| scanner.read(piece))
+        });
+        assert!(others.iter().all(|other| *other == whole), "{text:?}: {whole:?}, {others:?}");
         whole
+    }
+
+    fn is_ambiguous(text: &str) -> bool {
+        fault(text).is_some()
+    }
+
+    #[test]
+    fn length_that_does_not_fit_is_a_fault_of_its_own_request() {
+        let (zeros, chunked) = ("0".repeat(KEPT), "Transfer-Encoding: chunked\r\n\r\n");
+        let first = format!("PUT / HTTP/1.1\r\n{chunked}1;{zeros}\r\na\r\n0\r\n\r\nPUT / HTTP/1.1\r\n");
+        for rest in [
+            format!("Content-Length: {zeros}5\r\n\r\n"),
+            format!("{chunked}{zeros}5\r\n"),
+            format!("{chunked}0x3\r\n"),
+            format!("{chunked}0\r\n\n"),
+        ] {
+            assert_eq!(fault(&format!("{first}{rest}")), Some((1, Fault::Length)), "{rest:?}");
+        }
     }
 
     const BOTH: &str = "POST / HTTP/1.1\r\nHost: a\r\ncontent-LENGTH: 4\r\ntransfer-encoding: chunked\r\n\r\n";
@@ -173,7 +275,7 @@ mod tests {
         let mut scanner = HeadScanner::new();
         assert!(!scanner.is_in_head());
         for (text, is_in_head) in [("GET", true), (" / HTTP/1.1\r\n", true), ("Host: a\r\n", true), ("\r\n", false)] {
-            scanner.read(text.as_bytes());
+            scanner.read(&mut text.as_bytes().to_vec());
             assert_eq!(scanner.is_in_head(), is_in_head, "{text:?}");
         }
     }

@@ -5,14 +5,15 @@
 //! | [`EntryProcess`] | starts and configures the process, in the daemon |
 //! | `successor` | replaces the process after an upgrade |
 //! | [`main`] | the process itself, `skep entry run` |
-//! | `server`, `http2`, `threads`, `client`, `socket`, `timer`, `wakers` | connections of clients and their limits |
+//! | `server`, `threads`, `client`, `socket`, `shares`, `stall` | connections of clients and their limits |
 //! | `proxy`, `serving` | the answer to a request, from the current configuration |
 //! | `proxied`, `trusted` | clients behind trusted proxies |
 //! | `wake` | requests that start a service without tasks |
 //! | `rules`, `passwords` | requests that the entry answers itself: clients without permission, maintenance |
-//! | `tasks`, `task_stream`, `http1` | connections to tasks |
+//! | `forward`, `upload`, `body` | requests and responses between clients and tasks |
+//! | `tasks`, `link`, `task_stream` | connections to tasks |
 //! | `requests` | the log of requests |
-//! | `routes`, `choice`, `sticky`, `headers`, `framing`, `repeat` | decisions without I/O |
+//! | `routes`, `path`, `malformed`, `choice`, `sticky`, `headers`, `framing`, `repeat` | decisions without I/O |
 
 #![forbid(unsafe_code)]
 
@@ -21,12 +22,14 @@ mod certificates;
 mod choice;
 mod client;
 mod control;
+mod forward;
 mod framing;
 mod headers;
 mod holder;
-mod http1;
-mod http2;
+mod link;
+mod malformed;
 mod passwords;
+mod path;
 mod ports;
 mod process;
 mod proxied;
@@ -37,7 +40,9 @@ mod routes;
 mod rules;
 mod server;
 mod serving;
+mod shares;
 mod socket;
+mod stall;
 mod sticky;
 mod successor;
 mod supervisor;
@@ -46,10 +51,9 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod threads;
-mod timer;
 mod trusted;
+mod upload;
 mod wake;
-mod wakers;
 
 pub use process::main;
 pub use supervisor::{EntryInput, EntryProcess, Launch};

@@ -35,8 +35,6 @@ use crate::wake;
 /// User and group of the process. No distribution or service manager assigns this number, so no other process may send signals to
 /// this one.
 const USER: u32 = 65_527;
-/// Max threads that serve clients. More bring little, and take processor time from the tasks.
-const MAX_THREADS: usize = 8;
 /// Interval at which the daemon gets changed numbers of responses. Prometheus usually reads them every 15 s or less often.
 const COUNTING: Duration = Duration::from_secs(2);
 
@@ -71,7 +69,7 @@ fn run(version: &str, filter: fn() -> io::Result<()>) -> io::Result<()> {
     if let Err(e) = filter() {
         eprintln!("skep entry: system calls are not restricted: {e}");
     }
-    let threads = Threads::start(thread_count(cores))?;
+    let threads = Threads::start(cores)?;
     // This thread only accepts connections and commands.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -83,12 +81,6 @@ fn run(version: &str, filter: fn() -> io::Result<()>) -> io::Result<()> {
         control(server, UnixListener::from_std(listener)?, version.to_owned(), all).await;
         Ok(())
     })
-}
-
-/// Returns the number of threads that serve clients. The tasks need the other half of the cores, and a thread with more connections
-/// handles more requests each time it wakes.
-fn thread_count(cores: usize) -> usize {
-    cores.div_ceil(2).min(MAX_THREADS)
 }
 
 /// Allows as many open files as possible: each client needs one for itself and one for a task.

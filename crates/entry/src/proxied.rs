@@ -127,12 +127,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ProxiedStream<S> {
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let stream = Pin::new(&mut self.get_mut().stream);
-        match bufs {
-            // `send` skips the file layer of the kernel that `writev` passes through.
-            [only] => stream.poll_write(cx, only),
-            _ => stream.poll_write_vectored(cx, bufs),
-        }
+        Pin::new(&mut self.get_mut().stream).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {

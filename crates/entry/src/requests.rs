@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hyper::header::{HOST, HeaderValue};
-use hyper::{Method, Request, StatusCode, Uri};
+use hyper::{Method, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 use skep_types::entry::LoggedRequests;
 use skep_types::host::{LogOptions, LogRecord};
@@ -15,10 +15,10 @@ use skep_types::{TaskId, Time};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::body::RequestBody;
 use crate::proxy::Answer;
 use crate::routes::host_name;
 use crate::serving::Serving;
+use crate::upload::ClientRequest;
 
 /// Max size of the log in bytes, in the process and in the daemon. This is enough for about 8,000 requests, and small compared with the
 /// memory of the process.
@@ -186,7 +186,7 @@ pub(crate) struct CurrentLine<'a> {
 }
 
 impl<'a> CurrentLine<'a> {
-    pub(crate) fn begin(serving: &'a Serving, client: IpAddr, request: &Request<RequestBody>, logs_successes: bool) -> Self {
+    pub(crate) fn begin(serving: &'a Serving, client: IpAddr, request: &ClientRequest, logs_successes: bool) -> Self {
         Self {
             serving,
             client,

@@ -27,7 +27,16 @@ impl<T> RouteTable<T> {
     /// Returns the service for a host name in lower case, without port. An exact name takes precedence over a wildcard, then the
     /// longest path counts.
     pub(crate) fn find(&self, host: &str, path: &str) -> Option<&T> {
-        let at = |name: &str| self.hosts.get(name)?.iter().find(|(start, _)| covers(start, path)).map(|(_, service)| service);
+        self.find_by(host, |start| covers(start, path, str::eq))
+    }
+
+    /// Like [`Self::find`], for a server that ignores the letter case of paths.
+    pub(crate) fn find_ignoring_case(&self, host: &str, path: &str) -> Option<&T> {
+        self.find_by(host, |start| covers(start, path, str::eq_ignore_ascii_case))
+    }
+
+    fn find_by(&self, host: &str, is_match: impl Fn(&str) -> bool) -> Option<&T> {
+        let at = |name: &str| self.hosts.get(name)?.iter().find(|(start, _)| is_match(start)).map(|(_, service)| service);
         at(host).or_else(|| at(&wildcard(host)?))
     }
 
@@ -38,9 +47,10 @@ impl<T> RouteTable<T> {
 }
 
 /// True if a route for `start` includes `path`: `/api` includes `/api/x`, but not `/apis`.
-fn covers(start: &str, path: &str) -> bool {
-    let rest = path.strip_prefix(start.trim_end_matches('/'));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) || start == "/"
+fn covers(start: &str, path: &str, is_equal: fn(&str, &str) -> bool) -> bool {
+    let own = start.trim_end_matches('/');
+    let parts = path.split_at_checked(own.len());
+    parts.is_some_and(|(first, rest)| is_equal(first, own) && (rest.is_empty() || rest.starts_with('/'))) || start == "/"
 }
 
 /// Returns the wildcard name that includes a host name.

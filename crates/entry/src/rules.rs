@@ -10,9 +10,9 @@ use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, Response, StatusCode};
 use skep_types::FileId;
-use skep_types::entry::{Route, Rules};
+use skep_types::entry::{LoggedRequests, Route, Rules};
 use skep_types::file::Bytes as FileBytes;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 
 use crate::body::ResponseBody;
 use crate::passwords::Passwords;
@@ -86,6 +86,21 @@ pub(crate) fn check_address(rules: &Rules, client: IpAddr) -> Option<Answer> {
     (!is_permitted).then(|| text(StatusCode::FORBIDDEN, &format!("Your address {} has no access.", client.to_canonical())))
 }
 
+/// True if `rules` may refuse a request that `others` permit.
+pub(crate) fn protects_more(rules: &Rules, others: &Rules) -> bool {
+    // A field that is not listed here counts as a protection.
+    let protections = |rules: &Rules| Rules {
+        strip: false,
+        sticky: false,
+        timeout: None,
+        log: LoggedRequests::default(),
+        wakes: None,
+        ..rules.clone()
+    };
+    let own = protections(rules);
+    own != Rules::default() && own != protections(others)
+}
+
 /// Limits the processor time for passwords.
 #[derive(Debug)]
 pub(crate) struct SignIn {
@@ -101,8 +116,20 @@ impl Default for SignIn {
 
 impl SignIn {
     /// Returns the user of a request, or an answer that asks for a name and a password.
-    pub(crate) async fn user(&self, users: &Arc<Passwords>, headers: &HeaderMap, host: &str) -> Result<String, Box<Answer>> {
+    /// `turn` is shared by the requests of an address, so that they occupy only one place in the queue.
+    pub(crate) async fn user(
+        &self,
+        users: &Arc<Passwords>,
+        headers: &HeaderMap,
+        host: &str,
+        turn: &Mutex<()>,
+    ) -> Result<String, Box<Answer>> {
         let Some((user, password)) = credentials(headers) else { return Err(Box::new(unauthorized(host))) };
+        if users.is_known(&user, &password) {
+            return Ok(user);
+        }
+        let _turn = turn.lock().await;
+        // Browsers send many requests with the same password at once.
         if users.is_known(&user, &password) {
             return Ok(user);
         }

@@ -21,6 +21,7 @@ use crate::choice::less_busy;
 use crate::requests::RequestLog;
 use crate::routes::{RouteTable, host_name};
 use crate::rules::{RuleFiles, SignIn};
+use crate::shares::Shares;
 use crate::tasks::{Task, TaskKey};
 use crate::wake::Wanted;
 
@@ -115,6 +116,7 @@ pub(crate) struct Serving {
     pub(crate) wanted: Wanted,
     /// State of the random numbers.
     random: AtomicU64,
+    pub(crate) shares: Arc<Shares>,
     pub(crate) sign_in: SignIn,
     pub(crate) requests: RequestLog,
 }
@@ -129,6 +131,7 @@ impl Serving {
             changed: watch::Sender::new(false),
             wanted: Wanted::default(),
             random: AtomicU64::new(u64::from_ne_bytes(seed)),
+            shares: Arc::default(),
             sign_in: SignIn::default(),
             requests: RequestLog::default(),
         }
@@ -175,6 +178,8 @@ impl Serving {
             };
             let tasks = keys.map(&mut task).collect();
             let Route { host, path, service, protocol, redirects, rules, .. } = route;
+            // Requests are compared in this form.
+            let path = crate::path::normalize(&path).into_owned();
             let continued = |service: &String| former.responses.get(service).cloned().unwrap_or_default();
             let responses = Arc::clone(counters.entry(service).or_insert_with_key(continued));
             routes.insert(host, path.clone(), Arc::new(Site { protocol, redirects, path, rules, tasks, responses }));

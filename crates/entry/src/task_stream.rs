@@ -3,14 +3,12 @@
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::task::{Context, Poll, Waker, ready};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::BufMut;
 use rustix::net::{Shutdown, sockopt};
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::socket::{Keepalive, set_options};
@@ -18,7 +16,7 @@ use crate::socket::{Keepalive, set_options};
 /// Timeout for connecting. The kernel repeats a lost packet after one second, so this includes one repetition.
 const CONNECT: Duration = Duration::from_millis(2500);
 /// A node that is lost is noticed after 30 s, also while a response is awaited.
-pub(crate) const KEEPALIVE: Keepalive = (Duration::from_secs(15), Duration::from_secs(5), 3);
+const KEEPALIVE: Keepalive = (Duration::from_secs(15), Duration::from_secs(5), 3);
 /// Timeout in ms for data that the task's host does not acknowledge.
 const UNACKNOWLEDGED: u32 = 30_000;
 /// The same for a request that can be repeated, after its task was removed. The host of a stopping task acknowledges at once. If the task
@@ -31,64 +29,94 @@ const KEEPALIVE_AFTER_REMOVAL: Duration = Duration::from_secs(1);
 /// Max bytes since the last data of a task up to which the shorter timeouts apply. More can fill the buffer of a task that reads slowly,
 /// and the kernel applies the same timeout to a full buffer.
 const MAX_UNANSWERED: usize = 32 << 10;
+/// Max bytes of one read. A client that reads slowly occupies about four such pieces, and hyper would let them grow to 512 KiB.
+const MAX_PIECE: u64 = 60 << 10;
 
-/// A connection to a task. It is closed when its last clone is dropped. One clone may read while another one writes.
+/// A connection to a task. It is closed when it is dropped.
+#[derive(Debug)]
+pub(crate) struct TaskStream(StreamHandle);
+
+/// Refers to a connection that hyper owns, without keeping it open.
 #[derive(Debug, Clone)]
-pub(crate) struct TaskStream(Arc<Socket>);
+pub(crate) struct StreamHandle(Arc<Mutex<Socket>>);
 
-/// Refers to a connection without keeping it open.
-#[derive(Debug)]
-pub(crate) struct StreamHandle(Weak<Socket>);
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Socket {
-    stream: TcpStream,
+    /// `None` after the connection was closed.
+    stream: Option<TcpStream>,
     /// The task has sent at least one byte since the current request began.
-    has_answer: AtomicBool,
+    has_answer: bool,
     /// The current request may be sent again if it gets no answer.
-    may_repeat: AtomicBool,
+    may_repeat: bool,
+    /// The current request has a body.
+    has_upload: bool,
     /// Bytes that were written since the task has last sent any.
-    unanswered: AtomicUsize,
+    unanswered: usize,
     /// The task was removed.
-    is_removed: AtomicBool,
+    is_removed: bool,
     /// Current timeout in ms for unacknowledged data.
-    timeout: Mutex<u32>,
-}
-
-impl StreamHandle {
-    pub(crate) fn is_open(&self) -> bool {
-        self.0.strong_count() > 0
-    }
-
-    /// Shortens the wait for the task's host, which may be lost.
-    pub(crate) fn set_removed(&self) {
-        if let Some(socket) = self.0.upgrade() {
-            socket.is_removed.store(true, Ordering::SeqCst);
-            socket.notice_removal();
-        }
-    }
+    timeout: u32,
 }
 
 impl Socket {
+    fn stream(&mut self) -> io::Result<&mut TcpStream> {
+        self.stream.as_mut().ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+
     /// Applies the timeouts for a task that was removed. The kernel checks them when it would repeat a packet the next time.
-    fn notice_removal(&self) {
-        if !self.is_removed.load(Ordering::SeqCst) {
-            return;
-        }
-        // The lock orders the calls of the threads that configure and serve. The value is only replaced as a whole.
-        let mut current = self.timeout.lock().unwrap_or_else(PoisonError::into_inner);
-        let timeout = if self.may_repeat.load(Ordering::Relaxed) && !self.has_answer.load(Ordering::Relaxed) {
+    fn notice_removal(&mut self) {
+        let (Some(stream), true) = (&self.stream, self.is_removed) else { return };
+        let timeout = if self.may_repeat && !self.has_answer {
             UNACKNOWLEDGED_AFTER_REMOVAL
-        } else if self.unanswered.load(Ordering::SeqCst) <= MAX_UNANSWERED {
+        } else if self.unanswered <= MAX_UNANSWERED {
             UNREPEATABLE_AFTER_REMOVAL
         } else {
             UNACKNOWLEDGED
         };
-        if std::mem::replace(&mut *current, timeout) != timeout {
+        if std::mem::replace(&mut self.timeout, timeout) != timeout {
             // After a failure, the longer timeouts still apply.
-            let _ = sockopt::set_tcp_user_timeout(&self.stream, timeout);
-            let _ = sockopt::set_tcp_keepintvl(&self.stream, KEEPALIVE_AFTER_REMOVAL);
-            let _ = sockopt::set_tcp_keepidle(&self.stream, KEEPALIVE_AFTER_REMOVAL);
+            let _ = sockopt::set_tcp_user_timeout(stream, timeout);
+            let _ = sockopt::set_tcp_keepintvl(stream, KEEPALIVE_AFTER_REMOVAL);
+            let _ = sockopt::set_tcp_keepidle(stream, KEEPALIVE_AFTER_REMOVAL);
+        }
+    }
+}
+
+impl StreamHandle {
+    fn lock(&self) -> MutexGuard<'_, Socket> {
+        // Each field is valid on its own.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.lock().stream.is_some()
+    }
+
+    /// Shortens the wait for the task's host, which may be lost.
+    pub(crate) fn set_removed(&self) {
+        let mut socket = self.lock();
+        socket.is_removed = true;
+        socket.notice_removal();
+    }
+
+    /// Records the start of a request. `may_repeat` means that it goes to another task if it gets no answer.
+    pub(crate) fn begin_request(&self, may_repeat: bool, has_upload: bool) {
+        let mut socket = self.lock();
+        (socket.has_answer, socket.may_repeat, socket.has_upload) = (false, may_repeat, has_upload);
+    }
+
+    /// True if the task has sent at least one byte since the current request began.
+    pub(crate) fn has_answer(&self) -> bool {
+        self.lock().has_answer
+    }
+
+    /// Ends both directions, which also wakes the owner.
+    pub(crate) fn close(&self) {
+        let mut socket = self.lock();
+        socket.has_upload = false;
+        if let Some(stream) = &socket.stream {
+            // Fails only if the connection has already ended.
+            let _ = rustix::net::shutdown(stream, Shutdown::Both);
         }
     }
 }
@@ -99,109 +127,50 @@ impl TaskStream {
         let stream = tokio::time::timeout(CONNECT, TcpStream::connect(address)).await.map_err(late)??;
         set_options(&stream, KEEPALIVE)?;
         sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED)?;
-        Ok(Self(Arc::new(Socket {
-            stream,
-            has_answer: AtomicBool::new(false),
-            may_repeat: AtomicBool::new(false),
-            unanswered: AtomicUsize::new(0),
-            is_removed: AtomicBool::new(false),
-            timeout: Mutex::new(UNACKNOWLEDGED),
-        })))
+        let socket = Socket { stream: Some(stream), timeout: UNACKNOWLEDGED, ..Socket::default() };
+        Ok(Self(StreamHandle(Arc::new(Mutex::new(socket)))))
     }
 
     pub(crate) fn handle(&self) -> StreamHandle {
-        StreamHandle(Arc::downgrade(&self.0))
+        self.0.clone()
     }
+}
 
-    /// Records the start of a request. `may_repeat` means that it goes to another task if it gets no answer.
-    pub(crate) fn begin_request(&self, may_repeat: bool) {
-        self.0.has_answer.store(false, Ordering::Relaxed);
-        self.0.may_repeat.store(may_repeat, Ordering::Relaxed);
-    }
-
-    /// True if the task has sent at least one byte since the current request began.
-    pub(crate) fn has_answer(&self) -> bool {
-        self.0.has_answer.load(Ordering::Relaxed)
-    }
-
-    /// True if an idle connection can be used: the task has neither closed it nor sent anything. This needs no system call if so.
-    pub(crate) fn is_silent(&self) -> bool {
-        self.0.stream.try_read(&mut [0]).is_err_and(|e| e.kind() == io::ErrorKind::WouldBlock)
-    }
-
-    /// Like [`Self::is_silent`], and calls the waker when that changes.
-    pub(crate) fn watch(&self, waker: &Waker) -> bool {
-        while let Poll::Ready(ready) = self.0.stream.poll_read_ready(&mut Context::from_waker(waker)) {
-            if ready.is_err() || !self.is_silent() {
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Reads into the free space of a buffer. Returns 0 at the end of the connection.
-    pub(crate) fn poll_receive(&self, cx: &mut Context<'_>, buffer: &mut impl BufMut) -> Poll<io::Result<usize>> {
-        let (socket, space) = (&*self.0, buffer.chunk_mut().len());
-        loop {
-            ready!(socket.stream.poll_read_ready(cx))?;
-            let mut count = 0;
-            let result = socket.stream.try_io(Interest::READABLE, || {
-                count = socket.stream.try_read_buf(buffer)?;
-                // A short read has emptied the socket. Reporting this to the runtime saves a system call.
-                if (1..space).contains(&count) { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
-            });
-            if count > 0 {
-                socket.has_answer.store(true, Ordering::Relaxed);
-                socket.unanswered.store(0, Ordering::Relaxed);
-                socket.notice_removal();
-                return Poll::Ready(Ok(count));
-            }
-            match result {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                end => return Poll::Ready(end.map(|()| 0)),
-            }
-        }
-    }
-
-    /// Writes as many bytes as the socket accepts.
-    pub(crate) fn poll_send(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_send_with(cx, |stream| stream.try_write(bytes))
-    }
-
-    fn poll_send_with(&self, cx: &mut Context<'_>, write: impl Fn(&TcpStream) -> io::Result<usize>) -> Poll<io::Result<usize>> {
-        loop {
-            ready!(self.0.stream.poll_write_ready(cx))?;
-            match write(&self.0.stream) {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                Err(e) => return Poll::Ready(Err(e)),
-                Ok(count) => {
-                    self.0.unanswered.fetch_add(count, Ordering::SeqCst);
-                    self.0.notice_removal();
-                    return Poll::Ready(Ok(count));
-                }
-            }
-        }
-    }
-
-    /// Ends the direction to the task.
-    pub(crate) fn end_writing(&self) -> io::Result<()> {
-        Ok(rustix::net::shutdown(&self.0.stream, Shutdown::Write)?)
+impl Drop for TaskStream {
+    fn drop(&mut self) {
+        self.0.lock().stream = None;
     }
 }
 
 impl AsyncRead for TaskStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.poll_receive(cx, buffer).map_ok(drop)
+        let (mut socket, before) = (self.0.lock(), buffer.filled().len());
+        ready!(Pin::new(&mut socket.stream()?.take(MAX_PIECE)).poll_read(cx, buffer))?;
+        if buffer.filled().len() > before {
+            (socket.has_answer, socket.unanswered) = (true, 0);
+            socket.notice_removal();
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
 impl AsyncWrite for TaskStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_send(cx, bytes)
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, buffers: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        self.poll_send_with(cx, |stream| stream.try_write_vectored(buffers))
+        let mut socket = self.0.lock();
+        let count = match ready!(Pin::new(socket.stream()?).poll_write_vectored(cx, buffers)) {
+            // The task may have rejected the upload with a response, which hyper would not read after an error. Otherwise, reading fails.
+            Err(e) if socket.has_upload && matches!(e.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) => {
+                buffers.iter().map(|buffer| buffer.len()).sum()
+            }
+            written => written?,
+        };
+        socket.unanswered = socket.unanswered.saturating_add(count);
+        socket.notice_removal();
+        Poll::Ready(Ok(count))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -212,7 +181,7 @@ impl AsyncWrite for TaskStream {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.end_writing())
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(self.0.lock().stream()?).poll_shutdown(cx)
     }
 }

@@ -1,4 +1,4 @@
-//! Several requests on one HTTP/2 connection of a client. The first runs in the task of the connection, the others in their own.
+//! Several requests on one HTTP/2 connection of a client.
 
 use std::time::Duration;
 

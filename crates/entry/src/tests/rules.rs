@@ -22,7 +22,7 @@ async fn path_is_removed_before_the_request_reaches_the_task() {
     entry.route_with("a.test", "/api", &[&task], Rules { strip: true, ..Rules::default() });
     let mut client = Client::plain(&entry).await;
     for (path, expected) in
-        [("/api", "/"), ("/api/", "/"), ("/api?x=/api", "/?x=/api"), ("/api/api/y", "/api/y"), ("/api//z", "//z")]
+        [("/api", "/"), ("/api/", "/"), ("/api?x=/api", "/?x=/api"), ("/api/api/y", "/api/y"), ("/api//z", "/z")]
     {
         let (status, text) = client.send(get(&format!("http://a.test{path}"))).await;
         assert!(status == StatusCode::OK && text.starts_with(&format!("one GET {expected} ")), "{path}: {text}");
