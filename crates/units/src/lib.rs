@@ -12,6 +12,7 @@
 
 mod architecture;
 mod cpus;
+pub mod cron;
 pub mod date;
 mod decimal;
 pub mod duration;
@@ -22,6 +23,7 @@ pub mod retention;
 pub mod signal;
 pub mod size;
 mod sort;
+pub mod text;
 mod typos;
 
 pub use architecture::architecture;
