@@ -44,4 +44,4 @@ pub use builds::ServiceBuild;
 pub use convert::{check_name, version_name};
 pub use load::{FileReader, LoadOptions, Project, load};
 pub use report::{ComposeWarning, FileError, FileErrors, SourcePosition, WarningKind};
-pub use stack::{Data, Object, Stack, StackNetwork, StackService};
+pub use stack::{Data, FILE_LABELS, Object, Stack, StackNetwork, StackService};

@@ -1,32 +1,39 @@
 //! Changes a project for a preview: a second stack from the same files, which must not touch the first one.
 
+mod shared;
 mod traefik;
 
 use std::collections::BTreeMap;
 
+use self::shared::shared_objects;
 use self::traefik::TraefikNames;
 use crate::load::Project;
 use crate::node::{Map, Value, YamlNode, mapping};
-use crate::report::{FileErrors, ProblemReport, SourcePosition};
+use crate::report::{FileErrors, ProblemReport};
+use crate::stack::FILE_LABELS;
 
 /// Label with the host names of a service.
 const HOST: &str = "skep.host";
-/// Start of the labels for autoscaling.
-const SCALE: &str = "skep.scale.";
+/// Starts of the labels that a preview does not get: autoscaling, and backups, which would go to the target of the first stack.
+const DROPPED: [&str; 2] = ["skep.scale.", "skep.backup"];
 /// Sections whose objects can have a name of their own in the swarm.
 const SECTIONS: [&str; 4] = ["networks", "volumes", "secrets", "configs"];
 
-/// Objects that exist outside of the stack, with the position of their definition.
-type SharedObjects = BTreeMap<SourcePosition, String>;
-
 impl Project {
     /// Gives each service of the project one task, free published ports, and host names that begin with `prefix`. All objects get
-    /// names of the new stack. Returns the objects outside of the stack that the services share with others.
+    /// names of the new stack, `stack`; `first` is the name of the first one. Returns the objects outside of the stack that the services share
+    /// with others.
     ///
     /// # Errors
     /// Returns the position of each shared object, unless `with_external` permits them, and of each rule for Traefik that does not
     /// list its host names.
-    pub fn make_preview(&mut self, prefix: &str, with_external: bool) -> Result<Vec<String>, FileErrors> {
+    pub fn make_preview(
+        &mut self,
+        first: &str,
+        stack: &str,
+        prefix: &str,
+        with_external: bool,
+    ) -> Result<Vec<String>, FileErrors> {
         let shared = shared_objects(&self.root);
         if !with_external {
             let mut report = ProblemReport::default();
@@ -37,6 +44,7 @@ impl Project {
             }
             report.finish()?;
         }
+        let new_names = new_names(&self.root, first, stack);
         let Some(root) = self.root.map_mut() else { return Ok(Vec::new()) };
         for section in SECTIONS {
             for object in children(root, section).filter(|object| !is_true(object, "external")) {
@@ -45,9 +53,9 @@ impl Project {
                 }
             }
         }
-        children(root, "services").for_each(|service| change_service(service, prefix));
+        children(root, "services").for_each(|service| change_service(service, prefix, &new_names));
         change_traefik(root, prefix)?;
-        Ok(shared.into_values().collect())
+        Ok(shared.into_iter().map(|(_, object)| object).collect())
     }
 }
 
@@ -61,49 +69,19 @@ fn is_true(node: &YamlNode, key: &str) -> bool {
     matches!(node.get(key).map(|node| &node.value), Some(Value::Bool(true)))
 }
 
-/// Finds what the services use from outside of the stack.
-fn shared_objects(root: &YamlNode) -> SharedObjects {
-    let mut shared = SharedObjects::new();
-    let defined = |section: &str, key: &str| root.get(section)?.map()?.get(key);
-    for (_, service) in root.get("services").into_iter().flat_map(YamlNode::entries) {
-        for mount in service.node.get("volumes").map(YamlNode::items).unwrap_or_default() {
-            let source = mount.get("source").and_then(YamlNode::str).unwrap_or_default();
-            match mount.get("type").and_then(YamlNode::str).unwrap_or("volume") {
-                "bind" => {
-                    shared.insert(mount.at.clone(), format!("the directory {source} of its node"));
-                }
-                "cluster" => {
-                    shared.insert(mount.at.clone(), format!("the volume {source}"));
-                }
-                "volume" => {
-                    let volume = defined("volumes", source).filter(|volume| has_files(&volume.node));
-                    shared.extend(volume.map(|volume| (volume.key_at.clone(), format!("the files of volume {source}"))));
-                }
-                _ => {}
-            }
-        }
-        for (section, word) in [("secrets", "secret"), ("configs", "config")] {
-            for item in service.node.get(section).map(YamlNode::items).unwrap_or_default() {
-                let source = item.get("source").and_then(YamlNode::str).unwrap_or_default();
-                // A driver reads the content from another server.
-                let object = defined(section, source)
-                    .filter(|object| is_true(&object.node, "external") || object.node.get("driver").is_some());
-                shared.extend(object.map(|object| (object.key_at.clone(), format!("the external {word} {source}"))));
-            }
-        }
-        for (key, _) in service.node.get("networks").into_iter().flat_map(YamlNode::entries) {
-            let network = defined("networks", key).filter(|network| is_true(&network.node, "external"));
-            shared.extend(network.map(|network| (network.key_at.clone(), format!("the external network {key}"))));
+/// Names of the project's secrets and configs in the preview, by their section and their name in the first stack.
+type NewNames = BTreeMap<(&'static str, String), String>;
+
+fn new_names(root: &YamlNode, first: &str, stack: &str) -> NewNames {
+    let mut names = NewNames::new();
+    for section in ["secrets", "configs"] {
+        let objects = root.get(section).into_iter().flat_map(YamlNode::entries);
+        for (key, object) in objects.filter(|(_, object)| !is_true(&object.node, "external")) {
+            let given = object.node.get("name").and_then(YamlNode::scalar);
+            names.insert((section, given.unwrap_or_else(|| format!("{first}_{key}"))), format!("{stack}_{key}"));
         }
     }
-    shared
-}
-
-/// True if a new volume with this definition can contain files: those of an existing volume, a server or a directory.
-fn has_files(volume: &YamlNode) -> bool {
-    let options = volume.get("driver_opts");
-    let option = |key: &str| options.and_then(|options| options.get(key)).and_then(YamlNode::scalar);
-    is_true(volume, "external") || option("device").is_some() && option("type").as_deref() != Some("tmpfs")
+    names
 }
 
 /// Adds the prefix to each host name. That of a wildcard stays behind its star.
@@ -134,11 +112,31 @@ fn change_traefik(root: &mut Map, prefix: &str) -> Result<(), FileErrors> {
     report.finish().map(drop)
 }
 
-fn change_service(service: &mut YamlNode, prefix: &str) {
+/// Changes Skep's labels of a service.
+fn change_labels(labels: &mut Map, prefix: &str, new_names: &NewNames) {
+    labels.retain(|key, _| !DROPPED.iter().any(|start| key.starts_with(start)));
+    if let Some(host) = labels.get_mut(HOST)
+        && let Some(names) = host.node.str().map(|names| with_prefix(names, prefix))
+    {
+        host.node.value = Value::Str(names);
+    }
+    for (label, section) in FILE_LABELS {
+        if let Some(entry) = labels.get_mut(label)
+            && let Some(name) = entry.node.str().and_then(|name| new_names.get(&(section, name.trim().to_owned())))
+        {
+            entry.node.value = Value::Str(name.clone());
+        }
+    }
+}
+
+fn change_service(service: &mut YamlNode, prefix: &str, new_names: &NewNames) {
     let at = service.at.clone();
     let Some(fields) = service.map_mut() else { return };
-    if fields.contains_key("build") {
-        // The image of the first stack keeps its name.
+    if let Some(build) = fields.get_mut("build") {
+        // The image of the first stack keeps all its names.
+        if let Some(settings) = build.node.map_mut() {
+            settings.remove("tags");
+        }
         fields.remove("image");
     }
     let scale = fields.remove("scale").map(|entry| entry.node);
@@ -153,12 +151,7 @@ fn change_service(service: &mut YamlNode, prefix: &str) {
     };
     if let Some(labels) = deploy.map_mut().and_then(|deploy| deploy.get_mut("labels")).and_then(|labels| labels.node.map_mut())
     {
-        labels.retain(|key, _| !key.starts_with(SCALE));
-        if let Some(host) = labels.get_mut(HOST)
-            && let Some(names) = host.node.str().map(|names| with_prefix(names, prefix))
-        {
-            host.node.value = Value::Str(names);
-        }
+        change_labels(labels, prefix, new_names);
     }
     let mode = deploy.get("mode").and_then(YamlNode::str).unwrap_or("replicated").to_ascii_lowercase();
     if mode.ends_with("-job") {
@@ -216,7 +209,7 @@ volumes: {data: {name: shared}}
 secrets: {pw: {name: shared, file: pw}}
 ";
         let mut project = project(text);
-        assert_eq!(project.make_preview("pr-1", false).unwrap(), Vec::<String>::new());
+        assert_eq!(project.make_preview("shop", "shop-pr-1", "pr-1", false).unwrap(), Vec::<String>::new());
         project.take_builds("shop-pr-1", Path::new("/x")).unwrap();
         let stack = project.stack("shop-pr-1", &Memory(text)).unwrap();
         let bodies: BTreeMap<&str, &serde_json::Value> = stack.services.iter().map(|s| (s.key.as_str(), &s.body)).collect();
@@ -253,7 +246,7 @@ services:
   off: {image: i, deploy: {labels: {traefik.enable: false, traefik.http.routers.off.rule: 'PathPrefix(`/`)'}}}
 ";
         let mut changed = project(text);
-        changed.make_preview("pr-1", false).unwrap();
+        changed.make_preview("shop", "shop-pr-1", "pr-1", false).unwrap();
         let stack = changed.stack("shop-pr-1", &Memory(text)).unwrap();
         let labels = |key: &str| &stack.services.iter().find(|service| service.key == key).unwrap().body["Labels"];
         for (key, value) in [
@@ -272,7 +265,7 @@ services:
         assert_eq!(labels("other")["traefik.http.middlewares.pr-1-auth.basicauth.users"], "a:b");
 
         let text = "services: {web: {image: i, labels: {traefik.http.routers.web.rule: 'HostRegexp(`.+`)'}}}";
-        let errors = project(text).make_preview("pr-1", true).unwrap_err();
+        let errors = project(text).make_preview("shop", "shop-pr-1", "pr-1", true).unwrap_err();
         assert!(errors.list[0].text.starts_with("the rule traefik.http.routers.web.rule cannot get the host names"));
     }
 
@@ -294,7 +287,7 @@ volumes:
 secrets: {pw: {external: true}}
 networks: {back: {external: true}, own: {}}
 ";
-        let errors = project(text).make_preview("pr-1", false).unwrap_err();
+        let errors = project(text).make_preview("shop", "shop-pr-1", "pr-1", false).unwrap_err();
         let expected = [
             "the directory /srv of its node",
             "the files of volume data",
@@ -307,6 +300,58 @@ networks: {back: {external: true}, own: {}}
         for (text, object) in texts.iter().zip(expected) {
             assert!(text.starts_with(&format!("a preview must not use {object}: replace it")), "{text}");
         }
-        assert_eq!(project(text).make_preview("pr-1", true).unwrap(), expected);
+        assert_eq!(project(text).make_preview("shop", "shop-pr-1", "pr-1", true).unwrap(), expected);
+    }
+
+    #[test]
+    fn other_ways_to_the_node_are_rejected() {
+        let volume = "the files of volume v";
+        for (text, expected) in [
+            ("volumes: ['v:/d']}}\nvolumes: {v: {driver_opts: {type: tmpfs, o: bind, device: /etc}}}", volume),
+            ("volumes: ['v:/d']}}\nvolumes: {v: {driver_opts: {type: tmpfs, o: 'size=1m,rbind', device: tmpfs}}}", volume),
+            ("volumes: ['v:/d']}}\nvolumes: {v: {driver: sshfs, driver_opts: {sshcmd: 'root@db:/data'}}}", volume),
+            ("volumes: ['v:/d']}}\nvolumes: {v: {driver: other, driver_opts: {type: tmpfs}}}", volume),
+            ("}}\nnetworks: {default: {external: true, name: host}}", "the external network default"),
+            ("networks: []}}\nnetworks: {default: {external: {name: shop_default}}}", "the external network default"),
+            ("networks: [n]}}\nnetworks: {n: {driver: macvlan}}", "the network n of the driver macvlan"),
+            ("cap_add: [ALL]}}", "the capability ALL"),
+            ("cap_add: [chown, cap_sys_admin]}}", "the capability SYS_ADMIN"),
+            ("build: {context: ., network: host}}}", "the network host for its build"),
+            ("build: {context: ., entitlements: [security.insecure]}}}", "the entitlement security.insecure for its build"),
+        ] {
+            let text = format!("services: {{w: {{image: i, {text}").leak();
+            let errors = project(text).make_preview("shop", "shop-pr-1", "pr-1", false).expect_err(text);
+            assert!(errors.list[0].text.starts_with(&format!("a preview must not use {expected}:")), "{errors:?}");
+            assert_eq!(project(text).make_preview("shop", "shop-pr-1", "pr-1", true).unwrap(), [expected]);
+        }
+        let harmless = "
+services: {w: {image: i, cap_drop: [ALL], cap_add: [NET_BIND_SERVICE], networks: [own], volumes: ['v:/d', 'p:/p']}}
+volumes: {v: {driver: local, driver_opts: {type: tmpfs, device: tmpfs, o: 'size=1m,uid=5,noexec'}}, p: {driver: plugin}}
+networks: {default: {external: true}, own: {driver: overlay}}
+";
+        assert_eq!(project(harmless).make_preview("shop", "shop-pr-1", "pr-1", false).unwrap(), [""; 0]);
+    }
+
+    #[test]
+    fn preview_gets_no_backups_tags_or_secrets_of_the_first_stack() {
+        let text = "
+services:
+  web:
+    build: {context: ., tags: ['shop-web:latest']}
+    deploy:
+      labels: {skep.backup: '@daily', skep.backup.to: /backups, skep.backup.secret: key, skep.host.auth: shop_users,
+               skep.host.pause: page, skep.host.certificate: wildcard}
+secrets: {users: {file: pw}, wildcard: {external: true}}
+configs: {pause: {name: page, content: x}}
+";
+        let mut project = project(text);
+        project.make_preview("shop", "shop-pr-1", "pr-1", true).unwrap();
+        let builds = project.take_builds("shop-pr-1", Path::new("/x")).unwrap();
+        assert_eq!(builds[0].options, ["--tag", "shop-pr-1-web:latest"]);
+        let stack = project.stack("shop-pr-1", &Memory(text)).unwrap();
+        let mut labels = stack.services[0].body["Labels"].as_object().unwrap().clone();
+        labels.retain(|key, _| key.starts_with("skep."));
+        let expected = json!({"skep.host.auth": "shop-pr-1_users", "skep.host.pause": "shop-pr-1_pause", "skep.host.certificate": "wildcard"});
+        assert_eq!(json!(labels), expected);
     }
 }

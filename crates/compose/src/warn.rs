@@ -1,5 +1,7 @@
 //! Warnings about keys that a swarm ignores, each with an alternative if there is one.
 
+use skep_units::cron;
+
 use crate::node::{Value, YamlNode};
 use crate::report::{ComposeWarning, ProblemReport, SourcePosition, WarningKind};
 
@@ -148,15 +150,28 @@ fn nested(service: &YamlNode, path: &str, report: &mut ProblemReport) {
     }
     let labels = service.get("deploy").and_then(|d| d.get("labels"));
     if let Some(times) = labels.and_then(|l| l.get(CRONJOB)).and_then(YamlNode::str) {
-        let fields: Vec<&str> = times.split_whitespace().collect();
-        // The first of six fields is for seconds.
-        let times = fields[usize::from(fields.len() == 6)..].join(" ");
-        let text = format!(
-            "only for swarm-cronjob; without it, use deploy.mode: replicated-job and the label skep.schedule: {times:?}"
-        );
-        note(labels, CRONJOB, "deploy.labels", &text);
+        note(labels, CRONJOB, "deploy.labels", &instead_of_cronjob(times));
+    }
+    for (key, _) in service.get("labels").into_iter().flat_map(YamlNode::entries).filter(|(key, _)| key.starts_with("skep.")) {
+        note(service.get("labels"), key, "labels", "has no effect as a label of containers; move it to deploy.labels");
     }
     let reservations = service.get("deploy").and_then(|d| d.get("resources")).and_then(|r| r.get("reservations"));
     let text = "use generic_resources, which nodes declare with --node-generic-resource";
     note(reservations, "devices", "deploy.resources.reservations", text);
+}
+
+/// Returns the advice for a schedule of swarm-cronjob.
+fn instead_of_cronjob(schedule: &str) -> String {
+    let (zone, times) = cron::split_zone(schedule);
+    let start = "only for swarm-cronjob; without it, use deploy.mode: replicated-job and the label skep.schedule";
+    match (cron::translate(times), zone) {
+        (None, _) => {
+            format!("{start}, which cannot express these times: choose five fields, or an interval such as \"every 10s\"")
+        }
+        // An interval is the same in all zones.
+        (Some(times), Some(zone)) if !times.starts_with("every ") => {
+            format!("{start}: {times:?}, with skep.schedule.zone: {zone}")
+        }
+        (Some(times), _) => format!("{start}: {times:?}"),
+    }
 }

@@ -480,6 +480,21 @@ services:
     assert_eq!(stack.warnings[0].to_string().split(": ").take(2).collect::<Vec<_>>(), ["a.yml:5:5", "services.web.build"]);
 }
 
+#[test]
+fn labels_without_effect_get_the_setting_that_works() {
+    let advice = |service: &str| stack(&format!("services: {{db: {{image: i, {service}}}}}")).unwrap().warnings.remove(0).text;
+    for (schedule, expected) in [
+        ("CRON_TZ=Asia/Tokyo 0 3 * * *", ": \"0 3 * * *\", with skep.schedule.zone: Asia/Tokyo"),
+        ("CRON_TZ=Asia/Tokyo 0 0 4 * * ?", ": \"0 4 * * *\", with skep.schedule.zone: Asia/Tokyo"),
+        ("0/10 * * * * *", "skep.schedule: \"every 10s\""),
+        ("0/10 * 3 * * *", "or an interval such as \"every 10s\""),
+    ] {
+        let text = advice(&format!("deploy: {{labels: {{swarm.cronjob.schedule: '{schedule}'}}}}"));
+        assert!(text.ends_with(expected), "{text}");
+    }
+    assert!(advice("labels: [skep.host.allow=10.0.0.0/8]").ends_with("move it to deploy.labels"));
+}
+
 /// The output of `stack config` must describe the same stack.
 #[test]
 fn printed_file_gives_same_stack() {

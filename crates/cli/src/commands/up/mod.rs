@@ -93,7 +93,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         (true, false) => return down::remove(app, &name, preview.is_some()).await,
         (false, _) => {}
     }
-    let shared = preview.as_ref().map(|preview| preview.change(&mut project)).transpose()?.unwrap_or_default();
+    let shared = preview.as_ref().map(|preview| preview.change(&mut project, &main)).transpose()?.unwrap_or_default();
     let builds = project.take_builds(&name, &directory)?;
     let mut stack = source::convert(&app.program, &project, &name)?;
     plan::prefer_rollback(&mut stack);

@@ -88,8 +88,8 @@ impl PreviewRequest {
     }
 
     /// Separates the project from the main stack. Returns the objects that both use.
-    pub(super) fn change(&self, project: &mut Project) -> Result<Vec<String>, Failure> {
-        Ok(project.make_preview(&self.name, self.with_external)?)
+    pub(super) fn change(&self, project: &mut Project, main: &str) -> Result<Vec<String>, Failure> {
+        Ok(project.make_preview(main, &self.stack(main), &self.name, self.with_external)?)
     }
 
     /// Returns the end of a preview that is deployed now, according to a manager's clock.
