@@ -30,6 +30,8 @@ pub struct DeployPreview {
     pub services: Vec<ServicePreview>,
     /// Names of the networks that a deploy would create.
     pub new_networks: BTreeSet<String>,
+    /// Types and names of the secrets and configs that a deploy would create.
+    pub new_files: Vec<(ContentKind, String)>,
     /// Settings of the stack that have no effect.
     pub warnings: Vec<String>,
 }
@@ -74,6 +76,11 @@ impl DeployPreview {
     #[must_use]
     pub fn existing_parts(&self, service: &ServicePreview) -> Value {
         let mut body = service.body.clone();
+        for (kind, new) in &self.new_files {
+            for (label, _) in kind.in_labels(&service.body).into_iter().filter(|(_, name)| name == new) {
+                remove_label(&mut body, label);
+            }
+        }
         let task = &mut body["TaskTemplate"];
         if let Some(networks) = task["Networks"].as_array_mut() {
             networks.retain(|network| network["Target"].as_str().is_none_or(|name| !self.new_networks.contains(name)));
@@ -84,6 +91,21 @@ impl DeployPreview {
             }
         }
         body
+    }
+}
+
+/// Removes a label that names a secret or config, and changes the labels that are only valid with it.
+fn remove_label(body: &mut Value, label: &str) {
+    let Some(labels) = body["Labels"].as_object_mut() else { return };
+    labels.remove(label);
+    if label == "skep.backup.secret" {
+        labels.retain(|key, _| !key.starts_with("skep.backup"));
+    }
+    if label == "skep.host.certificate"
+        && let Some(Value::String(names)) = labels.get_mut("skep.host")
+    {
+        // Without a certificate, a wildcard needs the DNS challenge. Any other name has the same effect on the tasks.
+        *names = names.replace("*.", "any-name.");
     }
 }
 
@@ -155,7 +177,7 @@ pub async fn preview(app: &App, stack: &Stack, resolve: Resolve, sends_credentia
     let new_networks: BTreeSet<String> =
         stack.networks.iter().map(|network| network.name.clone()).filter(|name| !ids.contains_key(name)).insert_all();
     let mut objects: Vec<String> = new_networks.iter().map(|name| format!("+ network {name}")).collect();
-    let mut found = DeployedObjects::default();
+    let (mut found, mut new_files) = (DeployedObjects::default(), Vec::new());
     for kind in [ContentKind::Secret, ContentKind::Config] {
         let (desired, existing) = match kind {
             ContentKind::Secret => (&stack.secrets, &current.secrets),
@@ -168,6 +190,7 @@ pub async fn preview(app: &App, stack: &Stack, resolve: Resolve, sends_credentia
                 ObjectStep::Create { name, version, .. } => {
                     let why = if version { " (its content has changed)" } else { "" };
                     objects.push(format!("+ {word} {name}{why}"));
+                    new_files.push((kind, name.clone()));
                     (name, NEW_ID.to_owned())
                 }
                 ObjectStep::Update { name, id, otherwise, .. } => {
@@ -193,7 +216,7 @@ pub async fn preview(app: &App, stack: &Stack, resolve: Resolve, sends_credentia
             }
         });
     }
-    Ok(DeployPreview { leftover, objects, services, new_networks, warnings: scale::warnings(stack, &current) })
+    Ok(DeployPreview { leftover, objects, services, new_networks, new_files, warnings: scale::warnings(stack, &current) })
 }
 
 fn line(change: &SpecDifference) -> String {
@@ -230,5 +253,17 @@ mod tests {
         }});
         let preview = DeployPreview { new_networks: ["app_new".to_owned()].into(), ..DeployPreview::default() };
         assert_eq!((preview.existing_parts(&service), service.is_changed()), (expected, true));
+    }
+
+    #[test]
+    fn forecasts_get_no_labels_that_name_new_secrets() {
+        let labels = json!({"skep.host": "*.a.test", "skep.host.auth": "new", "skep.host.certificate": "new", "skep.host.pause": "new",
+                            "skep.backup": "@daily", "skep.backup.secret": "new"});
+        let service = ServicePreview { name: "web".to_owned(), id: None, changes: Vec::new(), body: json!({"Labels": labels}) };
+        let preview = DeployPreview { new_files: vec![(ContentKind::Secret, "new".to_owned())], ..DeployPreview::default() };
+        assert_eq!(
+            preview.existing_parts(&service)["Labels"],
+            json!({"skep.host": "any-name.a.test", "skep.host.pause": "new"})
+        );
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
-use skep_compose::{Object, Stack};
+use skep_compose::{FILE_LABELS, Object, Stack};
 use skep_json::json;
 use skep_units::SharedSort;
 
@@ -50,6 +50,12 @@ impl ContentKind {
             Self::Secret => "/secrets",
             Self::Config => "/configs",
         }
+    }
+
+    /// Returns the labels of a service that name an object of this type, each with that name.
+    pub(super) fn in_labels(self, spec: &Value) -> Vec<(&'static str, &str)> {
+        let labels = FILE_LABELS.into_iter().filter(|(_, section)| self.path().ends_with(section));
+        labels.filter_map(|(label, _)| Some((label, spec["Labels"][label].as_str()?.trim()))).collect()
     }
 
     fn fields(self) -> (&'static str, &'static str, &'static str) {
@@ -179,7 +185,7 @@ impl DeployedObjects {
     }
 }
 
-/// Replaces the names of networks, secrets and configs in a service's request body by their current names and IDs.
+/// Replaces the names of networks, secrets and configs in a service's request body by their current names and IDs, also in its labels.
 ///
 /// # Errors
 /// Returns Docker's error text if an external secret or config does not exist.
@@ -189,7 +195,7 @@ pub fn resolved(
     found: &DeployedObjects,
     current: &Current,
 ) -> Result<Value, String> {
-    let mut body = body.clone();
+    let (written, mut body) = (body, body.clone());
     for network in body["TaskTemplate"]["Networks"].as_array_mut().into_iter().flatten() {
         if let Some(id) = networks.get(text(&network["Target"])) {
             network["Target"] = json!(id);
@@ -198,6 +204,11 @@ pub fn resolved(
     for kind in [ContentKind::Secret, ContentKind::Config] {
         let (list, name_field, id_field) = kind.fields();
         let all = if kind == ContentKind::Secret { &current.secrets } else { &current.configs };
+        for (label, name) in kind.in_labels(written) {
+            if let Some((version, _)) = found.get(kind, name) {
+                body["Labels"][label] = json!(version);
+            }
+        }
         let container = &mut body["TaskTemplate"]["ContainerSpec"];
         for reference in container[list].as_array_mut().into_iter().flatten() {
             let stack_name = text(&reference[name_field]).to_owned();
@@ -318,10 +329,11 @@ pub fn unused(
     services: &[Value],
 ) -> Vec<(String, String)> {
     let (list, _, id_field) = kind.fields();
-    let mut named: BTreeSet<&str> = BTreeSet::new();
+    let (mut named, mut in_labels) = (BTreeSet::new(), BTreeSet::new());
     for spec in services.iter().flat_map(|s| [&s["Spec"], &s["PreviousSpec"]]) {
         let references = spec["TaskTemplate"]["ContainerSpec"][list].as_array();
         named.extend(references.into_iter().flatten().map(|r| text(&r[id_field])));
+        in_labels.extend(kind.in_labels(spec).into_iter().map(|(_, name)| name));
     }
     let mut old = Vec::new();
     for object in objects.iter().filter(|o| o.data.is_some()) {
@@ -329,7 +341,8 @@ pub fn unused(
         for one in existing {
             let labels = &one["Spec"]["Labels"];
             let version = labels[NAMESPACE] == stack && labels[KEY] == object.key.as_str() && labels[DIGEST] != digest;
-            if version && labels[DIGEST].is_string() && !named.contains(text(&one["ID"])) {
+            let is_used = named.contains(text(&one["ID"])) || in_labels.contains(text(&one["Spec"]["Name"]));
+            if version && labels[DIGEST].is_string() && !is_used {
                 old.push((text(&one["Spec"]["Name"]).to_owned(), text(&one["ID"]).to_owned()));
             }
         }
@@ -460,6 +473,8 @@ mod tests {
             unused(ContentKind::Secret, &new.secrets, "app", &existing, &services).into_iter().map(|o| o.1).collect();
         assert_eq!(gone, ["id0"]);
         assert!(unused(ContentKind::Secret, &new.secrets, "other", &existing, &services).is_empty());
+        let by_label = [json!({"PreviousSpec": {"Labels": {"skep.host.auth": "app_pw"}}})];
+        assert!(unused(ContentKind::Secret, &new.secrets, "app", &existing, &by_label).is_empty());
     }
 
     #[test]
@@ -490,5 +505,23 @@ mod tests {
         let desired = json!({"TaskTemplate": {"ContainerSpec": {"Image": "i"}}});
         let (changes, body) = update(&existing, &desired);
         assert_eq!((changes.len(), &body["TaskTemplate"]["ForceUpdate"]), (0, &json!(4)));
+    }
+
+    #[test]
+    fn labels_follow_the_version_of_their_secret_or_config() {
+        let mut found = DeployedObjects::default();
+        found.put(ContentKind::Secret, "app_x", "app_x_1", "s");
+        found.put(ContentKind::Config, "app_x", "app_x_2", "c");
+        for (label, name, expected) in [
+            ("skep.host.auth", "app_x", "app_x_1"),
+            ("skep.host.certificate", "app_x", "app_x_1"),
+            ("skep.backup.secret", " app_x", "app_x_1"),
+            ("skep.host.pause", "app_x", "app_x_2"),
+            ("skep.host.auth", "other", "other"),
+            ("team", "app_x", "app_x"),
+        ] {
+            let body = resolved(&json!({"Labels": {(label): name}}), &BTreeMap::new(), &found, &Current::default()).unwrap();
+            assert_eq!(body["Labels"][label], expected, "{label}");
+        }
     }
 }
