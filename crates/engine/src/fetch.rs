@@ -14,7 +14,8 @@ use crate::logdriver::tls::LogTls;
 /// Returns the reason. It contains nothing from the response except for the status, because the response may be confidential.
 pub async fn fetch(url: &str, max_bytes: usize) -> Result<Bytes, String> {
     let url = Url::with_query(url)?;
-    let request = Request::get(url.path.as_str()).header("Accept", "application/json, text/plain").body(Full::default());
+    let request = Request::get(url.path.as_str()).header("Accept", "application/json, text/plain");
+    let request = request.header("User-Agent", concat!("skep/", env!("CARGO_PKG_VERSION"))).body(Full::default());
     let request = request.map_err(|e| format!("invalid URL: {e}"))?;
     let client = HttpClient::new(url, LogTls::default()).at_most(max_bytes);
     let answer = client.ask(request).await.map_err(|e| match e.get_ref() {

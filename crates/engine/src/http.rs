@@ -70,7 +70,7 @@ impl Url {
         let (base, query) = text.split_once('?').map_or((text, None), |(base, query)| (base, Some(query)));
         let mut url = Self::read(&encode(base))?;
         if let Some(query) = query {
-            url.path = format!("{}?{}", url.path, encode(query));
+            url.path = format!("{}?{}", url.path, encode_query(query));
         }
         Ok(url)
     }
@@ -110,6 +110,21 @@ fn encode(text: &str) -> String {
         }
     }
     out
+}
+
+/// Encodes a query that users have written as plain text, so that the server decodes it to this text. Escapes such as `%2B` stay. A query that
+/// has escapes and needs no further ones comes from an encoder, and its `+` stands for a space.
+fn encode_query(text: &str) -> String {
+    let is_escape = |rest: &str| rest.get(..2).is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let mut parts = text.split('%');
+    let mut out = encode(parts.next().unwrap_or_default());
+    for rest in parts {
+        out += if is_escape(rest) { "%" } else { "%25" };
+        out += &encode(rest);
+    }
+    // Servers in Go drop a parameter that contains a semicolon.
+    let out = out.replace(';', "%3B");
+    if out == text && text.contains('%') { out } else { out.replace('+', "%2B") }
 }
 
 /// An answer.
@@ -276,6 +291,14 @@ mod tests {
         let path = |text| Url::with_query(text).map(|url| url.path);
         let query = path(r#"http://prometheus:9090/api/v1/query?query=sum(rate(hits{job="web"}[1m])) > 0%2B1"#);
         assert_eq!(query.as_deref(), Ok("/api/v1/query?query=sum(rate(hits%7Bjob=%22web%22%7D[1m]))%20%3E%200%2B1"));
+        for (url, expected) in [
+            (r#"http://p?q=up{job=~"web.+"}"#, "/?q=up%7Bjob=~%22web.%2B%22%7D"),
+            ("http://p/a+b?q=sum(up)+3", "/a+b?q=sum(up)%2B3"),
+            ("http://p?q=7 % 4+1&r=%é;%", "/?q=7%20%25%204%2B1&r=%25%C3%A9%3B%25"),
+            ("http://p?q=sum%28up%29+%2B+3", "/?q=sum%28up%29+%2B+3"),
+        ] {
+            assert_eq!(path(url).as_deref(), Ok(expected));
+        }
         assert_eq!(path("http://queue#top").as_deref(), Ok("/"));
         assert_eq!(path("http://queue?length").as_deref(), Ok("/?length"));
         assert!(path("queue?length").is_err());
