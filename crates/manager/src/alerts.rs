@@ -10,7 +10,9 @@ use skep_plan::alerts::{SEND_TIMEOUT, begin_attempt, end_attempt, judge, problem
 use skep_raft::spawn;
 use skep_state::{Op, Store};
 use skep_types::NodeId;
-use skep_types::alert::{AlertFormat, AlertMessage, AlertRequest, Alerts, DEFAULT_DELAY, DELAYS, Webhook, check_url};
+use skep_types::alert::{
+    AlertFailure, AlertFormat, AlertMessage, AlertRequest, Alerts, DEFAULT_DELAY, DELAYS, Webhook, check_url,
+};
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_wire::ControlCall;
 use tokio::time::Instant;
@@ -33,8 +35,8 @@ pub trait AlertSender: Send + Sync + 'static {
     /// Sends a message. One without lines is a test.
     ///
     /// # Errors
-    /// The reason for the user. It never contains the address, except for its server.
-    async fn send(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), String>;
+    /// The server cannot be reached, or refuses the message.
+    async fn send(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), AlertFailure>;
 }
 
 /// Checks that each manager supports alerts.
@@ -92,8 +94,8 @@ impl Shared {
         Ok(result)
     }
 
-    async fn send_alert(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), String> {
-        let Some(sender) = &self.config.alerts else { return Err("this manager cannot send alerts".to_owned()) };
+    async fn send_alert(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), AlertFailure> {
+        let Some(sender) = &self.config.alerts else { return Err("this manager cannot send alerts".to_owned().into()) };
         let late = |_| format!("{} did not answer within {} s", webhook.host(), SEND_TIMEOUT.as_secs());
         tokio::time::timeout(SEND_TIMEOUT, sender.send(webhook, message)).await.map_err(late)?
     }
@@ -124,10 +126,10 @@ pub(crate) async fn answer(shared: &Shared, request: AlertRequest) -> Result<Con
             };
             shared.edit_alerts(edit).await?;
         }
-        AlertRequest::Delivered { number, error } => {
+        AlertRequest::Delivered { number, error, retry_after } => {
             let now = shared.clock.now();
             let edit = |alerts: &mut Alerts| {
-                end_attempt(alerts, number, error, now);
+                end_attempt(alerts, number, error.map(|text| AlertFailure { text, retry_after }), now);
                 Ok(())
             };
             shared.edit_alerts(edit).await?;
@@ -140,7 +142,7 @@ pub(crate) async fn answer(shared: &Shared, request: AlertRequest) -> Result<Con
             let message = AlertMessage { number: 0, time: now, lines, more: 0, attempts: 1, next_attempt: now, error };
             if let Some(webhook) = &alerts.webhook {
                 let failed = |why| rpc(Code::Unavailable, format!("send a test message from {}: {why}", shared.hostname()));
-                shared.send_alert(webhook, &message).await.map_err(failed)?;
+                shared.send_alert(webhook, &message).await.map_err(|failure| failed(failure.text))?;
             }
         }
     }
@@ -150,7 +152,9 @@ pub(crate) async fn answer(shared: &Shared, request: AlertRequest) -> Result<Con
 
 /// Sends a message and reports the result to the leader, which may be another manager by then.
 async fn deliver(shared: Arc<Shared>, webhook: Webhook, message: AlertMessage) {
-    let error = shared.send_alert(&webhook, &message).await.err();
+    let failure = shared.send_alert(&webhook, &message).await.err();
+    let retry_after = failure.as_ref().and_then(|failure| failure.retry_after);
+    let error = failure.map(|failure| failure.text);
     if let Some(error) = &error {
         tracing::warn!(
             number = message.number,
@@ -159,7 +163,7 @@ async fn deliver(shared: Arc<Shared>, webhook: Webhook, message: AlertMessage) {
             "alerts: message not delivered; trying again later"
         );
     }
-    let request = ControlRequest::Alerts(AlertRequest::Delivered { number: message.number, error });
+    let request = ControlRequest::Alerts(AlertRequest::Delivered { number: message.number, error, retry_after });
     if let Err(error) = shared.call(ControlCall::Request(Box::new(request))).await {
         tracing::warn!(%error, "alerts: cannot store the result of a message; it may be sent again");
     }

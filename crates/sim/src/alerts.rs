@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use skep_manager::AlertSender;
-use skep_types::alert::{AlertMessage, AlertRequest, AlertSubject, Webhook};
+use skep_types::alert::{AlertFailure, AlertMessage, AlertRequest, AlertSubject, Webhook};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::spec::{RestartPolicy, ServiceMode, ServiceSpec, TaskSpec};
 use tokio::time::Instant;
@@ -42,7 +42,7 @@ pub(crate) struct SimAlerts {
 
 #[async_trait]
 impl AlertSender for SimAlerts {
-    async fn send(&self, _: &Webhook, message: &AlertMessage) -> Result<(), String> {
+    async fn send(&self, _: &Webhook, message: &AlertMessage) -> Result<(), AlertFailure> {
         let is_alive = || self.world.hosts[self.host].incarnation() == self.incarnation;
         tokio::time::sleep(LATENCY).await;
         if is_alive() {

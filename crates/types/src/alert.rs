@@ -187,6 +187,21 @@ pub struct AlertMessage {
     pub error: String,
 }
 
+/// A failed attempt to send a message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlertFailure {
+    /// Reason for the user. It never contains the address, except for its server.
+    pub text: String,
+    /// Delay before the next attempt that the server has requested.
+    pub retry_after: Option<Duration>,
+}
+
+impl From<String> for AlertFailure {
+    fn from(text: String) -> Self {
+        Self { text, retry_after: None }
+    }
+}
+
 /// Settings and state of the alerts.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Alerts {
@@ -244,6 +259,9 @@ pub enum AlertRequest {
         number: u64,
         /// Reason of a failure. `None` if the message was delivered.
         error: Option<String>,
+        /// See [`AlertFailure::retry_after`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        retry_after: Option<Duration>,
     },
 }
 

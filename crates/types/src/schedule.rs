@@ -144,6 +144,20 @@ impl JobSchedule {
         self.runs.iter().find(|run| run.outcome == RunOutcome::Running)
     }
 
+    /// Returns the first due time that was skipped because of the active run, if that run seems to hang: it has displaced several runs, and
+    /// takes more than twice as long as each recorded success. Some jobs always take longer than their period.
+    #[must_use]
+    pub fn stuck_since(&self) -> Option<Time> {
+        let started = self.active()?.started?;
+        let later = self.runs.iter().skip_while(|run| run.outcome != RunOutcome::Running);
+        let mut skipped = later.filter(|run| run.outcome == RunOutcome::Skipped).peekable();
+        let first = skipped.peek()?.due;
+        let last = skipped.last().map(|run| run.until.unwrap_or(run.due))?;
+        let successes = self.runs.iter().filter(|run| run.outcome == RunOutcome::Succeeded);
+        let longest = successes.filter_map(|run| Some(run.ended?.since(run.started?))).max().unwrap_or_default();
+        (last > first && last.since(started) > longest.saturating_mul(2)).then_some(first)
+    }
+
     /// Adds a run to the history. Consecutive due times with the same reason for not running become one entry: otherwise, a long run of
     /// a frequent job would displace all others.
     pub fn record(&mut self, run: Run) {
@@ -191,5 +205,20 @@ mod tests {
         assert_eq!(schedule.runs, [Run { until: Some(Time(99)), ..run(0, RunOutcome::Skipped) }]);
         schedule.record(run(100, RunOutcome::Missed));
         assert_eq!(schedule.runs.len(), 2);
+    }
+
+    #[test]
+    fn run_is_stuck_after_several_skips_and_twice_its_usual_time() {
+        let stuck_at = |usual: i64| {
+            let mut schedule = JobSchedule::default();
+            schedule.record(Run { started: Some(Time(0)), ended: Some(Time(usual)), ..run(0, RunOutcome::Succeeded) });
+            schedule.record(run(10, RunOutcome::Skipped));
+            schedule.record(Run { started: Some(Time(100)), ..run(100, RunOutcome::Running) });
+            (110..900).step_by(10).find_map(|due| {
+                schedule.record(run(due, RunOutcome::Skipped));
+                Some((due, schedule.stuck_since()?))
+            })
+        };
+        assert_eq!([stuck_at(1), stuck_at(35)], [Some((120, Time(110))), Some((180, Time(110)))]);
     }
 }

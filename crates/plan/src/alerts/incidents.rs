@@ -5,8 +5,9 @@ use skep_state::Store;
 use skep_types::Time;
 use skep_types::alert::{AlertLine, AlertMessage, AlertSubject, Alerts};
 use skep_types::container::Event;
+use skep_units::text::brief;
 
-use super::MAX_LINES;
+use super::{MAX_LINES, MAX_TEXT};
 
 /// Returns the description of an event that is an incident.
 fn describe(event: &Event) -> Option<String> {
@@ -26,7 +27,7 @@ fn describe(event: &Event) -> Option<String> {
         "update" if !get("rollback").is_empty() => get("rollback").to_owned(),
         _ => return None,
     };
-    Some(format!("service {}: {text}", get("name")))
+    Some(brief(&format!("service {}: {text}", get("name")), MAX_TEXT))
 }
 
 /// Creates a message about the incidents since the last one. They wait while another message is being sent.

@@ -19,7 +19,7 @@ mod tests;
 use std::time::Duration;
 
 use skep_types::Time;
-use skep_types::alert::{AlertLine, AlertMessage, Alerts, KnownProblem};
+use skep_types::alert::{AlertFailure, AlertLine, AlertMessage, Alerts, KnownProblem};
 
 pub use incidents::report_incidents;
 pub use problems::{Problem, problems};
@@ -28,6 +28,10 @@ pub use problems::{Problem, problems};
 const MAX_PROBLEMS: usize = 200;
 /// Max lines of a message. Chat services accept 2,000 characters or more.
 const MAX_LINES: usize = 10;
+/// Max characters of a line: the error of a backup with the names of its service and volume.
+const MAX_TEXT: usize = 500;
+/// Longest delay that a server can request. All later problems wait for the message.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// Max time for an attempt to send a message. A request for a test message takes at most ten seconds.
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(8);
 /// Delay after the first and after later attempts. It is longer than an attempt with the report of its result, so a new leader does not repeat
@@ -105,8 +109,9 @@ fn message(alerts: &mut Alerts, found: &[Problem], delay: Duration, now: Time) -
 #[must_use]
 pub fn begin_attempt(alerts: &mut Alerts, now: Time) -> Option<AlertMessage> {
     let message = alerts.message.as_mut()?;
-    // A time that is too far ahead comes from a wrong clock.
-    if message.next_attempt > now && message.next_attempt <= now.after(RETRY.1) {
+    // A time that is too far ahead comes from a wrong clock. Only a server that has refused the message can have requested a long delay.
+    let longest = if message.error.is_empty() { RETRY.1 } else { MAX_RETRY_AFTER };
+    if message.next_attempt > now && message.next_attempt <= now.after(longest) {
         return None;
     }
     let pause = RETRY.0.saturating_mul(1 << message.attempts.min(8)).min(RETRY.1);
@@ -116,10 +121,14 @@ pub fn begin_attempt(alerts: &mut Alerts, now: Time) -> Option<AlertMessage> {
 }
 
 /// Records the result of an attempt. A result for an earlier message has no effect.
-pub fn end_attempt(alerts: &mut Alerts, number: u64, error: Option<String>, now: Time) {
+pub fn end_attempt(alerts: &mut Alerts, number: u64, failure: Option<AlertFailure>, now: Time) {
     let Some(message) = alerts.message.as_mut().filter(|message| message.number == number) else { return };
-    match error {
-        Some(error) => message.error = error,
+    match failure {
+        Some(failure) => {
+            let requested = failure.retry_after.unwrap_or_default().min(MAX_RETRY_AFTER);
+            message.next_attempt = message.next_attempt.max(now.after(requested));
+            message.error = failure.text;
+        }
         None => (alerts.message, alerts.delivered_at) = (None, Some(now)),
     }
 }

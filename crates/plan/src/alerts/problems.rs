@@ -10,7 +10,9 @@ use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, Upd
 use skep_types::schedule::RunOutcome;
 use skep_types::spec::ServiceMode;
 use skep_types::{NodeId, ServiceId, Time};
+use skep_units::text::brief;
 
+use super::MAX_TEXT;
 use crate::{backups, standby};
 
 /// Time for which a task may wait for a node, or for its start after a failure. Shorter waits are normal, and are not even stored.
@@ -23,6 +25,15 @@ const PROBATION: Duration = Duration::from_secs(60);
 const RELATED: Duration = Duration::from_secs(300);
 /// Max length of an error in characters.
 const MAX_ERROR: usize = 160;
+/// Beginnings of errors of tasks, in their order. Programs match on them, but they are the same for all causes.
+const FIXED_BEGINNINGS: [&str; 6] = [
+    "task: ",
+    "starting container failed: ",
+    "failed to create task for container: ",
+    "failed to create shim task: ",
+    "OCI runtime create failed: ",
+    "unable to start container process: ",
+];
 
 /// A present problem.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +62,8 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
         let text = format!("service {}: {text}", service.spec.name);
         Some(Problem { subject: AlertSubject::Service(service.id), since, text })
     });
-    nodes.chain(disks).chain(services).collect()
+    // The texts contain output of commands, and reports of nodes.
+    nodes.chain(disks).chain(services).map(|problem| Problem { text: brief(&problem.text, MAX_TEXT), ..problem }).collect()
 }
 
 /// Returns the services with a host name for which the last order has failed, each with the reason.
@@ -142,8 +154,8 @@ fn latest_failure<'a>(slots: &[&Slot<'a>]) -> Option<&'a Task> {
 /// Returns the text of an error without what only programs need.
 fn error(task: &Task) -> String {
     let text = task.status.err.as_deref().or(task.given_up.as_deref()).unwrap_or(&task.status.message);
-    let text = text.strip_prefix("task: ").unwrap_or(text);
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_ERROR).collect()
+    let text = FIXED_BEGINNINGS.iter().fold(text, |text, beginning| text.strip_prefix(beginning).unwrap_or(text));
+    brief(text, MAX_ERROR)
 }
 
 /// Returns what is wrong with a service, and since when if the tables contain it.
@@ -202,9 +214,13 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
     run_problem(service).or_else(|| standby::problem(store, service)).or_else(|| backups::problem(service))
 }
 
-/// Returns the problem of a job whose last run did not succeed.
+/// Returns the problem of a job whose run hangs, or whose last run did not succeed.
 fn run_problem(service: &Service) -> Option<(Option<Time>, String)> {
-    let runs = &service.schedule.as_ref()?.runs;
+    let schedule = service.schedule.as_ref()?;
+    if let Some(since) = schedule.stuck_since() {
+        return Some((Some(since), "its run does not end, so later runs are skipped".to_owned()));
+    }
+    let runs = &schedule.runs;
     let counts = |outcome| !matches!(outcome, RunOutcome::Running | RunOutcome::Skipped | RunOutcome::Stopped);
     let last = runs.iter().rev().find(|run| counts(run.outcome))?;
     match last.outcome {

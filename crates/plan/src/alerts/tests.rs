@@ -70,7 +70,7 @@ fn message_is_repeated_until_it_is_delivered() {
             assert_eq!((message.number, message.lines.len()), (1, 1));
             attempts.push(second - 60);
             end_attempt(&mut alerts, 7, None, at(second));
-            end_attempt(&mut alerts, 1, Some("refused".into()), at(second));
+            end_attempt(&mut alerts, 1, Some("refused".to_owned().into()), at(second));
         }
     }
     assert_eq!(attempts, [0, 20, 60, 140, 300, 600, 900, 1200]);
@@ -193,4 +193,39 @@ fn lost_overloaded_and_full_nodes_are_problems() {
     let notices = [(NodeId(1), "cannot be reached by the other managers".to_owned())].into();
     let found = problems(&tables.0, &notices, at(10));
     assert_eq!(found[0].text, "node w1 cannot be reached by the other managers");
+}
+
+#[test]
+fn next_attempt_waits_as_long_as_the_server_requests() {
+    for (requested, expected) in [(1, 20), (300, 300), (900, 900), (u64::MAX, 3600)] {
+        let mut alerts = judge(&judge(&alerts(), &[problem(DISK)], at(-60)), &[problem(DISK)], at(0));
+        assert!(begin_attempt(&mut alerts, at(0)).is_some());
+        let failure = AlertFailure { text: "busy".to_owned(), retry_after: Some(Duration::from_secs(requested)) };
+        end_attempt(&mut alerts, 1, Some(failure), at(0));
+        assert_eq!((0..5000).find(|second| begin_attempt(&mut alerts, at(*second)).is_some()), Some(expected));
+    }
+}
+
+#[test]
+fn texts_keep_the_cause_and_have_no_control_characters() {
+    let text = |error: String| {
+        let mut tables = Tables::new(ServiceMode::Replicated { replicas: 1 });
+        let mut task = Task { slot: 1, desired: TaskState::Shutdown, ..Task::new(TaskId(1), SERVICE, "web") };
+        (task.status.state, task.status.err) = (TaskState::Failed, Some(error));
+        tables.write(0, Op::PutTask(Box::new(task)));
+        tables.problems(0).remove(0).1
+    };
+    let cause = "exec: \"serve\": executable file not found in $PATH";
+    let error = format!(
+        "starting container failed: failed to create task for container: failed to create shim task: OCI runtime create failed: \
+         unable to start container process: {cause}"
+    );
+    assert_eq!(text(error), format!("service web: its task ended and will not be restarted: {cause}"));
+    assert!(text(format!("mount /{}: permission denied", "x".repeat(400))).ends_with("xxx: permission denied"));
+
+    let mut tables = Tables::new(ServiceMode::Global);
+    let mut node = Node::new(NodeId(1), Role::Worker, Availability::Active);
+    (node.description.hostname, node.state) = ("\x1b[31mw1\n".into(), NodeState::Down);
+    tables.write(1, Op::PutNode(Box::new(node)));
+    assert_eq!(tables.problems(1)[0].1, "node  [31mw1  does not answer");
 }

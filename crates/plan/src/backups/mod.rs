@@ -27,6 +27,7 @@ use skep_types::schedule::OffsetChange;
 use skep_types::spec::{Labels, ServiceMode};
 use skep_types::stored_backup::{self, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
+use skep_units::text::brief;
 
 use crate::{moving, volume};
 pub use settings::Settings;
@@ -287,7 +288,7 @@ pub fn finish(service: &Service, id: MoveId, result: &BackupResult, now: Time) -
             BackupResult::Impossible(text) => (text.as_str(), true),
         };
         (item.failures, item.unchanged) = (failures, None);
-        item.failure = Some(BackupFailure { at: now, text: text.chars().take(MAX_ERROR).collect() });
+        item.failure = Some(BackupFailure { at: now, text: brief(text, MAX_ERROR) });
         item.retry_at = RETRY.get(failures as usize - 1).map(|delay| now.after(*delay));
         if is_final || failures >= MAX_ATTEMPTS {
             (item.due, item.retry_at) = (None, None);
@@ -306,7 +307,7 @@ fn warning(backup: &StoredBackup) -> Option<String> {
             backup.volume
         ),
     };
-    Some(text.chars().take(2 * MAX_ERROR).collect())
+    Some(brief(&text, 2 * MAX_ERROR))
 }
 
 /// Returns what is wrong with the backups of a service, and since when.

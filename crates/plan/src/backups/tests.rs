@@ -255,6 +255,16 @@ fn a_target_has_one_writer() {
 }
 
 #[test]
+fn stored_failure_has_its_cause_and_no_control_characters() {
+    let mut tables = Tables::new();
+    tables.service(1, spec("db", &[]), 0);
+    tables.decide(3 * HOUR);
+    tables.end(3 * HOUR, &BackupResult::Failed(format!("node1: {}\n\x1b[31mno access", "x".repeat(400))));
+    let problem = tables.problem(1).unwrap_or_default();
+    assert!(problem.contains("failed: node1: x") && problem.ends_with("x  [31mno access"), "{problem}");
+}
+
+#[test]
 fn failed_backup_is_repeated_and_reported() {
     let mut tables = Tables::new();
     tables.service(1, spec("db", &[]), 0);

@@ -1,18 +1,20 @@
 //! Sends alerts with HTTP, in the formats of common chat services.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use reqwest::header::{HeaderName, HeaderValue};
+use reqwest::header::{HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::redirect::Policy;
-use reqwest::{Client, RequestBuilder};
+use reqwest::{Client, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use skep_node::AlertSender;
-use skep_types::alert::{AlertFormat, AlertLine, AlertMessage, Webhook};
+use skep_types::alert::{AlertFailure, AlertFormat, AlertLine, AlertMessage, Webhook};
 use skep_units::date::span;
 
 /// Time limit for connecting. The managers limit the whole attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Name of the program. Discord may block requests without one.
+const USER_AGENT: &str = concat!("skep/", env!("CARGO_PKG_VERSION"));
 /// Max characters of a message. Discord accepts 2,000.
 const MAX_TEXT: usize = 1900;
 
@@ -101,7 +103,7 @@ pub(super) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
 
 fn client() -> reqwest::Result<Client> {
     // A redirect could send the message to another server than the user has chosen.
-    let builder = || Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIMEOUT);
+    let builder = || Client::builder().redirect(Policy::none()).connect_timeout(CONNECT_TIMEOUT).user_agent(USER_AGENT);
     // Without authorities on this host, servers without TLS still work.
     builder().build().or_else(|_| builder().tls_certs_only([]).build())
 }
@@ -114,15 +116,29 @@ fn request(client: &Client, webhook: &Webhook, message: &AlertMessage) -> Reques
         .fold(request, |request, (name, value)| request.header(HeaderName::from_static(name), HeaderValue::from_static(value)))
 }
 
+/// Reads the value of `Retry-After`: a date or a number of seconds, which may have a fraction.
+fn requested_delay(text: &str) -> Option<Duration> {
+    match text.trim().parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok(),
+    }
+}
+
 #[async_trait]
 impl AlertSender for HttpAlerts {
-    async fn send(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), String> {
+    async fn send(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), AlertFailure> {
         let host = webhook.host();
         let failed = |error| format!("{host}: {}", describe(error));
         let response = request(&client().map_err(failed)?, webhook, message).send().await.map_err(failed)?;
         let status = response.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        let is_busy = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
+        let advice = if is_busy { "it cannot accept messages at present" } else { "check the address and the format" };
+        let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| requested_delay(value.to_str().ok()?));
         // The body could repeat the address.
-        if status.is_success() { Ok(()) } else { Err(format!("{host} answered {status}: check the address and the format")) }
+        Err(AlertFailure { text: format!("{host} answered {status}: {advice}"), retry_after })
     }
 }
 
@@ -130,6 +146,7 @@ impl AlertSender for HttpAlerts {
 mod tests {
     use skep_types::alert::AlertSubject;
     use skep_types::{NodeId, Secret, Time};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -189,7 +206,32 @@ mod tests {
         drop(listener);
         let url = Secret(format!("http://127.0.0.1:{port}/secret?token=secret"));
         let webhook = Webhook { url, format: AlertFormat::Json, delay: Duration::from_secs(1) };
-        let error = HttpAlerts.send(&webhook, &message(&[])).await.expect_err("refused");
+        let error = HttpAlerts.send(&webhook, &message(&[])).await.expect_err("refused").text;
         assert!(error.starts_with(&format!("127.0.0.1:{port}: ")) && !error.contains("secret"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn request_names_the_program_and_busy_server_sets_the_delay() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = Secret(format!("http://{}/", listener.local_addr().expect("an address")));
+        let webhook = Webhook { url, format: AlertFormat::Discord, delay: Duration::from_secs(1) };
+        let server = async {
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            let mut request = Vec::new();
+            while !request.ends_with(b"}") {
+                assert!(stream.read_buf(&mut request).await.expect("a request") > 0);
+            }
+            let response = b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 300\r\nContent-Length: 0\r\n\r\n";
+            stream.write_all(response).await.expect("written");
+            String::from_utf8_lossy(&request).into_owned()
+        };
+        let test = message(&[]);
+        let (result, request) = tokio::join!(HttpAlerts.send(&webhook, &test), server);
+        assert!(request.contains("\r\nuser-agent: skep/"), "{request}");
+        assert_eq!(result.expect_err("refused").retry_after, Some(Duration::from_secs(300)));
+        assert_eq!(requested_delay("1.5"), Some(Duration::from_millis(1500)));
+        assert!(requested_delay("Fri, 01 Jan 2100 00:00:00 GMT") > Some(Duration::from_secs(3600)));
+        assert_eq!(["-1", "inf", "soon", "Thu, 01 Jan 1970 00:00:00 GMT"].map(requested_delay), [None; 4]);
     }
 }
