@@ -228,7 +228,13 @@ fn check(
     known: &[&str],
     fits: impl Fn(&str, &str) -> Result<(), &'static str>,
 ) -> Result<(), String> {
-    for (key, value) in labels.iter().filter(|(k, _)| k.starts_with(PREFIX)) {
+    for (key, value) in labels {
+        if !key.starts_with(PREFIX) {
+            match meant_option(key, known) {
+                Some(meant) => return Err(format!("unknown {of} label {key:?}: did you mean {meant}?")),
+                None => continue,
+            }
+        }
         if !known.contains(&key.as_str()) {
             if let Some(similar) = skep_units::closest(key, known.iter().copied()) {
                 return Err(format!("unknown {of} label {key}: did you mean {similar}?"));
@@ -238,6 +244,35 @@ fn check(
         fits(key, value).map_err(|expected| format!("label {key}={value}: the value must be {expected}"))?;
     }
     Ok(())
+}
+
+/// Returns the option that a label with a misspelled prefix stands for. Names such as `skep_version` are free for other uses, so with
+/// another separator than the dot, only an otherwise exact name counts.
+fn meant_option<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
+    let key = key.trim().to_ascii_lowercase();
+    if key.starts_with(PREFIX) {
+        return skep_units::closest(&key, known.iter().copied());
+    }
+    let with_dots = |key: &str| key.replace(['_', '-', '/', ':'], ".");
+    let key = Some(with_dots(&key)).filter(|key| key.starts_with(PREFIX))?;
+    known.iter().copied().find(|known| with_dots(known) == key)
+}
+
+/// Returns the labels without those that the object already has with a misspelled prefix. Earlier releases accepted them, and they must not
+/// prevent an update. `old` are the labels before the update.
+#[must_use]
+pub fn without_kept(labels: &Labels, old: &Labels) -> Labels {
+    let is_checked = |(key, value): &(&String, &String)| key.starts_with(PREFIX) || old.get(*key) != Some(value);
+    labels.iter().filter(is_checked).map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// Returns the error for a label of a service that has no effect, because its prefix is misspelled.
+#[must_use]
+pub fn misspelled(key: &str) -> Option<String> {
+    if key.starts_with(PREFIX) {
+        return None;
+    }
+    check_service(&[(key.to_owned(), String::new())].into()).err()
 }
 
 /// Lists the known labels of the same group as an unknown one, such as `skep.scale`, or all if there is no such group.
@@ -331,5 +366,23 @@ mod tests {
             assert_eq!(refused, expected);
         }
         assert!(returns_after_drain(&one(DRAIN, "return")) && check_node(&one(DRAIN, "return")).is_ok());
+    }
+
+    #[test]
+    fn misspelled_prefixes_are_rejected_unless_the_object_has_them() {
+        for key in
+            ["Skep.host.allow", "SKEP.HOST.ALLOW", " skep.host.allow", "skep_host_allow", "skep-host-allow", "Skep.host.alow"]
+        {
+            let labels = one(key, "10.0.0.0/8");
+            let expected = format!("unknown service label {key:?}: did you mean skep.host.allow?");
+            assert_eq!((check_service(&labels), misspelled(key)), (Err(expected.clone()), Some(expected)));
+            assert_eq!(without_kept(&labels, &labels), Labels::new());
+            assert_eq!(without_kept(&labels, &one(key, "other")), labels);
+        }
+        assert!(misspelled("SKEP_VOLUME_MAX_AGE").is_some() && check_node(&one("Skep.drain", "update")).is_err());
+        for key in ["skep_version", "skep-test", "skeptic.host", "com.skep.preview", "skep", "", DEADLINE] {
+            assert_eq!(misspelled(key), None, "{key}");
+        }
+        assert_eq!(without_kept(&one(DEADLINE, "x"), &one(DEADLINE, "x")), one(DEADLINE, "x"));
     }
 }

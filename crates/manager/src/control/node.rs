@@ -38,10 +38,10 @@ pub(crate) async fn update(
     version: Version,
     spec: &NodeSpec,
 ) -> Result<ControlResponse, ControlError> {
-    options::check_node(&spec.labels).map_err(invalid)?;
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = lookup::node(store, target)?;
+            options::check_node(&options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?;
             check_version(shared, ObjectKey::Node(old.id), old.meta.version, version)?;
             if old.spec.role == Role::Manager && spec.role == Role::Worker {
                 may_demote(shared, store, old.id)?;

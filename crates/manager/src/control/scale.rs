@@ -24,6 +24,9 @@ pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), C
 /// Sets the number of tasks and the state of autoscaling for a service with a new spec. `old` is the service before an update.
 pub(super) fn set(store: &Store, old: Option<&Service>, service: &mut Service, is_rollback: bool) -> Result<(), ControlError> {
     require_support(store, &service.spec)?;
+    if !is_rollback {
+        load::check_targets(old.map(|old| &old.spec), &service.spec).map_err(invalid)?;
+    }
     load::revise(old, service, is_rollback).map_err(invalid)
 }
 
@@ -38,7 +41,7 @@ pub(super) fn replay(shared: &Shared, store: &Store, target: &str, labels: &Labe
 
 /// Returns the settings of a service with some other labels.
 fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<load::Settings, String> {
-    let mut spec = spec.clone();
+    let (old, mut spec) = (spec, spec.clone());
     for (key, value) in labels {
         if !key.starts_with(SCALE) {
             return Err(format!("label {key} is not a setting of autoscaling"));
@@ -52,7 +55,8 @@ fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<load::Settings, S
         }
         spec.labels.insert(key.clone(), value.clone());
     }
-    options::check_service(&spec.labels)?;
+    options::check_service(&options::without_kept(&spec.labels, &old.labels))?;
+    load::check_targets(Some(old), &spec)?;
     let none = || format!("service {} does not follow its load: also set max, and a target such as cpu=70%", spec.name);
     load::Settings::read(&spec)?.ok_or_else(none)
 }
@@ -76,6 +80,7 @@ mod tests {
         assert_eq!((settings.max, settings.targets.len()), (9, 1));
         for (change, expected) in [
             (labels(&[("cpus", "1")]), "did you mean skep.scale.cpu?"),
+            (labels(&[("cpu", "70")]), "did you mean 70%?"),
             (labels(&[("max", "0")]), "label skep.scale.max=0: the value must be"),
             (labels(&[("value", "http://queue"), ("each", "5")]), "only the number that the service already follows"),
             (labels(&[("max", ""), ("cpu", ""), ("memory", "")]), "does not follow its load: also set max"),

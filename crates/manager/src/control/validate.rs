@@ -41,7 +41,10 @@ pub(crate) fn name(n: &str) -> Result<(), ControlError> {
 pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
     name(&spec.name)?;
     labels(&spec.labels)?;
-    options::check_service(&spec.labels).map_err(invalid)?;
+    match id.and_then(|id| store.service(id)) {
+        Some(old) => options::check_service(&options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?,
+        None => options::check_service(&spec.labels).map_err(invalid)?,
+    }
     rebalance::check_spec(store, spec)?;
     resources(&spec.task.resources)?;
     constraints(store, spec, id)?;

@@ -9,6 +9,7 @@
 
 mod idle;
 mod judge;
+mod plausible;
 mod replay;
 mod settings;
 mod source;
@@ -26,6 +27,7 @@ use skep_types::spec::ServiceMode;
 use skep_types::{ServiceId, Time};
 
 pub use judge::{INTERVAL, Measured, Reading, judge};
+pub use plausible::{check_targets, implausible_target};
 pub use replay::{LoadRecord, replay};
 pub use settings::{Metric, Settings, Target};
 pub use source::Source;
