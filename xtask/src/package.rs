@@ -209,7 +209,7 @@ fn debian(
     let installed = size(&tree)?;
     let control = format!(
         "Package: skep\nVersion: {version}\nArchitecture: {}\nMaintainer: The Skep maintainers\nSection: admin\n\
-         Priority: optional\nRecommends: ca-certificates\nInstalled-Size: {}\nDescription: Docker Swarm and its container engine in one binary\n \
+         Priority: optional\nRecommends: ca-certificates, tzdata\nInstalled-Size: {}\nDescription: Docker Swarm and its container engine in one binary\n \
          Serves the Docker Engine API. Can be installed next to Docker.\n",
         binary.architecture.debian(),
         installed.div_ceil(1024)

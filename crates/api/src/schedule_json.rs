@@ -39,10 +39,27 @@ pub(crate) fn schedule(schedule: &JobSchedule) -> Value {
     if let Some(due) = schedule.waiting {
         out["WaitingRun"] = json!(due.rfc3339());
     }
+    if let Some(since) = schedule.stuck_since() {
+        out["StuckSince"] = json!(since.rfc3339());
+    }
     out
 }
 
-/// Returns a warning that says when a job runs. Clients may wait for a job after creating it, in this case perhaps for days.
+/// Ends the wait of Docker's client for a scheduled job. That client waits until the tasks of a job are complete, unless the status of an
+/// update tells it to stop. Jobs have no updates, so the field is free.
+pub(crate) fn end_wait(shown: &mut Value) {
+    if !shown["Schedule"].is_object() {
+        return;
+    }
+    let (state, message) = match skep_explain::requested_run(shown) {
+        Some("running" | "succeeded") => return,
+        Some(outcome) => ("paused", format!("the run of the job has {outcome}")),
+        None => ("completed", "the job runs on its schedule".to_owned()),
+    };
+    shown["UpdateStatus"] = json!({"State": state, "Message": message});
+}
+
+/// Returns a warning that says when a job runs. Users may expect it to run at once.
 pub(crate) async fn warning(app: &ApiState, spec: &ServiceSpec, service: impl ToString) -> Option<String> {
     if !spec.labels.keys().any(|key| key.starts_with(SCHEDULE)) {
         return None;
@@ -57,8 +74,7 @@ fn notice(service: &Service, now: Time) -> Option<String> {
     let shown = services::shown(service, &[], false);
     // A client that waits for a current run gets its result soon. A pause is confirmed in any case.
     let is_needed = skep_explain::is_idle(&shown) || skep_explain::is_paused(&shown);
-    let next = skep_explain::next_run(&shown, now.0.into()).filter(|_| is_needed)?;
-    Some(format!("{next}. Ctrl-C stops a client that waits for the job, but not the job"))
+    if is_needed { skep_explain::next_run(&shown, now.0.into()) } else { None }
 }
 
 #[cfg(test)]
@@ -93,7 +109,7 @@ mod tests {
         assert_eq!(notice(&service, Time(1)), None);
         service.schedule = Some(Box::new(state));
         let text = notice(&service, Time(due.0 - 7_200_000_000_000)).unwrap_or_default();
-        assert!(text.starts_with("backup: next run at 03:00 UTC, in 2 hours. Ctrl-C"), "{text}");
+        assert_eq!(text, "backup: next run at 03:00 UTC, in 2 hours");
     }
 
     #[test]

@@ -192,12 +192,18 @@ pub(crate) async fn inspect(
     State(app): State<ApiState>,
     Path(target): Path<String>,
     QueryFields(query): QueryFields<InspectQuery>,
+    headers: HeaderMap,
 ) -> Handled {
     let missing = missing(&target);
     let found = fetch(&app, ControlRequest::GetService { target }).await?;
     let defaults = truth(query.insert_defaults.as_ref());
     let networks = networks(&app, &found).await?;
-    found.first().map(|s| Json(shown(s, &networks, defaults)).into_response()).ok_or(missing)
+    let mut out = shown(found.first().ok_or(missing)?, &networks, defaults);
+    // `docker service inspect` requests the defaults, and the client's wait for a service does not.
+    if !defaults && auth::user_agent(&headers).starts_with("Docker-Client/") {
+        schedule_json::end_wait(&mut out);
+    }
+    Ok(Json(out).into_response())
 }
 
 /// Reads a spec and resolves its networks to IDs.

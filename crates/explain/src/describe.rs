@@ -8,8 +8,8 @@ use skep_units::InsertAll;
 use skep_units::date::Moment;
 
 use crate::{
-    Explanation, Names, PastError, Swarm, ago, backups, fit, is_active, is_waiting, name, notices, scale, schedule, text,
-    volumes,
+    Explanation, Names, PastError, Swarm, ago, backups, fit, is_active, is_waiting, labels, name, notices, scale, schedule,
+    text, volumes,
 };
 
 /// Maximum number of past errors to show.
@@ -162,9 +162,9 @@ fn only_node<'a>(service: &Value, running: &[&'a Value], nodes: &[Value]) -> Opt
 /// Explains the state of a service. `service` needs its default values (`insertDefaults`); `tasks` are its tasks.
 #[must_use]
 pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment) -> Explanation {
-    let schedule = schedule::lines(service, now);
+    let (schedule, labels) = (schedule::lines(service, now), labels::lines(service));
     if schedule::is_idle(service) {
-        return Explanation { lines: schedule, errors: latest_errors(tasks, names) };
+        return Explanation { lines: [schedule, labels].concat(), errors: latest_errors(tasks, names) };
     }
     let service_name = text(service, "/Spec/Name");
     let active: Vec<&Value> = tasks.iter().filter(|t| is_active(t)).collect();
@@ -215,6 +215,7 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
         out.extend(unavailable_nodes(swarm.nodes).into_iter().map(|l| format!("{l}.")));
     }
     out.extend(schedule);
+    out.extend(labels);
     out.extend(notices(swarm.nodes));
     Explanation { lines: out, errors: latest_errors(tasks, names) }
 }

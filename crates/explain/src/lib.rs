@@ -7,6 +7,7 @@ mod backups;
 mod describe;
 mod failures;
 mod fit;
+mod labels;
 mod names;
 mod problems;
 mod scale;
@@ -18,6 +19,7 @@ mod volumes;
 use serde_json::Value;
 use skep_json::json;
 use skep_units::date::{Moment, parse, span};
+use skep_units::text::printable;
 
 pub use backups::not_backed_up;
 pub use describe::{service, task};
@@ -25,7 +27,7 @@ pub use failures::{LossProblem, NodeLoss, SoleNodes, failures};
 pub use names::{Names, name};
 pub use problems::problems;
 pub use scale::scale_changes;
-pub use schedule::{is_idle, is_paused, next_run};
+pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use volume_warnings::volume_warnings;
 pub use volumes::{awaited_volumes, has_own_volume, left_volumes, local_volumes};
 
@@ -76,7 +78,8 @@ impl Explanation {
             lines.push("Latest errors:".to_owned());
             lines.extend(self.errors.iter().map(|e| e.line(now)));
         }
-        lines.join("\n") + "\n"
+        // Errors contain the output of commands in containers.
+        lines.iter().flat_map(|line| line.split('\n')).map(|line| printable(line) + "\n").collect()
     }
 
     /// Returns the explanation as the response of `GET /skep/v1/why/…`.

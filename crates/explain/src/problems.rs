@@ -4,7 +4,7 @@ use serde_json::Value;
 use skep_units::date::{Moment, parse};
 
 use crate::describe::unavailable_nodes;
-use crate::{Explanation, Names, Swarm, backups, is_active, notices, schedule, service, standby, text};
+use crate::{Explanation, Names, Swarm, backups, is_active, labels, notices, schedule, service, standby, text};
 
 /// Time for which a task may start without being a problem, in nanoseconds.
 const PATIENCE: Moment = 3_000_000_000;
@@ -29,6 +29,8 @@ fn has_problem(service: &Value, tasks: &[Value], now: Moment) -> bool {
         || (running.len() as u64) < replicas && !is_starting
         || tasks.iter().filter(failed).count() > 1
         || schedule::has_failed(service)
+        || schedule::is_stuck(service)
+        || !labels::lines(service).is_empty()
         || backups::has_failed(service)
         || standby::has_failed(service)
 }

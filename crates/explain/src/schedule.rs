@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skep_units::date::{Moment, parse, span};
 
+use crate::scale::clock;
 use crate::text;
 
 /// A day in nanoseconds.
@@ -21,6 +22,22 @@ fn runs(service: &Value) -> &[Value] {
 #[must_use]
 pub fn is_idle(service: &Value) -> bool {
     service["Schedule"].is_object() && !runs(service).iter().any(|run| run["Outcome"] == "running")
+}
+
+/// Returns the outcome of the run that the latest update of a scheduled job has started with `--force`. `None` after other changes: they start
+/// nothing that a client could wait for.
+#[must_use]
+pub fn requested_run(service: &Value) -> Option<&str> {
+    let counter = |spec: &str| service[spec]["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
+    if !service["PreviousSpec"].is_object() || counter("Spec") <= counter("PreviousSpec") {
+        return None;
+    }
+    runs(service).iter().rev().find(|run| run["Reason"] == "request").map(|run| text(run, "/Outcome"))
+}
+
+/// True if the active run of a job seems to hang.
+pub(crate) fn is_stuck(service: &Value) -> bool {
+    service["Schedule"]["StuckSince"].is_string()
 }
 
 /// True if the schedule of a job starts no more runs until it is resumed.
@@ -84,12 +101,17 @@ pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
     if service["Schedule"]["WaitingRun"].is_string() {
         lines.push("  Another run waits for the end of this one.".to_owned());
     }
+    if is_stuck(service) {
+        let since = clock(text(service, "/Schedule/StuckSince"), now);
+        let next = format!("To replace it by a new one: skep service update --force {}", text(service, "/Spec/Name"));
+        lines.push(format!("  Its run does not end, so later runs are skipped since {since}. {next}"));
+    }
     let fields: Vec<&str> = label(service, "skep.schedule").split_whitespace().collect();
     if let [_, _, day, _, weekday] = fields.as_slice()
-        && !day.starts_with('*')
-        && !weekday.starts_with('*')
+        && [day, weekday].iter().all(|field| !matches!(**field, "*" | "?"))
     {
-        lines.push(format!("  It runs on each day that matches {day} (day of the month) or {weekday} (day of the week)."));
+        let word = if day.starts_with(['*', '?']) || weekday.starts_with(['*', '?']) { "and" } else { "or" };
+        lines.push(format!("  It runs on each day that matches {day} (day of the month) {word} {weekday} (day of the week)."));
     }
     lines
 }
@@ -130,5 +152,31 @@ mod tests {
         let friday = job(&json!({"skep.schedule": "0 0 13 * 5"}), &json!({"NextRun": "2026-11-06T00:00:00Z", "Runs": []}));
         assert!(lines(&friday, 0)[1].contains("matches 13 (day of the month) or 5 (day of the week)"));
         assert_eq!(lines(&json!({"Spec": {"Name": "web"}}), 0), [] as [&str; 0]);
+    }
+
+    #[test]
+    fn stuck_run_is_a_problem_with_a_next_step() {
+        let runs = json!([{"Outcome": "running"}, {"Outcome": "skipped"}]);
+        let stuck = job(&json!({"skep.schedule": "0 3 */2 * 1"}), &json!({"Runs": runs, "StuckSince": "2026-11-20T02:00:00Z"}));
+        let now = at("2026-11-20T03:00:00Z");
+        let found = crate::problems(&[stuck], crate::Swarm::default(), &crate::Names::new([], &[]), now);
+        let text = found[0].text(now);
+        assert!(
+            text.contains("skipped since 02:00 UTC. To replace it by a new one: skep service update --force backup"),
+            "{text}"
+        );
+        assert!(text.contains("*/2 (day of the month) and 1 (day of the week)"), "{text}");
+    }
+
+    #[test]
+    fn only_a_forced_update_has_a_run_to_wait_for() {
+        let runs = json!([{"Reason": "request", "Outcome": "failed"}, {"Reason": "schedule", "Outcome": "running"}]);
+        let mut service = job(&json!({}), &json!({"Runs": runs}));
+        service["Spec"]["TaskTemplate"] = json!({"ForceUpdate": 1});
+        assert_eq!(requested_run(&service), None);
+        for (previous, expected) in [(0, Some("failed")), (1, None), (2, None)] {
+            service["PreviousSpec"] = json!({"TaskTemplate": {"ForceUpdate": previous}});
+            assert_eq!(requested_run(&service), expected, "{previous}");
+        }
     }
 }

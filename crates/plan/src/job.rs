@@ -4,17 +4,25 @@
 
 use std::collections::BTreeMap;
 
-use skep_types::object::{Service, SlotKey, TaskState};
+use skep_types::object::{Service, SlotKey, Task, TaskState};
 
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, read_slot, read_slots};
 use crate::{maintain_slot, reaper, restart, runs};
 
-/// Stops tasks of older iterations in one slot. Those that have already ended become history.
+/// True if a task has an earlier spec and cannot have started: it has no node, or is held back. Its spec may be the reason, and it would block
+/// all later runs of a scheduled job.
+fn waits_with_old_spec(service: &Service, task: &Task) -> bool {
+    let waits = task.status.state < TaskState::Assigned || task.desired == TaskState::Ready;
+    task.revision != service.revision && task.is_desired() && !task.status.state.is_terminal() && waits
+}
+
+/// Stops tasks of older iterations in one slot, and those that wait with an earlier spec. Tasks that have already ended become history.
 pub(crate) fn end_old_iterations(draft: &mut Draft<'_>, service: &Service, key: SlotKey) {
     let Some(now) = service.iteration() else { return };
-    let older = draft.tables.tasks_of_slot(service.id, key).filter(|t| t.iteration != Some(now)).map(|t| t.id);
+    let tasks = draft.tables.tasks_of_slot(service.id, key);
+    let older = tasks.filter(|t| t.iteration != Some(now) || waits_with_old_spec(service, t)).map(|t| t.id);
     for t in older.collect::<Vec<_>>() {
         draft.edit(t, |t| {
             let end = if t.status.state.is_terminal() { TaskState::Shutdown } else { TaskState::Remove };

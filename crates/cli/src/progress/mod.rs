@@ -64,7 +64,7 @@ struct FollowState {
 /// appears in the output. Lost connections and leader changes do not end the command: the query is repeated.
 ///
 /// # Errors
-/// Fails if the update is paused or the service has been removed.
+/// Fails if the update is paused, a job has failed, or the service has been removed.
 pub async fn follow(client: &Client, program: &str, id: &str, output: ProgressOutput) -> Result<FollowResult, Failure> {
     let quiet = output != ProgressOutput::Rows;
     let mut screen = Screen::new(quiet);
@@ -100,15 +100,24 @@ pub async fn follow(client: &Client, program: &str, id: &str, output: ProgressOu
 /// Queries the service and updates the rows. Returns true if the service has converged and is stable.
 async fn poll(client: &Client, id: &str, screen: &mut Screen, state: &mut FollowState) -> Result<bool, Failure> {
     let Some((service, tasks, nodes)) = fetch(client, id).await? else { return Ok(false) };
-    if skep_explain::is_idle(&service) {
-        // A scheduled job starts later.
-        return Ok(true);
+    let name = service["Spec"]["Name"].as_str().unwrap_or(id);
+    let failure = |what: String| Failure::new(format!("{what}\nFor details: skep why {name}"));
+    if service["Schedule"].is_object() {
+        match skep_explain::requested_run(&service) {
+            Some("running") => {}
+            None | Some("succeeded") => return Ok(true),
+            Some(outcome) => return Err(failure(format!("the run of job {name} has {outcome}"))),
+        }
     }
     let error = state::latest_error(&tasks).filter(|_| state.has_errors);
     if let Some(error) = error.filter(|_| state.only_errors) {
         state.report(&service, error);
     }
-    step(id, (&service, &tasks, &nodes), error, screen, state)
+    let has_converged = step(id, (&service, &tasks, &nodes), error, screen, state)?;
+    match state::job_failure(&service, &tasks) {
+        Some(cause) if !has_converged => Err(failure(format!("job {name} has failed, and is not restarted: {cause}"))),
+        _ => Ok(has_converged),
+    }
 }
 
 impl FollowState {

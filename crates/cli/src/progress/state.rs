@@ -168,6 +168,38 @@ fn in_current_run(service: &Value, task: &Value) -> bool {
     task["JobIteration"]["Index"].as_u64().unwrap_or(0) == service["JobStatus"]["JobIteration"]["Index"].as_u64().unwrap_or(0)
 }
 
+/// Returns the error of a job that cannot complete any more: each of its slots has ended, and one has failed without a further attempt.
+pub(super) fn job_failure<'a>(service: &Value, tasks: &'a [Value]) -> Option<&'a str> {
+    let (mode, policy) = (&service["Spec"]["Mode"], &service["Spec"]["TaskTemplate"]["RestartPolicy"]);
+    let total = match mode.get("ReplicatedJob") {
+        Some(job) => job["TotalCompletions"].as_u64().unwrap_or(1),
+        None => mode.get("GlobalJob").map(|_| 1)?,
+    };
+    // Attempts without a limit only pause while a node accepts no tasks.
+    if policy["Condition"] != "none" && policy["MaxAttempts"].as_u64().unwrap_or(0) == 0 {
+        return None;
+    }
+    let mut slots: BTreeMap<(u64, &str), Vec<&Value>> = BTreeMap::new();
+    for task in tasks.iter().filter(|task| in_current_run(service, task)) {
+        let node = if mode.get("GlobalJob").is_some() { text(task, "/NodeID") } else { "" };
+        slots.entry((task["Slot"].as_u64().unwrap_or(0), node)).or_default().push(task);
+    }
+    if (slots.len() as u64) < total {
+        return None;
+    }
+    let mut error = None;
+    for tasks in slots.values().filter(|tasks| tasks.iter().all(|task| text(task, "/Status/State") != "complete")) {
+        // The managers give up a task and create its replacement at the same moment.
+        let is_given_up = tasks.iter().all(|task| text(task, "/DesiredState") == "shutdown");
+        let newest = tasks.iter().max_by_key(|task| text(task, "/CreatedAt"))?;
+        if !is_given_up || !matches!(text(newest, "/Status/State"), "failed" | "rejected") {
+            return None;
+        }
+        error = Some(text(newest, "/Status/Err"));
+    }
+    error
+}
+
 fn replicated_job(job: &Value, service: &Value, tasks: &[Value], nodes: &[Value], width: usize) -> ServiceProgress {
     let total = job["TotalCompletions"].as_u64().unwrap_or(1);
     let concurrent = job["MaxConcurrent"].as_u64().filter(|n| *n > 0).unwrap_or(total);
@@ -306,5 +338,27 @@ mod tests {
     #[test]
     fn more_than_20_slots_have_no_rows() {
         assert_eq!(state(&replicated(21), &[], &[], false, 0).rows.len(), 1);
+    }
+
+    #[test]
+    fn job_has_failed_when_nothing_more_can_happen() {
+        let job = |mode: Value, policy: Value| json!({"Spec": {"Mode": mode, "TaskTemplate": {"RestartPolicy": policy}}});
+        let two = json!({"ReplicatedJob": {"TotalCompletions": 2}});
+        let failed = task(0, "shutdown", "failed", "a");
+        let done = task(1, "complete", "complete", "b");
+        for service in
+            [job(two.clone(), json!({"Condition": "none"})), job(json!({"GlobalJob": {}}), json!({"MaxAttempts": 2}))]
+        {
+            let has_failed =
+                |tasks: &[&Value]| job_failure(&service, &tasks.iter().copied().cloned().collect::<Vec<_>>()).is_some();
+            assert!(has_failed(&[&failed, &done]));
+            assert!(!has_failed(&[]));
+            assert!(!has_failed(&[&task(0, "complete", "failed", "a"), &done]), "the managers have not decided yet");
+            assert!(!has_failed(&[&failed, &task(0, "ready", "ready", "a"), &done]));
+            assert!(!has_failed(&[&failed, &task(0, "complete", "complete", "a"), &done]));
+            assert!(!has_failed(&[&failed, &task(1, "complete", "running", "b")]));
+        }
+        assert_eq!(job_failure(&job(two.clone(), json!({"Condition": "none"})), std::slice::from_ref(&failed)), None);
+        assert_eq!(job_failure(&job(two, json!({"Condition": "any"})), &[failed, done]), None);
     }
 }

@@ -100,3 +100,23 @@ fn flags_give_a_job_its_schedule() {
     assert!(labels.contains(r#""skep.schedule.overlap":"wait""#), "{labels}");
     assert_eq!(bed.docker("manager", &["service", "ps", "-q", "backup"]).ok(), "");
 }
+
+#[test]
+fn clients_wait_only_for_runs_that_they_start_and_report_failures() {
+    needs!();
+    let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm(1, 1);
+    bed.load(images::archive(&busybox, "busybox:latest"));
+    let skep = |line: &str| bed.skep("manager", &line.split(' ').collect::<Vec<_>>());
+    let create = "service create --no-resolve-image --mode replicated-job --restart-condition none --name";
+    skep(&format!("{create} once busybox false")).fails("job once has failed, and is not restarted: task: non-zero exit (1)");
+
+    let _ = bed.d("manager", &format!("{create} yearly --label skep.schedule=@yearly busybox false")).ok();
+    bed.d("manager", "service update --force yearly").fails("the run of the job has failed");
+    skep("service update --force yearly").fails("job yearly has failed");
+    let _ = bed.d("manager", "service update --args true yearly").ok();
+    assert_eq!(runs(&bed, "manager", "yearly").len(), 2);
+    let forced = bed.d("manager", "service update --force yearly").ok();
+    assert!(forced.contains("job complete"), "{forced}");
+    assert_eq!(bed.docker("manager", &["service", "inspect", "-f", "{{json .UpdateStatus}}", "yearly"]).ok(), "null");
+}

@@ -18,6 +18,7 @@ use crate::zones::{TimeZones, changes_of};
 
 /// Checks that each manager makes scheduled backups. Otherwise, there would be none while another one leads.
 pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    super::schedule::require_syntax(store, spec, skep_types::backup::BACKUP)?;
     if first_label(&spec.labels).is_some() { require_managers(store, FORMAT, "scheduled backups") } else { Ok(()) }
 }
 

@@ -1,5 +1,6 @@
 //! Schedules of jobs: checks the labels of a service, and calculates its next run.
 
+use skep_plan::calendar;
 use skep_plan::runs::{self, Settings};
 use skep_state::Store;
 use skep_types::Time;
@@ -17,8 +18,16 @@ const FORMAT: u32 = 8;
 
 /// Checks that each manager knows schedules. Another one would run the job at once when it leads.
 pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    require_syntax(store, spec, SCHEDULE)?;
     let has_schedule = spec.labels.keys().any(|key| key.starts_with(SCHEDULE));
     if has_schedule { require_managers(store, FORMAT, "schedules of jobs") } else { Ok(()) }
+}
+
+/// Checks that each manager can read the times in a label. Another one would start nothing while it leads.
+pub(super) fn require_syntax(store: &Store, spec: &ServiceSpec, label: &str) -> Result<(), ControlError> {
+    let Some(times) = spec.labels.get(label) else { return Ok(()) };
+    let Some(format) = calendar::required_format(times) else { return Ok(()) };
+    require_managers(store, format, &format!("the times {times:?} in {label}"))
 }
 
 /// Sets the schedule of a service with a new spec. `old` is the service before an update. If it has a schedule, the job only runs at once if

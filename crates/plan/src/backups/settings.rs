@@ -80,7 +80,7 @@ impl Settings {
             get(key).ok_or_else(|| format!("label {first} has no effect without {key}: for example {key}={example}"))
         };
         let text = needed(BACKUP, "0 3 * * *")?;
-        let calendar = Calendar::parse(text, &spec.name).map_err(|e| format!("label {BACKUP}={text}: {e}"))?;
+        let calendar = Calendar::of_label(BACKUP, ZONE, text, &spec.name)?;
         let to = needed(TO, "/mnt/nas/backups or s3://BUCKET/PREFIX")?.trim_end_matches('/');
         let name = to.strip_prefix("s3://").or(to.strip_prefix(NODE));
         if !name.map_or(to.starts_with('/'), |name| !name.is_empty() && !name.starts_with('/')) {

@@ -1,5 +1,6 @@
 //! The five fields of a crontab: minute, hour, day of the month, month and day of the week. All times are local, in seconds since 1970.
 
+use skep_units::cron;
 use skep_units::date::calendar_day;
 
 use super::fixed_number;
@@ -7,6 +8,8 @@ use super::fixed_number;
 const DAY: i64 = 86_400;
 const MONTHS: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: &[&str] = &["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+/// Signs for all values of a field.
+const ANY: [char; 2] = ['*', '?'];
 /// Most days of each month.
 const LONGEST: [u32; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
 
@@ -15,18 +18,20 @@ struct Field {
     name: &'static str,
     min: u32,
     max: u32,
+    /// Number of different values, and highest step.
+    count: u32,
     /// Highest value of `H`. Every month has 28 days.
     max_hash: u32,
     /// Names of the values, starting with `min`.
     names: &'static [&'static str],
 }
 
-const MINUTE: Field = Field { name: "minute", min: 0, max: 59, max_hash: 59, names: &[] };
-const HOUR: Field = Field { name: "hour", min: 0, max: 23, max_hash: 23, names: &[] };
-const DAY_OF_MONTH: Field = Field { name: "day of the month", min: 1, max: 31, max_hash: 28, names: &[] };
-const MONTH: Field = Field { name: "month", min: 1, max: 12, max_hash: 12, names: MONTHS };
+const MINUTE: Field = Field { name: "minute", min: 0, max: 59, count: 60, max_hash: 59, names: &[] };
+const HOUR: Field = Field { name: "hour", min: 0, max: 23, count: 24, max_hash: 23, names: &[] };
+const DAY_OF_MONTH: Field = Field { name: "day of the month", min: 1, max: 31, count: 31, max_hash: 28, names: &[] };
+const MONTH: Field = Field { name: "month", min: 1, max: 12, count: 12, max_hash: 12, names: MONTHS };
 /// Both 0 and 7 are Sunday.
-const DAY_OF_WEEK: Field = Field { name: "day of the week", min: 0, max: 7, max_hash: 6, names: WEEKDAYS };
+const DAY_OF_WEEK: Field = Field { name: "day of the week", min: 0, max: 7, count: 7, max_hash: 6, names: WEEKDAYS };
 
 /// Sets of permitted values, one bit for each.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,12 +75,12 @@ impl Field {
         let (values, step) = match text.split_once('/') {
             None => (text, None),
             Some((values, step)) => {
-                let valid = step.parse().ok().filter(|step| (1..=self.max).contains(step));
-                let error = || format!("invalid {} {text}: the step must be between 1 and {}", self.name, self.max);
+                let valid = step.parse().ok().filter(|step| (1..=self.count).contains(step));
+                let error = || format!("invalid {} {text}: the step must be between 1 and {}", self.name, self.count);
                 (values, Some(valid.ok_or_else(error)?))
             }
         };
-        let (first, last) = if values == "*" {
+        let (first, last) = if matches!(values, "*" | "?") {
             (self.min, self.max)
         } else if let Some(range) = values.strip_prefix(['H', 'h']) {
             let range = match range.strip_prefix('(').and_then(|range| range.strip_suffix(')')) {
@@ -88,7 +93,8 @@ impl Field {
             (first, if step.is_some() { range.1 } else { first })
         } else {
             let (first, last) = self.range(values)?;
-            (first, if step.is_some() && !values.contains('-') { self.max } else { last })
+            // An open range of weekdays ends with Saturday: Sunday is the start of the week.
+            (first, if step.is_some() && !values.contains('-') { last.max(self.min + self.count - 1) } else { last })
         };
         let step = usize::try_from(step.unwrap_or(1)).unwrap_or(1);
         Ok((first..=last).step_by(step).fold(0, |set, value| set | 1 << value))
@@ -101,6 +107,14 @@ impl Field {
     }
 }
 
+/// True if the fields contain `?`, or a step of a whole hour or day.
+pub(super) fn has_later_syntax(text: &str) -> bool {
+    let has_whole_step = |(text, field): (&str, Field)| {
+        text.split(',').filter_map(|part| part.split_once('/')).any(|(_, step)| step.parse() == Ok(field.count))
+    };
+    text.contains('?') || text.split_whitespace().zip([MINUTE, HOUR]).any(has_whole_step)
+}
+
 fn has(set: u64, value: i64) -> bool {
     set >> value & 1 == 1
 }
@@ -110,7 +124,11 @@ impl Fields {
     pub(super) fn parse(text: &str, name: &str) -> Result<Self, String> {
         let parts: Vec<&str> = text.split_whitespace().collect();
         let [minute, hour, day, month, weekday] = parts.as_slice() else {
-            let hint = if parts.len() == 6 { ". Seconds are not supported: remove the first field" } else { "" };
+            let hint = match (parts.len(), cron::translate(text)) {
+                (6, Some(times)) => format!(". Seconds are not supported: if the first field is for seconds, write {times:?}"),
+                (6, None) => ". Seconds are not supported: use an interval, such as \"every 10s\"".to_owned(),
+                _ => String::new(),
+            };
             return Err(format!(
                 "five fields are needed (minute, hour, day of the month, month, day of the week), not {}{hint}",
                 parts.len()
@@ -123,8 +141,8 @@ impl Fields {
             days: DAY_OF_MONTH.parse(day, name)?,
             months: MONTH.parse(month, name)?,
             weekdays: weekdays | weekdays >> 7,
-            is_either_day: !day.starts_with('*') && !weekday.starts_with('*'),
-            is_any_hour: hour.starts_with('*'),
+            is_either_day: !day.starts_with(ANY) && !weekday.starts_with(ANY),
+            is_any_hour: hour.starts_with(ANY),
         };
         let occurs =
             (1..=12).zip(LONGEST).any(|(month, days)| has(fields.months, month) && fields.days & ((2 << days) - 1) > 0);

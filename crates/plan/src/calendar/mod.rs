@@ -12,12 +12,13 @@ use std::time::Duration;
 use skep_types::Time;
 use skep_types::digest::Fnv;
 use skep_types::schedule::OffsetChange;
+use skep_units::cron::{self, MIN_INTERVAL};
 use skep_units::duration;
 
 use fields::Fields;
 
-/// Minimum interval of `every`. Creating, running and removing a container takes a good second.
-const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// Object format of managers that read `?`, `*/60` as the minute and `*/24` as the hour.
+const LATER_SYNTAX: u32 = 12;
 /// Period in which matching dates are searched: the longest time between two 29 February that are the same day of the week.
 const SEARCHED: i64 = 40 * 366 * 86_400;
 
@@ -103,6 +104,21 @@ impl Calendar {
         Fields::parse(text, name).map(|fields| Self(Kind::Fields(fields)))
     }
 
+    /// Reads the expression in a label, like [`Calendar::parse`]. `zone_label` is the label for its time zone.
+    ///
+    /// # Errors
+    /// Returns a text that names the label and the invalid part.
+    pub fn of_label(label: &str, zone_label: &str, text: &str, name: &str) -> Result<Self, String> {
+        let read = match cron::split_zone(text) {
+            (None, times) => Self::parse(times, name),
+            (Some(zone), times) => {
+                let instead = cron::translate(times).map(|times| format!("{label}={times:?} and ")).unwrap_or_default();
+                Err(format!("the time zone has a label of its own: set {instead}{zone_label}={zone}"))
+            }
+        };
+        read.map_err(|e| format!("label {label}={text}: {e}"))
+    }
+
     /// Returns the latest time that is due, `now` at the latest.
     #[must_use]
     pub fn latest(&self, zone: &[OffsetChange], now: Time) -> Option<Time> {
@@ -145,6 +161,12 @@ impl Calendar {
         };
         periods.iter().filter(|p| p.end > now + 1).find_map(first).map(time)
     }
+}
+
+/// Returns the object format of the managers that can read an expression, if not all that know schedules can.
+#[must_use]
+pub fn required_format(text: &str) -> Option<u32> {
+    fields::has_later_syntax(text).then_some(LATER_SYNTAX)
 }
 
 /// Returns a number that depends only on a name and a purpose.

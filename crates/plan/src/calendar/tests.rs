@@ -79,6 +79,34 @@ fn expressions_are_read_like_a_crontab() {
 }
 
 #[test]
+fn forms_of_other_schedulers_have_their_meaning() {
+    let week = |text| due(text, &[], "2026-12-26", "2027-01-02");
+    for (text, same, format) in [
+        ("0 3 * * ?", "0 3 * * *", Some(12)),
+        ("0 3 ? * mon", "0 3 * * mon", Some(12)),
+        ("*/60 * * * *", "0 * * * *", Some(12)),
+        ("0 */24 * * *", "0 0 * * *", Some(12)),
+        ("*/24 3 * * *", "0,24,48 3 * * *", None),
+        ("0 3 * * 5/2", "0 3 * * fri", None),
+        ("0 3 * * 7/2", "0 3 * * sun", None),
+        ("0 3 * * 5-7/2", "0 3 * * fri,sun", None),
+    ] {
+        assert_eq!((week(text), required_format(text)), (week(same), format), "{text}");
+    }
+    assert_eq!(week("0 3 1-31/2 * 1")[..2], ["2026-12-27 03:00", "2026-12-28 03:00"]);
+}
+
+#[test]
+fn zone_within_the_times_is_rejected_with_its_label() {
+    let error = |text| Calendar::of_label("a", "a.zone", text, "job").unwrap_err();
+    for text in ["CRON_TZ=Asia/Tokyo 0 3 * * *", "TZ=Asia/Tokyo 0 0 3 * * ?"] {
+        let advice = "the time zone has a label of its own: set a=\"0 3 * * *\" and a.zone=Asia/Tokyo";
+        assert_eq!(error(text), format!("label a={text}: {advice}"));
+    }
+    assert!(error("TZ=Asia/Tokyo").ends_with("set a.zone=Asia/Tokyo"));
+}
+
+#[test]
 fn hash_is_fixed_for_each_name() {
     let first = |text: &str, name: &str| Calendar::parse(text, name).unwrap().next(&[], at("2026-11-01")).unwrap();
     assert_eq!(first("H H * * *", "a"), first("H H * * *", "a"));
@@ -104,13 +132,16 @@ fn invalid_expressions_are_rejected_by_part() {
         ("* * * foo *", "invalid month foo"),
         ("* * * * 8", "invalid day of the week 8"),
         ("5-1 * * * *", "the first value is above the last one"),
-        ("*/0 * * * *", "the step must be between 1 and 59"),
+        ("*/0 * * * *", "the step must be between 1 and 60"),
+        ("*/90 * * * *", "the step must be between 1 and 60"),
         ("+5 * * * *", "invalid minute +5"),
         ("H(0-70) * * * *", "invalid minute 70"),
         ("Hx * * * *", "use H or H(0-5)"),
         (", * * * *", "invalid minute"),
         ("0 3 * *", "five fields are needed"),
-        ("0 0 3 * * *", "remove the first field"),
+        ("0 0 3 * * *", "write \"0 3 * * *\""),
+        ("0/10 * * * * *", "write \"every 10s\""),
+        ("0,10 * * * * *", "use an interval"),
         ("", "not 0"),
         ("@reboot", "unknown name @reboot"),
         ("every day", "invalid interval \"day\""),
@@ -169,7 +200,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_read_without_panic(text in "\\PC{0,32}", fields in "[0-9*/,H()a-z -]{0,24}") {
+    fn any_text_is_read_without_panic(text in "\\PC{0,32}", fields in "[0-9*?/,H()a-z -]{0,24}") {
         let _ = (Calendar::parse(&text, "job"), Calendar::parse(&fields, "job"));
     }
 }

@@ -100,7 +100,7 @@ impl Settings {
             }
             (None, None) => return Err(format!("label {key} has no effect without {SCHEDULE} or {SCHEDULE_AFTER}")),
             (Some(text), None) => {
-                let calendar = Calendar::parse(text, &spec.name).map_err(|e| format!("label {SCHEDULE}={text}: {e}"))?;
+                let calendar = Calendar::of_label(SCHEDULE, SCHEDULE_ZONE, text, &spec.name)?;
                 // Whole seconds, because a job that starts at the same second every day is easy to find in logs.
                 let delay = fixed_number(&spec.name, "spread").checked_rem(spread.as_secs()).unwrap_or(0);
                 let zone = get(SCHEDULE_ZONE).unwrap_or("UTC").to_owned();

@@ -423,3 +423,54 @@ fn jobs_of_a_stack_find_each_other_without_prefix() {
     let cycle = w.put(1, in_stack("export", &[(".after", "report")])).unwrap_err();
     assert!(cycle.contains("shop_export would wait for itself, because of shop_report"), "{cycle}");
 }
+
+#[test]
+fn update_replaces_a_task_that_has_not_started() {
+    for mode in [ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 1 }, ServiceMode::GlobalJob] {
+        let mut w = Testbed::at_noon();
+        let mut job = ServiceSpec { mode: mode.clone(), ..spec("job", &[("", "0 * * * *")]) };
+        job.task.resources.reserve_nano_cpus = 64_000_000_000;
+        w.put(S.0, job).unwrap();
+        w.live(2 * HOUR + 60, 600);
+        assert_eq!((w.runs(S.0), w.running().len()), (vec![run("01 13:00", Running), run("01 14:00", Skipped)], 0));
+        w.change(S.0, |s| s.task.resources.reserve_nano_cpus = 0);
+        w.live(60, 600);
+        let started: Vec<TaskId> = w.running().iter().map(|task| task.id).collect();
+        assert!(!started.is_empty(), "{mode:?}");
+        w.change(S.0, |s| s.task.container.image = "two".into());
+        w.live(60, 600);
+        assert_eq!(w.running().iter().map(|task| task.id).collect::<Vec<_>>(), started, "running tasks stay");
+        w.live(600, 600);
+        assert_eq!(w.runs(S.0)[0], run("01 13:00", Succeeded), "{mode:?}");
+    }
+}
+
+#[test]
+fn update_replaces_a_task_that_waits_for_its_restart() {
+    let mut w = Testbed::at_noon();
+    let mut job = spec("job", &[("", "0 * * * *")]);
+    job.task.restart = Some(RestartPolicy { delay: Duration::from_secs(1800), max_attempts: 1, ..RestartPolicy::default() });
+    w.put(S.0, job).unwrap();
+    w.live_until(at("2026-11-01T13:05:00Z"), 60, |_| TaskState::Failed);
+    w.change(S.0, |s| s.task.container.image = "corrected".into());
+    w.settle();
+    assert_eq!(w.running().iter().map(|task| task.revision).collect::<Vec<_>>(), [2]);
+    w.live(120, 60);
+    assert_eq!(w.runs(S.0), [run("01 13:00", Succeeded)]);
+}
+
+#[test]
+fn run_that_hangs_is_a_problem() {
+    let mut w = Testbed::at_noon();
+    w.job_of(&[("", "0 * * * *")]);
+    let problems = |w: &Testbed| alerts::problems(&w.store, &BTreeMap::new(), w.now);
+    w.live(2 * HOUR, DAY);
+    assert_eq!(problems(&w), [], "one skipped run");
+    w.live(HOUR, DAY);
+    let found = problems(&w).remove(0);
+    assert_eq!(found.text, "service job: its run does not end, so later runs are skipped");
+    assert_eq!(found.since, Some(at("2026-11-01T14:00:00Z")));
+    w.change(S.0, |s| s.task.force_update += 1);
+    w.live(60, DAY);
+    assert_eq!(problems(&w), []);
+}

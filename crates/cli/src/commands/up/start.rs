@@ -78,7 +78,8 @@ impl ServiceTasks {
     fn start(&self) -> Start {
         let is_updating = matches!(text(&self.service["UpdateStatus"]["State"]), "updating" | "rollback_started");
         let has_converged = state::state(&self.service, &self.tasks, &[], false, 0).converged;
-        if skep_explain::is_idle(&self.service) || has_converged && !is_updating {
+        // A deploy does not start a job with a schedule.
+        if self.service["Schedule"].is_object() || has_converged && !is_updating {
             return Start::Running;
         }
         if self.tasks.is_empty() && !is_updating {
