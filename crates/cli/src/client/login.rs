@@ -5,14 +5,14 @@
 
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use super::SshAddress;
 use crate::log;
 
-/// Max length of the socket's path: sockets have at most 107 characters, and `ssh` adds 17 to them.
-const MAX_PATH: usize = 90;
+/// Max length of a directory for sockets. Their paths have at most 107 characters, of which `ssh` needs 17, and their names up to 10.
+const MAX_DIRECTORY: usize = 80;
 /// Closes the connection and removes the directory in `$1` at the end of the input, which also comes if the command is killed.
 const WATCHER: &str = r#"read -r _; ssh -F /dev/null -S "$1/control" -O exit host; rm -rf "$1""#;
 
@@ -26,11 +26,9 @@ impl SharedLogin {
     /// Lets all connections to an address share one login. Returns `None` if they already do, or if that is not possible: each connection
     /// then logs in.
     pub(crate) fn start(address: &mut SshAddress) -> Option<Self> {
-        let directory = std::env::temp_dir().join(format!("skep-login-{}", std::process::id()));
+        let directory = socket_directory("login");
         let control = directory.join("control");
-        // `ssh` replaces tokens and variables in the path.
-        let is_usable = control.to_str().is_some_and(|path| path.len() <= MAX_PATH && !path.contains(['%', '$']));
-        if !is_usable || has_own_connection(address) {
+        if has_own_connection(address) {
             return None;
         }
         match watch(&directory) {
@@ -44,6 +42,18 @@ impl SharedLogin {
             }
         }
     }
+}
+
+/// Returns the path of a directory for control sockets of this process. The caller creates it.
+pub(crate) fn socket_directory(purpose: &str) -> PathBuf {
+    usable_directory(&std::env::temp_dir(), &format!("skep-{purpose}-{}", std::process::id()))
+}
+
+fn usable_directory(preferred: &Path, name: &str) -> PathBuf {
+    let directory = preferred.join(name);
+    // `ssh` replaces tokens and variables in the path.
+    let is_usable = directory.to_str().is_some_and(|path| path.len() <= MAX_DIRECTORY && !path.contains(['%', '$']));
+    if is_usable { directory } else { Path::new("/tmp").join(name) }
 }
 
 /// True if the user's configuration of `ssh` provides an open connection, which needs no login at all.
@@ -66,5 +76,18 @@ impl Drop for SharedLogin {
     fn drop(&mut self) {
         // Closes its input first. If it was killed, `ssh` ends the connection when it has been unused for some time.
         let _ = self.watcher.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sockets_get_a_directory_that_ssh_can_use() {
+        assert_eq!(usable_directory(Path::new("/var/tmp"), "a"), Path::new("/var/tmp/a"));
+        for unusable in [&"/x".repeat(48), "/100%", "/${HOME}"] {
+            assert_eq!(usable_directory(Path::new(unusable), "a"), Path::new("/tmp/a"));
+        }
     }
 }

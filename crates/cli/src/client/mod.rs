@@ -29,7 +29,7 @@ use crate::log;
 pub(crate) use body::{Counted, Written, written};
 pub use connect::DaemonAddress;
 pub use error::{ANSWER_LOST, ClientError, ErrorStyle, NO_LEADER, RequestRefusal};
-pub(crate) use login::SharedLogin;
+pub(crate) use login::{SharedLogin, socket_directory};
 pub use ssh::SshAddress;
 pub use stream::{RawConnection, ResponseStream};
 pub use tls::ClientTls;
@@ -369,7 +369,10 @@ impl Client {
         }
         let request = request.body(body).map_err(|e| fail(e.to_string()))?;
         let begin = Instant::now();
-        let response = sender.send_request(request).await.map_err(|e| fail(with_causes(&e)))?;
+        let response = sender.send_request(request).await.map_err(|e| match &*self.endpoint {
+            DaemonAddress::Ssh(address) if e.is_parse() => fail(address.explain_other_output()),
+            _ => fail(with_causes(&e)),
+        })?;
         let status = response.status().as_u16();
         let duration = begin.elapsed();
         log::debug(format_args!("{} {}{}: status {status} after {duration:.1?}", head.method, self.prefix, head.path));

@@ -106,6 +106,24 @@ impl SshAddress {
         &self.host
     }
 
+    /// Returns the port, unless it is the default of `ssh`.
+    pub(crate) fn port(&self) -> Option<u16> {
+        self.port
+    }
+
+    /// Returns the arguments with which users reach this host with `ssh` or `ssh-copy-id`: `-p 2222 root@node1`.
+    pub(crate) fn arguments(&self) -> String {
+        let port = self.port.map(|port| format!("-p {port} ")).unwrap_or_default();
+        let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        format!("{port}{user}{}", self.host)
+    }
+
+    /// Explains a response that does not begin with HTTP.
+    pub(super) fn explain_other_output(&self) -> String {
+        let check = format!("`ssh {} true` must print nothing", self.arguments());
+        format!("the host sent other text than the daemon's response, probably from a login script such as ~/.bashrc: {check}")
+    }
+
     /// Returns the same address for the connection of a running `ssh` process with this control socket.
     pub(crate) fn shared(&self, control: &Path) -> Self {
         Self { shared: Some(SharedConnection { control: control.to_owned(), sudo: false }), ..self.clone() }
@@ -130,7 +148,8 @@ impl SshAddress {
     /// Returns the `ssh` command for this host. The caller adds options, `--`, [`SshAddress::host`] and a remote command.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new("ssh");
-        command.args(["-o", "ConnectTimeout=30", "-T"]);
+        // The user's configuration may name a command for interactive logins, and `ssh` accepts only one.
+        command.args(["-o", "ConnectTimeout=30", "-o", "RemoteCommand=none", "-T"]);
         if let Some(port) = self.port {
             command.arg("-p").arg(port.to_string());
         }
@@ -246,5 +265,15 @@ mod tests {
                 Err(e) => assert!(shell != "sh" && e.kind() == std::io::ErrorKind::NotFound, "{shell}: {e}"),
             }
         }
+    }
+
+    #[test]
+    fn command_of_the_users_configuration_is_not_run() {
+        let config = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&config, "RemoteCommand tmux attach\n").unwrap();
+        // `-G` prints the settings, and does not connect.
+        let mut ssh = SshAddress::parse("host").unwrap().command().into_std();
+        let run = ssh.arg("-G").arg("-F").arg(config.path()).args(["--", "host", "true"]).output().unwrap();
+        assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
     }
 }

@@ -163,7 +163,7 @@ async fn adding_host(adding: &Adding<'_>, number: usize, target: &TargetHost) ->
     let begin = Instant::now();
     let mut node = None;
     let outcome = adding.host(number, target, &mut node).await.unwrap_or_else(HostOutcome::Failed);
-    HostReport { host: target.login.host().to_owned(), node, outcome, faults: Vec::new(), duration: begin.elapsed() }
+    HostReport { host: target.name.clone(), node, outcome, faults: Vec::new(), duration: begin.elapsed() }
 }
 
 impl<'a> Adding<'a> {
@@ -241,7 +241,7 @@ impl<'a> Adding<'a> {
                 return Err(vec![format!("stopped before this step: {}", step.name())]);
             }
             if self.is_watched {
-                warn(&format!("{}: {} ...", target.login.host(), step.name()));
+                warn(&format!("{}: {} ...", target.name, step.name()));
             }
             self.run(*step, &session, facts.installed.is_some()).await.map_err(|e| vec![format!("{}: {e}", step.name())])?;
         }

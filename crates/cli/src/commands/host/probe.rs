@@ -1,6 +1,8 @@
 //! State of a host before it is added: reads the report of `probe.sh` and finds everything that would prevent the host from
 //! joining.
 
+use skep_units::text::brief;
+
 /// The script that reports the state of a host.
 const SCRIPT: &str = include_str!("probe.sh");
 /// Oldest kernel that the daemon supports.
@@ -9,6 +11,8 @@ const MIN_KERNEL: (u32, u32) = (5, 12);
 const MIN_FREE: u64 = 2 << 20;
 /// Certificates of a new node are valid from one hour before they were issued. Ten minutes are left for clocks that drift.
 const MAX_CLOCK_DIFFERENCE: i64 = 50 * 60;
+/// Max characters of a line from another program in a problem.
+const MAX_QUOTED: usize = 120;
 /// Ports that the daemon uses on every host, as `/proc/net/tcp` shows them.
 const PORTS: [(&str, u16); 2] = [("0949", 2377), ("1F0A", 7946)];
 
@@ -19,8 +23,8 @@ pub(super) enum Rights {
     Root,
     /// The user can run `sudo` without a password.
     Sudo,
-    /// `sudo` requires a password.
-    Password,
+    /// `sudo` refuses, for example because it requires a password.
+    Refused,
     /// The user is not root, and there is no `sudo`.
     #[default]
     None,
@@ -42,6 +46,10 @@ pub(super) enum Membership {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct ProbeFacts {
     pub(super) rights: Rights,
+    /// The reason for which `sudo` refuses.
+    sudo: String,
+    /// The first line of a login script's output, which precedes the report.
+    greeting: Option<String>,
     user: String,
     system: String,
     kernel: String,
@@ -87,7 +95,8 @@ pub(super) fn script(managers: &[String]) -> String {
 
 /// Parses the report of the script.
 pub(super) fn parse(report: &str) -> ProbeFacts {
-    let mut facts = ProbeFacts::default();
+    let greeting = report.lines().find(|line| !line.is_empty()).filter(|line| !line.starts_with("rights "));
+    let mut facts = ProbeFacts { greeting: greeting.map(|line| brief(line, MAX_QUOTED)), ..ProbeFacts::default() };
     for line in report.lines() {
         let (key, value) = line.split_once(' ').unwrap_or((line, ""));
         let value = value.trim().to_owned();
@@ -96,10 +105,11 @@ pub(super) fn parse(report: &str) -> ProbeFacts {
                 facts.rights = match value.as_str() {
                     "root" => Rights::Root,
                     "sudo" => Rights::Sudo,
-                    "password" => Rights::Password,
+                    "refused" => Rights::Refused,
                     _ => Rights::None,
                 }
             }
+            "sudo" => facts.sudo = brief(&value, MAX_QUOTED),
             "user" => facts.user = value,
             "system" => facts.system = value,
             "kernel" => facts.kernel = value,
@@ -158,6 +168,12 @@ impl ProbeFacts {
 
     /// Returns everything that prevents the host from joining, each with a remedy.
     pub(super) fn problems(&self, swarm: &SwarmRequirements) -> Vec<String> {
+        if let Some(greeting) = &self.greeting {
+            // It would also precede each response of the daemon.
+            return vec![format!(
+                "a login script such as ~/.bashrc prints {greeting:?}: let it print only in interactive shells"
+            )];
+        }
         let mut problems = self.rights_problems();
         if self.member(swarm).is_some() {
             return problems;
@@ -190,10 +206,17 @@ impl ProbeFacts {
         let user = &self.user;
         match self.rights {
             Rights::Root | Rights::Sudo => Vec::new(),
-            Rights::Password => vec![format!(
-                "user {user} needs a password for sudo; run as root on that host: \
-                 echo '{user} ALL=(ALL) NOPASSWD:ALL' > /etc/sudoers.d/skep"
-            )],
+            Rights::Refused => {
+                let (need, rule, file) = if self.sudo.contains("must have a tty") {
+                    ("a terminal", format!("Defaults:{user} !requiretty"), "skep-tty")
+                } else if self.sudo.contains("password") || self.sudo.contains("authentication") {
+                    ("a password", format!("{user} ALL=(ALL) NOPASSWD:ALL"), "skep")
+                } else {
+                    return vec![format!("user {user} cannot use sudo ({}): correct this, or connect as root", self.sudo)];
+                };
+                let remedy = format!("run as root on that host: echo '{rule}' > /etc/sudoers.d/{file}");
+                vec![format!("user {user} needs {need} for sudo ({}); {remedy}", self.sudo)]
+            }
             Rights::None => vec![format!("user {user} is not root, and sudo is not installed: connect as root")],
         }
     }
@@ -252,7 +275,7 @@ mod tests {
     #[test]
     fn all_problems_are_reported_at_once() {
         let found = problems(
-            "rights password\nuser admin\nkernel 4.19.0\nmachine aarch64\nlacks vxlan\nfree 5000\nclock 107200\nlistens 1F0A\n\
+            "rights refused\nsudo sudo: a password is required\nuser admin\nkernel 4.19.0\nmachine aarch64\nlacks vxlan\nfree 5000\nclock 107200\nlistens 1F0A\n\
              blocked 10.0.0.1:2377 no response\n",
         );
         for (problem, words) in found.iter().zip([
@@ -268,6 +291,23 @@ mod tests {
             assert!(problem.contains(words), "{problem} lacks {words}");
         }
         assert_eq!(found.len(), 8, "{found:?}");
+    }
+
+    #[test]
+    fn refusal_of_sudo_is_quoted_with_its_own_remedy() {
+        for (line, remedy) in [
+            ("sudo: sorry, you must have a tty to run sudo", "echo 'Defaults:admin !requiretty' > /etc/sudoers.d/skep-tty"),
+            ("sudo: /etc/sudoers is world writable", "or connect as root"),
+        ] {
+            let found = problems(&format!("rights refused\nsudo {line}\nuser admin\n")).concat();
+            assert!(found.contains(line) && found.ends_with(remedy) && !found.contains("password"), "{found}");
+        }
+    }
+
+    #[test]
+    fn output_of_a_login_script_is_a_problem() {
+        let found = parse(&format!("Welcome\n{HEALTHY}")).problems(&swarm());
+        assert!(found.len() == 1 && found[0].contains("~/.bashrc prints \"Welcome\""), "{found:?}");
     }
 
     #[test]

@@ -5,11 +5,12 @@ if [ "$(id -u)" = 0 ]; then
     say rights root
 elif ! command -v sudo > /dev/null; then
     say rights none
-elif sudo -n true 2> /dev/null; then
+elif refusal=$(LC_ALL=C sudo -n true 2>&1); then
     say rights sudo
     root='sudo -n'
 else
-    say rights password
+    say rights refused
+    say sudo "$(printf '%s\n' "$refusal" | tail -n 1)"
 fi
 say user "$(id -un)"
 say system "$(. /etc/os-release 2> /dev/null; echo "${PRETTY_NAME:-Linux}")"

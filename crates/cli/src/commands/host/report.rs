@@ -21,7 +21,7 @@ pub(super) enum HostOutcome {
 /// Report about one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HostReport {
-    /// Name or address of the host as the user typed it, without user and port.
+    /// Name or address of the host as the user typed it, without the user, and without the port if that is not needed.
     pub(super) host: String,
     /// Node ID, once the host is a member of the swarm.
     pub(super) node: Option<String>,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::client::{Client, DaemonAddress, ErrorStyle, SshAddress};
+use crate::client::{Client, DaemonAddress, ErrorStyle, SshAddress, socket_directory};
 use crate::commands::install;
 
 /// Maximum size of a command's output; reports have a few kilobytes.
@@ -23,10 +23,10 @@ const READY: &str = "skep-connection-ready";
 pub(super) struct SocketDir(PathBuf);
 
 impl SocketDir {
-    /// Creates the directory. Its path must be short: sockets have at most 107 characters, and `ssh` adds 17 to them.
+    /// Creates the directory.
     pub(super) fn create() -> Result<Self, String> {
         use std::os::unix::fs::DirBuilderExt;
-        let path = std::env::temp_dir().join(format!("skep-ssh-{}", std::process::id()));
+        let path = socket_directory("ssh");
         let created = std::fs::DirBuilder::new().mode(0o700).create(&path);
         created.map_err(|e| format!("create {}: {e}", path.display()))?;
         Ok(Self(path))
@@ -69,7 +69,8 @@ fn cause(stderr: &[u8]) -> String {
 }
 
 /// Explains an error of `ssh` that has a known remedy.
-fn explain(cause: &str, address: &str) -> String {
+fn explain(cause: &str, address: &SshAddress) -> String {
+    let address = address.arguments();
     let remedy = if cause.contains("Host key verification failed") {
         format!("; its key is new or has changed: run `ssh {address}` once to compare and accept it")
     } else if cause.contains("Permission denied") {
@@ -125,7 +126,7 @@ impl SshSession {
         if let Some(errors) = master.stderr.take() {
             errors.take(MAX_OUTPUT).read_to_end(&mut stderr).await.map_err(|e| format!("read from ssh: {e}"))?;
         }
-        Err(explain(&cause(&stderr), address.to_string().trim_start_matches("ssh://")))
+        Err(explain(&cause(&stderr), address))
     }
 
     /// Runs all further commands as root with `sudo`.
@@ -196,6 +197,9 @@ mod tests {
 
     #[test]
     fn ssh_errors_name_a_remedy() {
+        let explain = |cause: &str, address: &str| explain(cause, &SshAddress::parse(address).unwrap());
+        assert!(explain("Host key verification failed.", "me@a:2222").contains("run `ssh -p 2222 me@a` once"));
+        assert!(explain("Permission denied", "[fd00::1]:2222").ends_with("ssh-copy-id -p 2222 fd00::1"));
         assert_eq!(cause(b"banner\nPermission denied (publickey).\n\n"), "Permission denied (publickey).");
         assert!(explain("Host key verification failed.", "root@a").starts_with("ssh: Host key verification failed; its key"));
         assert!(explain("Host key verification failed.", "root@a").contains("run `ssh root@a` once"));

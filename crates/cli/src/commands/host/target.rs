@@ -7,6 +7,9 @@ use crate::app::App;
 use crate::client::SshAddress;
 use crate::config;
 
+/// Default port of SSH.
+const SSH_PORT: u16 = 22;
+
 /// A host to add.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TargetHost {
@@ -14,13 +17,20 @@ pub(super) struct TargetHost {
     pub(super) login: SshAddress,
     /// Labels (`KEY=VALUE`) for its node.
     pub(super) labels: Vec<String>,
+    /// Name in reports. It has the port only if several hosts have the same address.
+    pub(super) name: String,
 }
 
 impl TargetHost {
     fn parse(text: &str, labels: Vec<String>) -> Result<Self, String> {
         let login = SshAddress::parse(text.strip_prefix("ssh://").unwrap_or(text));
         let login = login.map_err(|_| format!("invalid host {text:?}: expected [USER@]ADDRESS[:PORT]"))?;
-        Ok(Self { login, labels })
+        Ok(Self { name: login.host().to_owned(), login, labels })
+    }
+
+    /// Returns address and port. Hosts behind one router differ only in their port.
+    fn server(&self) -> (&str, u16) {
+        (self.login.host(), self.login.port().unwrap_or(SSH_PORT))
     }
 
     /// Returns the login as the user types it.
@@ -41,9 +51,13 @@ pub(super) fn targets(args: &[String], file: &str, common: &[String]) -> Result<
         if let Some(wrong) = labels.iter().find(|l| !l.contains('=') || l.starts_with('=')) {
             return Err(format!("invalid label {wrong:?} of host {host}: expected KEY=VALUE"));
         }
-        let target = TargetHost::parse(host, labels)?;
-        if targets.iter().any(|t| t.login.host() == target.login.host()) {
+        let mut target = TargetHost::parse(host, labels)?;
+        if targets.iter().any(|t| t.server() == target.server()) {
             return Err(format!("host {} is listed twice", target.login.host()));
+        }
+        let with_port = |host: &TargetHost| format!("{}:{}", bracketed(host.server().0), host.server().1);
+        if let Some(other) = targets.iter_mut().find(|other| other.login.host() == target.login.host()) {
+            (other.name, target.name) = (with_port(other), with_port(&target));
         }
         targets.push(target);
     }
@@ -146,5 +160,12 @@ mod tests {
         assert_eq!(logins.of("a", "fd00::1").unwrap().to_string(), "ssh://[fd00::1]");
         logins.set("b", None).unwrap();
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn hosts_may_differ_only_in_their_port() {
+        let found = targets(&[], "root@a\nroot@a:2222\na:2223\nb:2222", &[]).unwrap();
+        assert_eq!(found.iter().map(|host| &*host.name).collect::<Vec<_>>(), ["a:22", "a:2222", "a:2223", "b"]);
+        assert!(shown(&["a", "root@a:22"], "").unwrap_err().contains("listed twice"));
     }
 }
