@@ -84,8 +84,10 @@ fn until_null(path: &str) -> String {
     path.split('\0').next().unwrap_or_default().to_owned()
 }
 
-/// Returns the paths for which servers may take a normalized one: the results of all combinations of their habits.
-pub(crate) fn readings(path: &str) -> Vec<String> {
+/// Returns the paths for which servers may take a normalized one: the results of all combinations of their habits. They do not apply
+/// to `start`, the path of the route, which the service expects as it is.
+fn readings(start: &str, path: &str) -> Vec<String> {
+    let (start, path) = path.strip_prefix(start).map_or(("", path), |rest| (start, rest));
     if !path.contains(['%', ';', '\\']) {
         return Vec::new();
     }
@@ -95,7 +97,8 @@ pub(crate) fn readings(path: &str) -> Vec<String> {
         spellings.sort_unstable();
         spellings.dedup();
     }
-    spellings.iter().flat_map(|spelling| [join_segments(spelling, false), join_segments(spelling, true)]).collect()
+    let whole = spellings.iter().map(|spelling| format!("{start}{spelling}"));
+    whole.flat_map(|whole| [join_segments(&whole, false), join_segments(&whole, true)]).collect()
 }
 
 /// True if a task of `site` may take the normalized path for one outside of its route, or for one that another route protects.
@@ -107,7 +110,8 @@ pub(crate) fn is_ambiguous(routes: &RouteTable<Arc<Site>>, host: &str, path: &st
         |other: &Site| other.path.strip_prefix(site.path.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'));
     let is_within = |other: &Site| other.path == site.path || (is_below(other) && !is_protected(other));
     let leaves_route = |path: &str| !routes.find(host, path).is_some_and(|other| is_within(other));
-    has_protected_case(path) || readings(path).iter().any(|reading| leaves_route(reading) || has_protected_case(reading))
+    has_protected_case(path)
+        || readings(&site.path, path).iter().any(|reading| leaves_route(reading) || has_protected_case(reading))
 }
 
 #[cfg(test)]

@@ -115,7 +115,8 @@ impl StreamHandle {
         let mut socket = self.lock();
         socket.has_upload = false;
         if let Some(stream) = &socket.stream {
-            // Fails only if the connection has already ended.
+            // Only a reset at the end stops a task that waits for room to send. Both fail only if the connection has already ended.
+            let _ = sockopt::set_socket_linger(stream, Some(Duration::ZERO));
             let _ = rustix::net::shutdown(stream, Shutdown::Both);
         }
     }

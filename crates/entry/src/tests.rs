@@ -3,11 +3,14 @@
 mod connections;
 mod harness;
 mod http2;
+mod limits;
 mod multiplexing;
 mod process;
 mod proxies;
+mod responses;
 mod rules;
 mod sleeping;
+mod spellings;
 mod streams;
 mod upgrade;
 

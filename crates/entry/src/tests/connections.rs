@@ -5,26 +5,26 @@ use tokio::net::{TcpListener, TcpStream};
 use super::harness::read_head;
 use super::*;
 
-const GET: &str = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
-const POST: &str = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 4\r\n\r\n";
-const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
+pub(super) const GET: &str = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
+pub(super) const POST: &str = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 4\r\n\r\n";
+pub(super) const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 /// An entry between the connection of a client and the listener of a task.
-struct Between {
-    client: TcpStream,
-    listener: TcpListener,
+pub(super) struct Between {
+    pub(super) client: TcpStream,
+    pub(super) listener: TcpListener,
     _entry: Entry,
 }
 
 impl Between {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let ((task, listener), mut entry) = (TestTask::manual().await, Entry::start().await);
         entry.route("a.test", "/", &[&task]);
         Self { client: TcpStream::connect(entry.plain).await.unwrap(), listener, _entry: entry }
     }
 
     /// Sends a request that must arrive on a new connection. Returns the task's side, after the headers.
-    async fn on_new_connection(&mut self, request: &str) -> TcpStream {
+    pub(super) async fn on_new_connection(&mut self, request: &str) -> TcpStream {
         write(&mut self.client, request).await;
         let (mut stream, _) = self.listener.accept().await.unwrap();
         assert!(read_head(&mut stream).await);
@@ -41,12 +41,12 @@ impl Between {
     }
 }
 
-async fn write(stream: &mut TcpStream, text: &str) {
+pub(super) async fn write(stream: &mut TcpStream, text: &str) {
     stream.write_all(text.as_bytes()).await.unwrap();
 }
 
 /// Reads up to and including a text.
-async fn read_until(stream: &mut TcpStream, end: &str) -> String {
+pub(super) async fn read_until(stream: &mut TcpStream, end: &str) -> String {
     let mut text = String::new();
     while !text.ends_with(end) {
         text.push(stream.read_u8().await.unwrap_or_else(|e| panic!("{e} before {end:?}: {text:?}")).into());
@@ -55,7 +55,7 @@ async fn read_until(stream: &mut TcpStream, end: &str) -> String {
 }
 
 /// Returns everything until the other side closes the connection.
-async fn rest(stream: &mut TcpStream) -> String {
+pub(super) async fn rest(stream: &mut TcpStream) -> String {
     let mut bytes = Vec::new();
     // A connection with unread bytes ends with an error.
     let _ = stream.read_to_end(&mut bytes).await;

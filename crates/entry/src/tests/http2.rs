@@ -134,24 +134,40 @@ async fn violations_end_the_stream_or_the_connection() {
     assert!(matches!(error(&mut stream).await, None | Some(PROTOCOL_ERROR)), "the connection ends");
 }
 
+/// Sends a request, and returns the encoded headers of the response.
+async fn answer(stream: &mut TlsStream<TcpStream>, headers: &[u8]) -> Vec<u8> {
+    stream.write_all(&frame(HEADERS, END_STREAM | END_HEADERS, 1, headers)).await.unwrap();
+    loop {
+        match next(stream).await.expect("an answer") {
+            (HEADERS, _, answer) => return answer,
+            (kind @ (RST_STREAM | GOAWAY), ..) => panic!("an error: {kind}"),
+            _ => {}
+        }
+    }
+}
+
+/// Returns a connection on which a request was answered, without the memory of its client.
+pub(super) async fn after_a_request(entry: &Entry) -> TcpStream {
+    let mut stream = open(entry).await;
+    answer(&mut stream, &with(&[])).await;
+    stream.into_inner().0
+}
+
 #[tokio::test]
-async fn request_without_a_path_gets_status_400() {
+async fn malformed_requests_get_status_400() {
     let task = TestTask::start("one", Behaviour::Echo).await;
     let mut entry = Entry::start().await;
     entry.certificate(1, "a.test");
     entry.route("a.test", "/", &[&task]);
-    let mut stream = open(&entry).await;
-    let headers = block(&[(":method", "GET"), (":scheme", "https")]);
-    stream.write_all(&frame(HEADERS, END_STREAM | END_HEADERS, 1, &headers)).await.unwrap();
-    let answer = loop {
-        match next(&mut stream).await.expect("an answer") {
-            (HEADERS, _, answer) => break answer,
-            (kind @ (RST_STREAM | GOAWAY), ..) => panic!("an error: {kind}"),
-            _ => {}
-        }
-    };
-    // Number of the status in the table of common headers (RFC 7541, appendix A).
-    assert_eq!((answer.first(), task.requests()), (Some(&(0x80 | 12)), 0));
+    let of_path = |path| block(&[(":method", "GET"), (":scheme", "https"), (":path", path), (":authority", "a.test")]);
+    let without_path = block(&[(":method", "GET"), (":scheme", "https")]);
+    for headers in
+        [without_path, of_path("?a"), of_path("*"), with(&[("a\"b", "c")]), with(&[("a", " b")]), with(&[("a", "b\t")])]
+    {
+        let answer = answer(&mut open(&entry).await, &headers).await;
+        // Number of the status in the table of common headers (RFC 7541, appendix A).
+        assert_eq!((answer.first(), task.requests()), (Some(&(0x80 | 12)), 0), "{}", headers.escape_ascii());
+    }
 }
 
 #[tokio::test]
