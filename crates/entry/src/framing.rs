@@ -88,6 +88,11 @@ impl HeadScanner {
         }
     }
 
+    /// Returns the number of complete requests.
+    pub(crate) fn complete(&self) -> u64 {
+        self.complete
+    }
+
     /// True if the headers of a request have arrived only in part.
     pub(crate) fn is_in_head(&self) -> bool {
         self.part == Part::Head && (self.has_begun || !self.line.is_empty())

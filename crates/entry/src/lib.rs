@@ -12,6 +12,7 @@
 //! | `rules`, `passwords` | requests that the entry answers itself: clients without permission, maintenance |
 //! | `forward`, `upload`, `body` | requests and responses between clients and tasks |
 //! | `tasks`, `link`, `task_stream` | connections to tasks |
+//! | [`fuzz`] | checks for the fuzzer |
 //! | `requests` | the log of requests |
 //! | `routes`, `path`, `malformed`, `choice`, `sticky`, `headers`, `framing`, `repeat` | decisions without I/O |
 
@@ -24,6 +25,7 @@ mod client;
 mod control;
 mod forward;
 mod framing;
+pub mod fuzz;
 mod headers;
 mod holder;
 mod link;

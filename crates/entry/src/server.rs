@@ -152,7 +152,11 @@ impl Server {
         }
     }
 
-    async fn serve_http1(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, client: &Arc<ClientConnection>) {
+    pub(crate) async fn serve_http1(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        client: &Arc<ClientConnection>,
+    ) {
         let stream = TokioIo::new(CheckedStream::new(stream, Arc::clone(client)));
         let mut builder = http1::Builder::new();
         // `CheckedStream` has its own time limit, which does not include the pauses between requests.
@@ -162,7 +166,11 @@ impl Server {
         run(served, self.last_moment(client, false), |served| served.graceful_shutdown()).await;
     }
 
-    async fn serve_http2(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, client: &Arc<ClientConnection>) {
+    pub(crate) async fn serve_http2(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        client: &Arc<ClientConnection>,
+    ) {
         let mut builder = http2::Builder::new(StreamExecutor);
         builder.max_concurrent_streams(MAX_STREAMS).max_send_buf_size(BUFFER);
         // The window of the connection covers those of all streams, so that an upload which waits for its task blocks no other.

@@ -23,7 +23,6 @@ impl Threads {
     }
 
     /// Uses the runtime of the caller, whose clock a test can control.
-    #[cfg(test)]
     pub(crate) fn current() -> Self {
         Self(vec![Arc::new(Handle::current())])
     }

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+mod entry;
 pub mod mutate;
 mod targets;
 mod trees;

@@ -34,6 +34,11 @@ pub const TARGETS: &[Target] = &[
             "extends:", "include:", "networks:", "volumes:", "!!str ", "!reset ", "|\n", ">-\n", "? ", "---\n", "...\n", "null", "~", "'", "\"",
         ],
     },
+    crate::entry::HTTP1,
+    crate::entry::HTTP2,
+    crate::entry::RESPONSE,
+    crate::entry::PROXY_PROTOCOL,
+    crate::entry::PATH,
     Target {
         name: "dockerfile",
         run: dockerfile,

@@ -50,7 +50,23 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &["types", "msgpack", "state", "plan", "pki", "raft", "wire", "manager", "netplan", "engine", "host-api", "linux"],
     ),
     ("sim", &["types", "backup", "state", "plan", "task", "netplan", "raft", "pki", "wire", "manager", "agent"]),
-    ("fuzz", &["types", "units", "msgpack", "archive", "build", "compose", "dockerfile", "api", "cli", "engine", "engine-api"]),
+    (
+        "fuzz",
+        &[
+            "types",
+            "units",
+            "msgpack",
+            "archive",
+            "build",
+            "compose",
+            "dockerfile",
+            "api",
+            "cli",
+            "engine",
+            "engine-api",
+            "entry",
+        ],
+    ),
     ("xtask", &[]),
 ];
 /// Crates that connect the others or test the whole product.
