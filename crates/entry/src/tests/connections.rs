@@ -2,7 +2,7 @@
 
 use tokio::net::{TcpListener, TcpStream};
 
-use super::harness::read_head;
+use super::harness::{eventually, read_head};
 use super::*;
 
 pub(super) const GET: &str = "GET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
@@ -26,7 +26,7 @@ impl Between {
     /// Sends a request that must arrive on a new connection. Returns the task's side, after the headers.
     pub(super) async fn on_new_connection(&mut self, request: &str) -> TcpStream {
         write(&mut self.client, request).await;
-        let (mut stream, _) = self.listener.accept().await.unwrap();
+        let (mut stream, _) = eventually(self.listener.accept()).await.unwrap();
         assert!(read_head(&mut stream).await);
         stream
     }

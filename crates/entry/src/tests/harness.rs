@@ -300,7 +300,7 @@ impl Entry {
         stream.write_all(text.as_bytes()).await.unwrap();
         let mut answer = Vec::new();
         // The entry may close the connection before it has read everything.
-        let _ = stream.read_to_end(&mut answer).await;
+        let _ = eventually(stream.read_to_end(&mut answer)).await;
         String::from_utf8(answer).unwrap()
     }
 }
@@ -352,6 +352,11 @@ pub(super) fn request(method: Method, uri: &str, body: impl Into<Bytes>) -> Requ
 
 pub(super) fn get(uri: &str) -> Request<Full<Bytes>> {
     request(Method::GET, uri, "")
+}
+
+/// Waits for something that a missing guard would delay forever.
+pub(super) async fn eventually<T>(result: impl Future<Output = T>) -> T {
+    tokio::time::timeout(std::time::Duration::from_secs(40), result).await.expect("a result")
 }
 
 /// Returns the next piece of a body as text.

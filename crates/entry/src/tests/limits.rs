@@ -15,7 +15,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::connections::{Between, GET, POST, read_until, rest, write};
-use super::harness::read_head;
+use super::harness::{eventually, read_head};
 use super::*;
 use crate::shares::MAX_REQUESTS_OF_ADDRESS;
 use crate::stall::STALL_LIMIT;
@@ -217,7 +217,7 @@ async fn paused_transfers_of_a_grpc_task_block_no_others() {
     }
     let (response, mut upload) = sender.send_request(Request::put("https://a.test/").body(()).unwrap(), false).unwrap();
     upload.send_data(vec![0; 8 << 20].into(), true).unwrap();
-    assert_eq!(response.await.unwrap().status(), StatusCode::OK, "on the same connection");
+    assert_eq!(eventually(response).await.unwrap().status(), StatusCode::OK, "on the same connection");
     let mut other = Client::connect(&entry, "a.test", Version::HTTP_11).await;
     assert!(other.open(get("https://a.test/large")).await.frame().await.unwrap().is_ok());
 }
@@ -252,8 +252,9 @@ async fn address_with_too_many_requests_gets_status_429() {
         assert!(stream.peek(&mut [0]).await.unwrap() > 0);
         open.push(stream);
     }
-    let (status, text) = Client::plain(&entry).await.send(get("http://a.test/")).await;
-    assert!(status == StatusCode::TOO_MANY_REQUESTS && text.contains("--trusted-proxies"), "{text}");
+    let mut refused = Client::plain(&entry).await.open(get("http://a.test/")).await;
+    assert_eq!(refused.status(), StatusCode::TOO_MANY_REQUESTS);
+    assert!(harness::next_piece(&mut refused).await.unwrap().contains("--trusted-proxies"));
     let mut other = Client::http1(from_other_address(entry.plain).await).await;
     assert_eq!(other.open(get("http://a.test/")).await.status(), StatusCode::OK);
 }

@@ -139,3 +139,19 @@ async fn task_can_reject_an_upload_and_close_its_connection() {
     drop(task);
     assert!(read_until(&mut between.client, "\r\n\r\n").await.starts_with("HTTP/1.1 413 "));
 }
+
+#[tokio::test]
+async fn stream_that_a_task_resets_does_not_look_complete() {
+    let ((task, listener), mut entry) = (TestTask::manual().await, Entry::start().await);
+    entry.route_h2c("a.test", &task);
+    let mut client = tokio::net::TcpStream::connect(entry.plain).await.unwrap();
+    write(&mut client, "GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n").await;
+    let mut connection = h2::server::handshake(listener.accept().await.unwrap().0).await.unwrap();
+    let (_, mut reply) = connection.accept().await.unwrap().unwrap();
+    tokio::spawn(async move { connection.accept().await.is_some() });
+    let mut body = reply.send_response(hyper::Response::new(()), false).unwrap();
+    body.send_data("ok".into(), false).unwrap();
+    read_until(&mut client, "ok\r\n").await;
+    body.send_reset(h2::Reason::NO_ERROR);
+    assert_eq!(rest(&mut client).await, "");
+}
