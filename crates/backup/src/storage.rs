@@ -1,13 +1,11 @@
 //! Where backups are stored: a directory, or any other store of objects with names.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use rustix::fs::OFlags;
 use rustix::io::Errno;
+use skep_archive::Directory;
 
 /// Max size in bytes of an object that is read at once. The largest are the descriptions of backups of 64 TiB.
 pub const MAX_OBJECT: usize = 256 << 20;
@@ -73,10 +71,11 @@ pub trait Storage: Send + Sync {
     fn clean(&self, path: &str) -> io::Result<()>;
 }
 
-/// A directory of this host, which may be on a file server.
+/// A directory of this host, which may be on a file server. Its other users may replace any entry by anything, so no symlink below it is
+/// followed.
 #[derive(Debug)]
 pub struct DirectoryStorage {
-    root: PathBuf,
+    root: Directory,
 }
 
 /// Returns the kind of an error. Below a file, nothing exists.
@@ -91,65 +90,51 @@ fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
     }
 }
 
-fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
+/// Splits the name of an object into its directory and its file.
+fn split(name: &str) -> (&str, &str) {
+    name.rsplit_once('/').unwrap_or(("", name))
+}
+
+impl From<Directory> for DirectoryStorage {
+    fn from(root: Directory) -> Self {
+        Self { root }
+    }
 }
 
 impl DirectoryStorage {
     /// Uses an existing directory. A missing one is an error, because its file system may not be mounted.
     ///
     /// # Errors
-    /// The path is not a directory.
+    /// The path is not a directory, or contains a symlink that another user may have made.
     pub fn open(root: &Path) -> io::Result<Self> {
-        if !fs::metadata(root)?.is_dir() {
-            return Err(io::Error::new(io::ErrorKind::NotADirectory, "it is not a directory"));
-        }
-        Ok(Self { root: root.to_owned() })
+        Directory::open(root).map(Self::from)
     }
 
     fn names(&self, path: &str) -> io::Result<Vec<String>> {
-        let Some(entries) = unless_missing(fs::read_dir(self.root.join(path)).map(Some))? else { return Ok(Vec::new()) };
-        let mut names = Vec::new();
-        for entry in entries {
-            // Other names were not written by a backup.
-            names.extend(entry?.file_name().into_string());
-        }
-        names.sort_unstable();
-        Ok(names)
+        let names = unless_missing(self.root.below(path).and_then(|dir| dir.names()))?;
+        // Other names were not written by a backup.
+        Ok(names.into_iter().filter_map(|name| String::from_utf8(name).ok()).collect())
     }
 
     fn write_file(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let path = self.root.join(name);
-        let parent = path.parent().unwrap_or(&self.root);
-        fs::create_dir_all(parent)?;
-        let partial = self.root.join(format!("{name}{PARTIAL}"));
-        let written = write_synced(&partial, bytes).and_then(|()| fs::rename(&partial, &path));
+        let (parent, name) = split(name);
+        let dir = self.root.create_below(parent)?;
+        // Two hosts may write the lock at the same time, and other users cannot occupy a name that they do not know.
+        let partial = format!("{name}.{}{PARTIAL}", crate::hex(&crate::random::<8>()?));
+        let mut file = dir.create_file(&partial)?;
+        let written = file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| dir.rename(&partial, name));
         if written.is_err() {
             // Otherwise a full disk would stay full. If this fails, `clean` deletes the file.
-            let _ = fs::remove_file(&partial);
+            let _ = dir.remove_file(&partial);
         }
-        written?;
-        // The directories between the root and the file may be new, too.
-        parent.ancestors().take_while(|dir| dir.starts_with(&self.root)).try_for_each(|dir| File::open(dir)?.sync_all())
+        written.and_then(|()| dir.sync())
     }
-}
-
-/// Opens a file that other users of the directory may have replaced by anything. Opening a pipe would wait for its other end.
-fn open_file(path: &Path) -> io::Result<File> {
-    let flags = (OFlags::NONBLOCK | OFlags::NOCTTY).bits().cast_signed();
-    let file = OpenOptions::new().read(true).custom_flags(flags).open(path).map_err(|e| io::Error::new(kind(&e), e))?;
-    if file.metadata()?.is_file() {
-        return Ok(file);
-    }
-    Err(io::Error::new(io::ErrorKind::InvalidData, format!("{} is not a file", path.display())))
 }
 
 impl Storage for DirectoryStorage {
     fn read(&self, name: &str, part: Part) -> io::Result<Vec<u8>> {
-        let path = self.root.join(name);
-        let mut file = open_file(&path)?;
+        let (parent, file) = split(name);
+        let mut file = self.root.below(parent).and_then(|dir| dir.open_file(file)).map_err(|e| io::Error::new(kind(&e), e))?;
         let size = file.metadata()?.len();
         let (start, length) = match part {
             Part::All => (0, size),
@@ -157,7 +142,7 @@ impl Storage for DirectoryStorage {
             Part::Range { start, length } => (start, length.min(size.saturating_sub(start))),
         };
         if length > MAX_OBJECT as u64 {
-            let text = format!("{} is larger than {} MiB", path.display(), MAX_OBJECT >> 20);
+            let text = format!("{} is larger than {} MiB", self.root.path().join(name).display(), MAX_OBJECT >> 20);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         file.seek(SeekFrom::Start(start))?;
@@ -172,9 +157,10 @@ impl Storage for DirectoryStorage {
 
     fn sizes(&self, path: &str) -> io::Result<BTreeMap<String, Option<u64>>> {
         let mut sizes = BTreeMap::new();
+        let Some(dir) = unless_missing(self.root.below(path).map(Some))? else { return Ok(sizes) };
         for name in self.list(path)? {
-            if let Some(file) = unless_missing(fs::metadata(self.root.join(path).join(&name)).map(Some))? {
-                sizes.insert(name, Some(file.len()));
+            if let Some(size) = unless_missing(dir.size(&name).map(Some))? {
+                sizes.insert(name, Some(size));
             }
         }
         Ok(sizes)
@@ -183,7 +169,7 @@ impl Storage for DirectoryStorage {
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.write_file(name, bytes).map_err(|e| match e.kind() {
             io::ErrorKind::StorageFull => {
-                let text = format!("the target is full: free space in {}, or use another target", self.root.display());
+                let text = format!("the target is full: free space in {}, or use another target", self.root.path().display());
                 io::Error::new(e.kind(), text)
             }
             _ => e,
@@ -197,7 +183,8 @@ impl Storage for DirectoryStorage {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        unless_missing(fs::remove_file(self.root.join(name)))
+        let (parent, file) = split(name);
+        unless_missing(self.root.below(parent).and_then(|dir| dir.remove_file(file)))
     }
 
     fn clean(&self, path: &str) -> io::Result<()> {

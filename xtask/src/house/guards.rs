@@ -1,5 +1,5 @@
 //! Rejects calls for which a guarded function exists. Only one function each deletes foreign trees, opens files of containers,
-//! and accepts WebSockets.
+//! works in the directories of passes and backups, and accepts WebSockets.
 
 use super::strip::code_of;
 
@@ -63,6 +63,33 @@ const GUARDS: &[Guard] = &[
     Guard { call: "WebSocketUpgrade", within: &["crates/"], except: &[], instead: ACCEPT },
 ];
 
+/// Modules in which root works among files that other users or hosts can create.
+const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/engine/src/backups/"];
+
+/// Calls that follow symlinks in a path, or can be told to. `fs::` stands for all functions of `std::fs` and `tokio::fs`.
+const FOLLOWING: &[&str] = &[
+    "fs::",
+    "File::open",
+    "File::create",
+    "File::options",
+    "OpenOptions",
+    "DirBuilder",
+    "openat",
+    "open_root",
+    "open_in",
+    "open_below",
+    "chmod",
+    "chmodat",
+    "chown",
+    "chownat",
+    "rename",
+    "unlink",
+    "mkdir",
+    "truncate",
+    "setxattr",
+    "set_permissions",
+];
+
 /// The only file that accepts WebSockets.
 const WEBSOCKET: &str = "crates/api/src/websocket.rs";
 const ACCEPT: &str =
@@ -70,7 +97,47 @@ const ACCEPT: &str =
 
 /// Returns findings about one file. `name` is its path relative to the workspace.
 pub(super) fn check(name: &str, text: &str) -> Vec<String> {
-    check_with(GUARDS, name, text)
+    [check_with(GUARDS, name, text), check_links(name, text)].concat()
+}
+
+/// Returns the lines of a file with their numbers. Tests at its end are left out: they create and delete only their own data.
+fn shipped(code: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(code.lines().take_while(|line| line.trim() != "#[cfg(test)]"))
+}
+
+/// Returns the paths in a line of code, such as `std::fs::File`, each with whether it is called as a function.
+fn paths(line: &str) -> impl Iterator<Item = (&str, bool)> {
+    let is_part = |c: char| c.is_alphanumeric() || matches!(c, '_' | ':' | '.');
+    let line = if line.contains("fn ") { line.split_once('(').map_or("", |(_, rest)| rest) } else { line };
+    line.split_inclusive(move |c| !is_part(c)).map(move |piece| (piece.trim_end_matches(|c| !is_part(c)), piece.ends_with('(')))
+}
+
+/// True if a path in the code is one of [`FOLLOWING`].
+fn follows_links(path: &str, is_called: bool) -> bool {
+    let last = path.rsplit("::").next().unwrap_or(path);
+    FOLLOWING.iter().any(|call| match *call {
+        "fs::" => {
+            let is_function = last.starts_with(char::is_lowercase) && path.ends_with(&format!("fs::{last}"));
+            is_function && (is_called || !path.starts_with("rustix"))
+        }
+        call if call.starts_with(char::is_uppercase) => path.contains(call),
+        // Methods and associated functions with these names belong to other types.
+        call => is_called && last == call && !path.contains(char::is_uppercase),
+    })
+}
+
+/// Reports calls that could follow a symlink which another user or host has created.
+fn check_links(name: &str, text: &str) -> Vec<String> {
+    if is_test(name) || !AMONG_FOREIGN_FILES.iter().any(|dir| name.starts_with(dir)) {
+        return Vec::new();
+    }
+    let mut findings = Vec::new();
+    for (number, line) in shipped(&code_of(text)) {
+        for (path, _) in paths(line).filter(|(path, is_called)| follows_links(path, *is_called)) {
+            findings.push(format!("{name}:{number}: `{path}` can follow a symlink: use `skep_archive::Directory`"));
+        }
+    }
+    findings
 }
 
 fn check_with(guards: &[Guard], name: &str, text: &str) -> Vec<String> {
@@ -82,10 +149,8 @@ fn check_with(guards: &[Guard], name: &str, text: &str) -> Vec<String> {
         return Vec::new();
     }
     let code = code_of(text);
-    // Tests at the end of a file create and delete only their own data.
-    let tested = code.lines().position(|line| line.trim() == "#[cfg(test)]").unwrap_or(usize::MAX);
     let mut findings = Vec::new();
-    for (number, line) in (1..).zip(code.lines().take(tested)) {
+    for (number, line) in shipped(&code) {
         for guard in guards.iter().filter(|guard| line.contains(guard.call)) {
             findings.push(format!("{name}:{number}: `{}` is not guarded: use {}", guard.call, guard.instead));
         }
@@ -113,6 +178,30 @@ mod tests {
         let text = "//! A.\nfn f(socket: WebSocketUpgrade) {}\nconst A: HeaderName = header::SEC_WEBSOCKET_ACCEPT;\n";
         assert_eq!(super::check("crates/api/src/shell.rs", text).len(), 2);
         assert_eq!(super::check(super::WEBSOCKET, text).len(), 1);
+    }
+
+    #[test]
+    fn calls_that_follow_links_are_refused_in_passes_and_backups() {
+        let count = |name: &str, line: &str| super::check(name, &format!("//! A.\n{line}\n")).len();
+        let refused = [
+            "std::fs::write(path, bytes)?;",
+            "use std::fs::remove_file;",
+            "let file = File::open(path)?;",
+            "OpenOptions::new()",
+            "chmodat(dir, name, mode, flags)?;",
+            "fn f(path: &Path) { crate::root::open_root(path) }",
+        ];
+        for line in refused {
+            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/engine/src/backups/a.rs"] {
+                assert_eq!(count(name, line), 1, "{name}: {line}");
+            }
+            assert_eq!(count("crates/cli/src/a.rs", line) + count("crates/backup/src/tests/a.rs", line), 0, "{line}");
+        }
+        for line in
+            ["use std::fs::File;", "Directory::open(path)?", "dir.rename(a, b)?;", "fn open(path: &Path) {", "fchmod(f, m)"]
+        {
+            assert_eq!(count("crates/backup/src/a.rs", line), 0, "{line}");
+        }
     }
 
     #[test]

@@ -141,6 +141,10 @@ impl Entry {
             _ => return Err(invalid("unknown type of file")),
         };
         let (mode, owner, nanos) = (small(input)?, (small(input)?, small(input)?), small(input)?);
+        // These values mean "unchanged" or "now" to the kernel.
+        if owner.0 == u32::MAX || owner.1 == u32::MAX || nanos >= 1_000_000_000 {
+            return Err(invalid("owner or time out of range"));
+        }
         let time = (number(input)?.cast_signed(), nanos);
         let count = number(input)?;
         if count > MAX_ATTRIBUTES {

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs::{DirBuilder, File};
+use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt, FileExt};
-use std::path::{Path, PathBuf};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 
 use rustix::fs::{
-    AtFlags, FallocateFlags, FileType, Gid, Mode, OFlags, RawMode, Stat, Timespec, Timestamps, Uid, XattrFlags, chmodat,
-    chownat, fallocate, fchmod, fchown, fremovexattr, fsetxattr, futimens, linkat, lremovexattr, mkdirat, mknodat, openat,
-    symlinkat, syncfs, utimensat,
+    AtFlags, FallocateFlags, FileType, Gid, Mode, OFlags, RawMode, Stat, Timespec, Timestamps, Uid, XattrFlags, fallocate,
+    fchmod, fchown, fremovexattr, fsetxattr, futimens, linkat, mkdirat, mknodat, removexattr, symlinkat, syncfs, utimensat,
 };
 use rustix::io::Errno;
 
@@ -19,8 +18,9 @@ use super::frame::{Frame, MAX_BLOCK, NOTHING};
 use super::list::{Digest, Entry, FileList, HOLE, Kind, MAX_BLOCKS, MAX_FILES, count, hash};
 use super::scan::{attributes, named, open_path, scan, split};
 use super::send::TreeSender;
+use crate::directory::{Directory, create_file, move_of_daemon, open_to_write, open_typed, path_of, set_mode, set_owner};
 use crate::remove::remove_tree;
-use crate::root::{names, open_root, os, reopen};
+use crate::root::{os, reopen};
 use crate::unpack::clear;
 
 /// Receives the files of a tree into a directory of its own.
@@ -30,8 +30,8 @@ pub struct TreeReceiver {
     list: FileList,
     /// Digest of the files. `None` if the last pass was interrupted.
     digest: Option<Digest>,
-    /// The directory belongs to the user: it must be empty, and is never deleted.
-    is_fixed: bool,
+    /// A directory of the user, which must be empty and is never deleted. It stays open, because others may change its path.
+    fixed: Option<Directory>,
 }
 
 fn invalid(text: &str) -> io::Error {
@@ -42,13 +42,14 @@ impl TreeReceiver {
     /// Creates a receiver. The first pass deletes whatever the directory contains.
     #[must_use]
     pub fn new(dir: PathBuf) -> Self {
-        Self { dir, list: FileList::default(), digest: None, is_fixed: false }
+        Self { dir, list: FileList::default(), digest: None, fixed: None }
     }
 
     /// Creates a receiver for an existing directory, which may be a mount point. The first pass fails unless it is empty.
     #[must_use]
-    pub fn into_empty(dir: PathBuf) -> Self {
-        Self { is_fixed: true, ..Self::new(dir) }
+    pub fn into_empty(dir: Directory) -> Self {
+        let path = dir.path().to_owned();
+        Self { fixed: Some(dir), ..Self::new(path) }
     }
 
     /// Creates a receiver for whatever a directory contains, or creates the directory. Reads all files.
@@ -59,9 +60,9 @@ impl TreeReceiver {
         if !(1..=MAX_BLOCK).contains(&block) {
             return Err(invalid("unsupported size of blocks"));
         }
-        DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        Directory::create_of_daemon(&dir)?;
         let found = TreeSender::new(block).pass(&dir, &mut io::sink())?;
-        Ok(Self { dir, list: found.files().clone(), digest: Some(found.digest()), is_fixed: false })
+        Ok(Self { dir, list: found.files().clone(), digest: Some(found.digest()), fixed: None })
     }
 
     /// Returns the received files.
@@ -79,7 +80,11 @@ impl TreeReceiver {
     /// True if the next pass can continue with the received files.
     #[must_use]
     pub fn has_files(&self) -> bool {
-        self.digest.is_some() && self.dir.exists()
+        self.digest.is_some() && self.root().is_ok()
+    }
+
+    fn root(&self) -> io::Result<Directory> {
+        self.fixed.as_ref().map_or_else(|| Directory::of_daemon(&self.dir), |dir| dir.below(""))
     }
 
     /// Moves the received files to another directory of the same file system.
@@ -87,7 +92,7 @@ impl TreeReceiver {
     /// # Errors
     /// The disk reports an error. The files stay where they are.
     pub fn relocate(&mut self, dir: PathBuf) -> io::Result<()> {
-        std::fs::rename(&self.dir, &dir)?;
+        move_of_daemon(&self.dir, &dir)?;
         self.dir = dir;
         Ok(())
     }
@@ -100,8 +105,8 @@ impl TreeReceiver {
     pub fn apply(&mut self, input: &mut impl Read, max: u64) -> io::Result<Option<Digest>> {
         let Frame::Begin { base, block } = Frame::read(input)? else { return Err(invalid("it has no beginning")) };
         if base == NOTHING {
-            if self.is_fixed {
-                if !names(&open_root(&self.dir)?)?.is_empty() {
+            if let Some(dir) = &self.fixed {
+                if !dir.names()?.is_empty() {
                     return Err(io::Error::new(io::ErrorKind::DirectoryNotEmpty, "the directory is not empty"));
                 }
             } else {
@@ -109,7 +114,7 @@ impl TreeReceiver {
                     Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
                     _ => {}
                 }
-                DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+                Directory::create_of_daemon(&self.dir)?;
             }
             self.list = FileList::new(block);
         } else if self.digest != Some(base) || self.list.block != block {
@@ -132,10 +137,10 @@ impl TreeReceiver {
     /// Applies the parts of a pass after its beginning.
     fn write(&mut self, input: &mut impl Read, max: u64) -> io::Result<Digest> {
         self.digest = None;
-        let root = open_root(&self.dir)?;
+        let root = self.root()?;
         let blocks = self.list.blocks();
         let mut copy =
-            ReceivedPass { root: &root, list: &mut self.list, open: None, changed: BTreeSet::new(), left: max, blocks };
+            ReceivedPass { root: root.fd(), list: &mut self.list, open: None, changed: BTreeSet::new(), left: max, blocks };
         let expected = loop {
             match Frame::read(input)? {
                 Frame::End(digest) => break digest,
@@ -143,8 +148,8 @@ impl TreeReceiver {
             }
         };
         copy.finish()?;
-        syncfs(reopen(&root)?)?;
-        self.check()?;
+        syncfs(reopen(root.fd())?)?;
+        self.check(root)?;
         let digest = self.list.digest();
         if digest != expected {
             return Err(invalid("its content differs from the original"));
@@ -154,12 +159,12 @@ impl TreeReceiver {
     }
 
     /// Compares the files on the disk with the list. A file system may not support everything that the original has.
-    fn check(&self) -> io::Result<()> {
+    fn check(&self, root: Directory) -> io::Result<()> {
         let known = |path: &[u8], _: &Stat| match self.list.entries.get(path) {
             Some(Entry { kind: Kind::File { blocks, .. }, .. }) => Some(blocks.clone()),
             _ => None,
         };
-        let found = scan(open_root(&self.dir)?, self.list.block, &known)?;
+        let found = scan(root.into_fd(), self.list.block, &known)?;
         // Some file systems store whole seconds.
         let plain = |entry: &Entry| Entry { time: (entry.time.0, 0), ..entry.clone() };
         let differs = |(path, entry): &(&Vec<u8>, &Entry)| found.entries.get(*path).map(plain) != Some(plain(entry));
@@ -290,17 +295,14 @@ impl ReceivedPass<'_> {
                     if is_new {
                         mkdirat(&dir, name, Mode::RWXU)?;
                     }
-                    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                    let made = openat(&dir, name, flags, Mode::empty())?;
+                    let made = OwnedFd::from(reopen(&open_typed(&dir, name, FileType::Directory)?)?);
                     set_metadata(made.as_fd(), &made, &entry)?;
                 }
                 Kind::File { size, blocks } => {
                     if let Some(Entry { kind: Kind::File { blocks: old, .. }, .. }) = self.list.entries.get_mut(path) {
                         *blocks = std::mem::take(old);
                     }
-                    let create = if is_new { OFlags::CREATE | OFlags::EXCL } else { OFlags::empty() };
-                    let flags = create | OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                    let file = File::from(openat(&dir, name, flags, Mode::RUSR | Mode::WUSR)?);
+                    let file = if is_new { create_file(&dir, name)? } else { open_to_write(&dir, name)? };
                     file.set_len(*size)?;
                     let count = count(*size, self.list.block)?;
                     self.blocks += count.saturating_sub(blocks.len()) as u64;
@@ -388,26 +390,28 @@ impl ReceivedPass<'_> {
 
 /// Creates or changes a symlink, a pipe or a device.
 fn special(dir: &OwnedFd, name: &OsStr, entry: &Entry, is_new: bool) -> io::Result<()> {
-    match &entry.kind {
-        Kind::Symlink(target) if is_new => symlinkat(os(target), dir, name)?,
-        Kind::Special { kind, device } if is_new => {
-            let kind = FileType::from_raw_mode(*kind as RawMode);
-            if !matches!(kind, FileType::Fifo | FileType::CharacterDevice | FileType::BlockDevice) {
-                return Err(invalid("unknown type of file"));
-            }
-            mknodat(dir, name, kind, Mode::empty(), *device)?;
-            // It has inherited the default ACL of its directory.
-            match lremovexattr(Path::new(&format!("/proc/self/fd/{}", dir.as_raw_fd())).join(name), "system.posix_acl_access") {
-                Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
-                Err(e) => return Err(e.into()),
-            }
+    if let Kind::Special { kind, device } = entry.kind {
+        let kind = FileType::from_raw_mode(kind as RawMode);
+        if !matches!(kind, FileType::Fifo | FileType::CharacterDevice | FileType::BlockDevice) {
+            return Err(invalid("unknown type of file"));
         }
-        _ => {}
-    }
-    let (uid, gid) = owner(entry);
-    chownat(dir, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
-    if let Kind::Special { .. } = entry.kind {
-        chmodat(dir, name, Mode::from_raw_mode(entry.mode as RawMode), AtFlags::empty())?;
+        if is_new {
+            mknodat(dir, name, kind, Mode::empty(), device)?;
+        }
+        // The owner of the directory can replace the entry by a symlink at any time, and a change of the mode would follow it.
+        let item = open_typed(dir, name, kind)?;
+        // A new one has inherited the default ACL of its directory.
+        match removexattr(path_of(&item), "system.posix_acl_access") {
+            Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
+            Err(e) => return Err(e.into()),
+        }
+        set_owner(&item, owner(entry))?;
+        set_mode(&item, Mode::from_raw_mode(entry.mode as RawMode))?;
+    } else if let Kind::Symlink(target) = &entry.kind {
+        if is_new {
+            symlinkat(os(target), dir, name)?;
+        }
+        set_owner(&open_typed(dir, name, FileType::Symlink)?, owner(entry))?;
     }
     Ok(utimensat(dir, name, &times(entry), AtFlags::SYMLINK_NOFOLLOW)?)
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -12,6 +12,7 @@ use rustix::io::Errno;
 
 use super::frame::MAX_VALUE;
 use super::list::{BlockHash, Entry, FileList, Kind, MAX_FILES};
+use crate::directory::path_of;
 use crate::root::{open_plain, os};
 use crate::walk::{Choice, Sink, TreeEntry, walk};
 
@@ -139,7 +140,7 @@ pub(super) fn describe(item: &OwnedFd, stat: &Stat, blocks: Vec<BlockHash>) -> i
 /// Returns the extended attributes of a file or directory that are copied.
 pub(super) fn attributes(item: &OwnedFd) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     // Calls for attributes do not accept `O_PATH` descriptors.
-    let path = format!("/proc/self/fd/{}", item.as_raw_fd());
+    let path = path_of(item);
     // Most files have none.
     match listxattr_query(&path) {
         Ok(0) | Err(Errno::NOTSUP) => return Ok(Vec::new()),

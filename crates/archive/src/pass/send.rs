@@ -18,8 +18,9 @@ use super::list::{Digest, Entry, FileList, Kind, MAX_BLOCKS, is_changed};
 use super::scan::{describe, named, open_path, split};
 use super::survey::{Changes, Sent, Source, survey};
 use super::written::{DirectWriters, DiskWrites, Inode, Layout, WriteLog, Written, position};
+use crate::directory::Directory;
 use crate::pack::is;
-use crate::root::{open_root, reopen};
+use crate::root::reopen;
 
 /// Time within which an asynchronous direct write is assumed to be complete. The kernel reports a task as hung after two minutes.
 const SLOWEST_WRITE: Duration = Duration::from_secs(600);
@@ -144,7 +145,7 @@ impl TreeSender {
     /// # Errors
     /// Those of [`pass`](Self::pass).
     pub fn begin_pass(&self, dir: &Path, is_over: &dyn Fn() -> bool, out: &mut impl FrameOutput) -> io::Result<OpenPass> {
-        let root = open_root(dir)?;
+        let root = Directory::of_daemon(dir)?.into_fd();
         let began = SystemTime::now();
         // Only the first write to a mapped page after a sync changes the time of its file.
         syncfs(reopen(&root)?)?;

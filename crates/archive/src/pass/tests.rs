@@ -317,6 +317,63 @@ fn receiver_writes_only_below_its_directory() {
     }
 }
 
+/// Returns a pass that fails at its end at the latest.
+fn stream(base: Digest, frames: Vec<Frame>) -> Vec<u8> {
+    let mut stream = Vec::new();
+    for frame in [vec![Frame::Begin { base, block: BLOCK }], frames, vec![Frame::End(NOTHING)]].concat() {
+        frame.write(&mut stream).unwrap();
+    }
+    stream
+}
+
+fn put(path: &str, kind: Kind) -> Frame {
+    let owner = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    Frame::Put(path.into(), Entry { kind, mode: 0o4777, owner, time: (0, 0), attributes: Vec::new() })
+}
+
+#[test]
+fn file_outside_keeps_its_mode_if_a_link_takes_the_place_of_a_pipe() {
+    let mut pair = Pair::new("mode");
+    let outside = pair.dir.join("outside");
+    fs::write(&outside, "x").unwrap();
+    fs::set_permissions(&outside, fs::Permissions::from_mode(0o600)).unwrap();
+    let pipe = || Kind::Special { kind: FileType::Fifo.as_raw_mode(), device: 0 };
+    // The sender gives the pipe a second name.
+    let frames = vec![
+        put("a", Kind::Directory),
+        put("l", Kind::Symlink("a".into())),
+        put("l/x", pipe()),
+        Frame::Remove("a/x".into()),
+        put("a/x", Kind::Symlink("../../outside".into())),
+        put("l/x", pipe()),
+    ];
+    pair.receiver.apply(&mut stream(NOTHING, frames).as_slice(), u64::MAX).unwrap_err();
+    assert_eq!(outside.metadata().unwrap().mode() & 0o7777, 0o600);
+    // The owner of the directory replaces it.
+    mknodat(CWD, pair.at("x"), FileType::Fifo, Mode::RUSR, 0).unwrap();
+    pair.pass();
+    fs::remove_file(pair.dir.join("to/x")).unwrap();
+    symlink(&outside, pair.dir.join("to/x")).unwrap();
+    let next = stream(pair.receiver.digest().unwrap(), vec![put("x", pipe())]);
+    let error = pair.receiver.apply(&mut next.as_slice(), u64::MAX).unwrap_err();
+    assert_eq!(outside.metadata().unwrap().mode() & 0o7777, 0o600);
+    assert!(error.to_string().contains("x: it was replaced by another type of file"), "{error}");
+}
+
+#[test]
+fn directory_of_a_user_stays_the_same_if_a_link_takes_its_place() {
+    let pair = Pair::new("swapped");
+    fs::write(pair.at("file"), "x").unwrap();
+    fs::create_dir(pair.dir.join("outside")).unwrap();
+    let mut receiver = TreeReceiver::into_empty(crate::Directory::create(&pair.dir.join("to")).unwrap());
+    fs::rename(pair.dir.join("to"), pair.dir.join("moved")).unwrap();
+    symlink("outside", pair.dir.join("to")).unwrap();
+    let mut stream = Vec::new();
+    pair.sender.pass(&pair.dir.join("from"), &mut stream).unwrap();
+    receiver.apply(&mut stream.as_slice(), u64::MAX).unwrap();
+    assert!(pair.dir.join("moved/file").exists() && !pair.dir.join("outside/file").exists());
+}
+
 #[test]
 fn more_data_than_announced_is_rejected() {
     let pair = Pair::new("limit");

@@ -352,3 +352,39 @@ fn files_that_others_put_into_the_target_neither_block_nor_fill_the_memory() {
         assert!(error.to_string().contains(text), "{volume}: {error}");
     }
 }
+
+#[test]
+fn links_that_others_put_into_the_target_are_not_followed() {
+    let bed = Bed::new();
+    let at = |path: &str| bed.dir.path().join(path);
+    for path in ["outside", "target/v"] {
+        fs::create_dir(at(path)).expect("created");
+    }
+    for path in ["outside/file", "outside/other.partial", "files/a"] {
+        fs::write(at(path), "kept").expect("written");
+    }
+    let assert_untouched = || {
+        let mut found = Vec::new();
+        tree(&at("outside"), &at("outside"), &mut found);
+        assert_eq!(found, ["file", "other.partial"].map(|name| (PathBuf::from(name), b"kept".to_vec())));
+    };
+    symlink(at("outside/file"), at("target/v/lock.partial")).expect("linked");
+    fs::hard_link(at("outside/file"), at("target/v/format.partial")).expect("linked");
+    bed.back_up();
+    assert_untouched();
+    symlink(at("outside/file"), at("target/v/link")).expect("linked");
+    assert_eq!(bed.storage.read("v/link", Part::All).map_err(|e| e.kind()), Err(io::ErrorKind::InvalidData));
+    bed.storage.write("v/link", b"new").expect("the link is replaced");
+    fs::rename(at("target/v/packs"), at("packs")).expect("renamed");
+    for path in ["target/v/packs", "target/w"] {
+        symlink(at("outside"), at(path)).expect("linked");
+    }
+    let error = bed.begin().map(drop).expect_err("a link");
+    assert!(error.to_string().contains("v/packs leads through a symlink"), "{error}");
+    for name in ["v/packs/file", "w/file"] {
+        assert!(bed.storage.read(name, Part::All).is_err() && bed.storage.write(name, b"x").is_err(), "{name}");
+        assert!(bed.storage.delete(name).is_err(), "{name}");
+    }
+    assert_untouched();
+    assert_eq!(Repository::volumes(&*bed.storage).expect("listed"), ["v"]);
+}

@@ -1,12 +1,11 @@
 //! The output of a command in a container, for a backup. It is written to the disk first: the target may be slower than a database can
 //! keep its snapshot open, and a backup is made only if the command succeeds.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_archive::Directory;
 use skep_types::backup::{ContainerCommand, DUMP};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
@@ -42,9 +41,9 @@ impl Dump {
     /// The container does not run, the command fails or is stuck, or the disk reports an error.
     pub(super) async fn run(engine: &Arc<Engine>, order: &ContainerCommand) -> Result<Self> {
         let at = engine.volumes.scratch_path().map_err(not_stored)?;
-        DirBuilder::new().mode(0o700).create(&at).map_err(not_stored)?;
+        let dir = Directory::create_of_daemon(&at).map_err(not_stored)?;
         let mut dump = Self { at, errors: String::new() };
-        let mut file = File::create(dump.at.join(FILE)).await.map_err(not_stored)?;
+        let mut file = File::from_std(dir.create_file(FILE).map_err(not_stored)?);
         dump.errors = write_output(engine, order, &mut file).await?;
         file.flush().await.map_err(not_stored)?;
         Ok(dump)

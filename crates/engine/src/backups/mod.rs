@@ -98,8 +98,10 @@ fn open(target: &BackupTarget, runtime: Handle) -> io::Result<Arc<dyn Storage>> 
         let text = format!("unsupported target {at:?}: use the absolute path of a directory, or s3://BUCKET/PREFIX");
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
-    let fail =
-        |e: io::Error| io::Error::new(e.kind(), format!("open {at}: {e}: mount its file system, or create the directory"));
+    let fail = |e: io::Error| match e.kind() {
+        io::ErrorKind::PermissionDenied => io::Error::new(e.kind(), format!("open {at}: {e}")),
+        kind => io::Error::new(kind, format!("open {at}: {e}: mount its file system, or create the directory")),
+    };
     Ok(Arc::new(DirectoryStorage::open(Path::new(at)).map_err(fail)?))
 }
 

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use skep_archive::Directory;
 use skep_backup::{DirectoryStorage, MAX_OBJECT, Part, Storage};
 use skep_engine_api::VolumeLink;
 use skep_types::volume_call::{MAX_PIECE, StorageRequest, VolumeAnswer, VolumeCall, VolumeRequest};
@@ -26,6 +27,13 @@ use crate::volumes::check_name;
 const MAX_BACKUPS: usize = 8;
 /// Time without an order or a call after which a backup is abandoned.
 const ABANDONED: Duration = Duration::from_secs(3600);
+/// Max small objects of a backup that are stored although the disk has less than its reserve. A backup of unchanged files needs a few,
+/// and only a complete backup deletes old ones.
+const MAX_IN_RESERVE: usize = 16;
+/// Max small objects of a backup, which would otherwise use up the inodes. Marks of damaged packs are the only ones of which there are many.
+const MAX_SMALL: usize = 10_000;
+/// Max parts of a path: volume, kind of object, name.
+const MAX_DEPTH: usize = 3;
 
 /// The storage on another node.
 pub(super) struct NodeStorage {
@@ -106,6 +114,10 @@ struct Hosted {
     used: Mutex<Instant>,
     /// The object whose pieces are being sent or received.
     object: Mutex<Vec<u8>>,
+    /// Number of small objects that were stored.
+    small: AtomicUsize,
+    /// Number of those for which the reserve of the disk was used.
+    in_reserve: AtomicUsize,
 }
 
 fn refused(text: &str) -> io::Error {
@@ -115,16 +127,34 @@ fn refused(text: &str) -> io::Error {
 impl Hosted {
     /// Checks that a path belongs to the backup.
     fn own<'a>(&self, path: &'a str) -> io::Result<&'a str> {
-        let is_plain = |part: &str| !matches!(part, "" | "." | "..");
-        match self.names.iter().any(|name| path.split('/').next() == Some(name)) && path.split('/').all(is_plain) {
+        let parts: Vec<&str> = path.split('/').collect();
+        let is_plain = parts.len() <= MAX_DEPTH && !parts.iter().any(|part| matches!(*part, "" | "." | ".."));
+        match is_plain && self.names.iter().any(|name| name == parts[0]) {
             true => Ok(path),
             false => Err(refused("the object belongs to another backup")),
         }
     }
 
+    /// Checks that the disk has room for an object.
+    fn admit(&self, name: &str, length: u64, free: FreeSpace) -> io::Result<()> {
+        let is_small = length < MAX_PIECE as u64;
+        // The lock replaces itself whenever it is renewed, and is needed to delete old backups.
+        if is_small && name.split_once('/').is_some_and(|(_, object)| object == "lock") {
+            return Ok(());
+        }
+        if is_small && self.small.fetch_add(1, Ordering::Relaxed) >= MAX_SMALL {
+            return Err(refused("the backup has too many small objects"));
+        }
+        let has_room = free(&self.dir)? >= length.saturating_add(RESERVE);
+        if has_room || (is_small && self.in_reserve.fetch_add(1, Ordering::Relaxed) < MAX_IN_RESERVE) {
+            return Ok(());
+        }
+        Err(io::ErrorKind::StorageFull.into())
+    }
+
     fn answer(&self, request: StorageRequest, free: FreeSpace) -> io::Result<VolumeAnswer> {
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
-        let (storage, mut object) = (DirectoryStorage::open(&self.dir)?, crate::lock(&self.object));
+        let storage = DirectoryStorage::from(Directory::create_of_daemon(&self.dir)?);
+        let mut object = crate::lock(&self.object);
         match request {
             StorageRequest::Read { name, start, length, offset } => {
                 if offset == 0 {
@@ -149,10 +179,7 @@ impl Hosted {
             }
             StorageRequest::Write { name, length } => {
                 let bytes = usize::try_from(length).ok().and_then(|length| object.get(..length));
-                // Small objects are locks and records, without which no old backup could be deleted.
-                if length >= MAX_PIECE as u64 && free(&self.dir)? < length + RESERVE {
-                    return Err(io::ErrorKind::StorageFull.into());
-                }
+                self.admit(&name, length, free)?;
                 storage.write(self.own(&name)?, bytes.ok_or_else(|| refused("a piece is missing"))?)?;
             }
             StorageRequest::List(path) => return storage.list(self.own(&path)?).map(VolumeAnswer::Names),
@@ -186,7 +213,8 @@ impl HostedBackups {
             return Err(EngineError::new(Code::Unavailable, format!("this node is receiving {MAX_BACKUPS} backups")));
         }
         let (dir, used) = (root.join("backups").join(service), Mutex::new(Instant::now()));
-        all.entry(id).or_insert_with(|| Arc::new(Hosted { from, dir, names, used, object: Mutex::default() }));
+        let (object, small, in_reserve) = Default::default();
+        all.entry(id).or_insert_with(|| Arc::new(Hosted { from, dir, names, used, object, small, in_reserve }));
         Ok(())
     }
 
@@ -244,6 +272,18 @@ mod tests {
     }
 
     #[test]
+    fn small_objects_use_up_neither_the_reserve_nor_the_inodes() {
+        let (root, host) = (tempfile::tempdir().expect("a directory"), HostedBackups::default());
+        host.accept(root.path(), MoveId(1), ("db", vec!["pg".to_owned()]), NodeId(1)).expect("accepted");
+        let hosted = Arc::clone(&crate::lock(&host.0)[&MoveId(1)]);
+        let write = |name: String| hosted.answer(StorageRequest::Write { name, length: 0 }, |_| Ok(RESERVE - 1)).is_ok();
+        assert_eq!((0..2 * MAX_IN_RESERVE).filter(|number| write(format!("pg/packs/{number}"))).count(), MAX_IN_RESERVE);
+        let admitted = (0..MAX_SMALL).filter(|_| hosted.admit("pg/packs/a", 0, |_| Ok(u64::MAX)).is_ok()).count();
+        assert_eq!(admitted, MAX_SMALL - 2 * MAX_IN_RESERVE);
+        assert!(write("pg/lock".to_owned()));
+    }
+
+    #[test]
     fn node_reaches_only_the_objects_of_its_own_backup() {
         let (root, runtime) = (tempfile::tempdir().expect("a directory"), tokio::runtime::Runtime::new().expect("a runtime"));
         let (_entered, host) = (runtime.enter(), Arc::new(HostedBackups::default()));
@@ -259,7 +299,7 @@ mod tests {
         }
         assert_eq!(own.read("pg/packs/a", Part::Range { start: 3, length: 2 }).expect("read"), [3, 4]);
         assert_eq!(own.write("pg/large", &vec![0; 5 << 20]).map_err(|e| e.kind()), Err(io::ErrorKind::StorageFull));
-        for name in ["other/a", "pg/../other", "/pg/a", "", "pg2"] {
+        for name in ["other/a", "pg/../other", "/pg/a", "", "pg2", "pg/a/b/c"] {
             assert!(own.write(name, b"x").is_err() && own.list(name).is_err() && own.delete(name).is_err(), "{name}");
         }
         own.write("log/format", b"x").expect("it is in the same group");

@@ -1,13 +1,12 @@
 //! Restores backups: into a volume, whose previous files are kept for a day, or into an empty directory.
 
 use std::collections::BTreeMap;
-use std::fs::DirBuilder;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use skep_archive::Directory;
 use skep_archive::pass::TreeReceiver;
 use skep_backup::{Backup, Counters, Repository, Storage};
 use skep_engine_api::{BackupTarget, RestoreOrder};
@@ -187,20 +186,14 @@ impl Download {
     /// Creates the intact files of the only volume in a directory.
     pub(super) fn to_directory(&self, to: &Path) -> io::Result<StoredBackup> {
         let (repository, backup) = self.chosen()?.swap_remove(0);
-        match DirBuilder::new().mode(0o700).create(to) {
-            Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
-                return Err(io::Error::new(e.kind(), format!("create {}: {e}", to.display())));
-            }
-            _ => {}
-        }
+        let dir = Directory::create(to).map_err(|e| io::Error::new(e.kind(), format!("create {}: {e}", to.display())))?;
         let fail = |e: io::Error| match e.kind() {
             io::ErrorKind::DirectoryNotEmpty => {
                 io::Error::new(e.kind(), format!("{} is not empty: choose another directory", to.display()))
             }
             _ => io::Error::new(e.kind(), format!("{e}: the files in {} are incomplete: delete them", to.display())),
         };
-        let losses =
-            repository.restore(&backup, &mut TreeReceiver::into_empty(PathBuf::from(to)), &self.counters).map_err(fail)?;
+        let losses = repository.restore(&backup, &mut TreeReceiver::into_empty(dir), &self.counters).map_err(fail)?;
         if losses.is_empty() {
             return Ok(stored(&self.names[0], &backup));
         }
