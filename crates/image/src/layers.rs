@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::blobs::{Blobs, digests, unsupported};
 use crate::collect::Lease;
-use crate::digest::Meter;
+use crate::digest::{Meter, digest_stream};
 use crate::error::{ImageError, Result};
 use crate::files::{remove, rename};
 use skep_archive::{Compression, MAX_LAYER, decompress_within, unpack};
@@ -80,6 +80,22 @@ impl LayerStore {
             let _ = remove(&tmp);
         }
         made
+    }
+
+    /// Checks that a blob is an archive with this uncompressed digest, without unpacking it.
+    pub(crate) fn check(blobs: &Blobs, blob: &str, diff_id: &str) -> Result<()> {
+        if blob == diff_id {
+            return Ok(());
+        }
+        let file = blobs.open_blob(blob)?;
+        let found = decompress_within(file, WINDOW).and_then(|archive| digest_stream(archive.take(MAX_LAYER)));
+        match found {
+            Ok((found, _)) if found == diff_id => Ok(()),
+            Ok((found, _)) => {
+                Err(ImageError::invalid(format!("layer {blob}"), format!("content has digest {found}, not {diff_id}")))
+            }
+            Err(error) => Err(ImageError::invalid(format!("layer {blob}"), error)),
+        }
     }
 
     fn fill(&self, blobs: &Blobs, blob: &str, expected: Option<&str>, tmp: &Path, lease: &Lease) -> Result<String> {

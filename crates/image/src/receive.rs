@@ -6,8 +6,8 @@
 //!          └───────────────────────────────────────────────────────┘ offset, at the next node
 //! ```
 //!
-//! The ID of the image is the digest of its configuration, which contains the digests of all layers. So a wrong or malicious sender costs
-//! only time.
+//! The ID of the image is the digest of its configuration, which contains the digests of all layers. If the service names a digest, the
+//! manifest with this digest must contain the ID. So a wrong or malicious sender costs only time: the next node is tried.
 
 use std::io;
 use std::sync::Arc;
@@ -19,13 +19,15 @@ use skep_types::image::{ImageDocuments, ImageHolder, ImagePin};
 use skep_types::reference::Reference;
 
 use crate::collect::Lease;
-use crate::config::{Descriptor, Document, ImageConfig, ImageManifest, clock};
+use crate::config::{DOCKER_MANIFEST, Descriptor, Document, ImageConfig, ImageManifest, OCI_MANIFEST, clock};
 use crate::digest::digest_of;
 use crate::error::ImageError;
 use crate::index::full_tag;
+use crate::layers::LayerStore;
 use crate::neighbours::receive_from;
 use crate::registry::{BlobTransfer, MAX_DOCUMENT, MAX_LAYERS};
 use crate::store::ImageStore;
+use crate::unpublished::proves;
 
 /// Number of rounds through all nodes without new data after which the fetch fails. The task begins a new one a second later.
 const MAX_ROUNDS: u32 = 3;
@@ -59,15 +61,15 @@ fn missing(name: &str, found: &[ImageHolder]) -> String {
 }
 
 /// A verified manifest with the digests of the uncompressed layers.
-struct Plan {
-    documents: ImageDocuments,
+pub(crate) struct Plan {
+    pub(crate) documents: ImageDocuments,
     manifest: ImageManifest,
     diff_ids: Vec<String>,
 }
 
 /// Checks the documents of an image. The manifest only has to fit the configuration, because different nodes may have compressed the
 /// layers differently.
-fn verify(id: &str, documents: ImageDocuments) -> std::result::Result<Plan, ImageError> {
+pub(crate) fn verify(id: &str, mut documents: ImageDocuments) -> std::result::Result<Plan, ImageError> {
     let wrong = |why: String| ImageError::invalid("image", why);
     if documents.manifest.0.len().max(documents.config.0.len()) > MAX_DOCUMENT {
         return Err(wrong(format!("its manifest or configuration has more than {MAX_DOCUMENT} bytes")));
@@ -80,6 +82,11 @@ fn verify(id: &str, documents: ImageDocuments) -> std::result::Result<Plan, Imag
         Document::Manifest(manifest) if manifest.config.digest == id => manifest,
         _ => return Err(wrong("its manifest belongs to another image".to_owned())),
     };
+    // No digest covers the type that the sender reports, and a push passes it on.
+    let known = [&manifest.media_type, &documents.media_type]
+        .into_iter()
+        .find(|kind| [DOCKER_MANIFEST, OCI_MANIFEST].contains(&kind.as_str()));
+    documents.media_type = known.map_or_else(|| OCI_MANIFEST.to_owned(), String::clone);
     let diff_ids = config.rootfs.diff_ids;
     if diff_ids.len() != manifest.layers.len() || diff_ids.len() > MAX_LAYERS {
         return Err(wrong("its configuration and its manifest name different layers".to_owned()));
@@ -94,29 +101,34 @@ struct Fetch<'a> {
     pin: &'a ImagePin,
     /// Name of the image for messages.
     name: String,
+    /// Digest of the manifest in the name.
+    digest: Option<String>,
     lease: Arc<Lease>,
 }
 
 impl ImageStore {
     /// Gets an image from other nodes, unless this host has it, and names it.
     pub(crate) async fn obtain(self: &Arc<Self>, pin: &ImagePin, reference: &str) -> Result<()> {
-        if !self.index().images.contains_key(&pin.id) {
-            let nodes = self.nodes.get().ok_or_else(|| passing("the daemon is not up yet".to_owned()))?;
-            let mut name = Reference::parse(reference).map_err(ImageError::from)?.with_default_tag();
-            if name.tag.is_some() {
-                name.digest = None;
-            }
-            let lease = Arc::new(self.lease());
-            let fetch = Fetch { store: self, nodes, pin, name: name.to_string(), lease: Arc::clone(&lease) };
-            let fetched = fetch.run().await;
-            drop(fetch);
-            Lease::end_soon(lease).await;
-            fetched?;
+        let mut name = Reference::parse(reference).map_err(ImageError::from)?.with_default_tag();
+        let digest = name.digest.clone();
+        if self.has_proven(&pin.id, digest.as_deref()) {
+            return Ok(self.name_for_service(&pin.id, reference)?);
         }
-        Ok(self.name_for_service(&pin.id, reference)?)
+        let nodes = self.nodes.get().ok_or_else(|| passing("the daemon is not up yet".to_owned()))?;
+        if name.tag.is_some() {
+            name.digest = None;
+        }
+        let lease = Arc::new(self.lease());
+        let fetch = Fetch { store: self, nodes, pin, name: name.to_string(), digest, lease: Arc::clone(&lease) };
+        let fetched = fetch.run().await;
+        // The name keeps the manifest with its digest in the store.
+        let named = fetched.and_then(|()| Ok(self.name_for_service(&pin.id, reference)?));
+        drop(fetch);
+        Lease::end_soon(lease).await;
+        named
     }
 
-    /// Gets the newest image with a name that no registry has, and gives it this name here. Returns its ID.
+    /// Gets the newest image with a name that only managers have, and gives it this name here. Returns its ID.
     pub(crate) async fn fetch_named(self: &Arc<Self>, reference: &str) -> Result<String> {
         let name = Reference::parse(reference).map_err(ImageError::from)?.with_default_tag();
         let nodes = self.nodes.get().ok_or_else(|| passing("the daemon is not up yet".to_owned()))?;
@@ -144,9 +156,42 @@ impl ImageStore {
 }
 
 impl Fetch<'_> {
+    /// Tries the manifests of all nodes in turn. One that fits the configuration can still list layers that no node sends.
     async fn run(&self) -> Result<()> {
-        let plan = self.plan().await?;
-        let Plan { documents, manifest, diff_ids } = &plan;
+        let (mut sources, mut last) = match self.sources().await {
+            Ok(sources) => (sources, passing(missing(&self.name, &[]))),
+            Err(error) => (Vec::new(), error),
+        };
+        // The node that has named the image is a manager.
+        sources.sort_by_key(|holder| holder.node != self.pin.node);
+        let mut tried = Vec::new();
+        for holder in &sources {
+            let plan = match self.plan(holder).await {
+                Ok(plan) => plan,
+                Err(error) => {
+                    last = if tried.is_empty() { error } else { last };
+                    continue;
+                }
+            };
+            if self.store.index().images.contains_key(&self.pin.id) {
+                return Ok(());
+            }
+            if tried.contains(&plan.documents.manifest) {
+                continue;
+            }
+            match self.receive(&plan).await {
+                Ok(()) => return Ok(()),
+                Err(error) => last = error,
+            }
+            tried.push(plan.documents.manifest);
+        }
+        // An image that was loaded here, too, gets the same manifest when its layers are compressed.
+        let is_packed = self.store.documents(&self.pin.id).await.is_ok();
+        if is_packed && self.store.has_proven(&self.pin.id, self.digest.as_deref()) { Ok(()) } else { Err(last) }
+    }
+
+    async fn receive(&self, plan: &Plan) -> Result<()> {
+        let Plan { documents, manifest, diff_ids } = plan;
         let put = |bytes: &[u8]| self.store.blobs.put(bytes, &self.lease).map_err(classify);
         put(&documents.config.0)?;
         let digest = put(&documents.manifest.0)?;
@@ -169,43 +214,58 @@ impl Fetch<'_> {
         passing(format!("cannot fetch {} from {}: {why}", self.name, holder.hostname))
     }
 
-    async fn plan(&self) -> Result<Plan> {
-        let mut last = passing(missing(&self.name, &[]));
-        for holder in self.sources().await? {
-            let found = match self.nodes.documents(&holder, &self.pin.id).await {
-                Ok(documents) => verify(&self.pin.id, documents).map_err(|e| e.chain()),
-                Err(error) => Err(error.message),
-            };
-            match found {
-                Ok(plan) => return Ok(plan),
-                Err(why) => last = self.failed(&holder, &why),
+    /// Returns the verified documents of a node. Stores the manifest with the digest in the name.
+    async fn plan(&self, holder: &ImageHolder) -> Result<Plan> {
+        let documents = self.nodes.documents(holder, &self.pin.id).await.map_err(|e| self.failed(holder, &e.message))?;
+        let plan = verify(&self.pin.id, documents).map_err(|e| self.failed(holder, &e.chain()))?;
+        let Some(digest) = &self.digest else { return Ok(plan) };
+        let mut manifest = plan.documents.manifest.clone();
+        if digest_of(&manifest.0) != *digest {
+            // The node has compressed the layers differently, and keeps this manifest beside its own. It needs another ticket.
+            let found = self.nodes.find(digest, Some(holder.node)).await.unwrap_or_default();
+            if let Some(holder) = found.iter().find(|other| other.node == holder.node) {
+                manifest = self.nodes.documents(holder, digest).await.unwrap_or_default().index;
             }
         }
-        Err(last)
+        if manifest.0.len() > MAX_DOCUMENT || !proves(&manifest.0, digest, &self.pin.id) {
+            return Err(self.failed(holder, &format!("its manifest does not have the digest {digest}")));
+        }
+        self.store.blobs.put(&manifest.0, &self.lease).map_err(classify)?;
+        Ok(plan)
     }
 
     async fn layer(&self, layer: &Descriptor, diff_id: &str) -> Result<()> {
         let store = self.store;
         self.lease.hold(&layer.digest);
         self.lease.hold(diff_id);
+        let was_unpacked = store.layers.has(diff_id);
         if !store.blobs.has(&layer.digest) {
             // Reject a digest that the store does not support before anything is downloaded.
             store.blobs.path(&layer.digest).map_err(classify)?;
-            self.blob(layer, !store.layers.has(diff_id)).await?;
+            self.blob(layer, !was_unpacked).await?;
         }
         let (store, blob, expected, lease) =
             (Arc::clone(store), layer.digest.clone(), diff_id.to_owned(), Arc::clone(&self.lease));
-        // Does nothing if the layer was unpacked on the way.
-        let unpack = move || store.layers.add(&store.blobs, &blob, Some(&expected), &lease);
+        let unpack = move || {
+            // Does nothing if the layer was unpacked on the way, or before.
+            store.layers.add(&store.blobs, &blob, Some(&expected), &lease)?;
+            // `save`, `push` and other nodes get the blob, so it must have the content of the layer that is here.
+            let index = store.index();
+            let is_known =
+                index.images.values().flat_map(|image| &image.layers).any(|l| l.blob == blob && l.diff_id == expected);
+            if was_unpacked && !is_known { LayerStore::check(&store.blobs, &blob, &expected) } else { Ok(()) }
+        };
         let unpacked = skep_spawn::blocking(unpack).await;
         let unpacked = unpacked.unwrap_or_else(|e| Err(ImageError::io("unpack layer", diff_id, io::Error::other(e))));
-        unpacked.map(drop).map_err(classify)
+        unpacked.map_err(classify)
     }
 
     /// Receives the blob of a layer. Other nodes continue where one has stopped.
     async fn blob(&self, layer: &Descriptor, unpack: bool) -> Result<()> {
         let mut transfer = BlobTransfer::start(&self.lease, layer, unpack);
         let (mut rounds, mut last) = (0, passing(missing(&self.name, &[])));
+        // After wrong content, each node sends the whole layer: it is not known which of those that have sent a part is at fault.
+        let mut may_continue = true;
         while rounds < MAX_ROUNDS {
             if rounds > 0 {
                 tokio::time::sleep(PAUSE).await;
@@ -229,11 +289,16 @@ impl Fetch<'_> {
                             tracing::warn!(node = holder.hostname, error = %error.chain(), "a node sent wrong image data");
                             last = self.failed(&holder, &error.chain());
                             transfer = BlobTransfer::start(&self.lease, layer, unpack);
+                            may_continue = false;
                         }
                     },
                     Err(why) => {
                         last = self.failed(&holder, &why);
-                        if transfer.size > before {
+                        if !may_continue {
+                            // The blob is incomplete, so this deletes it.
+                            let _ = transfer.end().await;
+                            transfer = BlobTransfer::start(&self.lease, layer, unpack);
+                        } else if transfer.size > before {
                             rounds = 0;
                         }
                     }

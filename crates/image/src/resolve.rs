@@ -1,4 +1,5 @@
-//! Finds the digest of an image for the service that will use it: on this host, on other nodes of the swarm, or in a registry.
+//! Finds the digest of an image for the service that will use it: on this host, on other managers of the swarm, or in a registry.
+//! The leader returns no workers for a name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,6 +17,7 @@ use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, full_tag};
 use crate::lock::lock;
+use crate::receive::verify;
 use crate::store::ImageStore;
 
 /// Images on other nodes, by full digest reference. Clients create their service within milliseconds after they got the digest.
@@ -91,7 +93,7 @@ impl ImageStore {
         is_missing && name.digest.is_none() && index.is_new(&full_tag(name))
     }
 
-    /// Returns the images with a name on other nodes. `None` if this host is in no swarm whose nodes can get images from each other: then
+    /// Returns the images with a name on other managers. `None` if this host is in no swarm whose nodes can get images from each other: then
     /// a service must not refer to an image by a digest that only this host knows.
     async fn elsewhere(&self, name: &Reference) -> Option<Vec<ImageHolder>> {
         let target = name.digest.as_ref().map_or_else(|| full_tag(name), |digest| full_digest(name, digest));
@@ -134,10 +136,12 @@ impl ImageStore {
         let nodes = self.nodes.get().ok_or_else(|| failed("this host is in no swarm".to_owned()))?;
         let documents = nodes.documents(&holder, &holder.image.id).await;
         let documents = documents.map_err(|e| failed(format!("it is on {}: {}", holder.hostname, e.message)))?;
-        if digest_of(&documents.config.0) != holder.image.id {
-            return Err(ImageError::invalid("configuration", format!("{} sent another image", holder.hostname)));
+        let documents =
+            verify(&holder.image.id, documents).map_err(|e| failed(format!("{}: {}", holder.hostname, e.chain())))?;
+        let found = describe(documents.documents)?;
+        if let Some(digest) = name.digest.as_ref().filter(|digest| **digest != found.digest) {
+            return Err(failed(format!("the manifest on {} does not have the digest {digest}", holder.hostname)));
         }
-        let found = describe(documents)?;
         let mut resolved = lock(&self.resolved);
         if resolved.len() >= MAX_RESOLVED {
             resolved.clear();

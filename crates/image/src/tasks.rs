@@ -86,6 +86,12 @@ impl HostImages {
         self.store.obtain(pin, reference).await
     }
 
+    /// True if this host has everything that other nodes need for the image of a service.
+    #[must_use]
+    pub fn has_copy(&self, pin: &ImagePin, reference: &str) -> bool {
+        self.store.has_proven(&pin.id, reference.split_once('@').map(|(_, digest)| digest))
+    }
+
     /// Removes images that were fetched from other nodes and that nothing has needed for a day. `used` are the IDs of those in use.
     ///
     /// # Errors
@@ -101,6 +107,11 @@ impl HostImages {
         let (progress, _) = mpsc::channel(1);
         let found = self.store.find(reference, None, auth).await?;
         self.store.pull_found(found.shared(), &progress).await.map(drop)
+    }
+
+    /// True if the registry has sent the image of a service for its digest.
+    fn is_pulled(&self, pin: &ImagePin, reference: &str) -> bool {
+        self.store.get(reference).is_ok_and(|image| image.id == pin.id)
     }
 
     /// Returns the turn for fetching an image. Calls for the same image wait for each other.
@@ -167,7 +178,11 @@ impl TaskImages for HostImages {
         let Err(error) = self.keep(pin, reference).await else { return Ok(()) };
         // The image may have been pushed after the service was created. With a digest, the registry cannot have another one.
         let may_be_pushed = Reference::parse(reference).is_ok_and(|name| name.digest.is_some() && name.registry != "docker.io");
-        if error.code == Code::Unavailable && may_be_pushed && self.pull(reference, auth).await.is_ok() && self.has(&pin.id) {
+        if error.code == Code::Unavailable
+            && may_be_pushed
+            && self.pull(reference, auth).await.is_ok()
+            && self.is_pulled(pin, reference)
+        {
             return Ok(());
         }
         Err(error)

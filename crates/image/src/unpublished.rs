@@ -15,7 +15,8 @@ use skep_units::SharedSort;
 
 use crate::clean::REQUESTED;
 use crate::collect::Lease;
-use crate::config::clock;
+use crate::config::{Document, clock};
+use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, StoredImage};
 use crate::lock::lock;
@@ -27,6 +28,12 @@ const HUB: &str = "docker.io/";
 /// Returns the repository of a full name with a tag.
 fn repository(full: &str) -> &str {
     full.rsplit_once(':').map_or(full, |(name, _)| name)
+}
+
+/// True if a document is the manifest with this digest, and belongs to the image with this ID.
+pub(crate) fn proves(document: &[u8], digest: &str, id: &str) -> bool {
+    digest_of(document) == digest
+        && matches!(serde_json::from_slice(document), Ok(Document::Manifest(manifest)) if manifest.config.digest == id)
 }
 
 impl Index {
@@ -108,6 +115,13 @@ impl ImageStore {
             Ok(())
         })?;
         Ok((lease, id, packed))
+    }
+
+    /// True if this host has an image, and the manifest that proves that it has the digest in a reference. A reference without a digest
+    /// needs no proof.
+    pub(crate) fn has_proven(&self, id: &str, digest: Option<&str>) -> bool {
+        let is_proven = |digest| self.blobs.read(digest).is_ok_and(|manifest| proves(&manifest, digest, id));
+        self.index().images.contains_key(id) && digest.is_none_or(is_proven)
     }
 
     /// Gives an image that a service needs now the digest reference of the service. Without a digest, the image gets that of its

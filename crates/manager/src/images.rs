@@ -1,6 +1,9 @@
 //! Images that no registry has: which node has which image, the choice for a service, and who may fetch them. Agents report their
 //! images to the manager of their session, which passes the lists on to the leader. They stay in memory: a new leader gets all lists again
 //! with the next presence reports.
+//!
+//! Only the reports of managers say what a name means. Workers count only as sources of an image with a given ID, which the receiver
+//! verifies.
 
 mod list;
 mod sources;
@@ -20,12 +23,16 @@ use skep_units::SharedSort;
 use skep_wire::{ControlAnswer, ControlCall, FindImages};
 
 use crate::control::require_managers;
+use crate::dispatch::keep_within;
 use crate::error::rpc;
 use crate::shared::Shared;
 use crate::{Manager, ca, callers, logs};
 
 /// Lists of images that a manager sends at once. The others follow with the next presence report, half a second later.
 const MAX_LISTS: usize = 10;
+/// Max bytes of the IDs and names in a list: five times those of a usual full list. Presence reports carry the lists, and a manager
+/// whose reports are too large for the leader loses all its agents.
+const MAX_LIST_BYTES: usize = 512 << 10;
 
 /// The images of an agent with a session on this manager.
 #[derive(Debug)]
@@ -57,6 +64,9 @@ impl Images {
     /// Replaces the list of an agent.
     pub(crate) fn receive(&self, store: &Store, node: NodeId, mut images: Vec<HeldImage>) {
         images.truncate(MAX_REPORTED);
+        keep_within(&mut images, MAX_LIST_BYTES, |image| {
+            image.id.len() + image.names.iter().map(|name| name.len() + 8).sum::<usize>()
+        });
         let mut agents = lock(&self.agents);
         agents.retain(|node, _| store.node(*node).is_some());
         agents.insert(node, AgentImages { images: Arc::new(images), reported_in: 0 });
@@ -93,11 +103,14 @@ impl Images {
         all.retain(|node, _| store.node(*node).is_some());
     }
 
-    /// Returns the nodes that have an image, those with the latest build first.
+    /// Returns the nodes that have an image, those with the latest build first. For a name, these are only managers.
     fn find(&self, store: &Store, request: &FindImages) -> Vec<ImageHolder> {
         let all = lock(&self.all).clone();
+        // Full names begin with their registry. A worker could report one as an ID, too.
+        let is_name = request.target.contains('/');
         let mut found: Vec<ImageHolder> = all
             .iter()
+            .filter(|(node, _)| !is_name || callers::is_manager(store, **node))
             .filter_map(|(node, images)| {
                 Some(holder(store.node(*node)?, images.iter().find(|i| i.is(&request.target))?.clone()))
             })
@@ -111,7 +124,7 @@ impl Images {
         found
     }
 
-    /// Returns the image that a service gets for a reference. If nodes have different builds, it is the newest.
+    /// Returns the image that a service gets for a reference. If managers have different builds, it is the newest.
     fn choose(&self, store: &Store, reference: &str) -> Option<ImagePin> {
         let name = Reference::parse(reference).ok()?.with_default_tag();
         let target = match &name.digest {

@@ -154,6 +154,7 @@ impl Manager {
             loads: Default::default(),
             records: Default::default(),
             images: Default::default(),
+            known_nodes: Default::default(),
             measurements: Default::default(),
             planes,
             progress: Default::default(),

@@ -115,8 +115,11 @@ pub(crate) fn client(shared: &Shared, node: NodeId) -> Result<VolumeClient, Cont
 
 /// Sends an order through a connection that stays open.
 pub(crate) async fn send(client: &VolumeClient, order: VolumeOrder) -> Result<VolumeReport, ControlError> {
-    client.order(order, ANSWER).await.map_err(|error| match error {
-        WireError::Denied { message, .. } | WireError::Failed { message, .. } => {
+    let mut answer = client.order(order, ANSWER).await;
+    answer.iter_mut().for_each(crate::dispatch::limit_answer);
+    answer.map_err(|error| match error {
+        WireError::Denied { mut message, .. } | WireError::Failed { mut message, .. } => {
+            crate::dispatch::limit_text(&mut message);
             ControlError::new(Code::FailedPrecondition, message)
         }
         other => ControlError::new(Code::Unavailable, other.to_string()),

@@ -96,6 +96,7 @@ impl LastHeard {
 /// Records the report of a manager: the last messages of nodes, and the last data of busy ones.
 pub(crate) fn take(shared: &Shared, nodes: &[(NodeId, u32)], busy: &[(NodeId, u32)]) {
     let now = Instant::now();
+    shared.known_nodes.add(nodes.iter().map(|(node, _)| *node));
     for (times, reported) in [(&shared.heard, nodes), (&shared.data, busy)] {
         for (node, ago) in reported {
             times.note_at(*node, now.checked_sub(Duration::from_millis(u64::from(*ago))).unwrap_or(now));
@@ -181,6 +182,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             shared.attached.send_if_modified(|a| std::mem::replace(a, false));
         }
         let now = Instant::now();
+        let term = shared.attached.borrow().then(|| leadership.borrow().term);
+        shared.known_nodes.follow(&shared.store(), term, now);
         let next = if shared.progress.is_awaited() {
             now + URGENT_INTERVAL
         } else if last.elapsed() < RETRY {

@@ -70,6 +70,8 @@ pub(crate) struct Shared {
     pub(crate) records: LoadRecords,
     /// Images that no registry has.
     pub(crate) images: Images,
+    /// Nodes that have had a session since this manager was started.
+    pub(crate) known_nodes: crate::dispatch::KnownNodes,
     /// Durations for monitoring systems.
     pub(crate) measurements: Measurements,
     /// Parts of the data plane that all sessions share.

@@ -10,13 +10,12 @@ use skep_types::control::{ControlError, StatusReport};
 use skep_wire::{ControlAnswer, ControlCall};
 use tokio::sync::mpsc;
 
+use crate::dispatch::{MAX_STATUSES, status_groups};
 use crate::error::WriteError;
 use crate::shared::Shared;
 
 /// Reports are collected for this long. A starting task passes through five states in quick succession.
 const GATHER: Duration = Duration::from_millis(20);
-/// Maximum number of reports in one transaction, which keeps it below the log's size limit.
-const MAX_REPORTS: usize = 1000;
 /// Maximum number of waiting batches. When the queue is full, sessions wait, and their agents keep only the newest
 /// status of each task.
 pub(crate) const QUEUE: usize = 256;
@@ -46,7 +45,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Batch>) {
         let mut batches = vec![first];
         let mut count = batches[0].reports.len();
         let end = tokio::time::Instant::now() + GATHER;
-        while count < MAX_REPORTS {
+        while count < MAX_STATUSES {
             match tokio::time::timeout_at(end, queue.recv()).await {
                 Ok(Some(b)) => {
                     count += b.reports.len();
@@ -77,6 +76,15 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Batch>) {
 /// Sends reports to the leader until they are committed; returns true then. Returns false when this manager loses the
 /// leader: its sessions end, and the agents report to another manager.
 async fn deliver(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) -> bool {
+    for group in status_groups(reports, shared.clock.now()) {
+        if !deliver_group(shared, group).await {
+            return false;
+        }
+    }
+    true
+}
+
+async fn deliver_group(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) -> bool {
     while *shared.attached.borrow() {
         match shared.call_once(ControlCall::Statuses { reports: reports.clone() }).await {
             Ok(ControlAnswer::Noted { .. }) => return true,
@@ -90,7 +98,8 @@ async fn deliver(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) -> bool 
 
 /// Writes reports to the tables, on the leader.
 pub(crate) async fn write(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) -> Result<(), ControlError> {
-    for chunk in reports.chunks(MAX_REPORTS) {
+    // A manager of the previous release has not limited them.
+    for chunk in status_groups(reports, shared.clock.now()).into_iter().filter(|group| !group.is_empty()) {
         let before = shared.store();
         let ops = chunk.iter().map(|(node, report)| Op::Status { node: *node, report: report.clone() }).collect();
         shared.write_ops(ops).await.map_err(WriteError::into_control)?;

@@ -6,7 +6,7 @@ use skep_types::backup::BackupSchedule;
 use skep_types::moving::VolumeMove;
 use skep_types::object::{Node, Service, Task};
 use skep_types::restore::{Restore, RestoreSource};
-use skep_types::spec::{Labels, PortConfig, ServiceSpec, TaskSpec};
+use skep_types::spec::{GenericResource, Labels, PortConfig, ServiceSpec, TaskSpec};
 use skep_types::stamp::VolumeClaim;
 use skep_types::standby::Standby;
 
@@ -22,7 +22,7 @@ pub(crate) fn of(op: &Op) -> usize {
         Op::PutTask(t) => task(t),
         Op::PutService(s) => service(s),
         Op::PutRevision { spec, .. } => template(spec),
-        Op::PutNode(n) => 2 * OBJECT + labels(&n.spec.labels) + labels(&n.description.engine_labels) + volumes(n) + 4096,
+        Op::PutNode(n) => 2 * OBJECT + labels(&n.spec.labels) + reported(n) + volumes(n) + 4096,
         Op::PutCluster(c) => 16 * OBJECT + c.lost_volumes.iter().map(|record| claim(&record.claim)).sum::<usize>(),
         _ => OBJECT,
     }
@@ -42,6 +42,22 @@ fn ports(all: &[PortConfig]) -> usize {
 
 fn claim(c: &VolumeClaim) -> usize {
     2 * PART + 2 * c.name.len()
+}
+
+/// The lists whose size the node chooses.
+fn reported(n: &Node) -> usize {
+    let description = &n.description;
+    let plugins = texts(description.plugins.iter().flat_map(|(kind, name)| [kind, name]));
+    let generic = description.generic.iter().map(|resource| match resource {
+        GenericResource::Named { kind, id } => texts([kind, id]) + 24,
+        GenericResource::Discrete { kind, .. } => kind.len() + 40,
+    });
+    let tls = description.tls.iter().map(|tls| texts([&tls.trust_root, &tls.issuer_subject, &tls.issuer_public_key]));
+    let attached = n.attached.held.iter().map(|held| 2 * PART + texts(&held.names));
+    labels(&description.engine_labels)
+        + plugins
+        + description.entry_error.len()
+        + generic.chain(tls).chain(attached).sum::<usize>()
 }
 
 fn volumes(n: &Node) -> usize {

@@ -64,7 +64,14 @@ enum Fault {
     Cut,
     /// A byte is wrong.
     Damage,
+    /// Each request gets some wrong bytes, and then the connection breaks.
+    WrongStart,
+    /// The manifest lists [`FORGED`] instead of the layer.
+    OtherLayer,
 }
+
+/// The layer in a forged manifest: an empty archive.
+const FORGED: &[u8] = &[0; 1024];
 
 /// Two nodes with the same images. The first one has a fault.
 #[derive(Debug)]
@@ -88,9 +95,11 @@ impl Swarm {
 
 #[async_trait]
 impl SwarmImages for Swarm {
-    async fn find(&self, target: &str, _: Option<NodeId>) -> Result<Vec<ImageHolder>> {
+    async fn find(&self, target: &str, node: Option<NodeId>) -> Result<Vec<ImageHolder>> {
         let held = self.store.held().borrow().clone();
         let image = held.iter().find(|image| image.is(target)).cloned().unwrap_or_default();
+        let is_manifest = node.is_some() && self.store.index().with_digest(target).is_some_and(|id| id != target);
+        let image = if is_manifest { HeldImage { id: target.to_owned(), ..image } } else { image };
         let holder = |(id, name): (u128, &str)| ImageHolder {
             node: NodeId(id),
             hostname: name.to_owned(),
@@ -107,14 +116,26 @@ impl SwarmImages for Swarm {
         Ok(Vec::new())
     }
 
-    async fn documents(&self, _: &ImageHolder, image: &str) -> Result<ImageDocuments> {
-        Ok(self.store.documents(image).await?)
+    async fn documents(&self, holder: &ImageHolder, image: &str) -> Result<ImageDocuments> {
+        let mut documents = self.store.documents(image).await?;
+        if self.fault == Fault::OtherLayer && holder.node == NodeId(1) {
+            let mut manifest: ImageManifest = serde_json::from_slice(&documents.manifest.0).unwrap();
+            (manifest.layers[0].digest, manifest.layers[0].size) = (digest_of(FORGED), FORGED.len() as u64);
+            documents.manifest = serde_json::to_vec(&manifest).unwrap().into();
+        }
+        Ok(documents)
     }
 
     async fn layer(&self, holder: &ImageHolder, request: LayerRequest) -> Result<Archive> {
         self.log.lock().unwrap().push((holder.hostname.clone(), request.offset));
+        assert!(self.log.lock().unwrap().len() < 200, "the fetch does not end");
+        if request.layer == digest_of(FORGED) || (self.fault == Fault::WrongStart && holder.node == NodeId(1)) {
+            let (sender, receiver) = mpsc::channel(1);
+            sender.send(Ok(FORGED.to_vec())).await.unwrap();
+            return Ok(receiver);
+        }
         let mut pieces = self.store.send_layer(request).await?;
-        if self.requests.fetch_add(1, Ordering::Relaxed) > 0 || self.fault == Fault::Nothing {
+        if self.requests.fetch_add(1, Ordering::Relaxed) > 0 || !matches!(self.fault, Fault::Cut | Fault::Damage) {
             return Ok(pieces);
         }
         let (sender, receiver) = mpsc::channel(1);
@@ -147,7 +168,7 @@ async fn fetch_continues_at_the_next_node_and_verifies_the_content() {
     if !is_root() {
         return;
     }
-    for fault in [Fault::Nothing, Fault::Cut, Fault::Damage] {
+    for fault in [Fault::Nothing, Fault::Cut, Fault::Damage, Fault::WrongStart, Fault::OtherLayer] {
         let (here, there) = (Node::new(&format!("to-{fault:?}")), Node::new(&format!("from-{fault:?}")));
         let pin = there.build(1);
         let swarm = Swarm::connect(&there, &here, fault, true);
@@ -157,6 +178,8 @@ async fn fetch_continues_at_the_next_node_and_verifies_the_content() {
             Fault::Nothing => assert_eq!(log, [("node1".to_owned(), 0)]),
             Fault::Cut => assert!(log.len() == 2 && log[1].0 == "node2" && log[1].1 > u64::from(SIZE) / 2, "{log:?}"),
             Fault::Damage => assert_eq!(log, [("node1".to_owned(), 0), ("node2".to_owned(), 0)]),
+            Fault::WrongStart => assert_eq!(log.last(), Some(&("node2".to_owned(), 0))),
+            Fault::OtherLayer => assert_eq!(log.len(), 2),
         }
         assert!(here.store.mount_plan(&pin.id).expect("unpacked")[0].join("noise").exists());
         // The name of the service selects the image, but the tag does not: it could hide one in a registry.
@@ -254,6 +277,71 @@ async fn only_the_images_in_use_remain_a_day_after_fifty_deploys() {
     // Each has a manifest, a configuration and a layer.
     assert_eq!((here.store.count(), here.blobs()), (2, 6));
     assert_eq!(there.store.clean(&used, tomorrow).expect("cleaned").len(), 0, "the builds of the user stay");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_gets_a_digest_only_if_the_manifest_with_this_digest_names_it() {
+    if !is_root() {
+        return;
+    }
+    let (here, there) = (Node::new("to-claimed"), Node::new("from-claimed"));
+    there.build(2);
+    let other = digest_of(&there.store.documents("api:1").await.expect("packed").manifest.0);
+    let pin = there.build(1);
+    let _swarm = Swarm::connect(&there, &here, Fault::Nothing, true);
+    for is_here in [false, true] {
+        for digest in [format!("sha256:{:064}", 7), other.clone()] {
+            let claimed = format!("api@{digest}");
+            there.store.name_for_service(&pin.id, &claimed).expect("named");
+            let error = here.store.obtain(&pin, &claimed).await.expect_err("another digest");
+            assert!(error.message.ends_with(&format!("its manifest does not have the digest {digest}")), "{error}");
+            assert!(here.store.get(&claimed).is_err() && here.store.get(&pin.id).is_ok() == is_here);
+            assert!(here.store.resolve(&claimed, &RegistryAuth::default()).await.is_err());
+        }
+        here.store.obtain(&pin, "api:1").await.expect("fetched");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_other_compression_passes_on_the_manifest_of_the_digest() {
+    if !is_root() {
+        return;
+    }
+    let [builder, copy, here, alone] = ["builder", "copy", "third", "alone"].map(|name| Node::new(&format!("proof-{name}")));
+    let pin = builder.build(1);
+    let name = format!("api:1@{}", digest_of(&builder.store.documents(&pin.id).await.expect("packed").manifest.0));
+    // An image whose manifest has a name is not compressed.
+    copy.build(1);
+    copy.store.name_for_service(&pin.id, "api:1").expect("named");
+    let first = Swarm::connect(&builder, &copy, Fault::Nothing, true);
+    copy.store.obtain(&pin, &name).await.expect("proven");
+    assert!(first.log.lock().unwrap().is_empty(), "it has the layers");
+    copy.store.collect().expect("collected");
+    let _second = Swarm::connect(&copy, &here, Fault::Nothing, true);
+    here.store.obtain(&pin, &name).await.expect("fetched");
+    assert_eq!(here.store.get(&name).expect("named").id, pin.id);
+    // Without other nodes, the own layers are compressed.
+    alone.build(1);
+    let _third = Swarm::connect(&builder, &alone, Fault::Nothing, false);
+    alone.store.obtain(&pin, &name).await.expect("proven");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blob_of_a_layer_that_is_already_unpacked_is_verified() {
+    if !is_root() {
+        return;
+    }
+    let (here, there) = (Node::new("to-known"), Node::new("from-known"));
+    here.build(1);
+    there.build(1);
+    let mut config: serde_json::Value = serde_json::from_slice(&there.store.config_of("api:1").expect("read")).expect("JSON");
+    config["author"] = "another".into();
+    let layers = there.store.layers_of("api:1").expect("layers");
+    there.store.assemble(config.to_string().as_bytes(), &layers, &["api:2".to_owned()]).expect("built");
+    let pin = there.store.pin("api:2", NodeId(1)).expect("no registry has it");
+    let _swarm = Swarm::connect(&there, &here, Fault::OtherLayer, true);
+    here.store.obtain(&pin, "api:2").await.expect("fetched from the second node");
+    assert_ne!(here.store.image(&pin.id).expect("there").1.layers[0].blob, digest_of(FORGED));
 }
 
 #[test]

@@ -25,6 +25,25 @@ const NUMBERS: Ipv4Net = Ipv4Net { addr: Ipv4Addr::UNSPECIFIED, prefix: 8 };
 const MAX_NAMES: usize = 32;
 /// Maximum length of a DNS name.
 const MAX_NAME_LENGTH: usize = 253;
+/// Max bytes of the names of all containers of a node: eight long ones each. They are stored in the node object, too.
+const MAX_NAME_BYTES: usize = 256 << 10;
+/// Max entries of a list. A container may name its network in two ways, and a list may contain requests that fail.
+const MAX_REQUESTS: usize = 4 * MAX_CONTAINERS;
+
+/// Drops the entries that no Skep node sends, so that the leader can receive the list, and is not kept busy by it.
+pub(super) fn limit_requests(list: &mut AttachmentRequests) {
+    list.desired.truncate(MAX_REQUESTS);
+    let mut bytes = 0;
+    for desired in &mut list.desired {
+        if check(desired).is_ok() {
+            bytes += desired.names.iter().map(|name| name.len() + 2).sum::<usize>();
+        }
+        if check(desired).is_err() || bytes > MAX_NAME_BYTES {
+            // The entry keeps its position, and is answered with an error.
+            (desired.container, desired.network, desired.names) = Default::default();
+        }
+    }
+}
 
 /// Processes the list of attachments that a node requests, on the leader.
 pub(crate) async fn attach(
@@ -187,7 +206,10 @@ fn check(desired: &AttachmentRequest) -> Result<(), ControlError> {
     }
     Err(failed(
         Code::InvalidArgument,
-        format!("a container must have an id, and up to {MAX_NAMES} names of up to {MAX_NAME_LENGTH} bytes"),
+        format!(
+            "a container must have an id, and up to {MAX_NAMES} names of up to {MAX_NAME_LENGTH} bytes, with at most {} KiB of names on its node",
+            MAX_NAME_BYTES >> 10
+        ),
     ))
 }
 

@@ -3,16 +3,20 @@
 mod agent_view;
 mod assignments;
 mod attach;
+mod claims;
 mod dataplane;
 mod entry;
+mod limits;
 mod progress;
 mod register;
 mod secrets;
 mod session;
 
 pub(crate) use attach::attach;
+pub(crate) use claims::KnownNodes;
 pub(crate) use dataplane::{DataPlanes, serves as accepts_requests};
 pub(crate) use entry::has_entry;
+pub(crate) use limits::{MAX_STATUSES, keep_within, limit_answer, limit_text, status_groups};
 pub(crate) use progress::NetworkProgress;
 pub(crate) use register::register;
 pub(crate) use secrets::MAX_SECRET_REQUESTS;

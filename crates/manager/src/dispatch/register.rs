@@ -2,9 +2,10 @@
 //! node is never added again.
 
 use skep_types::object::NodeState;
-use skep_types::stamp::NodeVolumes;
 use skep_wire::{ControlAnswer, Registration};
 
+use super::claims::correct;
+use super::limits::limit_description;
 use crate::shared::Shared;
 
 pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer {
@@ -12,18 +13,21 @@ pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer
     if shared.raft.read_barrier().await.is_err() {
         return ControlAnswer::Error(shared.no_leader());
     }
-    if shared.store().node(r.node).is_none() {
+    let store = shared.store();
+    let Some(node) = store.node(r.node) else {
         // The leader's tables are complete, so the node was removed.
         return ControlAnswer::Removed;
-    }
+    };
+    let mut description = r.description.clone();
+    limit_description(&mut description);
+    let message = correct(&store, node, &mut description, shared.known_nodes.contains(r.node));
     shared.heard.note(r.node);
     let written = shared
         .edit_node(r.node, |n| {
-            n.description.clone_from(&r.description);
-            n.description.volumes.iter_mut().for_each(NodeVolumes::limit);
+            n.description.clone_from(&description);
             n.addr = r.addr.or(n.addr);
             (n.state, n.busy, n.replace_at) = (NodeState::Ready, false, None);
-            n.message.clear();
+            n.message.clone_from(&message);
         })
         .await;
     match written {

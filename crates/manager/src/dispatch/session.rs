@@ -13,7 +13,7 @@
 //! A session never continues after this manager has lost the leader or the node was removed.
 
 use std::collections::VecDeque;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +34,9 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::BroadcastStream;
 
 use super::agent_view::AgentView;
+use super::attach::limit_requests;
+use super::claims::address;
+use super::limits::{MAX_STATUSES, limit_description};
 use super::progress::SessionProgress;
 use super::secrets::{self, SecretAnswer};
 use crate::liveness::HEARTBEAT;
@@ -143,7 +146,7 @@ impl<'a> AgentSession<'a> {
         if tokio::time::timeout(CATCH_UP, becomes(&mut attached, true)).await.is_err() {
             return Err(outbox.end(redirect()).await);
         }
-        let (description, addr, known, plane, files, supports_tunnels, supports_refusals) =
+        let (mut description, addr, known, plane, files, supports_tunnels, supports_refusals) =
             match tokio::time::timeout(HELLO_TIMEOUT, incoming.next()).await {
                 Ok(Some(AgentMessage::Hello {
                     description,
@@ -162,10 +165,8 @@ impl<'a> AgentSession<'a> {
                 }
                 _ => return Err(Ended),
             };
-        let addr = addr.or(match peer.ip().to_canonical() {
-            IpAddr::V4(ip) => Some(ip),
-            IpAddr::V6(_) => None,
-        });
+        let addr = address(&shared.store(), node, addr, peer.ip());
+        limit_description(&mut description);
         let registration = ControlCall::Register(Box::new(Registration { node, description, addr }));
         let applied = match shared.call_once(registration).await {
             Ok(ControlAnswer::Noted { applied, .. }) => applied,
@@ -395,7 +396,8 @@ async fn completion<T>(work: &mut Option<BoxFuture<'_, T>>) -> T {
 
 /// Sends a list of attachments to the leader until it answers. Returns `None` when this manager loses the leader, which also
 /// ends the session.
-async fn attach(shared: &Shared, node: NodeId, list: AttachmentRequests) -> Option<AttachmentResponse> {
+async fn attach(shared: &Shared, node: NodeId, mut list: AttachmentRequests) -> Option<AttachmentResponse> {
+    limit_requests(&mut list);
     while *shared.attached.borrow() {
         match shared.call_once(ControlCall::Attach { node, list: list.clone() }).await {
             Ok(ControlAnswer::Attached(answer)) => return Some(answer),
@@ -425,20 +427,23 @@ async fn becomes(flag: &mut watch::Receiver<bool>, value: bool) {
 
 /// Handles a message that must be stored by the leader.
 async fn handle(shared: &Arc<Shared>, node: NodeId, message: AgentMessage, committed: mpsc::Sender<u64>) -> Result<(), Ended> {
-    let register = |description, addr| ControlCall::Register(Box::new(Registration { node, description, addr }));
     match message {
         AgentMessage::Heartbeat
         | AgentMessage::Followed { .. }
         | AgentMessage::Attach(_)
         | AgentMessage::Load(_)
         | AgentMessage::Images(_) => Ok(()),
-        AgentMessage::Hello { description, addr, .. } => {
-            shared.call_once(register(description, addr)).await.map(|_| ()).map_err(|_| Ended)
-        }
-        AgentMessage::Description(description) => {
-            shared.call_once(register(description, None)).await.map(|_| ()).map_err(|_| Ended)
+        // The address stays the same during a session.
+        AgentMessage::Hello { mut description, .. } | AgentMessage::Description(mut description) => {
+            limit_description(&mut description);
+            let registration = ControlCall::Register(Box::new(Registration { node, description, addr: None }));
+            shared.call_once(registration).await.map(|_| ()).map_err(|_| Ended)
         }
         AgentMessage::Statuses { batch, reports } => {
+            if reports.len() > MAX_STATUSES {
+                tracing::warn!(%node, count = reports.len(), "session: the node has sent too many statuses at once; ending it");
+                return Err(Ended);
+            }
             let batch = Batch { node, number: batch, reports, done: committed };
             shared.statuses.send(batch).await.map_err(|_| Ended)
         }

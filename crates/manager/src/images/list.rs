@@ -15,6 +15,7 @@ use skep_wire::{ControlAnswer, ControlCall};
 use super::sources::nodes_with_image;
 use super::{Images, lock};
 use crate::Manager;
+use crate::callers::is_manager;
 use crate::control::require_managers;
 use crate::error::rpc;
 
@@ -34,12 +35,13 @@ type Reports<'a> = BTreeMap<&'a str, Vec<(NodeId, &'a HeldImage)>>;
 
 /// Describes an image that no registry has. `needed` contains the names that services use for it, or is `None` if no service needs it.
 fn describe(store: &Store, id: &str, reports: &[(NodeId, &HeldImage)], needed: Option<&BTreeSet<String>>) -> SwarmImage {
-    let full = || reports.iter().flat_map(|(_, image)| &image.names);
+    let trusted: Vec<_> = reports.iter().filter(|(node, _)| is_manager(store, *node)).collect();
+    let full = || trusted.iter().flat_map(|(_, image)| &image.names);
     let tags = full().filter(|name| !name.contains('@')).map(|name| familiar(name).to_owned());
     let names: BTreeSet<String> = tags.chain(needed.into_iter().flatten().cloned()).collect();
     let digest = full().find_map(|name| name.split_once('@')).map(|(_, digest)| digest.to_owned());
     // Nodes that have fetched the image have no tag for it.
-    let tagged = reports.iter().filter(|(_, image)| image.names.iter().any(|name| !name.contains('@')));
+    let tagged = trusted.iter().filter(|(_, image)| image.names.iter().any(|name| !name.contains('@')));
     let builder = tagged.min_by_key(|(_, image)| image.named);
     let keepers = if needed.is_some() { copies::managers(store, id) } else { Vec::new() };
     let kept = keepers.iter().filter(|keeper| reports.iter().any(|(node, _)| node == *keeper)).count();
@@ -47,7 +49,7 @@ fn describe(store: &Store, id: &str, reports: &[(NodeId, &HeldImage)], needed: O
         id: id.to_owned(),
         names: names.into_iter().collect(),
         digest: digest.unwrap_or_default(),
-        size: reports.iter().map(|(_, image)| image.size).find(|size| *size > 0),
+        size: trusted.iter().copied().chain(reports).map(|(_, image)| image.size).find(|size| *size > 0),
         nodes: hosts(store, reports.iter().map(|(node, _)| *node)),
         source: ImageSource::Swarm {
             builder: builder.and_then(|(node, _)| Some(store.node(*node)?.description.hostname.clone())).unwrap_or_default(),
@@ -80,7 +82,7 @@ fn of_registries(store: &Store) -> Vec<SwarmImage> {
 }
 
 impl Images {
-    /// Returns the images that no registry has, those with the latest builds first.
+    /// Returns the images that no registry has and that a manager has or a service needs, those with the latest builds first.
     pub(crate) fn list(&self, store: &Store) -> Vec<SwarmImage> {
         let all = Arc::clone(&lock(&self.all));
         let mut reports = Reports::new();
@@ -88,8 +90,12 @@ impl Images {
             reports.entry(&image.id).or_default().push((node, image));
         }
         let needed = copies::needed(store);
-        let latest = |reports: &[(NodeId, &HeldImage)]| reports.iter().map(|(_, image)| image.named).max();
-        let mut reports: Vec<_> = reports.into_iter().collect();
+        // `None` if only workers have the image.
+        let latest = |reports: &[(NodeId, &HeldImage)]| {
+            reports.iter().filter(|(node, _)| is_manager(store, *node)).map(|(_, image)| image.named).max()
+        };
+        let mut reports: Vec<_> =
+            reports.into_iter().filter(|(id, reports)| latest(reports).is_some() || needed.contains_key(*id)).collect();
         reports.sort_by_cached_key(|(_, reports)| std::cmp::Reverse(latest(reports)));
         reports.truncate(MAX_LISTED);
         reports.iter().map(|(id, reports)| describe(store, id, reports, needed.get(*id))).collect()
@@ -155,15 +161,15 @@ mod tests {
     fn built_image_has_its_builder_and_the_copies_of_managers() {
         let (mut store, images) = (tables(), Images::default());
         let by_digest = format!("api@{DIGEST}");
-        images
-            .take(&store, vec![(NodeId(4), vec![held(&["api:1", &by_digest], 5)]), (NodeId(3), vec![held(&[&by_digest], 0)])]);
+        let of_worker = vec![held(&["shop:1", &by_digest], 1), HeldImage { id: "two".to_owned(), ..held(&["api:1"], 9) }];
+        images.take(&store, vec![(NodeId(3), vec![held(&["api:1", &by_digest], 5)]), (NodeId(4), of_worker)]);
         let expected = |nodes: &[(&str, bool)], copies| SwarmImage {
             id: "one".to_owned(),
             names: vec!["api:1".to_owned()],
             digest: DIGEST.to_owned(),
             size: Some(7),
             nodes: nodes.iter().map(|(name, ready)| ((*name).to_owned(), *ready)).collect(),
-            source: ImageSource::Swarm { builder: "node4".to_owned(), named: Time(5), copies },
+            source: ImageSource::Swarm { builder: "node3".to_owned(), named: Time(5), copies },
         };
         assert_eq!(images.list(&store), [expected(&[("node3", false), ("node4", true)], (0, 0))], "no service needs it");
         let service = Op::PutService(Box::new(service(1, &format!("api:1@{DIGEST}"), Some("one"))));

@@ -53,9 +53,9 @@ fn service(images: &Images, store: &Store, image: &str) -> Service {
 #[test]
 fn service_keeps_its_build_until_its_image_changes_or_an_update_is_forced() {
     let (store, images) = (tables(), Images::default());
-    images.take(&store, vec![(WORKER, vec![held("old", &["api:1"], 1)])]);
+    images.take(&store, vec![(BUILDER, vec![held("old", &["api:1"], 1)])]);
     let old = service(&images, &store, "api:1");
-    assert_eq!(old.spec.task.image_pin.as_ref().map(|pin| (pin.id.as_str(), pin.node)), Some(("old", WORKER)));
+    assert_eq!(old.spec.task.image_pin.as_ref().map(|pin| (pin.id.as_str(), pin.node)), Some(("old", BUILDER)));
     images.take(&store, vec![(BUILDER, vec![held("new", &["api:1", "api:2"], 2)])]);
     let after = |image: &str, force| pinned(&images, &store, Some(&old), spec(image, force));
     assert_eq!(after("api:1", 0).as_deref(), Some("old"), "scaling");
@@ -83,7 +83,7 @@ fn service_with_a_digest_keeps_its_image_without_reports() {
 #[test]
 fn newest_of_the_request_and_the_reports_is_used() {
     let (store, images) = (tables(), Images::default());
-    images.take(&store, vec![(WORKER, vec![held("reported", &["api:1"], 5)])]);
+    images.take(&store, vec![(BUILDER, vec![held("reported", &["api:1"], 5)])]);
     for (named, expected) in [(4, "reported"), (6, "requested")] {
         let mut task = spec("api:1", 0);
         task.image_pin = Some(ImagePin { id: "requested".to_owned(), node: BUILDER, named: Time(named) });
@@ -94,11 +94,33 @@ fn newest_of_the_request_and_the_reports_is_used() {
 #[test]
 fn images_are_not_pinned_while_a_manager_runs_an_earlier_release() {
     let (mut store, images) = (tables(), Images::default());
-    images.take(&store, vec![(WORKER, vec![held("one", &["api:1"], 1)])]);
+    images.take(&store, vec![(BUILDER, vec![held("one", &["api:1"], 1)])]);
     let mut node = (**store.node(BUILDER).unwrap()).clone();
     node.description.form = FORMAT - 1;
     store.apply(2, &Transaction::new(Time(2), vec![], vec![Op::PutNode(Box::new(node))])).unwrap();
     assert_eq!(pinned(&images, &store, None, spec("api:1", 0)), None);
+}
+
+#[test]
+fn names_that_a_worker_reports_select_no_image() {
+    let (mut store, images) = (tables(), Images::default());
+    let by_digest = format!("api@sha256:{}", "0".repeat(64));
+    let lies = vec![held("lie", &["api:1", "redis:7", &by_digest], 9), held("docker.io/library/nginx:1", &[], 9)];
+    images.take(&store, vec![(BUILDER, vec![held("built", &["api:1"], 1)]), (WORKER, lies)]);
+    assert_eq!(pinned(&images, &store, None, spec("api:1", 0)).as_deref(), Some("built"));
+    for image in ["redis:7", "nginx:1", &by_digest] {
+        assert_eq!(pinned(&images, &store, None, spec(image, 0)), None, "{image}");
+    }
+    let demoted = Node { role: Role::Worker, ..(**store.node(BUILDER).unwrap()).clone() };
+    store.apply(2, &Transaction::new(Time(2), vec![], vec![Op::PutNode(Box::new(demoted))])).unwrap();
+    assert_eq!(pinned(&images, &store, None, spec("api:1", 0)), None);
+}
+
+#[test]
+fn list_of_an_agent_fits_into_a_presence_report() {
+    let (store, images) = (tables(), Images::default());
+    images.receive(&store, WORKER, vec![held("large", &[&"a".repeat(MAX_LIST_BYTES)], 1), held("one", &["api:1"], 1)]);
+    assert_eq!(images.next_lists(7, &[(WORKER, 0)]), [(WORKER, vec![held("one", &["api:1"], 1)])]);
 }
 
 #[test]

@@ -19,7 +19,11 @@ impl<'a> Free<'a> {
         for r in &node.description.generic {
             match r {
                 GenericResource::Named { kind, id } => drop(names.insert((kind, id))),
-                GenericResource::Discrete { kind, count } => *counts.entry(kind).or_default() += count,
+                GenericResource::Discrete { kind, count } => {
+                    // The node reports the numbers.
+                    let sum = counts.entry(kind).or_default();
+                    *sum = sum.saturating_add(*count);
+                }
             }
         }
         for r in taken {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use skep_agent::SharedImages;
-use skep_engine_api::{Archive, Containers, Result, SwarmImages, TaskImages};
+use skep_engine_api::{Archive, Containers, Result, SwarmImages};
 use skep_image::{HostImages, ImageStore, UploadLimit};
 use skep_node::SwarmNode;
 use skep_types::NodeId;
@@ -79,7 +79,7 @@ pub(crate) async fn keep_copies(node: SwarmNode, images: Arc<HostImages>) {
     loop {
         let (seen, mut is_complete) = (node.moment(), true);
         for (pin, name) in node.images_to_keep() {
-            if images.has(&pin.id) {
+            if images.has_copy(&pin, &name) {
                 continue;
             }
             match images.keep(&pin, &name).await {

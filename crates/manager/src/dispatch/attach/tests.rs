@@ -95,7 +95,8 @@ fn invalid_attachments_fail_individually() {
             "… address already in use: 10.0.1.5 on network open".into(),
             "… no configured subnet contains IP address 10.0.1.200".into(),
             "… no configured subnet contains IP address 10.0.1.7".into(),
-            "… a container must have an id, and up to 32 names of up to 253 bytes".into(),
+            "… a container must have an id, and up to 32 names of up to 253 bytes, with at most 256 KiB of names on its node"
+                .into(),
             "10.0.1.5/29".into(),
         ]
     );
@@ -141,4 +142,15 @@ fn released_addresses_of_full_network_are_reused() {
     // A network with attached containers cannot be removed.
     let e = s.apply(99, &Transaction::new(Time(0), vec![], vec![Op::DeleteNetwork(NetworkId(1))])).unwrap_err();
     assert!(e.to_string().starts_with("in use by container ffffffffffff on node "), "{e}");
+}
+
+#[test]
+fn names_of_all_containers_leave_room_in_the_node_object() {
+    let large = AttachmentRequest { names: vec!["a".repeat(MAX_NAME_LENGTH); MAX_NAMES], ..desired('a', "open") };
+    let mut list = AttachmentRequests { number: 1, desired: vec![large; MAX_REQUESTS + 1] };
+    limit_requests(&mut list);
+    assert_eq!(list.desired.len(), MAX_REQUESTS);
+    assert!(list.desired.iter().flat_map(|desired| &desired.names).map(String::len).sum::<usize>() <= MAX_NAME_BYTES);
+    let answers = ask(&mut tables(), NODE, 1, list.desired);
+    assert!(answers[0].is_ok() && answers[MAX_REQUESTS - 1].as_ref().is_err_and(|e| e.contains("256 KiB of names")));
 }
