@@ -13,6 +13,8 @@ pub(crate) const USAGE: &str = "  sim [--hours N] [--within SECONDS] [--seed S] 
                          repeats it, and `--only` limits it to the events that matter
   sim --sequences N [--seed S] [--keep-going]
                          simulate N sequences of 30 actions and faults around a database, and check that it loses no rows
+  sim --liars N [--seed S] [--keep-going]
+                         simulate N swarms with a worker that lies, and check that it affects only its own tasks
 ";
 
 /// Settings of glibc's allocator: large pages for the heap, and more free blocks of each size. Saves a tenth of the time.
@@ -32,17 +34,17 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
         match *w {
             "--hours" => hours = value()?.parse::<f64>().map_err(|e| format!("--hours: {e}"))?,
             "--seed" => seed = value()?.parse::<u64>().map_err(|e| format!("--seed: {e}"))?,
-            "--sequences" => sequences = Some(value()?.parse::<u64>().map_err(|e| format!("--sequences: {e}"))?),
+            "--sequences" | "--liars" => sequences = Some((*w, value()?.parse::<u64>().map_err(|e| format!("{w}: {e}"))?)),
             _ => rest.push(*w),
         }
     }
     let binary = build()?;
     let processes = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
-    if let Some(count) = sequences {
+    if let Some((option, count)) = sequences {
         let share = count.div_ceil(processes).max(1);
         let part = |first: u64| {
             let count = share.min(count - first).to_string();
-            start(&binary, seed + first, hours, &[&["--sequences", &count], &rest[..]].concat())
+            start(&binary, seed + first, hours, &[&[option, &count], &rest[..]].concat())
         };
         return finish((0..count).step_by(share as usize).map(part).collect::<Result<_, _>>()?);
     }

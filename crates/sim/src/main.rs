@@ -4,9 +4,12 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use skep_sim::{Size, data, run, schedule, shrink};
+use skep_sim::{Size, Violation, data, run, schedule, shrink, swarm_with_lying_worker};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
+
+/// One in this many seeds is also simulated with a lying worker.
+const LIAR_EVERY: u64 = 16;
 
 struct Options {
     seed: u64,
@@ -20,6 +23,8 @@ struct Options {
     keep_going: bool,
     /// Number of sequences of actions around a database, instead of schedules for a large swarm.
     sequences: Option<u64>,
+    /// Number of swarms with a lying worker, instead of schedules.
+    liars: Option<u64>,
     /// Indexes of the events to keep; empty to keep all.
     only: Vec<usize>,
 }
@@ -45,6 +50,7 @@ fn options() -> Result<Options, String> {
         verbose: false,
         keep_going: false,
         sequences: None,
+        liars: None,
         only: Vec::new(),
     };
     let mut args = std::env::args().skip(1);
@@ -55,6 +61,7 @@ fn options() -> Result<Options, String> {
             "--seed" => o.seed = value()?.parse().map_err(|e| bad(&e))?,
             "--seeds" => o.seeds = Some(value()?.parse().map_err(|e| bad(&e))?),
             "--sequences" => o.sequences = Some(value()?.parse().map_err(|e| bad(&e))?),
+            "--liars" => o.liars = Some(value()?.parse().map_err(|e| bad(&e))?),
             "--hours" => o.hours = value()?.parse().map_err(|e| bad(&e))?,
             "--within" => o.within = value()?.parse().map_err(|e| bad(&e))?,
             "--managers" => o.size.managers = value()?.parse().map_err(|e| bad(&e))?,
@@ -124,6 +131,27 @@ fn sequences(o: &Options, count: u64) -> ExitCode {
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
+/// Simulates a swarm with a lying worker. Returns the number of lies, or prints the violation.
+fn liar(seed: u64) -> Option<u64> {
+    let print =
+        |violation: &Violation| println!("seed {seed}: {violation}\nrepeat with: cargo xtask sim --liars 1 --seed {seed}");
+    swarm_with_lying_worker(seed).inspect_err(print).ok()
+}
+
+/// Simulates swarms with a lying worker.
+fn liars(o: &Options, count: u64) -> ExitCode {
+    let (begin, mut runs, mut failed, mut lies) = (Instant::now(), 0, 0, 0);
+    while runs < count && begin.elapsed().as_secs_f64() < o.within && (failed == 0 || o.keep_going) {
+        match liar(o.seed + runs) {
+            Some(count) => lies += count,
+            None => failed += 1,
+        }
+        runs += 1;
+    }
+    println!("{failed} of {runs} lying workers broke an invariant; {lies} lies in {:.0} s", begin.elapsed().as_secs_f64());
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 fn main() -> ExitCode {
     let o = match options() {
         Ok(o) => o,
@@ -139,11 +167,17 @@ fn main() -> ExitCode {
     if let Some(count) = o.sequences {
         return sequences(&o, count);
     }
+    if let Some(count) = o.liars {
+        return liars(&o, count);
+    }
     let begin = Instant::now();
     let (mut simulated, mut transactions, mut runs, mut failed) = (0, 0, 0, 0);
     let planned = (o.hours * 3600.0) as u64;
     while o.seeds.map_or(simulated < planned, |n| runs < n) && begin.elapsed().as_secs_f64() < o.within {
         let seed = o.seed + runs;
+        if o.seeds.is_none() && runs % LIAR_EVERY == LIAR_EVERY - 1 && liar(seed).is_none() {
+            return ExitCode::FAILURE;
+        }
         let mut events = schedule::generate(seed, o.size);
         if !o.only.is_empty() {
             events = o.only.iter().filter_map(|i| events.get(*i).cloned()).collect();

@@ -247,6 +247,10 @@ impl VolumeOrders for VolumeOutlet {
         let gone = || WireError::Connect { addr: addr(), cause: "simulated".into() };
         let work = async {
             let host = world.host_of(self.node).ok_or_else(gone)?;
+            if let Some(lie) = world.liar.answer(world, self.node) {
+                world.net.travel(host, outlet.host).await;
+                return Ok(lie);
+            }
             let to = (host, world.hosts[host].incarnation());
             world.hosts[host].gate.opened().await;
             if !outlet.pass(outlet.host, host, to).await || !world.hosts[host].is_up() {

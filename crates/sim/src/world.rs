@@ -11,6 +11,7 @@ use crate::check::Checker;
 use crate::demand::Demand;
 use crate::disks::Disks;
 use crate::host::Host;
+use crate::liar::Liar;
 use crate::net::Net;
 use crate::rng::Rng;
 use crate::schedule::Size;
@@ -25,6 +26,7 @@ pub(crate) struct World {
     start: Instant,
     pub(crate) inbox: Inbox,
     pub(crate) authority: Authority,
+    pub(crate) liar: Liar,
 }
 
 impl World {
@@ -44,6 +46,7 @@ impl World {
             start,
             inbox: Inbox::default(),
             authority: Authority::default(),
+            liar: Liar::default(),
         })
     }
 

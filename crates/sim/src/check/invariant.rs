@@ -23,6 +23,8 @@ pub enum Invariant {
     BoundedHistory,
     /// Living nodes are not replaced.
     Liveness,
+    /// A lying worker affects only its own tasks.
+    Containment,
     /// Scheduled jobs run exactly once for each due time.
     Schedules,
     /// The number of tasks follows the load within its limits.
@@ -88,6 +90,9 @@ impl Invariant {
                 "A backup contains the newest files of its time. Retention never deletes a backup in favour of one with another origin."
             }
             Self::Advice => "Without faults, a task runs, or it waits and `skep why` names a command that lets it run.",
+            Self::Containment => {
+                "Whatever a worker reports or sends, the tasks, images and volumes of other nodes stay as they are."
+            }
             Self::BoundedHistory => "The history of each slot is bounded.",
             Self::Liveness => {
                 "A connected host that never stalls for more than 2 s is never down, however busy it is. A leader never marks its own \

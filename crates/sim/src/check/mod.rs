@@ -10,12 +10,14 @@ mod runs;
 mod scale;
 mod tables;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use skep_manager::Observer;
 use skep_state::{Change, Rejection, Store, Transaction, Unreadable};
+use skep_types::NodeId;
 use skep_types::digest::Fnv;
 use tokio::time::Instant;
 
@@ -77,6 +79,8 @@ pub(crate) struct Checker {
     runs: runs::Runs,
     entries: entries::Entries,
     demand: Arc<Demand>,
+    /// A node that may report any state of its own tasks.
+    pub(crate) liar: OnceLock<NodeId>,
 }
 
 /// Calculates a digest that is the same on all machines.
@@ -90,7 +94,7 @@ impl Checker {
     pub(crate) fn new(start: Instant, demand: Arc<Demand>) -> Self {
         let healthy = healthy::HealthTracker::new(start);
         let (history, runs, entries) = Default::default();
-        Self { start, inner: Mutex::default(), history, healthy, runs, entries, demand }
+        Self { start, inner: Mutex::default(), history, healthy, runs, entries, demand, liar: OnceLock::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -122,6 +126,13 @@ impl Checker {
     /// Creates the observer for the manager on a host.
     pub(crate) fn observe(self: Arc<Self>, host: usize) -> Arc<dyn Observer> {
         Arc::new(OfHost { host, check: self })
+    }
+
+    /// Leaves out the changes of the liar's tasks.
+    fn without_liar<'a>(&self, changes: &'a [Change]) -> Cow<'a, [Change]> {
+        let Some(liar) = self.liar.get() else { return Cow::Borrowed(changes) };
+        let is_own = |change: &Change| matches!(change, Change::Task { old: Some(old), .. } if old.node == Some(*liar));
+        Cow::Owned(changes.iter().filter(|change| !is_own(change)).cloned().collect())
     }
 
     /// Checks all tables.
@@ -184,7 +195,7 @@ impl Observer for OfHost {
             let leader = self.check.lock().leaders.last_key_value().map(|(_, host)| *host);
             let lost = liveness::lost_nodes(changes, store, leader, || self.check.healthy.has_failures());
             self.check.check(Invariant::Liveness, lost);
-            self.check.check(Invariant::TaskStates, tables::moves_forward(t, changes));
+            self.check.check(Invariant::TaskStates, tables::moves_forward(t, &self.check.without_liar(changes)));
             self.check.check(Invariant::UpdateLimits, tables::parallelism(changes, store));
             self.check.check(Invariant::UpdateLimits, tables::drains_in_order(t, changes, store));
             self.check.check(Invariant::Placement, tables::placed(changes, store));
