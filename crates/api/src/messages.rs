@@ -54,7 +54,7 @@ pub(crate) fn accept(
     Ok((response, async move { upgrade.await.ok().map(|io| start(TokioIo::new(io))) }))
 }
 
-fn start(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> Messages {
+pub(crate) fn start(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> Messages {
     let (received, incoming) = mpsc::channel(QUEUE);
     let (outgoing, sent) = mpsc::channel(QUEUE);
     skep_spawn::future(carry(socket, received, sent));

@@ -92,7 +92,7 @@ fn accepted_key(key: &str) -> String {
 }
 
 /// Starts a task that converts between a WebSocket and the returned stream until one of them ends.
-fn plain_stream(socket: impl AgentConnection + 'static) -> DuplexStream {
+pub(crate) fn plain_stream(socket: impl AgentConnection + 'static) -> DuplexStream {
     let (near, far) = tokio::io::duplex(CHUNK);
     skep_spawn::future(async move {
         let (mut from_client, mut to_client) = tokio::io::split(socket);

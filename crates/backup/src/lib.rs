@@ -20,6 +20,8 @@
 mod blocks;
 mod check;
 mod format;
+#[doc(hidden)]
+pub mod fuzz;
 mod index;
 mod keep;
 mod lock;

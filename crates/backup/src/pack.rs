@@ -29,7 +29,7 @@ const MAX_DIRECTORY: u32 = 2 << 20;
 /// Bytes that are read first. Most directories are shorter.
 const TAIL: u64 = 64 << 10;
 /// Number of the directory among the encrypted parts.
-const DIRECTORY: u32 = u32::MAX;
+pub(crate) const DIRECTORY: u32 = u32::MAX;
 
 /// A pack that is being filled.
 pub(crate) struct PackWriter {

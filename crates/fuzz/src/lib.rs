@@ -7,8 +7,10 @@
 
 #![forbid(unsafe_code)]
 
+mod copies;
 mod entry;
 pub mod mutate;
+mod sockets;
 mod targets;
 mod trees;
 

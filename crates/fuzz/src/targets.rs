@@ -14,7 +14,7 @@ use skep_types::reference::Reference;
 use skep_types::session::{AgentMessage, ManagerMessage};
 use skep_types::tunnel::TunnelMessage;
 
-use crate::{Target, trees};
+use crate::{Target, copies, sockets, trees};
 
 /// All fuzz targets.
 pub const TARGETS: &[Target] = &[
@@ -140,6 +140,60 @@ pub const TARGETS: &[Target] = &[
         run: trees::archive,
         seeds: &[include_bytes!("../seeds/links.tar"), include_bytes!("../seeds/pax.tar"), include_bytes!("../seeds/long.tar")],
         words: &["../", "/", "outside", "up/", ".wh.", ".wh..wh..opq", "10 path=..\n", "13 size=9999\n", "\u{0}", "L", "x", "S", "2", "1", "5"],
+    },
+    Target {
+        name: "pass",
+        run: copies::pass,
+        seeds: &[
+            b"dir a\nsymlink l a\npipe l/x\nremove a/x\nsymlink a/x /outside/kept\npipe l/x\n",
+            b"dir a\nfile a/f 20\ndata 0 0123456789abcdef\ndata 1 rest\nlink b a/f\nagain\nfile a/f 40\nhole 0\nremove a\nbyte 90 255\n",
+            b"symlink l /outside\nsymlink k /outside/kept\nlink h k\npipe p\nagain\nfile h 4\ndata 0 lost\npipe k\ndir l\nremove l/kept\ncut 400\n",
+        ],
+        words: copies::WORDS,
+    },
+    Target {
+        name: "backup",
+        run: copies::backup,
+        seeds: &[
+            b"dir a\nfile a/f 20\ndata 0 0123456789abcdef\ndata 1 rest\nlink b a/f\nfile large 2000\ndata 70 0123456789abcdef\npipe p\n",
+            b"symlink l /outside\nfile l/kept 4\ndata 0 lost\nsymlink m /outside/kept\nlink n m\npipe l/x\n",
+            b"file f 4\ndata 0 text\nbyte 10 0 2\ncut 50 0\ndelete 1\n",
+            b"file f 4\ndata 0 text\nfield Block 1\nfield Time -9223372036854775808\nfield Sizes [18446744073709551615]\nfield Checked 9223372036854775807\n",
+            b"file f 4\ndata 0 text\nfield Packs {\"../x\":255}\nfield List \"00\"\nfield Size 18446744073709551615\nfield Group [\"..\"]\n",
+        ],
+        words: copies::WORDS,
+    },
+    Target {
+        name: "pack",
+        run: copies::pack,
+        seeds: &[
+            b"\x29\0\0\0\x01\0\0\x000123456789abcdef",
+            b"\x04\0\0\0text\0\0\0\0",
+            b"\x01\x02\x01\0\0\0\0\0\0\0f\x01\x04\0\0\0\0\0\0\0\xa4\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x000123456789abcdef",
+        ],
+        words: &["\0", "\0\0\0\0", "\u{1}", "\u{2}", "\u{7f}\u{7f}\u{7f}\u{7f}", "..", "/"],
+    },
+    Target {
+        name: "dns",
+        run: sockets::dns,
+        seeds: &[
+            b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x03web\0\0\x01\0\x01",
+            b"\0\x07\x01\0\0\x01\0\0\0\0\0\x01\x05_http\x04_tcp\x03web\x03net\0\0\x21\0\x01\0\0\x29\x04\xd0\0\0\0\0\0\0",
+            b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x011\x010\x010\x0210\x07in-addr\x04arpa\0\0\x0c\0\x01",
+            b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x03web\0\xff\xf0\0\x01",
+            b"\0\x07\x81\x80\0\x01\0\x02\0\0\0\0\x01a\x04test\0\0\x10\0\x01\xc0\x0c\0\x10\0\x01\0\0\0\x05\0\x04\x03a=b\xc0\x0c\0\x02\0\x01\0\0\0\x05\0\x05\x02ns\xc0\x0e",
+        ],
+        words: &["\0", "\u{3}web", "\u{3}net", "\u{3}ip6\u{4}arpa", "\u{1}f", "\0\u{1c}", "\0\u{21}", "\0\u{29}", "\0\u{41}", "\0\u{1}", "?", "."],
+    },
+    Target {
+        name: "websocket",
+        run: sockets::websocket,
+        seeds: &[
+            b"\x81\x85\x37\xfa\x21\x3d\x7f\x9f\x4d\x51\x58\x88\x82\0\0\0\0\x03\xe8",
+            b"\x01\x82\0\0\0\0ab\x89\x81\0\0\0\0p\x80\x81\0\0\0\0c\x8a\x80\0\0\0\0",
+            b"\x82\xfe\0\x03\x01\x02\x03\x04abc\x82\xff\0\0\0\0\0\0\0\x01\0\0\0\0x",
+        ],
+        words: &["\0", "\0\0\0\0", "\u{1}", "\u{2}", "\u{8}", "\u{9}", "~", "\u{7f}", "\u{80}", "\u{ff}"],
     },
     Target {
         name: "heredoc",

@@ -16,13 +16,23 @@ use tar::Header;
 const BLOCK: usize = 512;
 
 /// The directory `inside`, in which files may be created, next to `outside`, which must not change.
-struct Place(PathBuf);
+pub(crate) struct Place(PathBuf);
 
 impl Place {
     fn new() -> Self {
+        Self::below(&std::env::temp_dir())
+    }
+
+    /// Avoids the disk if possible, for targets that write the whole file system to it.
+    pub(crate) fn in_memory() -> Self {
+        let memory = Path::new("/dev/shm");
+        if memory.is_dir() { Self::below(memory) } else { Self::new() }
+    }
+
+    fn below(parent: &Path) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let name = format!("skep-fuzz-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-        let place = Self(std::env::temp_dir().join(name));
+        let place = Self(parent.join(name));
         for dir in ["inside", "outside"] {
             fs::create_dir_all(place.0.join(dir)).expect("a temporary directory");
         }
@@ -30,12 +40,18 @@ impl Place {
         place
     }
 
-    fn inside(&self) -> PathBuf {
+    /// Returns the target of a symlink that does not leave this place: `/` and `..` stand for the directory above `inside`.
+    pub(crate) fn target(&self, text: &str) -> PathBuf {
+        let start = if text.starts_with('/') || text.contains("..") { self.0.clone() } else { PathBuf::new() };
+        start.join(text.replace("..", "").trim_start_matches('/'))
+    }
+
+    pub(crate) fn inside(&self) -> PathBuf {
         self.0.join("inside")
     }
 
     /// Panics if something outside has changed.
-    fn check(&self) {
+    pub(crate) fn check(&self) {
         let count = |path: &Path| fs::read_dir(path).map_or(0, Iterator::count);
         let kept = fs::symlink_metadata(self.0.join("outside/kept")).expect("the file outside still exists");
         assert_eq!((count(&self.0), count(&self.0.join("outside"))), (2, 1), "files were created outside");

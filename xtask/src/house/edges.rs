@@ -57,6 +57,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "units",
             "msgpack",
             "archive",
+            "backup",
             "build",
             "compose",
             "dockerfile",

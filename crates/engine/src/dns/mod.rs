@@ -6,6 +6,8 @@
 
 mod answer;
 mod forward;
+#[doc(hidden)]
+pub mod fuzz;
 mod host;
 mod record;
 mod serve;

@@ -77,7 +77,7 @@ async fn has_record(servers: &[SocketAddr], name: &str, value: &str) -> bool {
 }
 
 /// Returns parts of an answer. A damaged answer has none.
-fn read<T>(answer: &[u8], part: impl Fn(&RData<'_>) -> Option<T>) -> Vec<T> {
+pub(super) fn read<T>(answer: &[u8], part: impl Fn(&RData<'_>) -> Option<T>) -> Vec<T> {
     Packet::parse(answer)
         .map(|packet| packet.answers.iter().filter_map(|record| part(&record.rdata)).collect())
         .unwrap_or_default()

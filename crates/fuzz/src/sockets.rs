@@ -1,0 +1,24 @@
+//! Fuzz targets for what containers and browsers send: DNS and WebSockets.
+
+/// Max size of a response over UDP for clients that announce none.
+const PLAIN_UDP: usize = 512;
+
+pub(crate) fn dns(bytes: &[u8]) {
+    for (response, is_udp) in skep_engine::dns::fuzz::responses(bytes) {
+        // Clients ignore an empty one.
+        if response.is_empty() {
+            continue;
+        }
+        assert!(response[..2] == bytes[..2] && response[2] & 0x80 != 0, "not a response to this query: {response:?}");
+        // A larger size is announced in an additional record.
+        let has_additional = bytes.get(10..12).is_some_and(|count| count != [0, 0]);
+        assert!(!is_udp || has_additional || response.len() <= PLAIN_UDP, "{} bytes over UDP", response.len());
+    }
+}
+
+pub(crate) fn websocket(bytes: &[u8]) {
+    let (stream, messages) = skep_api::fuzz::websocket(bytes);
+    assert!(stream.len() <= bytes.len());
+    // Messages end earlier, at text that is not UTF-8.
+    assert!(stream.starts_with(&messages), "the two kinds of WebSockets have read different data");
+}
