@@ -21,6 +21,7 @@ fn shown(status: &EntryStatus) -> Value {
             "Host": host.host, "Path": host.path, "Service": host.service, "Tasks": host.tasks,
             "OwnCertificate": host.has_own_certificate, "ExpiresAt": host.expires.map(Time::rfc3339),
             "RenewsAt": host.renews.map(Time::rfc3339), "Error": host.error, "NextAttempt": host.next_attempt.map(Time::rfc3339),
+            "RedirectsTo": host.redirect, "Warnings": host.warnings,
         })
     };
     json!({

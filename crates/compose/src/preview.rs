@@ -12,8 +12,8 @@ use crate::node::{Map, Value, YamlNode, mapping};
 use crate::report::{FileErrors, ProblemReport};
 use crate::stack::FILE_LABELS;
 
-/// Label with the host names of a service.
-const HOST: &str = "skep.host";
+/// Labels with host names of a service.
+const HOSTS: [&str; 2] = ["skep.host", "skep.host.redirect"];
 /// Starts of the labels that a preview does not get: autoscaling, and backups, which would go to the target of the first stack.
 const DROPPED: [&str; 2] = ["skep.scale.", "skep.backup"];
 /// Sections whose objects can have a name of their own in the swarm.
@@ -115,10 +115,12 @@ fn change_traefik(root: &mut Map, prefix: &str) -> Result<(), FileErrors> {
 /// Changes Skep's labels of a service.
 fn change_labels(labels: &mut Map, prefix: &str, new_names: &NewNames) {
     labels.retain(|key, _| !DROPPED.iter().any(|start| key.starts_with(start)));
-    if let Some(host) = labels.get_mut(HOST)
-        && let Some(names) = host.node.str().map(|names| with_prefix(names, prefix))
-    {
-        host.node.value = Value::Str(names);
+    for key in HOSTS {
+        if let Some(host) = labels.get_mut(key)
+            && let Some(names) = host.node.str().map(|names| with_prefix(names, prefix))
+        {
+            host.node.value = Value::Str(names);
+        }
     }
     for (label, section) in FILE_LABELS {
         if let Some(entry) = labels.get_mut(label)
@@ -202,7 +204,7 @@ services:
     ports: ['8080:80']
     volumes: ['data:/data']
     secrets: [pw]
-    deploy: {replicas: 5, labels: {skep.host: 'a.test, *.b.test/api', skep.scale.max: '9'}}
+    deploy: {replicas: 5, labels: {skep.host: 'a.test, *.b.test/api', skep.host.redirect: a.test, skep.scale.max: '9'}}
   agent: {image: i, deploy: {mode: global}}
   off: {image: i, scale: 0}
 volumes: {data: {name: shared}}
@@ -215,6 +217,7 @@ secrets: {pw: {name: shared, file: pw}}
         let bodies: BTreeMap<&str, &serde_json::Value> = stack.services.iter().map(|s| (s.key.as_str(), &s.body)).collect();
         let web = bodies["web"];
         assert_eq!(web["Labels"]["skep.host"], "pr-1.a.test,*.pr-1.b.test/api");
+        assert_eq!(web["Labels"]["skep.host.redirect"], "pr-1.a.test");
         assert!(web["Labels"]["skep.scale.max"].is_null());
         assert_eq!(web["TaskTemplate"]["ContainerSpec"]["Image"], "shop-pr-1-web:latest");
         assert_eq!(web["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Source"], "shop-pr-1_data");

@@ -95,7 +95,8 @@ impl ResponseBody {
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    /// Returns the next piece without recording it as progress of the client's download.
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let Some((Download { body, link }, _)) = &mut self.download else {
             return Poll::Ready((!self.text.is_empty()).then(|| Ok(Frame::data(std::mem::take(&mut self.text)))));
         };

@@ -36,6 +36,10 @@ pub(crate) struct Downstream<'a> {
     pub(crate) share: &'a Arc<RequestShare>,
 }
 
+/// Headers for the task that replace those of the client, as an extension of the request.
+#[derive(Debug, Clone)]
+pub(crate) struct AddedHeaders(pub(crate) HeaderMap);
+
 /// Sends the request to a task. If the task cannot have processed it, another task gets it.
 pub(crate) async fn forward(
     serving: &Serving,
@@ -50,6 +54,10 @@ pub(crate) async fn forward(
     let (protocol, client_side) = upgrade(&mut request, site.protocol).unzip();
     let is_repeatable = request.method().is_idempotent() && request.body().is_empty() && protocol.is_none();
     rewrite_request(request.headers_mut(), origin, protocol);
+    // Only now, because a client could remove them by naming them in `Connection`.
+    if let Some(AddedHeaders(added)) = request.extensions_mut().remove() {
+        request.headers_mut().extend(added);
+    }
     if let Err(e) = set_target(&mut request, site.protocol, origin) {
         return text(StatusCode::BAD_REQUEST, &format!("The address is invalid: {e}"));
     }

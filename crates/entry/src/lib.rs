@@ -10,6 +10,7 @@
 //! | `proxied`, `trusted` | clients behind trusted proxies |
 //! | `wake` | requests that start a service without tasks |
 //! | `rules`, `passwords` | requests that the entry answers itself: clients without permission, maintenance |
+//! | `forward_auth`, `redirect` | requests that another service must permit, or that belong to another address |
 //! | `forward`, `upload`, `body` | requests and responses between clients and tasks |
 //! | `tasks`, `link`, `task_stream` | connections to tasks |
 //! | [`fuzz`] | checks for the fuzzer |
@@ -24,6 +25,7 @@ mod choice;
 mod client;
 mod control;
 mod forward;
+mod forward_auth;
 mod framing;
 pub mod fuzz;
 mod headers;
@@ -36,6 +38,7 @@ mod ports;
 mod process;
 mod proxied;
 mod proxy;
+mod redirect;
 mod repeat;
 mod requests;
 mod routes;

@@ -4,10 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION, RETRY_AFTER};
-use hyper::http::uri::PathAndQuery;
+use hyper::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, RETRY_AFTER};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
-use skep_types::entry::CHALLENGE;
+use skep_types::entry::{CHALLENGE, PathMatch};
 
 use crate::body::ResponseBody;
 use crate::client::{ClientConnection, CurrentRequest};
@@ -19,7 +18,7 @@ use crate::rules::check_address;
 use crate::serving::{Configuration, Serving, Site};
 use crate::trusted::{RequestClient, is_in};
 use crate::upload::{ClientRequest, RequestBody};
-use crate::{malformed, path, wake};
+use crate::{forward_auth, malformed, path, redirect, wake};
 
 /// Response for a client.
 pub(crate) type Answer = Response<ResponseBody>;
@@ -76,7 +75,7 @@ async fn route(
     current: &Configuration,
     downstream: Downstream<'_>,
     client: &RequestClient,
-    request: ClientRequest,
+    mut request: ClientRequest,
 ) -> Answer {
     // Certificate authorities must get their answer whatever else is configured for the host name.
     if let Some(answer) = challenge(current, downstream.connection, request.uri()) {
@@ -88,29 +87,30 @@ async fn route(
     let host = host_name(&authority).unwrap_or_default();
     let path = request.uri().path();
     let Some(site) = current.routes.find(&host, path) else {
-        return text(StatusCode::NOT_FOUND, &format!("No service has the address {host}{}.", shown(path)));
+        return not_found(&host, path);
     };
     if path::is_ambiguous(&current.routes, &host, path, site) {
         site.count(StatusCode::BAD_REQUEST);
         let message = "The path is ambiguous: its letter case, escapes, semicolons or backslashes can lead to another route.";
         return text(StatusCode::BAD_REQUEST, message);
     }
-    let user = match admit(serving, current, site, client, &host, &request).await {
+    let origin = Origin {
+        client: client.address,
+        proxies: &client.proxies,
+        first_host: client.host.as_deref(),
+        scheme: if client.is_encrypted || site.rules.claims_https { "https" } else { "http" },
+        host: &authority,
+        prefix: Some(site.path.as_str()).filter(|path| site.rules.strip && *path != "/"),
+        user: None,
+    };
+    let user = match admit(serving, current, site, client, downstream, origin, &mut request).await {
         Ok(user) => user,
         Err(refusal) => {
             site.count(refusal.status());
             return *refusal;
         }
     };
-    let origin = Origin {
-        client: client.address,
-        proxies: &client.proxies,
-        first_host: client.host.as_deref(),
-        scheme: if client.is_encrypted { "https" } else { "http" },
-        host: &authority,
-        prefix: Some(site.path.as_str()).filter(|path| site.rules.strip && *path != "/"),
-        user: user.as_deref(),
-    };
+    let (origin, path) = (Origin { user: user.as_deref(), ..origin }, request.uri().path());
     // Only permitted requests start a service.
     let started = if site.has_tasks() { None } else { Box::pin(wake::started(serving, site, &host, path)).await };
     let answer = forward(serving, started.as_ref().unwrap_or(site), downstream, origin, request).await;
@@ -124,19 +124,30 @@ async fn admit(
     current: &Configuration,
     site: &Site,
     client: &RequestClient,
-    host: &str,
-    request: &ClientRequest,
+    downstream: Downstream<'_>,
+    origin: Origin<'_>,
+    request: &mut ClientRequest,
 ) -> Result<Option<String>, Box<Answer>> {
+    let host = &*host_name(origin.host).unwrap_or_default();
     if let Some(refusal) = check_address(&site.rules, client.address) {
         return Err(Box::new(refusal));
     }
-    if !client.is_encrypted && site.redirects && current.certificates.find(host).is_some() {
-        return Err(Box::new(redirect(host, request.uri())));
+    if let Some(redirect) = redirect::find(current, site, client.is_encrypted, host, request) {
+        return Err(Box::new(redirect));
     }
     if let Some(page) = current.files.pause(&site.rules) {
         return Err(Box::new(page));
     }
-    sign_in(serving, current, site, client, host, request.headers()).await
+    let user = sign_in(serving, current, site, client, host, request.headers()).await?;
+    // Without the prefix `/api`, the path `/apiadmin` would be that of a route for `/api/admin`.
+    if origin.prefix.is_some_and(|prefix| !PathMatch::Segments.includes(prefix, request.uri().path())) {
+        return Err(Box::new(not_found(host, request.uri().path())));
+    }
+    forward_auth::remove_identity(request, &site.rules.identity);
+    if let Some(auth) = &site.rules.forward {
+        Box::pin(forward_auth::authorize(serving, current, auth, downstream, origin, request)).await?;
+    }
+    Ok(user)
 }
 
 /// Returns the user of the request if the service has users, or an answer for those without permission.
@@ -149,10 +160,10 @@ async fn sign_in(
     headers: &HeaderMap,
 ) -> Result<Option<String>, Box<Answer>> {
     let unavailable = |why| Err(Box::new(text(StatusCode::SERVICE_UNAVAILABLE, why)));
-    let Some(users) = current.files.users(&site.rules) else { return Ok(None) };
-    if !client.is_encrypted && site.redirects {
+    if !client.is_encrypted && site.redirects && (site.rules.auth.is_some() || site.rules.forward.is_some()) {
         return unavailable("There is no certificate yet, so a password would not be protected.");
     }
+    let Some(users) = current.files.users(&site.rules) else { return Ok(None) };
     let Some(users) = users else { return unavailable("The list of users has not arrived yet.") };
     let turn = serving.shares.password_turn(client.address);
     Box::pin(serving.sign_in.user(users, headers, host, &turn)).await.map(Some)
@@ -176,15 +187,8 @@ fn authority(request: &ClientRequest) -> Option<String> {
     (another.is_none() && host_name(given).is_some()).then(|| given.to_owned())
 }
 
-fn redirect(host: &str, uri: &Uri) -> Answer {
-    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
-    let target = format!("https://{host}{path}");
-    let mut response = text(StatusCode::PERMANENT_REDIRECT, &target);
-    // Both parts come from a valid request.
-    if let Ok(target) = HeaderValue::try_from(target) {
-        response.headers_mut().insert(LOCATION, target);
-    }
-    response
+fn not_found(host: &str, path: &str) -> Answer {
+    text(StatusCode::NOT_FOUND, &format!("No service has the address {host}{}.", shown(path)))
 }
 
 /// Returns a short text for people.

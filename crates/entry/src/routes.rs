@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use skep_types::entry::PathMatch;
+
 /// Routes by host name. `T` is the service that answers the requests.
 #[derive(Debug)]
 pub(crate) struct RouteTable<T> {
     /// Paths with their services by host name, longest path first.
-    hosts: BTreeMap<String, Vec<(String, T)>>,
+    hosts: BTreeMap<String, Vec<(String, PathMatch, T)>>,
 }
 
 impl<T> Default for RouteTable<T> {
@@ -18,39 +20,41 @@ impl<T> Default for RouteTable<T> {
 
 impl<T> RouteTable<T> {
     /// Adds a route. `*.example.com` stands for all names with one more label.
-    pub(crate) fn insert(&mut self, host: String, path: String, service: T) {
+    pub(crate) fn insert(&mut self, host: String, path: String, path_match: PathMatch, service: T) {
         let paths = self.hosts.entry(host).or_default();
-        let position = paths.partition_point(|(other, _)| other.len() >= path.len());
-        paths.insert(position, (path, service));
+        let position = paths.partition_point(|(other, ..)| other.len() >= path.len());
+        paths.insert(position, (path, path_match, service));
     }
 
     /// Returns the service for a host name in lower case, without port. An exact name takes precedence over a wildcard, then the
     /// longest path counts.
     pub(crate) fn find(&self, host: &str, path: &str) -> Option<&T> {
-        self.find_by(host, |start| covers(start, path, str::eq))
+        self.find_by(host, |start, path_match| path_match.includes(start, path))
     }
 
     /// Like [`Self::find`], for a server that ignores the letter case of paths.
     pub(crate) fn find_ignoring_case(&self, host: &str, path: &str) -> Option<&T> {
-        self.find_by(host, |start| covers(start, path, str::eq_ignore_ascii_case))
+        self.find_by(host, |start, path_match| {
+            let own = path.get(..start.len()).filter(|own| own.eq_ignore_ascii_case(start));
+            path_match.includes(own.unwrap_or(start), path)
+        })
     }
 
-    fn find_by(&self, host: &str, is_match: impl Fn(&str) -> bool) -> Option<&T> {
-        let at = |name: &str| self.hosts.get(name)?.iter().find(|(start, _)| is_match(start)).map(|(_, service)| service);
+    fn find_by(&self, host: &str, is_match: impl Fn(&str, PathMatch) -> bool) -> Option<&T> {
+        let at = |name: &str| {
+            self.hosts
+                .get(name)?
+                .iter()
+                .find(|(start, path_match, _)| is_match(start, *path_match))
+                .map(|(.., service)| service)
+        };
         at(host).or_else(|| at(&wildcard(host)?))
     }
 
     /// Returns all services.
     pub(crate) fn services(&self) -> impl Iterator<Item = &T> {
-        self.hosts.values().flatten().map(|(_, service)| service)
+        self.hosts.values().flatten().map(|(.., service)| service)
     }
-}
-
-/// True if a route for `start` includes `path`: `/api` includes `/api/x`, but not `/apis`.
-fn covers(start: &str, path: &str, is_equal: fn(&str, &str) -> bool) -> bool {
-    let own = start.trim_end_matches('/');
-    let parts = path.split_at_checked(own.len());
-    parts.is_some_and(|(first, rest)| is_equal(first, own) && (rest.is_empty() || rest.starts_with('/'))) || start == "/"
 }
 
 /// Returns the wildcard name that includes a host name.
@@ -89,7 +93,7 @@ mod tests {
             ("b.example.com", "/api", "only"),
             ("*.example.com", "/", "any"),
         ] {
-            table.insert(host.to_owned(), path.to_owned(), service);
+            table.insert(host.to_owned(), path.to_owned(), PathMatch::Segments, service);
         }
         table
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, Response, StatusCode};
 use skep_types::FileId;
-use skep_types::entry::{LoggedRequests, Route, Rules};
+use skep_types::entry::{LoggedRequests, PathMatch, Route, Rules};
 use skep_types::file::Bytes as FileBytes;
 use tokio::sync::{Mutex, Semaphore};
 
@@ -67,7 +67,7 @@ impl RuleFiles {
 
     /// Returns the answer to all requests for a service that is paused.
     pub(crate) fn pause(&self, rules: &Rules) -> Option<Answer> {
-        let Some(page) = self.pages.get(&rules.pause?).cloned() else {
+        let Some(page) = self.pages.get(&rules.page()?).cloned() else {
             return Some(text(StatusCode::SERVICE_UNAVAILABLE, "The service is paused."));
         };
         let is_html = page.trim_ascii_start().starts_with(b"<");
@@ -95,6 +95,9 @@ pub(crate) fn protects_more(rules: &Rules, others: &Rules) -> bool {
         timeout: None,
         log: LoggedRequests::default(),
         wakes: None,
+        path_match: PathMatch::default(),
+        identity: Vec::new(),
+        claims_https: false,
         ..rules.clone()
     };
     let own = protections(rules);

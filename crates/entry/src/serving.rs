@@ -182,7 +182,12 @@ impl Serving {
             let path = crate::path::normalize(&path).into_owned();
             let continued = |service: &String| former.responses.get(service).cloned().unwrap_or_default();
             let responses = Arc::clone(counters.entry(service).or_insert_with_key(continued));
-            routes.insert(host, path.clone(), Arc::new(Site { protocol, redirects, path, rules, tasks, responses }));
+            routes.insert(
+                host,
+                path.clone(),
+                rules.path_match,
+                Arc::new(Site { protocol, redirects, path, rules, tasks, responses }),
+            );
         }
         let (certificates, unusable) = Certificates::load(&view.certificates, files, &former.certificates);
         errors.extend(unusable);

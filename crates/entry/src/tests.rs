@@ -1,6 +1,7 @@
 //! Tests with real connections over loopback: clients, the entry and tasks.
 
 mod connections;
+mod forward_auth;
 mod harness;
 mod http2;
 mod limits;

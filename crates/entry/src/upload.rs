@@ -37,6 +37,7 @@ pub(crate) struct RequestBody(Option<Box<Upload>>);
 struct Upload {
     body: Incoming,
     is_http2: bool,
+    permits_trailers: bool,
     /// The piece that [`RequestBody::begin`] has waited for.
     first: Option<Frame<Bytes>>,
     /// `None` if the client may pause for any time.
@@ -52,7 +53,15 @@ impl RequestBody {
             return Self(None);
         }
         let state = watch::Sender::new(UploadState::Running);
-        Self(Some(Box::new(Upload { body, is_http2, first: None, timer: Some(StallTimer::default()), state, _share: share })))
+        Self(Some(Box::new(Upload {
+            body,
+            is_http2,
+            permits_trailers: true,
+            first: None,
+            timer: Some(StallTimer::default()),
+            state,
+            _share: share,
+        })))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -68,6 +77,13 @@ impl RequestBody {
     pub(crate) fn permit_stream(&mut self) {
         if let Some(upload) = self.0.as_mut().filter(|upload| upload.body.size_hint().exact().is_none()) {
             upload.timer = None;
+        }
+    }
+
+    /// Removes all headers after the body.
+    pub(crate) fn withhold_trailers(&mut self) {
+        if let Some(upload) = &mut self.0 {
+            upload.permits_trailers = false;
         }
     }
 
@@ -98,7 +114,7 @@ impl Upload {
         }
         let mut next = ready!(polled);
         if let Some(trailers) = next.as_mut().and_then(|frame| frame.as_mut().ok()?.trailers_mut()) {
-            retain(trailers, is_permitted_trailer);
+            retain(trailers, if self.permits_trailers { is_permitted_trailer } else { |_| false });
         }
         // hyper does not request more after the last byte.
         let has_more = !self.body.is_end_stream() && self.body.size_hint().exact() != Some(0);

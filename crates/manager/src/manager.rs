@@ -159,6 +159,7 @@ impl Manager {
             planes,
             progress: Default::default(),
             turns: Default::default(),
+            host_turns: Default::default(),
             logs: Default::default(),
             tunnels: Default::default(),
             secret_requests: tokio::sync::Semaphore::new(dispatch::MAX_SECRET_REQUESTS),

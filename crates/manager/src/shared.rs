@@ -80,6 +80,8 @@ pub(crate) struct Shared {
     pub(crate) progress: NetworkProgress,
     /// Held while a decision is retried.
     pub(crate) turns: tokio::sync::Mutex<()>,
+    /// Held while a request changes a service with host names.
+    pub(crate) host_turns: tokio::sync::Mutex<()>,
     /// Log streams to clients.
     pub(crate) logs: Broker,
     pub(crate) tunnels: crate::tunnel::Tunnels,

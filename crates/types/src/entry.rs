@@ -4,12 +4,17 @@
 use serde::{Deserialize, Serialize};
 
 use crate::dataplane::IngressBackend;
+use crate::hosts::{ForwardAuth, HostPath};
 use crate::{FileId, IpNet, ServiceId};
 
 /// Object format of managers that know host names of services; see [`crate::object::OBJECT_FORMAT`].
 pub const FORMAT: u32 = 9;
 /// Object format of managers that can select the nodes with an entry, and renew certificates on request.
 pub const SELECTION_FORMAT: u32 = 11;
+/// Object format of nodes that know redirects between host names, forward auth, and paths that are compared as Traefik does it.
+pub const RULES_FORMAT: u32 = 12;
+/// ID that no file has. An entry answers with status 503 while a file of a route is missing, so this ID closes the route.
+pub const NO_FILE: FileId = FileId(0);
 /// Port for requests without encryption.
 pub const HTTP: u16 = 80;
 /// Port for encrypted requests.
@@ -37,7 +42,7 @@ impl EntryView {
     /// Returns the IDs of all files that the entry needs. Several routes can name the same file.
     pub fn files(&self) -> impl Iterator<Item = FileId> {
         let of_routes = self.routes.iter().flat_map(|route| route.rules.auth.into_iter().chain(route.rules.pause));
-        self.certificates.iter().map(|certificate| certificate.file).chain(of_routes)
+        self.certificates.iter().map(|certificate| certificate.file).chain(of_routes.filter(|id| *id != NO_FILE))
     }
 }
 
@@ -46,8 +51,8 @@ impl EntryView {
 pub struct Route {
     /// Host name in lower case. `*.example.com` stands for all names with one more label.
     pub host: String,
-    /// Start of the path, `/` for all paths. Otherwise it has no slash at the end, and `/api` covers `/api` and `/api/x`, but not `/apis`.
-    /// The longest one counts.
+    /// Start of the path, `/` for all paths. Otherwise it has no slash at the end. The longest one that includes the path of a request
+    /// counts; see [`Rules::path_match`].
     pub path: String,
     /// Name of the service.
     pub service: String,
@@ -83,7 +88,7 @@ pub struct Rules {
     /// File with the users and their passwords; see [`crate::htpasswd`].
     #[serde(default)]
     pub auth: Option<FileId>,
-    /// File with the page that all requests get.
+    /// File with the page that all requests get; see [`Self::page`].
     #[serde(default)]
     pub pause: Option<FileId>,
     /// Requests that are logged.
@@ -92,6 +97,78 @@ pub struct Rules {
     /// The service, if it may have no task while it has no work. A request then starts it, and waits for a task.
     #[serde(default)]
     pub wakes: Option<ServiceId>,
+    /// The paths that belong to the route.
+    #[serde(default)]
+    pub path_match: PathMatch,
+    /// All requests are redirected to another host name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<HostRedirect>,
+    /// Another service must permit each request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forward: Option<Box<AuthService>>,
+    /// Headers that name the user, in lower case. They are removed from the requests of clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub identity: Vec<String>,
+    /// Tasks always get `X-Forwarded-Proto: https`.
+    #[serde(default)]
+    pub claims_https: bool,
+}
+
+impl Rules {
+    /// Returns the file with the page that all requests get.
+    ///
+    /// Routes with a redirect or forward auth are paused with [`NO_FILE`]. An entry of the previous release ignores both rules, so it
+    /// keeps the route closed. It gets such routes also from a current daemon, until it is replaced.
+    #[must_use]
+    pub fn page(&self) -> Option<FileId> {
+        let has_recent_rule = self.redirect.is_some() || self.forward.is_some();
+        self.pause.filter(|id| *id != NO_FILE || !has_recent_rule)
+    }
+}
+
+/// The paths that belong to a route with a path such as `/api`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+pub enum PathMatch {
+    /// `/api` and `/api/x`, but not `/apis`.
+    #[default]
+    Segments,
+    /// `/api`, `/api/x` and `/apis`, like Traefik's ``PathPrefix(`/api`)``.
+    Text,
+    /// `/api/x`, but not `/api`, like Traefik's ``PathPrefix(`/api/`)``.
+    Below,
+}
+
+impl PathMatch {
+    /// True if a route for `start` includes `path`.
+    #[must_use]
+    pub fn includes(self, start: &str, path: &str) -> bool {
+        let is_included = |rest: &str| match self {
+            Self::Segments => rest.is_empty() || rest.starts_with('/'),
+            Self::Text => true,
+            Self::Below => rest.starts_with('/'),
+        };
+        start == "/" || path.strip_prefix(start).is_some_and(is_included)
+    }
+}
+
+/// A redirect to the same path of another host name.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct HostRedirect {
+    /// The other host name.
+    pub host: String,
+    /// Browsers may remember it.
+    pub is_permanent: bool,
+    /// It leads to HTTPS also if the request is not encrypted and the other host name has no certificate here.
+    pub to_https: bool,
+}
+
+/// The service that permits the requests of a route.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AuthService {
+    /// A request whose route has the tasks of this service. `None` if the service does not exist, so all requests are refused.
+    pub route: Option<HostPath>,
+    /// The request to these tasks.
+    pub request: ForwardAuth,
 }
 
 /// The requests of a service that the entries log.

@@ -1,5 +1,7 @@
 //! Service labels that give a service host names: `skep.host=app.example.com` and its options.
 
+mod forward;
+pub mod order;
 mod rules;
 pub mod traefik;
 
@@ -10,7 +12,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::rules::{ALLOW, AUTH, HostRules, LOG, PAUSE, STICKY, STRIP, TIMEOUT, ranges};
+pub use self::forward::{ForwardAuth, IDENTITY_HEADERS};
+pub use self::rules::{ALLOW, AUTH, AUTH_HEADERS, HostRules, LOG, NO_CONFIG, PAUSE, REDIRECT, STICKY, STRIP, TIMEOUT, ranges};
 use crate::entry::BackendProtocol;
 use crate::file::FileKind;
 use crate::spec::{Labels, PortConfig, Protocol, PublishMode, ServiceSpec};
@@ -26,7 +29,10 @@ pub const PLAIN: &str = "skep.host.plain";
 /// Service option: secret with the user's own certificate and private key.
 pub const CERTIFICATE: &str = "skep.host.certificate";
 /// Options that have an effect only with a host name.
-const OF_HOST: &[&str] = &[PORT, PROTOCOL, PLAIN, CERTIFICATE, STRIP, STICKY, TIMEOUT, ALLOW, AUTH, PAUSE, LOG];
+const OF_HOST: &[&str] =
+    &[PORT, PROTOCOL, PLAIN, CERTIFICATE, STRIP, STICKY, TIMEOUT, ALLOW, AUTH, AUTH_HEADERS, PAUSE, LOG, REDIRECT];
+/// Those of them that also apply to the host names of Traefik's labels, which have no equivalent.
+pub const WITH_TRAEFIK: [&str; 3] = [CERTIFICATE, PAUSE, TIMEOUT];
 /// Max host names of a service. The swarm requests a certificate for each of them.
 const MAX_NAMES: usize = 100;
 /// Max length of a host name and of one of its parts, as in DNS.
@@ -51,6 +57,9 @@ impl fmt::Display for HostPath {
 
 impl HostPath {
     fn parse(text: &str) -> Result<Self, String> {
+        if let Some((scheme, _)) = text.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https")) {
+            return Err(format!("{text} is not a valid host name: leave out {scheme}://"));
+        }
         let (host, path) = text.split_at(text.find('/').unwrap_or(text.len()));
         let host = host.to_ascii_lowercase();
         check_host(&host)?;
@@ -61,6 +70,28 @@ impl HostPath {
             ));
         }
         Ok(Self { host, path: if path.is_empty() { "/".to_owned() } else { path.to_owned() } })
+    }
+
+    /// Checks that requests can have the path. This is not part of [`Self::parse`], because stored services may have such a path, and
+    /// all releases must find the same host names in them.
+    fn check_path(&self) -> Result<(), String> {
+        let (host, path) = (&self.host, &self.path);
+        if let Some((start, _)) = path.split_once('*') {
+            let start = start.trim_end_matches('/');
+            return Err(format!(
+                "{self} has a * in its path, which is no pattern: use {host}{start}, which includes longer paths"
+            ));
+        }
+        if path != "/" && path.split('/').skip(1).any(|segment| matches!(segment, "" | "." | "..")) {
+            return Err(format!("{self} gets no requests, because their paths are normalized: leave out //, /./ and /../"));
+        }
+        Ok(())
+    }
+
+    fn checked(text: &str) -> Result<Self, String> {
+        let name = Self::parse(text)?;
+        name.check_path()?;
+        Ok(name)
     }
 
     /// True if the name stands for all names with one more label.
@@ -108,11 +139,20 @@ pub struct HostOptions {
     /// Rules for requests, applied before a task gets them.
     #[serde(default)]
     pub rules: HostRules,
+    /// Priority of Traefik's router; see [`order`]. `None` for Skep's own labels, and if the previous release has read the labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<i64>,
 }
 
 /// Returns an error for the value of an option.
 fn wrong(key: &str, value: &str, expected: &str) -> String {
     format!("label {key}={value}: the value must be {expected}")
+}
+
+/// Returns the error for an option of a service without host names.
+#[must_use]
+pub fn needs_host(key: &str) -> String {
+    format!("label {key} has no effect without {HOST}: add a host name")
 }
 
 impl HostOptions {
@@ -122,8 +162,9 @@ impl HostOptions {
     /// Returns a text that names the first invalid option.
     pub fn read(labels: &Labels) -> Result<Option<Self>, String> {
         let Some(text) = labels.get(HOST) else {
-            return match OF_HOST.iter().find(|key| labels.contains_key(**key)) {
-                Some(key) => Err(format!("label {key} has no effect without {HOST}: add a host name")),
+            let is_for_traefik = |key: &&str| WITH_TRAEFIK.contains(key) && traefik::has_labels(labels);
+            return match OF_HOST.iter().find(|key| labels.contains_key(**key) && !is_for_traefik(key)) {
+                Some(key) => Err(needs_host(key)),
                 None => Ok(None),
             };
         };
@@ -155,12 +196,18 @@ impl HostOptions {
             "allow" => false,
             other => return Err(wrong(PLAIN, other, "redirect or allow")),
         };
-        let certificate = labels.get(CERTIFICATE).cloned();
-        if certificate.as_ref().is_some_and(String::is_empty) {
-            return Err(wrong(CERTIFICATE, "", "the name of a secret"));
-        }
+        let certificate = rules::read_file(labels, CERTIFICATE, "the name of a secret")?;
         let rules = HostRules::read(labels, &names, protocol)?;
-        Ok(Some(Self { names, port, protocol, redirects, certificate, rules }))
+        Ok(Some(Self { names, port, protocol, redirects, certificate, rules, priority: None }))
+    }
+
+    /// Checks the options of a service that is created or updated. It is stricter than [`Self::read`], which reads stored ones, too.
+    ///
+    /// # Errors
+    /// Returns a text that names the first invalid option.
+    pub fn check(labels: &Labels) -> Result<(), String> {
+        let names = Self::read(labels)?.map(|options| options.names).unwrap_or_default();
+        names.iter().try_for_each(HostPath::check_path).map_err(|why| format!("label {HOST}: {why}"))
     }
 
     /// Returns the port in the containers: that of the label, or the only published one.
@@ -257,7 +304,7 @@ mod tests {
             (&[(HOST, "a..b")], "is not a valid host name"),
             (&[(HOST, "-a.example.com")], "is not a valid host name"),
             (&[(HOST, "a.*.example.com")], "is not a valid host name"),
-            (&[(HOST, "https://a.example.com")], "is not a valid host name"),
+            (&[(HOST, "https://a.example.com")], "is not a valid host name: leave out https://"),
             (&[(HOST, "10.0.0.1")], "10.0.0.1 is an address"),
             (&[(HOST, "bücher.example")], "write the name in its form that begins with xn--"),
             (&[(HOST, "a.example.com/x?y")], "is not a valid path"),
@@ -273,6 +320,25 @@ mod tests {
             let error = read(pairs).expect_err(expected);
             assert!(error.contains(expected), "{pairs:?}: {error}");
         }
+    }
+
+    #[test]
+    fn paths_without_requests_are_rejected_but_stay_readable() {
+        for (name, expected) in [
+            (
+                "a.test/api/*",
+                "a.test/api/* has a * in its path, which is no pattern: use a.test/api, which includes longer paths",
+            ),
+            ("a.test/*", "use a.test, which"),
+            ("a.test//admin", "their paths are normalized"),
+            ("a.test/x/../admin", "their paths are normalized"),
+        ] {
+            let labels = [(HOST.to_owned(), name.to_owned())].into();
+            let error = HostOptions::check(&labels).expect_err(name);
+            assert!(error.contains(expected), "{error}");
+            assert_eq!(HostOptions::read(&labels).unwrap().unwrap().names[0].to_string(), name);
+        }
+        assert_eq!(HostOptions::check(&[(HOST.to_owned(), "a.test,a.test/.well-known/".to_owned())].into()), Ok(()));
     }
 
     #[test]

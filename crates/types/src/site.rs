@@ -213,6 +213,12 @@ pub struct HostStatus {
     pub error: String,
     /// Time of the next attempt after an error.
     pub next_attempt: Option<Time>,
+    /// Host name to which all requests are redirected.
+    #[serde(default)]
+    pub redirect: Option<String>,
+    /// Problems of the route, such as labels that the next update would reject.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// A node, as far as host names are concerned.

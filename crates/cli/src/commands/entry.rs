@@ -224,10 +224,28 @@ fn list<'a>(status: &'a Value, key: &str) -> &'a [Value] {
     status[key].as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-/// Explains what the certificates wait for.
+/// Returns the problems of the routes, each once.
+fn warnings(status: &Value) -> Vec<String> {
+    let mut all: Vec<String> = Vec::new();
+    for warning in list(status, "Hosts").iter().flat_map(|host| list(host, "Warnings")).map(text) {
+        if !all.iter().any(|known| known == warning) {
+            all.push(warning.to_owned());
+        }
+    }
+    all
+}
+
+/// Returns the problems of the routes of all services, one in each line.
+pub(super) async fn all_warnings(app: &App) -> String {
+    // The rest of the explanation does not depend on it.
+    let status = call(app, "GET", None).await.unwrap_or_default();
+    warnings(&status).into_iter().map(|line| line + "\n").collect()
+}
+
+/// Explains the problems of the routes, and what the certificates wait for.
 fn problems(status: &Value, now: i128) -> Vec<String> {
     let (hosts, authority) = (list(status, "Hosts"), text(&status["CA"]));
-    let mut notes: Vec<String> = Vec::new();
+    let mut notes = warnings(status);
     if authority.is_empty() && hosts.iter().any(|host| host["OwnCertificate"] != true) {
         let accept = "skep entry set --email ADDRESS";
         notes.push(format!("To get certificates from Let's Encrypt and accept its terms of service: {accept}"));
@@ -246,7 +264,7 @@ fn problems(status: &Value, now: i128) -> Vec<String> {
     notes
 }
 
-/// Explains what the certificates of a service wait for. Empty if it has no host name, or no problem.
+/// Explains the problems of the routes and certificates of a service. Empty if it has no host name, or no problem.
 pub(super) async fn problems_of(app: &App, service: &Value) -> String {
     let spec = &service["Spec"];
     let mut labels = spec["Labels"].as_object().into_iter().flat_map(|labels| labels.keys());
@@ -278,7 +296,8 @@ fn table(status: &Value, now: i128) -> String {
         let path = Some(text(&host["Path"])).filter(|path| *path != "/").unwrap_or_default();
         let state = certificate(host, has_authority, now);
         let (name, service, tasks) = (text(&host["Host"]), text(&host["Service"]), &host["Tasks"]);
-        rows += &format!("{name}{path}\t{service}\t{tasks}\t{state}\t{ready} of {}\n", nodes.len());
+        let target = host["RedirectsTo"].as_str().map(|target| format!(" -> {target}")).unwrap_or_default();
+        rows += &format!("{name}{path}{target}\t{service}\t{tasks}\t{state}\t{ready} of {}\n", nodes.len());
     }
     let mut notes = problems(status, now);
     let constraints: Vec<&str> = list(status, "NodeConstraints").iter().map(text).collect();
@@ -318,6 +337,14 @@ mod tests {
             "Host": name, "Path": "/", "Service": "web", "Tasks": 3, "OwnCertificate": false, "ExpiresAt": expires,
             "RenewsAt": renews, "Error": error, "NextAttempt": if error.is_empty() { None } else { Some("1970-01-11T00:04:00Z") },
         })
+    }
+
+    #[test]
+    fn redirects_and_warnings_are_listed() {
+        let mut www = host("www.a.test", None, None, "");
+        (www["RedirectsTo"], www["Warnings"]) = ("a.test".into(), json!(["web: a warning"]));
+        let listed = table(&json!({"CA": "https://ca.test", "Hosts": [www.clone(), www], "Nodes": []}), 0);
+        assert!(listed.contains("\nwww.a.test -> a.test   web") && listed.ends_with("0 of 0\n\nweb: a warning\n"), "{listed}");
     }
 
     #[test]

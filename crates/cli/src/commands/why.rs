@@ -92,10 +92,12 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     services.shared_sort_by(|a, b| natural::compare(&name(a), &name(b)));
     let names = Names::new(services.iter().map(|s| (s["ID"].as_str().unwrap_or_default().to_owned(), name(s))), &nodes);
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
-    if found.is_empty() {
+    let warnings = entry::all_warnings(app).await;
+    if found.is_empty() && warnings.is_empty() {
         print(&format!("No problems: all services run ({}), and all nodes are ready ({}).\n", services.len(), nodes.len()))?;
     }
     print(&found.iter().map(|explanation| explanation.text(now())).collect::<Vec<_>>().join("\n"))?;
+    print(&warnings)?;
     print(&full_disks(app, &tasks).await)?;
     Ok(0)
 }

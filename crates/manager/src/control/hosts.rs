@@ -1,6 +1,9 @@
 //! Host names of services: checks the labels of a service against the other services, and lists all host names with their
 //! certificates.
 
+mod sharing;
+mod warnings;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -8,7 +11,7 @@ use skep_pki::ServerCertificate;
 use skep_plan::certificates;
 use skep_state::Store;
 use skep_types::control::ControlError;
-use skep_types::entry::{FORMAT, HTTP, HTTPS};
+use skep_types::entry::{FORMAT, HTTP, HTTPS, RULES_FORMAT};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::hosts::{self, HostOptions, HostPath};
 use skep_types::object::{Node, NodeState, Service};
@@ -16,6 +19,10 @@ use skep_types::site::{EntryNode, EntryStatus, HostStatus};
 use skep_types::spec::{PortConfig, Protocol, ServiceSpec};
 use skep_types::{ServiceId, Time, htpasswd};
 
+use self::sharing::SharedHosts;
+pub(crate) use self::sharing::own_certificates;
+use self::warnings::Warnings;
+use super::traefik::Translator;
 use super::validate::require_managers;
 use crate::ca;
 use crate::dispatch::{accepts_requests, has_entry};
@@ -23,6 +30,9 @@ use crate::error::invalid;
 
 /// Checks that each manager knows host names. Another one would not pass them on to the nodes when it leads.
 pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    if hosts::of(spec).iter().any(|options| options.rules.needs_recent_nodes()) {
+        require_managers(store, RULES_FORMAT, "forward auth and redirects between host names")?;
+    }
     if hosts::has_host(spec) { require_managers(store, FORMAT, "host names of services") } else { Ok(()) }
 }
 
@@ -41,9 +51,12 @@ fn entry_port(ports: &[PortConfig]) -> Option<u16> {
 /// of an update.
 pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
     let own_port = entry_port(&spec.endpoint.ports);
-    HostOptions::read(&spec.labels).map_err(invalid)?;
+    HostOptions::check(&spec.labels).map_err(invalid)?;
     let groups = hosts::of(spec);
     let Some(first) = groups.first() else {
+        if let Some(key) = hosts::WITH_TRAEFIK.iter().find(|key| spec.labels.contains_key(**key)) {
+            return Err(invalid(hosts::needs_host(key)));
+        }
         let Some(port) = own_port else { return Ok(()) };
         return match store.hosts().find(|(_, owner)| Some(*owner) != id) {
             Some((name, owner)) => Err(port_in_use(store, port, name, owner)),
@@ -76,12 +89,13 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
             return Err(invalid(format!("{name} is already used by service {}", owner.spec.name)));
         }
     }
-    // Traefik's labels name no files.
-    if spec.traefik.is_empty() {
-        groups.iter().try_for_each(|options| check_files(store, options)).map_err(invalid)
-    } else {
-        Ok(())
+    let traefik = Translator::new(store, id);
+    let shared = SharedHosts::new(store, &traefik);
+    for options in &*groups {
+        check_files(store, spec, options).map_err(invalid)?;
+        shared.check_certificate(options, id).and_then(|()| shared.check_order(options, id)).map_err(invalid)?;
     }
+    Ok(())
 }
 
 /// Returns the error for a wildcard without the DNS challenge.
@@ -93,15 +107,16 @@ pub(crate) fn needs_dns_hook(wildcard: &str) -> String {
 }
 
 /// Checks the secrets and configs that the labels name.
-fn check_files(store: &Store, options: &HostOptions) -> Result<(), String> {
+fn check_files(store: &Store, spec: &ServiceSpec, options: &HostOptions) -> Result<(), String> {
     if let Some(secret) = &options.certificate {
         check_certificate(store, secret, &options.names)?;
     }
-    if let Some(secret) = &options.rules.auth {
+    // The users of Traefik's labels are stored together with the service.
+    if let Some(secret) = options.rules.auth.as_ref().filter(|_| spec.traefik.is_empty()) {
         let file = find_file(store, hosts::AUTH, FileKind::Secret, secret, "create it from the output of htpasswd -nB USER")?;
         htpasswd::read(&file.spec.data.0).map_err(|why| format!("label {}={secret}: {why}", hosts::AUTH))?;
     }
-    if let Some(config) = &options.rules.pause {
+    if let Some(config) = spec.labels.get(hosts::PAUSE) {
         find_file(store, hosts::PAUSE, FileKind::Config, config, "create it from an HTML page or a text")?;
     }
     Ok(())
@@ -156,13 +171,20 @@ fn node_error(node: &Node) -> String {
 
 /// Returns all host names with the state of their certificates.
 pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
-    let mut options: BTreeMap<ServiceId, Cow<'_, [HostOptions]>> = BTreeMap::new();
+    let mut services: BTreeMap<ServiceId, (Cow<'_, [HostOptions]>, Option<String>)> = BTreeMap::new();
+    let (traefik, certificates) = (Translator::new(store, None), own_certificates(store));
+    let warnings = Warnings::new(store, &traefik);
     let mut hosts_of_services = Vec::new();
     for (name, id) in store.hosts() {
         let Some(service) = store.service(id) else { continue };
-        let groups = options.entry(id).or_insert_with(|| hosts::of(&service.spec));
+        let (groups, warning) = services.entry(id).or_insert_with(|| (hosts::of(&service.spec), warnings.of_service(service)));
         let Some(options) = groups.iter().find(|group| group.names.contains(name)) else { continue };
-        hosts_of_services.push(host_status(store, name, service, options, now));
+        let certificate = certificates.get(name.host.as_str()).copied();
+        let mut status = host_status(store, name, service, certificate, now);
+        status.redirect = options.rules.redirect.as_ref().map(|to| to.host.clone()).filter(|host| *host != name.host);
+        // The warning of the service is listed with its first host name.
+        status.warnings = warning.take().into_iter().chain(warnings.of_route(name, service, options, certificate)).collect();
+        hosts_of_services.push(status);
     }
     let issuer = store.issuer().map(|issuer| (**issuer).clone()).unwrap_or_default();
     let nodes = store.nodes().filter(|node| has_entry(store, node)).map(|node| {
@@ -183,20 +205,22 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
     }
 }
 
-fn host_status(store: &Store, name: &HostPath, service: &Service, options: &HostOptions, now: Time) -> HostStatus {
+fn host_status(store: &Store, name: &HostPath, service: &Service, certificate: Option<&str>, now: Time) -> HostStatus {
     let tasks = store.tasks_of_service(service.id).filter(|task| accepts_requests(task)).count();
     let mut status = HostStatus {
         host: name.host.clone(),
         path: name.path.clone(),
         service: service.spec.name.clone(),
         tasks: u64::try_from(tasks).unwrap_or(u64::MAX),
-        has_own_certificate: options.certificate.is_some(),
+        has_own_certificate: certificate.is_some(),
         expires: None,
         renews: None,
         error: String::new(),
         next_attempt: None,
+        redirect: None,
+        warnings: Vec::new(),
     };
-    if let Some(secret) = &options.certificate {
+    if let Some(secret) = certificate {
         let file = store.file_by_name(FileKind::Secret, secret);
         let read = file.and_then(|file| read_certificate(file).ok());
         status.expires = read.map(|read| ca::time(read.validity.1));

@@ -10,6 +10,7 @@ use skep_types::object::{JobStatus, Service, UpdateState, UpdateStatus, Version}
 use skep_types::reference::is_same_image;
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceSpec, TaskSpec};
 use skep_types::{ServiceId, Time, names, options};
+use tokio::sync::MutexGuard;
 
 use super::{backup, expiry, history, lookup, scale, schedule, standby, traefik, validate, volume};
 use crate::error::{WriteError, rpc};
@@ -59,6 +60,7 @@ pub(crate) fn check_version(shared: &Shared, key: ObjectKey, current: Version, r
 pub(crate) async fn create(shared: &Shared, spec: &ServiceSpec) -> Result<ControlResponse, ControlError> {
     let id = ServiceId(shared.clock.new_id());
     let nameless = spec.name.is_empty().then(|| shared.clock.random());
+    let _turn = turn_for_hosts(shared, spec, false).await;
     let mut spec = spec.clone();
     shared
         .decide(|store| -> Result<_, DecisionError> {
@@ -76,6 +78,15 @@ pub(crate) async fn create(shared: &Shared, spec: &ServiceSpec) -> Result<Contro
         })
         .await?;
     Ok(ControlResponse::ServiceCreated { id })
+}
+
+/// Waits for other requests that may change host names. The tables do not reject two certificates for a host name, or priorities that
+/// contradict each other, so each request must see the result of the previous one.
+async fn turn_for_hosts<'a>(shared: &'a Shared, spec: &ServiceSpec, rollback: bool) -> Option<MutexGuard<'a, ()>> {
+    if rollback || hosts::has_host(spec) || hosts::traefik::has_labels(&spec.labels) {
+        return Some(shared.host_turns.lock().await);
+    }
+    None
 }
 
 /// Returns the operations that create a service.
@@ -128,6 +139,7 @@ pub(crate) async fn update(
     spec: &ServiceSpec,
     rollback: bool,
 ) -> Result<ControlResponse, ControlError> {
+    let _turn = turn_for_hosts(shared, spec, rollback).await;
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = lookup::service(store, target)?;

@@ -1,5 +1,6 @@
 //! Gives services the host names of their Traefik labels, if the user wants it. The result is stored with the service.
 
+use std::cell::OnceCell;
 use std::hash::Hasher;
 
 use skep_state::{Op, Store};
@@ -7,7 +8,7 @@ use skep_types::control::ControlError;
 use skep_types::digest::Fnv;
 use skep_types::entry::FORMAT;
 use skep_types::file::{FileKind, FileSpec, StoredFile};
-use skep_types::hosts::{self, traefik};
+use skep_types::hosts::{self, HostOptions, traefik};
 use skep_types::object::Meta;
 use skep_types::site::{MANAGED, USERS};
 use skep_types::spec::ServiceSpec;
@@ -15,6 +16,47 @@ use skep_types::{FileId, ServiceId};
 
 use super::validate::require_managers;
 use crate::error::invalid;
+
+/// Reads the labels of services with the middlewares of all others.
+pub(super) struct Translator<'a> {
+    store: &'a Store,
+    /// A service whose stored labels are being replaced.
+    replaced: Option<ServiceId>,
+    middlewares: OnceCell<traefik::Middlewares>,
+}
+
+impl<'a> Translator<'a> {
+    pub(super) fn new(store: &'a Store, replaced: Option<ServiceId>) -> Self {
+        Self { store, replaced, middlewares: OnceCell::new() }
+    }
+
+    /// True if Traefik's labels determine the host names. Skep's own labels have precedence.
+    pub(super) fn applies_to(&self, spec: &ServiceSpec) -> bool {
+        let reads = self.store.issuer().is_some_and(|issuer| issuer.reads_traefik);
+        reads && !spec.labels.contains_key(hosts::HOST) && traefik::has_labels(&spec.labels)
+    }
+
+    /// Returns the host names of a service, and the secrets with their users.
+    pub(super) fn read(&self, spec: &ServiceSpec) -> Result<(Vec<HostOptions>, Vec<StoredFile>), String> {
+        let middlewares = self.middlewares.get_or_init(|| {
+            let mut all = traefik::Middlewares::default();
+            self.store.services().filter(|other| Some(other.id) != self.replaced).for_each(|other| all.add(&other.spec.labels));
+            all
+        });
+        let (mut groups, mut secrets) = (Vec::new(), Vec::new());
+        for traefik::TraefikHosts { mut options, users } in traefik::read(&spec.labels, &spec.endpoint.ports, middlewares)? {
+            if let Some(users) = users {
+                let secret = secret(self.store, &users);
+                options.rules.auth = Some(secret.spec.name.clone());
+                if !secrets.contains(&secret) {
+                    secrets.push(secret);
+                }
+            }
+            groups.push(options);
+        }
+        Ok((groups, secrets))
+    }
+}
 
 /// Returns the spec with the host names of its Traefik labels, and the secrets that they need. `id` is the id of the service in case of an
 /// update.
@@ -26,29 +68,15 @@ pub(super) fn translate(
     spec: &ServiceSpec,
     id: Option<ServiceId>,
 ) -> Result<(ServiceSpec, Vec<Op>), ControlError> {
-    let mut spec = ServiceSpec { traefik: Vec::new(), ..spec.clone() };
-    let reads = store.issuer().is_some_and(|issuer| issuer.reads_traefik);
-    // Skep's own labels have precedence.
-    if !reads || hosts::has_host(&spec) || !traefik::has_labels(&spec.labels) {
-        return Ok((spec, Vec::new()));
-    }
-    let mut middlewares = traefik::Middlewares::default();
-    store.services().filter(|other| Some(other.id) != id).for_each(|other| middlewares.add(&other.spec.labels));
-    let found = traefik::read(&spec.labels, &spec.endpoint.ports, &middlewares).map_err(invalid)?;
-    if !found.is_empty() {
+    let translator = Translator::new(store, id);
+    let (traefik, secrets) =
+        if translator.applies_to(spec) { translator.read(spec).map_err(invalid)? } else { Default::default() };
+    if !traefik.is_empty() {
         require_managers(store, FORMAT, "the labels of Traefik")?;
     }
-    let mut ops = Vec::new();
-    for traefik::TraefikHosts { mut options, users } in found {
-        if let Some(users) = users {
-            let secret = secret(store, &users);
-            options.rules.auth = Some(secret.spec.name.clone());
-            // Also if it exists: it could be removed at the same moment.
-            ops.push(Op::PutFile(Box::new(secret)));
-        }
-        spec.traefik.push(options);
-    }
-    Ok((spec, ops))
+    // Also secrets that exist: they could be removed at the same moment.
+    let ops = secrets.into_iter().map(|secret| Op::PutFile(Box::new(secret))).collect();
+    Ok((ServiceSpec { traefik, ..spec.clone() }, ops))
 }
 
 /// Returns the secret with a list of users. Equal lists share one.
@@ -97,12 +125,13 @@ mod tests {
         let web = spec(
             "web",
             &[
+                ("traefik.enable", "true"),
                 ("traefik.http.routers.a.rule", "Host(`a.test`)"),
                 ("traefik.http.routers.a.middlewares", "auth"),
                 ("traefik.http.services.a.loadbalancer.server.port", "80"),
             ],
         );
-        let auth = spec("auth", &[("traefik.http.middlewares.auth.basicauth.users", USER)]);
+        let auth = spec("auth", &[("traefik.enable", "true"), ("traefik.http.middlewares.auth.basicauth.users", USER)]);
         let mut store = Store::default();
         apply(&mut store, vec![Op::PutService(Box::new(Service::new(ServiceId(1), auth, Time(1))))]);
         assert_eq!(translate(&store, &web, None), Ok((web.clone(), vec![])));

@@ -1,22 +1,27 @@
 //! Builds what the entries of all nodes need: the host names with the tasks that answer, the certificates, and the answers to the
 //! certificate authority. Tasks that are being stopped are never listed.
 
+mod auth;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_plan::constraint::fits_all;
 use skep_state::{Change, Store};
 use skep_types::dataplane::{IngressBackend, SharedPart};
-use skep_types::entry::{ChallengeAnswer, EntryCertificate, EntryView, Route, Rules};
+use skep_types::entry::{AuthService, ChallengeAnswer, EntryCertificate, EntryView, NO_FILE, Route, Rules};
 use skep_types::file::FileKind;
-use skep_types::hosts::{self, HostOptions, HostRules};
+use skep_types::history::STACK_LABEL;
+use skep_types::hosts::{self, HostOptions, HostRules, IDENTITY_HEADERS};
 use skep_types::object::{Node, Service};
 use skep_types::site::{Site, own_answer};
 use skep_types::spec::Labels;
 use skep_types::{FileId, NetworkId, ServiceId};
 use skep_units::SharedSort;
 
+pub(crate) use self::auth::auth_route;
 use super::dataplane::{backends, counts_connections};
+use crate::control::own_certificates;
 
 /// True if a node is among those that accept requests for host names.
 pub(crate) fn has_entry(store: &Store, node: &Node) -> bool {
@@ -25,7 +30,7 @@ pub(crate) fn has_entry(store: &Store, node: &Node) -> bool {
 
 /// The options among a service's labels on which its routes depend.
 fn host_labels(labels: &Labels) -> impl PartialEq + '_ {
-    labels.iter().filter(|(key, _)| key.starts_with(hosts::HOST)).collect::<Vec<_>>()
+    labels.iter().filter(|(key, _)| key.starts_with(hosts::HOST) || *key == STACK_LABEL).collect::<Vec<_>>()
 }
 
 /// Whether a changed service can affect the entries.
@@ -76,7 +81,10 @@ impl Entries {
                 }
             }
             Change::Service { id, old, new } => {
-                if old.iter().chain(new).any(|service| hosts::has_host(&service.spec)) {
+                // Any name or alias can be in an address of forward auth.
+                let has_same_names =
+                    old.as_ref().zip(new.as_ref()).is_some_and(|(a, b)| a.spec.task.networks == b.spec.task.networks);
+                if !has_same_names || old.iter().chain(new).any(|service| hosts::has_host(&service.spec)) {
                     self.backends.remove(id);
                     self.view = None;
                 }
@@ -98,35 +106,53 @@ impl Entries {
     }
 }
 
-/// Returns the rules with the IDs of their files. `None` if a file is missing: without it, the route would be open to everybody.
-fn rules(store: &Store, rules: &HostRules) -> Option<Rules> {
-    let find = |kind, name: &Option<String>| match name {
-        Some(name) => store.file_by_name(kind, name).map(|file| Some(file.id)),
-        None => Some(None),
-    };
-    Some(Rules {
+/// Returns the rules for a host name with the IDs of their files. A missing file closes the route: without the route, its requests would
+/// belong to a shorter path.
+fn rules(store: &Store, service: &Service, host: &str, rules: &HostRules) -> Rules {
+    let find =
+        |kind, name: &Option<String>| name.as_ref().map(|name| store.file_by_name(kind, name).map_or(NO_FILE, |file| file.id));
+    let redirect = rules.redirect.clone().filter(|redirect| redirect.host != host);
+    let forward =
+        rules.forward.clone().map(|request| AuthService { route: auth_route(store, service, &request).ok(), request });
+    let is_recent = redirect.is_some() || forward.is_some();
+    Rules {
         strip: rules.strip,
         sticky: rules.sticky,
         timeout: rules.timeout.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         allow: rules.allow.clone(),
-        auth: find(FileKind::Secret, &rules.auth)?,
-        pause: find(FileKind::Config, &rules.pause)?,
+        auth: find(FileKind::Secret, &rules.auth),
+        // See `Rules::page`.
+        pause: find(FileKind::Config, &rules.pause).or(is_recent.then_some(NO_FILE)),
         log: rules.log,
-        wakes: None,
-    })
+        wakes: counts_connections(service).then_some(service.id),
+        path_match: rules.path_match,
+        redirect,
+        forward: forward.map(Box::new),
+        identity: Vec::new(),
+        claims_https: rules.claims_https,
+    }
+}
+
+/// Returns the headers that tell the tasks of a service who the user is. Clients must not send them through its open routes either.
+fn identity_headers(groups: &[HostOptions]) -> Vec<String> {
+    let forwards = groups.iter().filter_map(|options| options.rules.forward.as_ref());
+    let all = forwards.flat_map(|forward| forward.response_headers.iter().map(String::as_str).chain(IDENTITY_HEADERS));
+    // These contain credentials, which the tasks check themselves.
+    let names: BTreeSet<&str> = all.filter(|name| !matches!(*name, "authorization" | "cookie")).collect();
+    names.into_iter().map(str::to_owned).collect()
 }
 
 fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<IngressBackend>>) -> EntryView {
     let mut options: BTreeMap<ServiceId, Cow<'_, [HostOptions]>> = BTreeMap::new();
     let (mut view, mut requested) = (EntryView::default(), BTreeSet::new());
+    let own = own_certificates(store);
     // The hosts are sorted by host name and path.
     for (name, id) in store.hosts() {
         let Some(service) = store.service(id) else { continue };
         let groups = options.entry(id).or_insert_with(|| hosts::of(&service.spec));
         let Some(options) = groups.iter().find(|group| group.names.contains(name)) else { continue };
         let Ok(port) = options.target_port(&service.spec.endpoint.ports) else { continue };
-        let Some(rules) = rules(store, &options.rules) else { continue };
-        if options.certificate.is_none() {
+        if !own.contains_key(name.host.as_str()) {
             requested.insert(name.host.as_str());
         }
         view.routes.push(Route {
@@ -136,17 +162,17 @@ fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<I
             port,
             protocol: options.protocol,
             redirects: options.redirects,
-            rules: Rules { wakes: counts_connections(service).then_some(id), ..rules },
+            rules: Rules { identity: identity_headers(groups), ..rules(store, service, &name.host, &options.rules) },
             backends: kept.entry(id).or_insert_with(|| backends(store, service, ingress)).clone(),
         });
     }
-    for options in options.values().flat_map(|groups| groups.iter()) {
-        let secret = options.certificate.as_ref().and_then(|name| store.file_by_name(FileKind::Secret, name));
-        if let Some(secret) = secret {
-            let names: BTreeSet<&String> = options.names.iter().map(|name| &name.host).collect();
-            view.certificates.push(EntryCertificate { names: names.into_iter().cloned().collect(), file: secret.id });
+    let mut by_file: BTreeMap<FileId, Vec<String>> = BTreeMap::new();
+    for (host, secret) in own {
+        if let Some(secret) = store.file_by_name(FileKind::Secret, secret) {
+            by_file.entry(secret.id).or_default().push(host.to_owned());
         }
     }
+    view.certificates.extend(by_file.into_iter().map(|(file, names)| EntryCertificate { names, file }));
     for site in store.sites() {
         view.answers.extend_from_slice(answers(site));
         if let Some(certificate) = site.certificate.as_ref().filter(|_| requested.contains(site.name.as_str())) {

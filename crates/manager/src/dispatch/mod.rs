@@ -15,7 +15,7 @@ mod session;
 pub(crate) use attach::attach;
 pub(crate) use claims::KnownNodes;
 pub(crate) use dataplane::{DataPlanes, serves as accepts_requests};
-pub(crate) use entry::has_entry;
+pub(crate) use entry::{auth_route, has_entry};
 pub(crate) use limits::{MAX_STATUSES, keep_within, limit_answer, limit_text, status_groups};
 pub(crate) use progress::NetworkProgress;
 pub(crate) use register::register;

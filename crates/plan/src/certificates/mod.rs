@@ -55,13 +55,15 @@ pub enum Step {
 
 /// Returns the host names that need a certificate from the authority.
 fn wanted(store: &Store) -> BTreeSet<&str> {
-    // Without a certificate of the user, which is for all host names of a service.
+    // Without a certificate of the user, which is for all host names of a service, and for all services of a host name.
     let requests = |service| {
         store
             .service(service)
             .is_some_and(|service| hosts::of(&service.spec).iter().all(|options| options.certificate.is_none()))
     };
-    store.hosts().filter(|(_, service)| requests(*service)).map(|(name, _)| name.host.as_str()).collect()
+    let own: BTreeSet<&str> =
+        store.hosts().filter(|(_, service)| !requests(*service)).map(|(name, _)| name.host.as_str()).collect();
+    store.hosts().map(|(name, _)| name.host.as_str()).filter(|host| !own.contains(host)).collect()
 }
 
 /// Returns the changes for host names that were added or removed, and for certificates that have been unused for long.

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{HostPath, wrong};
+use super::forward::{ForwardAuth, IDENTITY_HEADERS, header_names};
+use super::{HOST, HostPath, wrong};
 use crate::IpNet;
-use crate::entry::{BackendProtocol, LoggedRequests};
+use crate::entry::{BackendProtocol, HostRedirect, LoggedRequests, PathMatch};
 use crate::spec::Labels;
 
 /// Service option: with the value `true`, tasks get the path without its start that belongs to the host name.
@@ -18,12 +19,20 @@ pub const STICKY: &str = "skep.host.sticky";
 pub const TIMEOUT: &str = "skep.host.timeout";
 /// Service option: addresses of the clients that are permitted.
 pub const ALLOW: &str = "skep.host.allow";
-/// Service option: secret with the users and their passwords.
+/// Service option: secret with the users and their passwords, or the address of a service that permits each request. To a manager of
+/// the previous release, an address is a missing secret, so it does not serve the host name.
 pub const AUTH: &str = "skep.host.auth";
+/// Service option: headers in the answer of that service that the tasks get.
+pub const AUTH_HEADERS: &str = "skep.host.auth.headers";
+/// Service option: the host name to which all others of the service redirect.
+pub const REDIRECT: &str = "skep.host.redirect";
 /// Service option: config with a page that replaces the service.
 pub const PAUSE: &str = "skep.host.pause";
 /// Service option: requests that the entries log.
 pub const LOG: &str = "skep.host.log";
+
+/// Name that no config has. Stored rules that a manager of the previous release would ignore are paused with it.
+pub const NO_CONFIG: &str = "/";
 
 /// Time until a response begins, unless the user sets another one. Browsers stop waiting after a few minutes, and a request that
 /// waits occupies a connection of the entry.
@@ -49,9 +58,29 @@ pub struct HostRules {
     pub pause: Option<String>,
     /// Requests that are logged.
     pub log: LoggedRequests,
+    /// The paths that belong to the host names.
+    pub path_match: PathMatch,
+    /// Requests for all other host names are redirected to this one.
+    pub redirect: Option<HostRedirect>,
+    /// Another service must permit each request.
+    pub forward: Option<ForwardAuth>,
+    /// Tasks always get `X-Forwarded-Proto: https`.
+    pub claims_https: bool,
 }
 
 impl HostRules {
+    /// True if only nodes with [`crate::entry::RULES_FORMAT`] may serve the host names.
+    #[must_use]
+    pub fn needs_recent_nodes(&self) -> bool {
+        self.redirect.is_some() || self.forward.is_some()
+    }
+
+    /// True if some clients have no access.
+    #[must_use]
+    pub fn limits_access(&self) -> bool {
+        !self.allow.is_empty() || self.auth.is_some() || self.forward.is_some()
+    }
+
     /// Reads the rules of a service with these host names.
     ///
     /// # Errors
@@ -62,36 +91,81 @@ impl HostRules {
             "false" => Ok(false),
             other => Err(wrong(key, other, "true or false")),
         };
-        let file = |key: &str, expected: &str| match labels.get(key) {
-            Some(name) if name.is_empty() => Err(wrong(key, "", expected)),
-            name => Ok(name.cloned()),
-        };
         let strip = flag(STRIP)?;
         if strip && names.iter().all(|name| name.path == "/") {
             let example = &names[0].host;
             return Err(format!("label {STRIP}=true has no effect: no host name has a path, such as {example}/api"));
         }
-        let timeout = match labels.get(TIMEOUT) {
-            Some(text) => {
-                read_timeout(text).ok_or_else(|| wrong(TIMEOUT, text, "a duration such as 90s, or 0 for no limit"))?
-            }
-            None => default_timeout(protocol),
-        };
+        let timeout = timeout(labels, protocol)?;
         let log = match labels.get(LOG).map_or("errors", String::as_str) {
             "errors" => LoggedRequests::Errors,
             "all" => LoggedRequests::All,
             "off" => LoggedRequests::Off,
             other => return Err(wrong(LOG, other, "errors, all or off")),
         };
+        let forward = read_forward(labels)?;
         Ok(Self {
             strip,
             sticky: flag(STICKY)?,
             timeout,
             allow: labels.get(ALLOW).map_or(Ok(Vec::new()), |text| read_ranges(text))?,
-            auth: file(AUTH, "the name of a secret")?,
-            pause: file(PAUSE, "the name of a config")?,
+            auth: if forward.is_some() { None } else { read_file(labels, AUTH, "the name of a secret")? },
+            pause: read_file(labels, PAUSE, "the name of a config")?,
             log,
+            path_match: PathMatch::Segments,
+            redirect: labels.get(REDIRECT).map(|target| read_redirect(target, names)).transpose()?,
+            forward,
+            claims_https: false,
         })
+    }
+}
+
+/// Reads the name of a secret or config.
+pub(super) fn read_file(labels: &Labels, key: &str, expected: &str) -> Result<Option<String>, String> {
+    match labels.get(key) {
+        Some(name) if name.is_empty() => Err(wrong(key, "", expected)),
+        name => Ok(name.cloned()),
+    }
+}
+
+fn read_forward(labels: &Labels) -> Result<Option<ForwardAuth>, String> {
+    let headers = labels.get(AUTH_HEADERS);
+    // Names of secrets have no colon.
+    let Some(address) = labels.get(AUTH).filter(|value| value.contains(':')) else {
+        let error =
+            || format!("label {AUTH_HEADERS} has no effect without an address such as {AUTH}=http://authelia:9091/path");
+        return headers.map_or(Ok(None), |_| Err(error()));
+    };
+    // The value is left out, because it may contain a password.
+    let forward = ForwardAuth::parse(address).map_err(|why| format!("label {AUTH}: {why}"))?;
+    let response_headers = match headers {
+        Some(text) => header_names(text).map_err(|why| format!("label {AUTH_HEADERS}: {why}"))?,
+        None => IDENTITY_HEADERS.map(str::to_owned).to_vec(),
+    };
+    Ok(Some(ForwardAuth { response_headers, trusts_proxies: true, ..forward }))
+}
+
+fn read_redirect(target: &str, names: &[HostPath]) -> Result<HostRedirect, String> {
+    let host = target.trim().to_ascii_lowercase();
+    if !names.iter().any(|name| name.host == host && !name.is_wildcard()) {
+        let example = format!("{HOST}=example.com,www.example.com with {REDIRECT}=example.com");
+        return Err(wrong(
+            REDIRECT,
+            target,
+            &format!("the host name of this service to which its others lead, as in {example}"),
+        ));
+    }
+    if names.iter().all(|name| name.host == host) {
+        return Err(format!("label {REDIRECT}={target} has no effect: add the names that lead there to {HOST}"));
+    }
+    Ok(HostRedirect { host, is_permanent: true, to_https: false })
+}
+
+/// Reads the time limit for the beginning of a response.
+pub(super) fn timeout(labels: &Labels, protocol: BackendProtocol) -> Result<Option<Duration>, String> {
+    match labels.get(TIMEOUT) {
+        Some(text) => read_timeout(text).ok_or_else(|| wrong(TIMEOUT, text, "a duration such as 90s, or 0 for no limit")),
+        None => Ok(default_timeout(protocol)),
     }
 }
 
@@ -135,7 +209,7 @@ pub fn ranges(text: &str) -> Result<Vec<IpNet>, String> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::hosts::{HOST, HostOptions, PROTOCOL};
+    use crate::hosts::{HostOptions, PROTOCOL};
 
     fn read(host: &str, pairs: &[(&str, &str)]) -> Result<HostRules, String> {
         let host = [(HOST, host)];
@@ -167,6 +241,17 @@ mod tests {
     }
 
     #[test]
+    fn address_instead_of_a_secret_means_forward_auth() {
+        let address = (AUTH, "http://auth:9091/verify");
+        let rules = read("a.test", &[address]).unwrap();
+        assert!(rules.auth.is_none() && rules.limits_access() && rules.needs_recent_nodes(), "{rules:?}");
+        assert_eq!(rules.forward.unwrap().response_headers, IDENTITY_HEADERS);
+        assert_eq!(read("a.test", &[address, (AUTH_HEADERS, "X-Id")]).unwrap().forward.unwrap().response_headers, ["x-id"]);
+        let redirect = read("a.test,www.a.test", &[(REDIRECT, "A.test")]).unwrap().redirect.unwrap();
+        assert_eq!((redirect.host.as_str(), redirect.is_permanent), ("a.test", true));
+    }
+
+    #[test]
     fn invalid_rules_are_rejected_with_advice() {
         let many = vec!["10.0.0.1"; MAX_RANGES + 1].join(",");
         for (key, value, expected) in [
@@ -181,6 +266,10 @@ mod tests {
             (ALLOW, "localhost", "must be addresses or ranges"),
             (ALLOW, &many, "at most 100 ranges"),
             (AUTH, "", "must be the name of a secret"),
+            (AUTH, "auth:9091", "label skep.host.auth: the address has no scheme"),
+            (AUTH_HEADERS, "X-Id", "label skep.host.auth.headers has no effect without an address"),
+            (REDIRECT, "b.test", "must be the host name of this service to which its others lead"),
+            (REDIRECT, "a.test", "has no effect: add the names that lead there to skep.host"),
             (PAUSE, "", "must be the name of a config"),
             (LOG, "on", "label skep.host.log=on: the value must be errors, all or off"),
         ] {

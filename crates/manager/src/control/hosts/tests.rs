@@ -7,10 +7,11 @@ use skep_state::{Op, Transaction};
 use skep_types::FileId;
 use skep_types::file::FileSpec;
 use skep_types::object::Meta;
-use skep_types::site::{Site, SiteCertificate};
+use skep_types::site::{Issuer, Site, SiteCertificate};
 use skep_types::spec::{Availability, EndpointSpec, Labels, PublishMode, Role, ServiceMode};
 
 use super::*;
+use crate::control::traefik::translate;
 
 fn spec(name: &str, pairs: &[(&str, &str)], published: &[u16]) -> ServiceSpec {
     let labels: Labels = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
@@ -83,6 +84,136 @@ fn own_certificate_must_be_for_the_host_name() {
     assert!(error.contains("the certificate is for *.example.com, not for b.test"), "{error}");
     store.apply(3, &Transaction::new(Time(1), vec![], vec![Op::DeleteFile(FileId(9)), secret("site", chain)])).unwrap();
     assert!(check(&store, &with("a.example.com"), None).unwrap_err().message.contains("private key"));
+}
+
+#[test]
+fn second_certificate_for_a_host_name_is_rejected() {
+    let (chain, key) = skep_pki::self_signed(&["*.test".to_owned()], SystemTime::now()).unwrap();
+    let port = (hosts::PORT, "80");
+    let with = |name, host, secret| spec(name, &[(hosts::HOST, host), port, (hosts::CERTIFICATE, secret)], &[]);
+    let mut store = store(&[
+        with("m", "m.test", "old"),
+        with("api", "m.test/api", "new"),
+        spec("n", &[(hosts::HOST, "n.test"), port], &[]),
+    ]);
+    store.apply(2, &Transaction::new(Time(1), vec![], vec![secret("new", format!("{chain}{key}"))])).unwrap();
+    for (host, expected) in [
+        ("m.test/other", "m.test already has the certificate old through service m, and a host name has only one"),
+        ("n.test/other", "n.test already has a certificate of the swarm through service n"),
+    ] {
+        let error = check(&store, &with("other", host, "new"), None).unwrap_err().message;
+        assert!(error.contains(expected), "{error}");
+    }
+    assert_eq!(check(&store, &spec("other", &[(hosts::HOST, "m.test/other"), port], &[]), None), Ok(()));
+    assert_eq!(check(&store, &with("m", "m.test", "new"), Some(ServiceId(1))), Ok(()), "a renewal");
+    let expected =
+        "m.test: it has the certificate old, not new of service api: give its services the same label skep.host.certificate";
+    assert_eq!(warnings(&store), [expected]);
+}
+
+fn warnings(store: &Store) -> Vec<String> {
+    status(store, Time(1)).hosts.into_iter().flat_map(|host| host.warnings).collect()
+}
+
+/// Returns a service with one router of Traefik, which only some addresses may use if it is `limited`.
+fn router(name: &str, rule: &str, priority: &str, is_limited: bool) -> ServiceSpec {
+    let pairs = [
+        ("traefik.enable", "true"),
+        ("traefik.http.routers.r.rule", rule),
+        ("traefik.http.routers.r.priority", priority),
+        ("traefik.http.routers.r.middlewares", if is_limited { "office" } else { "" }),
+        ("traefik.http.middlewares.office.ipallowlist.sourcerange", "10.0.0.0/8"),
+        ("traefik.http.services.r.loadbalancer.server.port", "80"),
+    ];
+    spec(name, &pairs, &[])
+}
+
+fn with_traefik(services: &[ServiceSpec]) -> Store {
+    let mut store = store(services);
+    let issuer = Issuer { reads_traefik: true, dns_hook: skep_types::Secret("http://hook".into()), ..Issuer::default() };
+    store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutIssuer(Box::new(issuer))])).unwrap();
+    store
+}
+
+fn translated(spec: &ServiceSpec) -> ServiceSpec {
+    translate(&with_traefik(&[]), spec, None).unwrap().0
+}
+
+/// Returns the service as the previous release has stored it.
+fn earlier(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = translated(spec);
+    for options in &mut spec.traefik {
+        (options.priority, options.rules.path_match) = (None, skep_types::entry::PathMatch::Segments);
+    }
+    spec
+}
+
+const OPEN: &str = "Host(`a.test`) && PathPrefix(`/open`)";
+
+#[test]
+fn priorities_of_other_services_must_agree_with_the_longest_path() {
+    for rule in ["Host(`a.test`)", "Host(`*.test`)"] {
+        let site = router("site", rule, "100", true);
+        for store in [with_traefik(&[translated(&site)]), with_traefik(&[earlier(&site)])] {
+            let error = check(&store, &translated(&router("open", OPEN, "1", false)), None).unwrap_err().message;
+            assert!(error.contains("belongs to service site: Skep gives the requests for a.test/open to its"), "{error}");
+            assert_eq!(check(&store, &translated(&router("open", OPEN, "101", false)), None), Ok(()));
+        }
+        let store = with_traefik(&[translated(&router("open", OPEN, "1", false))]);
+        assert!(check(&store, &translated(&site), None).unwrap_err().message.contains("belongs to service open"));
+    }
+}
+
+#[test]
+fn stored_host_names_stay_with_a_warning_if_they_would_be_rejected() {
+    let mut without_enable = earlier(&router("web", "Host(`a.test`)", "0", false));
+    without_enable.labels.remove("traefik.enable");
+    let star = spec("web", &[(hosts::HOST, "a.test/api/*"), (hosts::PORT, "80")], &[]);
+    let rejected = "web: its host names stay as they are, but the next update will be rejected: ";
+    for (services, expected) in [
+        (vec![without_enable], format!("{rejected}the label traefik.enable is missing")),
+        (vec![star], format!("{rejected}label skep.host: a.test/api/* has a * in its path")),
+        (
+            vec![earlier(&router("web", "Host(`a.test`)", "100", true)), earlier(&router("open", OPEN, "1", false))],
+            format!("{rejected}a.test/open belongs to service open"),
+        ),
+        (vec![earlier(&router("web", OPEN, "0", true))], "web: its labels for Traefik now have another meaning".to_owned()),
+    ] {
+        let store = with_traefik(&services);
+        assert_eq!(store.hosts().count(), services.len());
+        assert!(warnings(&store)[0].starts_with(&expected), "{:?}", warnings(&store));
+    }
+    for same in [earlier(&router("web", OPEN, "0", false)), translated(&router("web", OPEN, "0", true))] {
+        assert_eq!(warnings(&with_traefik(&[same])), Vec::<String>::new());
+    }
+}
+
+#[test]
+fn forward_auth_waits_for_managers_and_names_workers_of_the_previous_release() {
+    let app = spec("app", &[(hosts::HOST, "a.test"), (hosts::PORT, "80"), (hosts::AUTH, "http://app")], &[]);
+    let with_node = |role| {
+        let (mut store, mut node) =
+            (store(std::slice::from_ref(&app)), Node::new(skep_types::NodeId(1), role, Availability::Active));
+        (node.description.form, node.description.hostname) = (RULES_FORMAT - 1, "old".to_owned());
+        "0.1.0".clone_into(&mut node.description.engine_version);
+        store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))])).unwrap();
+        store
+    };
+    let error = check(&with_node(Role::Manager), &app, Some(ServiceId(1))).unwrap_err().message;
+    assert!(error.contains("does not support forward auth and redirects between host names: old"), "{error}");
+    assert_eq!(check(&with_node(Role::Worker), &app, Some(ServiceId(1))), Ok(()));
+    assert_eq!(
+        warnings(&with_node(Role::Worker)),
+        ["a.test/: nodes of the previous release answer with status 503: update old"]
+    );
+}
+
+#[test]
+fn timeout_needs_host_names_of_either_kind() {
+    let mut web = router("web", "Host(`a.test`)", "0", false);
+    web.labels.insert(hosts::TIMEOUT.to_owned(), "5m".to_owned());
+    assert_eq!(check(&with_traefik(&[]), &translated(&web), None), Ok(()));
+    assert!(check(&store(&[]), &web, None).unwrap_err().message.contains("has no effect without skep.host"));
 }
 
 #[test]

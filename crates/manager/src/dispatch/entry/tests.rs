@@ -139,7 +139,89 @@ fn rules_name_their_files_and_never_fall_away() {
     }
     // Without the users, the host name would be open to everybody.
     world.apply(vec![service(1, &[pairs[0], pairs[1], (hosts::AUTH, "none")])]);
-    assert_eq!(world.view().routes, []);
+    let view = world.view();
+    assert_eq!((view.routes[0].rules.auth, view.files().count()), (Some(NO_FILE), 0));
+}
+
+#[test]
+fn host_name_has_one_certificate() {
+    let mut world = World::default();
+    world.apply(basics());
+    let with = |id, name, secret| service(id, &[(hosts::HOST, name), (hosts::PORT, "80"), (hosts::CERTIFICATE, secret)]);
+    let site = Site { name: "m.test".into(), certificate: Some(certificate(9)), ..Site::default() };
+    world.apply(vec![secret(7, "first", &[]), secret(8, "second", &[]), secret(9, "c9", &[]), Op::PutSite(Box::new(site))]);
+    let without = service(3, &[(hosts::HOST, "m.test/api"), (hosts::PORT, "80")]);
+    world.apply(vec![with(1, "m.test/other,n.test", "second"), with(2, "m.test", "first"), without]);
+    let certificates: Vec<_> = world.view().certificates.into_iter().map(|one| (one.names.join(","), one.file.0)).collect();
+    assert_eq!(certificates, [("m.test".to_owned(), 7), ("n.test".to_owned(), 8)]);
+}
+
+#[test]
+fn entries_of_the_previous_release_keep_routes_with_recent_rules_closed() {
+    /// The fields that these entries know, as far as they decide here.
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct EarlierRules {
+        pause: Option<FileId>,
+    }
+    let mut world = World::default();
+    world.apply(basics());
+    let port = (hosts::PORT, "80");
+    let redirect = service(1, &[(hosts::HOST, "a.test,www.a.test"), port, (hosts::REDIRECT, "a.test")]);
+    world.apply(vec![redirect, service(2, &[(hosts::HOST, "b.test"), port, (hosts::AUTH, "http://s1")])]);
+    let view = world.view();
+    assert_eq!(view.files().count(), 0);
+    for (route, is_closed) in view.routes.iter().zip([false, true, true]) {
+        let earlier: EarlierRules = skep_msgpack::from_slice(&skep_msgpack::to_vec(&route.rules).unwrap()).unwrap();
+        assert_eq!((earlier.pause.is_some(), route.rules.page()), (is_closed, None), "{}", route.host);
+        // A daemon of the previous release stores the routes without the new fields.
+        let stored: Rules = skep_msgpack::from_slice(&skep_msgpack::to_vec(&earlier).unwrap()).unwrap();
+        assert_eq!(stored.page().is_some(), is_closed, "{}", route.host);
+    }
+}
+
+#[test]
+fn forward_auth_reaches_only_ports_with_a_host_name() {
+    let mut world = World::default();
+    world.apply(basics());
+    let named = |id, name: &str, aliases: &[&str], pairs: &[(&str, &str)]| {
+        let aliases = aliases.iter().map(|alias| (*alias).to_owned()).collect();
+        let mut spec =
+            ServiceSpec { name: name.into(), labels: labels(pairs), mode: ServiceMode::Global, ..ServiceSpec::default() };
+        spec.task.networks = vec![NetworkAttachmentSpec { target: NetworkId(1), aliases, driver_opts: BTreeMap::new() }];
+        Op::PutService(Box::new(Service::new(ServiceId(id), spec, Time(1))))
+    };
+    let port = (hosts::PORT, "9091");
+    world.apply(vec![
+        named(2, "sso_auth", &["auth", "login"], &[(hosts::HOST, "sso.test"), port]),
+        named(3, "shop_auth", &["auth"], &[(hosts::HOST, "sso.test/shop"), port, (hosts::STRIP, "true")]),
+        named(4, "db", &[], &[]),
+    ]);
+    let route = |world: &mut World| world.view().routes[0].rules.forward.clone().unwrap().route.map(|route| route.to_string());
+    for (stack, address, expected) in [
+        ("shop", "http://auth:9091/", Ok("sso.test/shop/")),
+        ("other", "http://sso_auth:9091/", Ok("sso.test/")),
+        ("other", "https://sso.test/verify?a=b", Ok("sso.test/")),
+        ("other", "https://sso.test/shop/verify", Err("sso.test/shop changes or redirects its requests")),
+        ("other", "https://elsewhere.test/", Err("no service of the swarm has the address elsewhere.test/")),
+        ("other", "http://auth:9091/", Err("auth is a name of both")),
+        ("other", "http://sso_auth:22/", Err("no host name leads to port 22 of service sso_auth")),
+        ("other", "http://db:5432/", Err("no host name leads to port 5432 of service db")),
+        ("other", "http://none/", Err("there is no service none")),
+        ("other", "http://login:9091/", Ok("sso.test/")),
+    ] {
+        world.apply(vec![named(
+            1,
+            "app",
+            &[],
+            &[(hosts::HOST, "app.test"), port, (hosts::AUTH, address), (STACK_LABEL, stack)],
+        )]);
+        assert_eq!(route(&mut world).as_deref(), expected.ok(), "{address}");
+        let warnings = crate::control::entry_status(&world.store, Time(1)).hosts.remove(0).warnings.concat();
+        assert!(expected.map_or_else(|why| warnings.contains(why), |_| warnings.is_empty()), "{address}: {warnings}");
+    }
+    world.apply(vec![named(5, "login", &[], &[])]);
+    assert_eq!(route(&mut world), None, "the full name has precedence");
+    assert!(world.view().routes[0].rules.identity.contains(&"remote-user".to_owned()));
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! Reads the rules of Traefik's routers: ``Host(`a.example.com`) && PathPrefix(`/api`)``, and `Host:a.example.com;PathPrefix:/api` of
 //! version 1.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::super::{HostPath, MAX_NAMES};
+use super::Names;
+use crate::entry::PathMatch;
 
 /// Max depth of parentheses. Rules that people write have one or two.
 const MAX_DEPTH: usize = 8;
@@ -15,19 +17,19 @@ const SHOWN: usize = 40;
 struct Condition {
     /// Host name in lower case. `None` for all.
     host: Option<String>,
-    /// Start of the path, without a slash at the end. Empty for all paths.
+    /// Start of the path, which can end within a segment. Empty for all paths.
     path: String,
 }
 
 /// Returns the host names and paths for which a rule is true.
-pub(super) fn read(rule: &str) -> Result<Vec<HostPath>, String> {
+pub(super) fn read(rule: &str) -> Result<Names, String> {
     let mut parser = Parser { rest: rule, depth: 0 };
     let conditions = parser.any()?;
     if parser.rest.trim().is_empty() { names(conditions) } else { Err(parser.invalid()) }
 }
 
 /// The same for a rule of version 1. Also returns the paths that the containers do not get.
-pub(super) fn read_version1(rule: &str) -> Result<(Vec<HostPath>, Vec<String>), String> {
+pub(super) fn read_version1(rule: &str) -> Result<(Names, Vec<String>), String> {
     let (mut all, mut strip) = (vec![Condition { host: None, path: String::new() }], Vec::new());
     for part in rule.split(';').map(str::trim).filter(|part| !part.is_empty()) {
         let (matcher, values) = part.split_once(':').ok_or_else(|| format!("the rule is not valid at {:?}", shown(part)))?;
@@ -47,14 +49,32 @@ fn shown(text: &str) -> &str {
     text.char_indices().nth(SHOWN).map_or(text, |(end, _)| &text[..end])
 }
 
-fn names(conditions: Vec<Condition>) -> Result<Vec<HostPath>, String> {
+fn names(conditions: Vec<Condition>) -> Result<Names, String> {
     if conditions.is_empty() {
         return Err("no request can fulfil the rule".to_owned());
     }
-    let mut names = BTreeSet::new();
+    let mut names = BTreeMap::new();
     for Condition { host, path } in conditions {
         let host = host.ok_or("the rule needs a host name, such as Host(`app.example.com`)")?;
-        names.insert(HostPath::parse(&format!("{host}{path}"))?);
+        if host.contains('/') {
+            return Err(format!(
+                "Host needs a name without a scheme and a path, not {:?}: use PathPrefix for paths",
+                shown(&host)
+            ));
+        }
+        let name = HostPath::checked(&format!("{host}{path}"))?;
+        if path.ends_with("//") {
+            return Err(format!("{host}{path} gets no requests, because their paths are normalized: leave out //"));
+        }
+        let path_match = match path.as_str() {
+            "" | "/" => PathMatch::Segments,
+            path if path.ends_with('/') => PathMatch::Below,
+            _ => PathMatch::Text,
+        };
+        let known = names.entry(name).or_insert(path_match);
+        if *known != path_match {
+            *known = PathMatch::Text;
+        }
     }
     Ok(names.into_iter().collect())
 }
@@ -84,7 +104,7 @@ fn of_path(path: &str) -> Result<Condition, String> {
     if !path.starts_with('/') || path.contains('{') {
         return Err(format!("PathPrefix needs a path that begins with a slash and has no pattern, not {:?}", shown(path)));
     }
-    Ok(Condition { host: None, path: path.trim_end_matches('/').to_owned() })
+    Ok(Condition { host: None, path: path.to_owned() })
 }
 
 /// Returns the conditions for requests that fulfil one of each side.
@@ -97,8 +117,8 @@ fn both(left: &[Condition], right: &[Condition]) -> Result<Vec<Condition>, Strin
                 (one, other) => one.clone().or_else(|| other.clone()),
             };
             let path = match (&a.path, &b.path) {
-                (start, path) if covers(start, path) => path.clone(),
-                (path, start) if covers(start, path) => path.clone(),
+                (start, path) if path.starts_with(start) => path.clone(),
+                (path, start) if path.starts_with(start) => path.clone(),
                 _ => continue,
             };
             all.push(Condition { host, path });
@@ -204,8 +224,18 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn shown(names: Result<Vec<HostPath>, String>) -> String {
-        names.map_or_else(|e| e, |names| names.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "))
+    fn shown(names: Result<Names, String>) -> String {
+        names.map_or_else(|e| e, |names| names.iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn prefixes_are_compared_as_text() {
+        let of = |paths: &str| read(&format!("Host(`a.test`) && {paths}")).map(|names| (names[0].0.path.clone(), names[0].1));
+        assert_eq!(of("PathPrefix(`/api`)"), Ok(("/api".to_owned(), PathMatch::Text)));
+        assert_eq!(of("PathPrefix(`/api/`)"), Ok(("/api".to_owned(), PathMatch::Below)));
+        assert_eq!(of("PathPrefix(`/api/`, `/api`)"), Ok(("/api".to_owned(), PathMatch::Text)));
+        assert_eq!(of("PathPrefix(`/api`) && PathPrefix(`/api/`)"), Ok(("/api".to_owned(), PathMatch::Below)));
+        assert_eq!(of("PathPrefix(`/a`) && PathPrefix(`/api`)"), Ok(("/api".to_owned(), PathMatch::Text)));
     }
 
     #[test]
@@ -242,6 +272,9 @@ mod tests {
             ("Host:a.test", "the rule is not valid at \":a.test\""),
             ("Host(`ä`)", "write the name in its form that begins with xn--"),
             ("Host(`10.0.0.1`)", "10.0.0.1 is an address"),
+            ("Host(`a.test/x`)", "use PathPrefix for paths"),
+            ("Host(`a.test`) && PathPrefix(`/x/*`)", "has a * in its path"),
+            ("Host(`a.test`) && PathPrefix(`//`)", "their paths are normalized"),
             ("PathPrefix(`/api`)", "the rule needs a host name"),
             ("Host(`a.test`) && Host(`b.test`)", "no request can fulfil the rule"),
             ("Host(`a.test`) && PathPrefix(`/{id:[0-9]+}`)", "has no pattern"),

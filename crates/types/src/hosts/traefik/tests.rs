@@ -4,13 +4,16 @@
 use std::fmt::Write;
 
 use super::*;
+use crate::hosts::TIMEOUT;
+use crate::hosts::rules::default_timeout;
 use crate::spec::PublishMode;
 
 /// Made with `openssl passwd -apr1`.
 const HASH: &str = "$apr1$89eqM5Ro$CxaFELthUKV21DpI3UTQO.";
 
+/// Returns the labels of a service that is enabled, unless the text has another value.
 fn labels(text: &str) -> Labels {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let lines = std::iter::once("enable=true").chain(text.lines()).map(str::trim).filter(|line| !line.is_empty());
     lines.map(|line| line.split_once('=').unwrap()).map(|(key, value)| (format!("traefik.{key}"), value.to_owned())).collect()
 }
 
@@ -28,8 +31,13 @@ fn shown(found: &[TraefikHosts]) -> String {
             (!options.rules.allow.is_empty(), " allow"),
             (users.is_some(), " users"),
             (options.rules.log == LoggedRequests::Off, " silent"),
+            (options.rules.forward.is_some(), " forward"),
+            (options.rules.claims_https, " https"),
         ] {
             text += if is_set { word } else { "" };
+        }
+        if let Some(redirect) = &options.rules.redirect {
+            write!(text, " to {}", redirect.host).unwrap();
         }
         text.push('\n');
     }
@@ -113,8 +121,9 @@ fn each_router_has_its_own_service_and_middlewares() {
         http.middlewares.office.ipWhiteList.sourceRange=192.0.2.0/24, 2001:db8::1
         http.middlewares.strip.stripprefix.prefixes=/ui";
     let expected = "console.test/ :9001 sticky allow silent
-console.test/ui s3.test/ui :9001 sticky strip allow silent
-s3.test/ :9000 h2c";
+console.test/ui :9001 sticky strip allow silent
+s3.test/ :9000 h2c
+s3.test/ui :9001 sticky strip allow silent";
     assert_eq!(read_all(text), Ok(expected.to_owned()));
 }
 
@@ -230,6 +239,124 @@ fn everything_else_is_rejected_by_name() {
         both,
         "router a: Path is not supported in a rule: use PathPrefix, which also includes longer paths; Traefik's router b",
     );
+}
+
+const WEB: &str = "http.routers.web.rule=Host(`a.test`)\nhttp.services.web.loadbalancer.server.port=80\n";
+
+#[test]
+fn host_names_need_the_label_enable() {
+    let mut all = labels(WEB);
+    all.remove("traefik.enable");
+    let expected =
+        "the label traefik.enable is missing: set traefik.enable=true to make a.test public, or traefik.enable=false";
+    assert_eq!(read(&all, &[], &Middlewares::default()), Err(expected.to_owned()));
+    assert_eq!(read_all(&format!("{WEB}enable=1")), Ok("a.test/ :80".to_owned()));
+    assert_eq!(read_all(&format!("{WEB}enable=0")), Ok(String::new()));
+    let disabled = "enable=false\nhttp.middlewares.m.ipallowlist.sourcerange=0.0.0.0/0";
+    let error = read_with(&format!("{WEB}http.routers.web.middlewares=m"), disabled).unwrap_err();
+    assert!(error.contains("no service defines the middleware m"), "{error}");
+}
+
+#[test]
+fn labels_that_change_no_access_are_accepted() {
+    let text = format!(
+        "{WEB}http.routers.web.entrypoints=web-secured
+        http.routers.web.tls.options=default@file
+        http.routers.web.observability.metrics=false
+        http.routers.web.middlewares=proto
+        http.middlewares.proto.headers.customRequestHeaders.X-Forwarded-Proto=https"
+    );
+    assert_eq!(read_all(&text), Ok("a.test/ :80 https".to_owned()));
+    let mut all = labels(WEB);
+    all.insert(TIMEOUT.to_owned(), "0".to_owned());
+    assert_eq!(HostOptions::check(&all), Ok(()));
+    assert_eq!(read(&all, &[], &Middlewares::default()).unwrap()[0].options.rules.timeout, None);
+}
+
+#[test]
+fn labels_that_would_give_more_access_are_rejected() {
+    let admin = "http.routers.admin.rule=Host(`a.test`) && PathPrefix(`/admin`)\n";
+    let office = "http.routers.web.middlewares=m\nhttp.middlewares.m.ipallowlist.sourcerange=10.0.0.1\n";
+    let plain = "http.routers.web.entrypoints=web\nhttp.routers.admin.entrypoints=web\nhttp.routers.admin.middlewares=x\n";
+    let strip = |name: &str| format!("http.middlewares.{name}.stripprefix.prefixes=/admin/x\n");
+    for (more, expected) in [
+        ("http.routers.web.tls.options=default-mtls@file".to_owned(), "tls.options is not supported"),
+        (
+            format!("{admin}{office}http.routers.web.priority=100\nhttp.routers.admin.priority=1"),
+            "Skep gives the requests for a.test/admin to its router with priority 1, but Traefik to that for a.test/ with priority 100",
+        ),
+        (
+            format!("{admin}{office}http.routers.web.rule=Host(`a.test`) || Host(`a-name-that-makes-the-rule-longer.test`)"),
+            "with priority 38, but Traefik to that for a.test/ with priority 64",
+        ),
+        (
+            format!("{admin}{}{}http.routers.web.middlewares=s", office.replace(".web.", ".admin."), strip("s")),
+            "Skep gives the requests for a.test/admin/x to its router with priority 14",
+        ),
+        (format!("{admin}{plain}"), "router admin: no service defines the middleware x"),
+        (format!("{admin}{plain}http.middlewares.x.redirectscheme.scheme=https"), "redirects a.test/admin to HTTPS, but"),
+        (format!("{office}{}", strip("m")), "a middleware cannot be both ipallowlist and stripprefix"),
+        (format!("{}{}http.routers.web.middlewares=s,t", strip("s"), strip("t")), "only one stripprefix"),
+        (format!("{office}http.routers.web.Middlewares="), "exists twice"),
+        ("http.routers.web.priority=high".to_owned(), "the priority high is not a number"),
+        ("http.routers.web.service=noop@internal".to_owned(), "noop@internal needs a redirect from a.test"),
+    ] {
+        rejects(&format!("{WEB}{more}"), expected);
+    }
+    assert_eq!(read_all(&format!("{WEB}{admin}{office}")), Ok("a.test/ :80 allow\na.test/admin :80".to_owned()));
+    let version1 = "frontend.rule=Host:a.test\nport=80\nfrontend.whitelist.sourcerange=10.0.0.1\n";
+    rejects(&format!("{version1}frontend.whitelistsourcerange=0.0.0.0/0"), "only one list of addresses");
+}
+
+#[test]
+fn redirectregex_leads_to_another_host_name() {
+    let www = "http.middlewares.www.redirectregex.regex=^https?://www\\.(.+)
+        http.middlewares.www.redirectregex.replacement=https://${1}\n";
+    let one = format!("{WEB}{www}http.routers.web.rule=Host(`a.test`) || Host(`www.a.test`)\nhttp.routers.web.middlewares=www");
+    let two = format!(
+        "{WEB}{www}http.routers.www.rule=Host(`www.a.test`)
+        http.routers.www.middlewares=www
+        http.routers.www.service=noop@internal"
+    );
+    for text in [one, two] {
+        assert_eq!(read_all(&text), Ok("a.test/ :80\nwww.a.test/ :80 to a.test".to_owned()));
+        let found = read(&labels(&text), &[], &Middlewares::default()).unwrap();
+        let pauses: Vec<_> = found.iter().map(|hosts| hosts.options.rules.pause.as_deref()).collect();
+        assert_eq!(pauses, [None, Some(NO_CONFIG)], "a manager of the previous release must not serve the other name");
+    }
+}
+
+#[test]
+fn forwardauth_is_read_with_its_usual_options() {
+    let text = format!(
+        "{WEB}http.routers.web.middlewares=sso
+        http.middlewares.sso.forwardAuth.address=http://authelia:9091/api/authz/forward-auth
+        http.middlewares.sso.forwardAuth.trustForwardHeader=true
+        http.middlewares.sso.forwardAuth.maxResponseBodySize=8192
+        http.middlewares.sso.forwardAuth.authRequestHeaders=Cookie
+        http.middlewares.sso.forwardAuth.authResponseHeaders=Remote-User, Remote-Groups\n"
+    );
+    let rules = read(&labels(&text), &[], &Middlewares::default()).unwrap().remove(0).options.rules;
+    assert_eq!(rules.pause.as_deref(), Some(NO_CONFIG), "a manager of the previous release must not serve it");
+    let forward = rules.forward.unwrap();
+    assert_eq!((forward.authority().as_str(), forward.trusts_proxies, forward.max_answer), ("authelia:9091", true, 8192));
+    assert_eq!(
+        [forward.request_headers.join(","), forward.response_headers.join(",")],
+        ["cookie", "remote-user,remote-groups"]
+    );
+    for (more, expected) in [
+        ("http.middlewares.sso.forwardAuth.forwardBody=true", "forwardauth.forwardbody is not supported"),
+        (
+            "http.middlewares.sso.forwardAuth.authResponseHeadersRegex=^X-",
+            "forwardauth.authresponseheadersregex is not supported",
+        ),
+        ("http.middlewares.sso.forwardAuth.maxResponseBodySize=-1", "must be from 0 to 65536"),
+        ("http.middlewares.sso.forwardAuth.address=http://192.0.2.1/", "must name a service of the swarm"),
+        ("http.routers.web.middlewares=sso,sso", "only one forwardauth"),
+        ("http.routers.web.middlewares=s,sso\nhttp.middlewares.s.stripprefix.prefixes=/x", "list it before stripprefix"),
+    ] {
+        rejects(&format!("{text}{more}"), expected);
+    }
 }
 
 #[test]

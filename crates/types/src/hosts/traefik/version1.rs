@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::middleware::Effects;
-use super::{Access, Options, PREFIX, Router, flag, read_port, read_protocol, rule, unsupported};
+use super::{
+    Access, Options, PREFIX, Router, Routers, Upgrade, flag, read_port, read_priority, read_protocol, rule, unsupported,
+};
 use crate::entry::{BackendProtocol, LoggedRequests};
-use crate::hosts::ranges;
 
 /// Parts of a label that follow the name of a segment.
 const OPTIONS: [&str; 5] = ["frontend", "backend", "port", "protocol", "weight"];
@@ -21,17 +22,17 @@ fn split(key: &str) -> Option<(&str, &str)> {
 }
 
 /// Returns the routers. `only_port` is the port that the service publishes.
-pub(super) fn routers(labels: &Options, only_port: Option<u16>) -> Result<Vec<Router>, String> {
+pub(super) fn routers(labels: &Options, only_port: Option<u16>) -> Result<Routers, String> {
     let options: Vec<((&str, &str), &str)> =
         labels.iter().filter_map(|(key, value)| Some((split(key)?, value.as_str()))).collect();
     if !options.iter().any(|((_, option), _)| *option == "frontend.rule") {
-        return Ok(Vec::new());
+        return Ok(Routers::default());
     }
     let mut segments: BTreeSet<&str> = options.iter().map(|((segment, _), _)| *segment).collect();
     if segments.len() > 1 {
         segments.remove("");
     }
-    let (mut routers, mut errors) = (Vec::new(), Vec::new());
+    let (mut routers, mut errors) = (Routers::default(), Vec::new());
     for segment in segments {
         // Options of the segment replace those of all.
         let mut all: BTreeMap<&str, &str> = BTreeMap::new();
@@ -40,16 +41,19 @@ pub(super) fn routers(labels: &Options, only_port: Option<u16>) -> Result<Vec<Ro
             all.extend(own.map(|((_, option), value)| (*option, *value)));
         }
         let name = if segment.is_empty() { "traefik.frontend".to_owned() } else { format!("{PREFIX}{segment}.frontend") };
-        match router(name.clone(), &all, only_port) {
-            Ok(router) => routers.extend(router),
-            Err(why) => errors.push(format!("{name}: {why}")),
+        if let Err(why) = add_router(&mut routers, name.clone(), &all, only_port) {
+            errors.push(format!("{name}: {why}"));
         }
     }
     if errors.is_empty() { Ok(routers) } else { Err(errors.join("; ")) }
 }
 
-/// Returns a router. `None` if it only redirects to HTTPS, which the entries do themselves.
-fn router(name: String, options: &BTreeMap<&str, &str>, only_port: Option<u16>) -> Result<Option<Router>, String> {
+fn add_router(
+    routers: &mut Routers,
+    name: String,
+    options: &BTreeMap<&str, &str>,
+    only_port: Option<u16>,
+) -> Result<(), String> {
     let (mut access, mut effects, mut port) = (Access::default(), Effects::default(), only_port);
     let (mut protocol, mut sticky) = (BackendProtocol::default(), false);
     for (option, value) in options {
@@ -59,10 +63,10 @@ fn router(name: String, options: &BTreeMap<&str, &str>, only_port: Option<u16>) 
             "frontend.entrypoints" => access = Access::read(value)?,
             "frontend.redirect.entrypoint" if Access::read(value)?.encrypted => effects.redirects = true,
             "frontend.auth.basic" | "frontend.auth.basic.users" => effects.set_users(value)?,
-            "frontend.whitelist.sourcerange" | "frontend.whitelistsourcerange" => effects.allow = ranges(value)?,
+            "frontend.whitelist.sourcerange" | "frontend.whitelistsourcerange" => effects.set_allowed(value)?,
             "backend.loadbalancer.sticky" | "backend.loadbalancer.stickiness" => sticky = flag(option, value)?,
             "frontend.passhostheader" if flag(option, value)? => {}
-            // The longest path counts, and requests are distributed to the less busy tasks.
+            // The rule and its priority are read below. Requests are distributed to the less busy tasks.
             "frontend.rule"
             | "frontend.priority"
             | "frontend.auth.basic.removeheader"
@@ -75,15 +79,20 @@ fn router(name: String, options: &BTreeMap<&str, &str>, only_port: Option<u16>) 
             _ => return Err(unsupported(option, instead_of(option))),
         }
     }
-    if access.is_only_plain() && effects.redirects {
-        return Ok(None);
-    }
+    let rule_text = options.get("frontend.rule").copied();
+    let priority = read_priority(options.get("frontend.priority").copied(), rule_text.unwrap_or_default())?;
     let missing = || "it has no rule: add the label traefik.frontend.rule=Host:app.example.com".to_owned();
-    let (names, strip) = rule::read_version1(options.get("frontend.rule").copied().ok_or_else(missing)?)?;
+    let rule = rule_text.ok_or_else(missing).and_then(rule::read_version1);
+    if access.is_only_plain() && effects.redirects {
+        routers.upgrades.push(Upgrade { name, names: rule.unwrap_or_default().0, priority });
+        return Ok(());
+    }
+    let (names, strip) = rule?;
     effects.strip = strip;
     let port = port.ok_or("it needs the port of the containers: add the label traefik.port=8080")?;
     let log = LoggedRequests::default();
-    Ok(Some(Router { name, names, access, effects, port, protocol, sticky, log }))
+    routers.answering.push(Router { name, names, priority, access, effects, has_tasks: true, port, protocol, sticky, log });
+    Ok(())
 }
 
 /// Returns what to use instead of an option.

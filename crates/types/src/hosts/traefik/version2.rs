@@ -3,11 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::middleware::{Effects, Middlewares};
-use super::{Access, Options, PREFIX, Router, flag, read_port, read_protocol, rule, unsupported};
+use super::{
+    Access, Options, PREFIX, Router, Routers, Upgrade, flag, read_port, read_priority, read_protocol, rule, unsupported,
+};
 use crate::entry::{BackendProtocol, LoggedRequests};
 
 const ROUTERS: &str = "http.routers.";
 const SERVICES: &str = "http.services.";
+/// Service of Traefik for routers that only redirect.
+const NOOP: &str = "noop@internal";
 /// Labels of other protocols, which have no host names in their requests.
 const OTHER_PROTOCOLS: [&str; 2] = ["tcp.", "udp."];
 
@@ -28,14 +32,13 @@ fn grouped<'a>(labels: &'a Options, start: &str) -> BTreeMap<&'a str, BTreeMap<&
 }
 
 /// Returns the routers with everything that they refer to. `only_port` is the port that the service publishes.
-pub(super) fn routers(labels: &Options, only_port: Option<u16>, middlewares: &Middlewares) -> Result<Vec<Router>, String> {
+pub(super) fn routers(labels: &Options, only_port: Option<u16>, middlewares: &Middlewares) -> Result<Routers, String> {
     let mut errors: Vec<String> = labels.keys().filter_map(|key| misplaced(key)).collect::<BTreeSet<_>>().into_iter().collect();
     let services = grouped(labels, SERVICES);
-    let mut routers = Vec::new();
+    let mut routers = Routers::default();
     for (name, options) in grouped(labels, ROUTERS) {
-        match router(name, &options, &services, only_port, middlewares) {
-            Ok(router) => routers.extend(router),
-            Err(why) => errors.push(format!("Traefik's router {name}: {why}")),
+        if let Err(why) = add_router(&mut routers, name, &options, &services, only_port, middlewares) {
+            errors.push(format!("Traefik's router {name}: {why}"));
         }
     }
     if errors.is_empty() { Ok(routers) } else { Err(errors.join("; ")) }
@@ -52,14 +55,14 @@ fn misplaced(key: &str) -> Option<String> {
     (!is_known).then(|| format!("label {PREFIX}http.{section} is not supported: use http.routers, services and middlewares"))
 }
 
-/// Returns a router. `None` if it only redirects to HTTPS, which the entries do themselves.
-fn router(
+fn add_router(
+    routers: &mut Routers,
     name: &str,
     options: &BTreeMap<&str, &str>,
     services: &BTreeMap<&str, BTreeMap<&str, &str>>,
     only_port: Option<u16>,
     middlewares: &Middlewares,
-) -> Result<Option<Router>, String> {
+) -> Result<(), String> {
     let (mut access, mut log, mut effects) = (Access::default(), LoggedRequests::default(), Effects::default());
     let (mut has_tls, mut rule_text, mut service) = (false, None, None);
     for (option, value) in options {
@@ -69,35 +72,43 @@ fn router(
             "entrypoints" => access = Access::read(value)?,
             "middlewares" => effects = Effects::of(value, middlewares)?,
             "tls" => has_tls |= flag(&format!("{ROUTERS}{name}.tls"), value)?,
-            "tls.options" if !value.starts_with("default") => {
-                return Err(unsupported(option, "the entries accept TLS 1.2 and 1.3"));
+            "tls.options" if value.split('@').next() != Some("default") => {
+                return Err(unsupported(option, "the entries accept TLS 1.2 and 1.3, and request no certificates of clients"));
             }
             // The swarm requests a certificate for each host name.
             "tls.certresolver" | "tls.options" => has_tls = true,
             _ if option.starts_with("tls.domains") => has_tls = true,
-            // The longest path counts, and both forms of rules can be read.
+            // The priority is read below, and both forms of rules can be read.
             "priority" | "rulesyntax" => {}
-            "observability.accesslogs" if *value == "false" => log = LoggedRequests::Off,
-            "observability.accesslogs" => {}
+            "observability.accesslogs" if !flag(&format!("{ROUTERS}{name}.{option}"), value)? => log = LoggedRequests::Off,
+            // The entries have no traces, and their metrics contain nothing about single requests.
+            "observability.accesslogs" | "observability.metrics" | "observability.tracing" | "observability.traceverbosity" => {
+            }
             _ => return Err(unsupported(option, "remove the label")),
         }
     }
     if has_tls {
         access = Access { plain: false, encrypted: true };
     }
-    if access.is_only_plain() && effects.redirects {
-        return Ok(None);
-    }
+    let priority = read_priority(options.get("priority").copied(), rule_text.unwrap_or_default())?;
     let missing = || format!("it has no rule: add the label {PREFIX}{ROUTERS}{name}.rule=Host(`app.example.com`)");
-    let names = rule::read(rule_text.ok_or_else(missing)?)?;
+    let (names, title) = (rule_text.ok_or_else(missing).and_then(rule::read), format!("Traefik's router {name}"));
+    if access.is_only_plain() && effects.redirects {
+        routers.upgrades.push(Upgrade { name: title, names: names.unwrap_or_default(), priority });
+        return Ok(());
+    }
+    let names = names?;
+    let has_tasks = service != Some(NOOP);
+    // Each route has a port, also if no request reaches it.
+    let service = if has_tasks { service } else { services.keys().next().copied() };
     let balancer = LoadBalancer::find(service, services)?;
     let port = balancer.port.or(only_port).ok_or_else(|| {
         let service = balancer.name.unwrap_or(name);
         format!("it needs the port of the containers: add the label {PREFIX}{SERVICES}{service}.loadbalancer.server.port=8080")
     })?;
     let LoadBalancer { protocol, sticky, .. } = balancer;
-    let name = format!("Traefik's router {name}");
-    Ok(Some(Router { name, names, access, effects, port, protocol, sticky, log }))
+    routers.answering.push(Router { name: title, names, priority, access, effects, has_tasks, port, protocol, sticky, log });
+    Ok(())
 }
 
 /// A service of Traefik: the way to the containers.

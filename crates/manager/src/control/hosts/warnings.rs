@@ -1,0 +1,107 @@
+//! Problems of stored host names. They continue to work, also if this release would reject their labels.
+
+use std::collections::BTreeMap;
+
+use skep_state::Store;
+use skep_types::entry::{FORMAT, PathMatch, RULES_FORMAT};
+use skep_types::hosts::{CERTIFICATE, HostOptions, HostPath};
+use skep_types::object::Service;
+
+use super::sharing::SharedHosts;
+use crate::control::traefik::Translator;
+use crate::dispatch::{auth_route, has_entry};
+
+/// Max nodes that a warning names.
+const MAX_NAMED: usize = 5;
+
+/// Finds the problems of all services.
+pub(super) struct Warnings<'a> {
+    store: &'a Store,
+    traefik: &'a Translator<'a>,
+    shared: SharedHosts<'a>,
+    /// Names of the nodes whose entries are of the previous release.
+    earlier_nodes: String,
+}
+
+/// True if a comparison of whole segments gives more access than Traefik does.
+fn depends_on_path_match(options: &HostOptions) -> bool {
+    match options.rules.path_match {
+        PathMatch::Segments => false,
+        PathMatch::Text => options.rules.limits_access(),
+        PathMatch::Below => !options.rules.limits_access(),
+    }
+}
+
+/// Returns the options of each host name, without the differences between releases that do not affect access.
+fn meaning(groups: &[HostOptions]) -> BTreeMap<&HostPath, HostOptions> {
+    let mut all = BTreeMap::new();
+    for group in groups {
+        let mut options = HostOptions { names: Vec::new(), priority: None, ..group.clone() };
+        if !depends_on_path_match(group) {
+            options.rules.path_match = PathMatch::Segments;
+        }
+        all.extend(group.names.iter().map(|name| (name, options.clone())));
+    }
+    all
+}
+
+impl<'a> Warnings<'a> {
+    pub(super) fn new(store: &'a Store, traefik: &'a Translator<'a>) -> Self {
+        let earlier =
+            store.nodes().filter(|node| (FORMAT..RULES_FORMAT).contains(&node.description.form) && has_entry(store, node));
+        let names: Vec<&str> = earlier.take(MAX_NAMED).map(|node| node.description.hostname.as_str()).collect();
+        Self { store, traefik, shared: SharedHosts::new(store, traefik), earlier_nodes: names.join(", ") }
+    }
+
+    /// Returns what the next update of a service would reject or change.
+    pub(super) fn of_service(&self, service: &Service) -> Option<String> {
+        let name = &service.spec.name;
+        match self.is_current(service) {
+            Ok(true) => None,
+            Ok(false) => Some(format!(
+                "{name}: its labels for Traefik now have another meaning, because a middleware or Skep has changed. To apply it: \
+                 skep service update {name}"
+            )),
+            Err(why) => Some(format!("{name}: its host names stay as they are, but the next update will be rejected: {why}")),
+        }
+    }
+
+    fn is_current(&self, service: &Service) -> Result<bool, String> {
+        let spec = &service.spec;
+        HostOptions::check(&spec.labels)?;
+        if spec.traefik.is_empty() || !self.traefik.applies_to(spec) {
+            return Ok(true);
+        }
+        let (groups, _) = self.traefik.read(spec)?;
+        groups.iter().try_for_each(|options| self.shared.check_order(options, Some(service.id)))?;
+        Ok(meaning(&groups) == meaning(&spec.traefik))
+    }
+
+    /// Returns the problems of a host name. `certificate` is the secret that the entries use for it.
+    pub(super) fn of_route(
+        &self,
+        name: &HostPath,
+        service: &Service,
+        options: &HostOptions,
+        certificate: Option<&str>,
+    ) -> Vec<String> {
+        let (mut warnings, host, nodes) = (Vec::new(), &name.host, &self.earlier_nodes);
+        if let Some((own, used)) = options.certificate.as_deref().zip(certificate).filter(|(own, used)| own != used) {
+            let service = &service.spec.name;
+            warnings.push(format!(
+                "{host}: it has the certificate {used}, not {own} of service {service}: give its services the same label {CERTIFICATE}"
+            ));
+        }
+        if let Some(Err(why)) = options.rules.forward.as_ref().map(|forward| auth_route(self.store, service, forward)) {
+            warnings.push(format!("{name}: all requests get status 503, because forward auth is not possible: {why}"));
+        }
+        let is_target = options.rules.redirect.as_ref().is_some_and(|redirect| redirect.host == *host);
+        let is_closed = options.rules.forward.is_some() || options.rules.redirect.is_some() && !is_target;
+        if !nodes.is_empty() && is_closed {
+            warnings.push(format!("{name}: nodes of the previous release answer with status 503: update {nodes}"));
+        } else if !nodes.is_empty() && depends_on_path_match(options) {
+            warnings.push(format!("{name}: nodes of the previous release compare whole segments of the path: update {nodes}"));
+        }
+        warnings
+    }
+}
