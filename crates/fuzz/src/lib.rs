@@ -9,6 +9,7 @@
 
 mod copies;
 mod entry;
+mod labels;
 pub mod mutate;
 mod sockets;
 mod targets;

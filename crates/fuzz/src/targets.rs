@@ -109,6 +109,7 @@ pub const TARGETS: &[Target] = &[
         ],
         words: &["=", ",", ":", "-", "/", "\"", "'", "\\", "src", "target=", "type=bind", "65535", "nofile=1:2", "spread=node.labels.x", "gpu=2"],
     },
+    crate::labels::LABELS,
     Target {
         name: "filters",
         run: filters,
