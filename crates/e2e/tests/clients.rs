@@ -177,4 +177,96 @@ fn traefik_routes_to_services_and_containers() {
             that(page.starts_with("HTTP/1.1 200") && page.contains("Hostname"), page)
         });
     }
+    compare_with_traefik(&bed);
+}
+
+/// Labels for both programs, without `traefik.http.`. The task answers `/health`, and other paths with status 404 and their name.
+const ROUTERS: &str = r"
+    services.site.loadbalancer.server.port=8000
+    middlewares.users.basicauth.users=anna:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=
+    middlewares.office.ipallowlist.sourcerange=192.0.2.0/24
+    middlewares.strip.stripprefix.prefixes=/api
+    middlewares.www.redirectregex.regex=^https?://www\.(.+)
+    middlewares.www.redirectregex.replacement=https://${1}
+    middlewares.www.redirectregex.permanent=true
+    middlewares.yes.forwardauth.address=http://site:8000/health
+    middlewares.no.forwardauth.address=http://site:8000/refused
+    routers.open.rule=Host(`a.test`)
+    routers.login.rule=Host(`a.test`) && PathPrefix(`/wp-login`)
+    routers.login.middlewares=users
+    routers.api.rule=Host(`a.test`) && PathPrefix(`/api`)
+    routers.api.middlewares=strip
+    routers.yes.rule=Host(`a.test`) && PathPrefix(`/yes`)
+    routers.yes.middlewares=yes
+    routers.no.rule=Host(`a.test`) && PathPrefix(`/no`)
+    routers.no.middlewares=no
+    routers.www.rule=Host(`www.a.test`)
+    routers.www.middlewares=www
+    routers.www.service=noop@internal
+    routers.closed.rule=Host(`b.test`)
+    routers.closed.middlewares=office
+    routers.closed.priority=100
+    routers.public.rule=Host(`b.test`) && PathPrefix(`/public/`)
+    routers.public.priority=101";
+
+/// Returns the status, the target of a redirect, and the path that a task has received.
+fn outcome(bed: &Testbed, port: u16, method: &str, address: &str) -> Result<String, String> {
+    let (host, path) = address.split_at(address.find('/').expect("a path"));
+    let request = format!("{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+    let answer = web::exchange(&bed.address("manager"), port, request.as_bytes(), |_| false)?.to_ascii_lowercase();
+    let after = |start: &str| answer.lines().find_map(|line| line.strip_prefix(start));
+    let parts = [answer.split(' ').nth(1), after("location: "), after("page not found: ")];
+    Ok(parts.into_iter().flatten().collect::<Vec<_>>().join(" "))
+}
+
+/// Sends the same requests to Traefik and to the entry, which read the same labels.
+fn compare_with_traefik(bed: &Testbed) {
+    let both = |method: &str, address: &str, expected: [&str; 2]| {
+        wait(&format!("the answers of Traefik and the entry to {method} {address}"), || {
+            let found = [outcome(bed, 8081, method, address)?, outcome(bed, 80, method, address)?];
+            that(found == expected, format!("{found:?} instead of {expected:?}"))
+        });
+    };
+    let mut labels = vec!["--label=traefik.enable=1".to_owned()];
+    for line in ROUTERS.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        labels.push(format!("--label=traefik.http.{line}"));
+        labels.extend(line.split_once(".rule=").map(|(router, _)| format!("--label=traefik.http.{router}.entrypoints=web")));
+    }
+    let skep = |args: &[&str]| bed.skep("manager", args);
+    let _ = skep(&["entry", "set", "--read-traefik"]).ok();
+    let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
+    let _ = skep(&[&["service", "create", "-d", "--name", "site", "--network", "back"], &labels[..], &["web:1"]].concat()).ok();
+    for (method, address, expected) in [
+        ("GET", "a.test/health", "200"),
+        ("GET", "a.test/wp-log", "404 /wp-log"),
+        ("GET", "a.test/wp-login", "401"),
+        ("GET", "a.test/wp-login.php", "401"),
+        ("GET", "A.test:80/wp-login/x", "401"),
+        ("GET", "a.test//wp-login", "401"),
+        ("GET", "a.test/x/../%77p-login", "401"),
+        ("GET", "a.test/api/x", "404 /x"),
+        ("POST", "a.test/yes/x", "404 /yes/x"),
+        ("POST", "a.test/no/x", "404 /refused"),
+        ("GET", "a.test/nothing", "404 /refused"),
+        ("GET", "www.a.test/x?y=1", "301 https://a.test/x?y=1"),
+        ("POST", "www.a.test/", "308 https://a.test/"),
+        ("GET", "b.test/health", "403"),
+        ("GET", "b.test/public/x", "404 /public/x"),
+        ("GET", "b.test/public", "403"),
+        ("GET", "b.test/public/../health", "403"),
+        ("GET", "c.test/health", "404"),
+    ] {
+        both(method, address, [expected; 2]);
+    }
+    both("GET", "a.test/apihealth", ["200", "404"]);
+
+    // Traefik would close the path, and the entry would not.
+    let update = |change: &str| skep(&["service", "update", "-d", change, "site"]);
+    update("--label-add=traefik.http.routers.public.priority=1").fails("but Traefik to that for b.test/ with priority 100");
+    update("--label-rm=traefik.enable").fails("the label traefik.enable is missing");
+
+    let _ = update("--label-add=traefik.http.middlewares.yes.forwardauth.address=http://missing:8000/").ok();
+    wait("a refusal", || outcome(bed, 80, "GET", "a.test/yes").and_then(|found| that(found == "503", found)));
+    let why = skep(&["why", "site"]).out;
+    assert!(why.contains("a.test/yes: all requests get status 503") && why.contains("there is no service missing"), "{why}");
 }
