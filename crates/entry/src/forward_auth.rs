@@ -98,7 +98,8 @@ fn question(auth: &ForwardAuth, request: &ClientRequest) -> Option<ClientRequest
         describes_request || is_identity || !is_selected
     });
     let uri = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
-    let added = [(FORWARDED_METHOD, request.method().as_str().try_into().ok()?), (FORWARDED_URI, uri.try_into().ok()?)];
+    let (method, uri) = (HeaderValue::from_str(request.method().as_str()).ok()?, HeaderValue::from_str(uri).ok()?);
+    let added = [(FORWARDED_METHOD, method), (FORWARDED_URI, uri)];
     question.extensions_mut().insert(AddedHeaders(added.into_iter().collect()));
     Some(question)
 }

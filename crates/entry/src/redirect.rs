@@ -16,7 +16,7 @@ pub(crate) fn find(
     host: &str,
     request: &ClientRequest,
 ) -> Option<Answer> {
-    let upgrades = |host| site.redirects && current.certificates.find(host).is_some();
+    let upgrades = |host: &str| site.redirects && current.certificates.find(host).is_some();
     // A wildcard can include the other host name.
     let Some(to) = site.rules.redirect.as_ref().filter(|to| to.host != host) else {
         return (!is_encrypted && upgrades(host)).then(|| answer(StatusCode::PERMANENT_REDIRECT, "https", host, request.uri()));

@@ -42,11 +42,8 @@ impl<T> RouteTable<T> {
 
     fn find_by(&self, host: &str, is_match: impl Fn(&str, PathMatch) -> bool) -> Option<&T> {
         let at = |name: &str| {
-            self.hosts
-                .get(name)?
-                .iter()
-                .find(|(start, path_match, _)| is_match(start, *path_match))
-                .map(|(.., service)| service)
+            let (.., service) = self.hosts.get(name)?.iter().find(|(start, path_match, _)| is_match(start, *path_match))?;
+            Some(service)
         };
         at(host).or_else(|| at(&wildcard(host)?))
     }

@@ -32,6 +32,11 @@ pub(crate) const LABELS: Target = Target {
     ],
 };
 
+fn compile(regex: &str, replacement: &str) -> Option<traefik::Replace> {
+    let (regex, replacement) = (regex::Regex::new(regex).ok()?, replacement.to_owned());
+    Some(Box::new(move |text| regex.replace_all(text, replacement.as_str()).into_owned()))
+}
+
 fn run(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let pairs = text.lines().filter_map(|line| line.split_once('='));
@@ -40,7 +45,7 @@ fn run(bytes: &[u8]) {
     assert!(own.is_ok() || HostOptions::check(&labels).is_err(), "accepted labels must stay readable");
     check(own.ok().flatten().as_slice());
 
-    let mut middlewares = traefik::Middlewares::default();
+    let mut middlewares = traefik::Middlewares::new(compile);
     middlewares.add(&labels);
     let found = traefik::read(&labels, &[], &middlewares).unwrap_or_default();
     let with_users = |traefik::TraefikHosts { mut options, users }| {

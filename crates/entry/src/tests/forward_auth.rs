@@ -195,16 +195,15 @@ async fn other_host_name_is_redirected_with_its_path() {
     };
     entry.route_with("www.a.test", "/", &[&app], to(true));
     entry.route_with("*.test", "/", &[&app], to(false));
-    let mut client = Client::plain(&entry).await;
-    let mut ask = async |method, uri| {
-        let response = client.open(request(method, uri, "")).await;
+    let ask = async |entry: &Entry, method: Method, uri: &str| {
+        let response = Client::plain(entry).await.open(request(method, uri, "")).await;
         format!("{} {}", response.status().as_u16(), response.headers()[LOCATION].to_str().unwrap())
     };
-    assert_eq!(ask(Method::GET, "http://www.a.test/x?y=1").await, "301 http://a.test/x?y=1");
+    assert_eq!(ask(&entry, Method::GET, "http://www.a.test/x?y=1").await, "301 http://a.test/x?y=1");
     entry.certificate(1, "a.test");
-    assert_eq!(ask(Method::POST, "http://www.a.test//b.test").await, "308 https://a.test/b.test");
-    assert_eq!(ask(Method::GET, "http://b.test/").await, "302 https://a.test/");
-    assert_eq!(ask(Method::POST, "http://b.test/").await, "307 https://a.test/");
+    assert_eq!(ask(&entry, Method::POST, "http://www.a.test//b.test").await, "308 https://a.test/b.test");
+    assert_eq!(ask(&entry, Method::GET, "http://b.test/").await, "302 https://a.test/");
+    assert_eq!(ask(&entry, Method::POST, "http://b.test/").await, "307 https://a.test/");
     assert_eq!(app.requests(), 0);
     assert_eq!(send(&entry, get("https://a.test/")).await.0, StatusCode::OK, "the wildcard includes the target");
 }

@@ -39,7 +39,7 @@ impl<'a> Translator<'a> {
     /// Returns the host names of a service, and the secrets with their users.
     pub(super) fn read(&self, spec: &ServiceSpec) -> Result<(Vec<HostOptions>, Vec<StoredFile>), String> {
         let middlewares = self.middlewares.get_or_init(|| {
-            let mut all = traefik::Middlewares::default();
+            let mut all = traefik::Middlewares::new(compile);
             self.store.services().filter(|other| Some(other.id) != self.replaced).for_each(|other| all.add(&other.spec.labels));
             all
         });
@@ -77,6 +77,12 @@ pub(super) fn translate(
     // Also secrets that exist: they could be removed at the same moment.
     let ops = secrets.into_iter().map(|secret| Op::PutFile(Box::new(secret))).collect();
     Ok((ServiceSpec { traefik, ..spec.clone() }, ops))
+}
+
+/// Compiles the expression of a redirect. It is short and has no counted repetitions, so it needs little time and memory.
+fn compile(regex: &str, replacement: &str) -> Option<traefik::Replace> {
+    let (regex, replacement) = (regex::Regex::new(regex).ok()?, replacement.to_owned());
+    Some(Box::new(move |text| regex.replace_all(text, replacement.as_str()).into_owned()))
 }
 
 /// Returns the secret with a list of users. Equal lists share one.

@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 
 use self::middleware::Effects;
 pub use self::middleware::Middlewares;
+pub use self::redirect::{CompileRegex, Replace};
 use super::rules::{read_file, timeout};
 use super::{CERTIFICATE, HostOptions, HostPath, NO_CONFIG, PAUSE};
 use crate::entry::{BackendProtocol, LoggedRequests, PathMatch};
@@ -137,7 +138,6 @@ impl Access {
 type Names = Vec<(HostPath, PathMatch)>;
 
 /// A router with everything that it refers to.
-#[derive(Debug)]
 struct Router {
     name: String,
     names: Names,
@@ -162,7 +162,7 @@ struct Upgrade {
 }
 
 /// The routers of a service.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Routers {
     answering: Vec<Router>,
     upgrades: Vec<Upgrade>,

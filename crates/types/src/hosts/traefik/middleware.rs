@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::redirect::RedirectRule;
+use super::redirect::{CompileRegex, RedirectRule};
 use super::{Options, PREFIX, flag, is_enabled, normalized, unsupported};
 use crate::IpNet;
 use crate::hosts::forward::{ForwardAuth, header_names};
@@ -18,13 +18,20 @@ const REQUIRED: [(&str, &str); 3] =
 const DEFINITIONS: &str = "http.middlewares.";
 
 /// The middlewares that the labels of services define. A router can use those of any service.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Middlewares {
     /// Options by the name of the middleware. `None` if services define it differently.
     known: BTreeMap<String, Option<Options>>,
+    compile: CompileRegex,
 }
 
 impl Middlewares {
+    /// Returns an empty list.
+    #[must_use]
+    pub fn new(compile: CompileRegex) -> Self {
+        Self { known: BTreeMap::new(), compile }
+    }
+
     /// Adds those that a service defines. Traefik ignores those of services that are not enabled.
     pub fn add(&mut self, labels: &Labels) {
         let Some(options) = normalized(labels).ok().filter(|options| is_enabled(options) == Ok(Some(true))) else { return };
@@ -55,7 +62,7 @@ fn defined(labels: &Options) -> BTreeMap<String, Options> {
 }
 
 /// The combined effects of a router's middlewares.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Effects {
     /// Requests without encryption are redirected.
     pub(super) redirects: bool,
@@ -113,7 +120,7 @@ impl Effects {
         }
         match kind {
             "forwardauth" => return self.set_forward(options),
-            "redirectregex" => return self.set_redirect(options),
+            "redirectregex" => return self.set_redirect(options, middlewares.compile),
             // Traefik would remove one prefix after the other.
             "stripprefix" if !self.strip.is_empty() => return Err("a router can have only one stripprefix".to_owned()),
             _ => {}
@@ -162,14 +169,14 @@ impl Effects {
         }
     }
 
-    fn set_redirect(&mut self, options: &Options) -> Result<(), String> {
+    fn set_redirect(&mut self, options: &Options, compile: CompileRegex) -> Result<(), String> {
         const KNOWN: [&str; 3] = ["redirectregex.regex", "redirectregex.replacement", "redirectregex.permanent"];
         if let Some(key) = options.keys().find(|key| !KNOWN.contains(&key.as_str())) {
             return Err(unsupported(key, "use regex, replacement and permanent"));
         }
         let [regex, replacement, permanent] = KNOWN;
         let is_permanent = options.get(permanent).map_or(Ok(false), |value| flag(permanent, value))?;
-        let rule = RedirectRule::new(required(options, regex)?, required(options, replacement)?, is_permanent)?;
+        let rule = RedirectRule::new(compile, required(options, regex)?, required(options, replacement)?, is_permanent)?;
         match self.redirect.replace(rule) {
             Some(_) => Err("a router can have only one redirectregex".to_owned()),
             None => Ok(()),

@@ -3,8 +3,6 @@
 //! The expression is applied to some addresses of each host name. This shows its whole effect, because its form is checked first: it
 //! can compare only the scheme and the host name, and takes the path as it is.
 
-use regex::{Regex, RegexBuilder};
-
 use super::super::{HostPath, check_host};
 use crate::entry::HostRedirect;
 
@@ -14,17 +12,19 @@ const ANY_PATH: [&str; 10] = ["(/.*)?", "/?(.*)", "\\/(.*)", "(/.*)", "/(.*)", "
 const PROBES: [&str; 2] = ["/", "/Some/path.html?key=value"];
 /// Max length of an expression. It has room for two host names.
 const MAX_LENGTH: usize = 600;
-/// Max bytes of a compiled expression. The leader compiles it for each update of the service.
-const MAX_COMPILED: usize = 1 << 20;
 
 const INSTEAD: &str = "only redirects to another host name or to HTTPS are possible, such as regex=^https?://www\\.(.+) with \
                        replacement=https://${1}; let a container answer with others";
 
+/// Replaces all matches of an expression in a text.
+pub type Replace = Box<dyn Fn(&str) -> String>;
+/// Compiles a regular expression with its replacement, both in Go's syntax. Returns `None` if the expression is invalid. The caller
+/// provides it, because this crate depends on no library for expressions.
+pub type CompileRegex = fn(&str, &str) -> Option<Replace>;
+
 /// An expression with its replacement.
-#[derive(Debug, Clone)]
 pub(super) struct RedirectRule {
-    regex: Regex,
-    replacement: String,
+    replace: Replace,
     is_permanent: bool,
 }
 
@@ -52,13 +52,12 @@ fn ignores_paths(regex: &str) -> bool {
 }
 
 impl RedirectRule {
-    pub(super) fn new(regex: &str, replacement: &str, is_permanent: bool) -> Result<Self, String> {
+    pub(super) fn new(compile: CompileRegex, regex: &str, replacement: &str, is_permanent: bool) -> Result<Self, String> {
         if regex.len().max(replacement.len()) > MAX_LENGTH || !ignores_paths(regex) {
             return Err(format!("this redirectregex.regex is not supported: {INSTEAD}"));
         }
-        let regex = RegexBuilder::new(regex).size_limit(MAX_COMPILED).build();
-        let regex = regex.map_err(|_| "redirectregex.regex is not a valid regular expression".to_owned())?;
-        Ok(Self { regex, replacement: replacement.to_owned(), is_permanent })
+        let replace = compile(regex, replacement).ok_or("redirectregex.regex is not a valid regular expression")?;
+        Ok(Self { replace, is_permanent })
     }
 
     /// Returns the scheme and the host name to which the requests for a host name lead, if they change.
@@ -66,7 +65,7 @@ impl RedirectRule {
         let start = format!("{scheme}://{host}");
         let starts = PROBES.map(|path| {
             let address = format!("{start}{path}");
-            self.regex.replace_all(&address, self.replacement.as_str()).strip_suffix(path).map(str::to_owned)
+            (self.replace)(&address).strip_suffix(path).map(str::to_owned)
         });
         let changes_path = || format!("redirectregex does not keep the paths of {host}: {INSTEAD}");
         let [Some(first), Some(second)] = starts else { return Err(changes_path()) };
@@ -106,9 +105,10 @@ impl RedirectRule {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::hosts::traefik::tests::compile;
 
     fn effect(regex: &str, replacement: &str, host: &str) -> Result<String, String> {
-        Ok(match RedirectRule::new(regex, replacement, true)?.effect(&HostPath::parse(host).unwrap(), false)? {
+        Ok(match RedirectRule::new(compile, regex, replacement, true)?.effect(&HostPath::parse(host).unwrap(), false)? {
             Redirection::None => "none".to_owned(),
             Redirection::ToHttps => "https".to_owned(),
             Redirection::ToHost(to) => format!("{}{}", if to.to_https { "https://" } else { "" }, to.host),

@@ -11,6 +11,11 @@ use crate::spec::PublishMode;
 /// Made with `openssl passwd -apr1`.
 const HASH: &str = "$apr1$89eqM5Ro$CxaFELthUKV21DpI3UTQO.";
 
+pub(super) fn compile(regex: &str, replacement: &str) -> Option<Replace> {
+    let (regex, replacement) = (regex::Regex::new(regex).ok()?, replacement.to_owned());
+    Some(Box::new(move |text| regex.replace_all(text, replacement.as_str()).into_owned()))
+}
+
 /// Returns the labels of a service that is enabled, unless the text has another value.
 fn labels(text: &str) -> Labels {
     let lines = std::iter::once("enable=true").chain(text.lines()).map(str::trim).filter(|line| !line.is_empty());
@@ -45,7 +50,7 @@ fn shown(found: &[TraefikHosts]) -> String {
 }
 
 fn read_with(text: &str, others: &str) -> Result<String, String> {
-    let mut middlewares = Middlewares::default();
+    let mut middlewares = Middlewares::new(compile);
     others.split("---").for_each(|service| middlewares.add(&labels(service)));
     read(&labels(text), &[], &middlewares).map(|found| shown(&found))
 }
@@ -78,7 +83,7 @@ fn routers_for_both_ports_become_one_host_name() {
         http.routers.prometheus-https.middlewares=prometheus-auth"
     );
     assert_eq!(read_all(&text), Ok("prometheus.test/ :9090 users".to_owned()));
-    let found = read(&labels(&text), &[], &Middlewares::default()).unwrap();
+    let found = read(&labels(&text), &[], &Middlewares::new(compile)).unwrap();
     assert_eq!(found[0].users.as_deref(), Some(format!("admin:{HASH}\n").as_str()));
     assert_eq!(found[0].options.rules.timeout, default_timeout(BackendProtocol::Http));
     assert_eq!(read_all(&text.replace("enable=true", "enable=false")), Ok(String::new()));
@@ -249,7 +254,7 @@ fn host_names_need_the_label_enable() {
     all.remove("traefik.enable");
     let expected =
         "the label traefik.enable is missing: set traefik.enable=true to make a.test public, or traefik.enable=false";
-    assert_eq!(read(&all, &[], &Middlewares::default()), Err(expected.to_owned()));
+    assert_eq!(read(&all, &[], &Middlewares::new(compile)), Err(expected.to_owned()));
     assert_eq!(read_all(&format!("{WEB}enable=1")), Ok("a.test/ :80".to_owned()));
     assert_eq!(read_all(&format!("{WEB}enable=0")), Ok(String::new()));
     let disabled = "enable=false\nhttp.middlewares.m.ipallowlist.sourcerange=0.0.0.0/0";
@@ -270,7 +275,7 @@ fn labels_that_change_no_access_are_accepted() {
     let mut all = labels(WEB);
     all.insert(TIMEOUT.to_owned(), "0".to_owned());
     assert_eq!(HostOptions::check(&all), Ok(()));
-    assert_eq!(read(&all, &[], &Middlewares::default()).unwrap()[0].options.rules.timeout, None);
+    assert_eq!(read(&all, &[], &Middlewares::new(compile)).unwrap()[0].options.rules.timeout, None);
 }
 
 #[test]
@@ -320,7 +325,7 @@ fn redirectregex_leads_to_another_host_name() {
     );
     for text in [one, two] {
         assert_eq!(read_all(&text), Ok("a.test/ :80\nwww.a.test/ :80 to a.test".to_owned()));
-        let found = read(&labels(&text), &[], &Middlewares::default()).unwrap();
+        let found = read(&labels(&text), &[], &Middlewares::new(compile)).unwrap();
         let pauses: Vec<_> = found.iter().map(|hosts| hosts.options.rules.pause.as_deref()).collect();
         assert_eq!(pauses, [None, Some(NO_CONFIG)], "a manager of the previous release must not serve the other name");
     }
@@ -336,7 +341,7 @@ fn forwardauth_is_read_with_its_usual_options() {
         http.middlewares.sso.forwardAuth.authRequestHeaders=Cookie
         http.middlewares.sso.forwardAuth.authResponseHeaders=Remote-User, Remote-Groups\n"
     );
-    let rules = read(&labels(&text), &[], &Middlewares::default()).unwrap().remove(0).options.rules;
+    let rules = read(&labels(&text), &[], &Middlewares::new(compile)).unwrap().remove(0).options.rules;
     assert_eq!(rules.pause.as_deref(), Some(NO_CONFIG), "a manager of the previous release must not serve it");
     let forward = rules.forward.unwrap();
     assert_eq!((forward.authority().as_str(), forward.trusts_proxies, forward.max_answer), ("authelia:9091", true, 8192));
@@ -370,7 +375,7 @@ fn only_published_port_is_the_default() {
         host_ip: None,
     };
     let with = |ports: &[PortConfig]| {
-        read(&labels("http.routers.a.rule=Host(`a.test`)"), ports, &Middlewares::default()).map(|found| shown(&found))
+        read(&labels("http.routers.a.rule=Host(`a.test`)"), ports, &Middlewares::new(compile)).map(|found| shown(&found))
     };
     assert_eq!(with(&[port(8080)]), Ok("a.test/ :8080".to_owned()));
     let expected = "add the label traefik.http.services.a.loadbalancer.server.port=8080";
