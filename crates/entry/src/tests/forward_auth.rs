@@ -55,7 +55,7 @@ fn rules(change: impl FnOnce(&mut AuthService)) -> Rules {
         request_headers: Vec::new(),
         response_headers: [&identity[..], &["authorization".to_owned()]].concat(),
         trusts_proxies: true,
-        max_answer: 100,
+        max_answer: 500,
     };
     let mut auth = AuthService { route: Some(HostPath { host: "auth.test".to_owned(), path: "/".to_owned() }), request };
     change(&mut auth);
@@ -145,7 +145,7 @@ async fn request_is_refused_without_a_complete_permission() {
         assert!(found == status && text.contains(expected), "{text}");
     };
     for (answer, expected) in [
-        (format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(101)), "more than 100 bytes"),
+        (format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(501)), "more than 500 bytes"),
         ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort".to_owned(), "an incomplete answer"),
         ("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n".to_owned(), "without a request"),
         ("SSH-2.0\r\n".to_owned(), "did not answer"),
