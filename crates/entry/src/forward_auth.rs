@@ -58,7 +58,7 @@ pub(crate) async fn authorize(
     request: &mut ClientRequest,
 ) -> Result<(), Box<Answer>> {
     // The service may have rules for paths, which it would apply to another one than the task does.
-    if path::readings(request.uri().path()).iter().any(|reading| reading.split('/').any(|segment| segment == "..")) {
+    if path::readings("/", request.uri().path()).iter().any(|reading| reading.split('/').any(|segment| segment == "..")) {
         return Err(Box::new(text(StatusCode::BAD_REQUEST, "The path is ambiguous: it contains a hidden \"..\".")));
     }
     let question =

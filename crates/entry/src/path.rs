@@ -86,7 +86,7 @@ fn until_null(path: &str) -> String {
 
 /// Returns the paths for which servers may take a normalized one: the results of all combinations of their habits. They do not apply
 /// to `start`, the path of the route, which the service expects as it is.
-fn readings(start: &str, path: &str) -> Vec<String> {
+pub(crate) fn readings(start: &str, path: &str) -> Vec<String> {
     let (start, path) = path.strip_prefix(start).map_or(("", path), |rest| (start, rest));
     if !path.contains(['%', ';', '\\']) {
         return Vec::new();
