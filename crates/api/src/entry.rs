@@ -6,7 +6,7 @@ use axum::response::IntoResponse;
 use serde_json::Value;
 use skep_json::json;
 use skep_types::control::{ControlRequest, ControlResponse};
-use skep_types::site::{EntryRequest, EntryStatus, HostStatus};
+use skep_types::site::{AccountBinding, EntryRequest, EntryStatus, HostStatus};
 use skep_types::{IpNet, Secret, Time};
 
 use crate::ApiState;
@@ -21,12 +21,12 @@ fn shown(status: &EntryStatus) -> Value {
             "Host": host.host, "Path": host.path, "Service": host.service, "Tasks": host.tasks,
             "OwnCertificate": host.has_own_certificate, "ExpiresAt": host.expires.map(Time::rfc3339),
             "RenewsAt": host.renews.map(Time::rfc3339), "Error": host.error, "NextAttempt": host.next_attempt.map(Time::rfc3339),
-            "RedirectsTo": host.redirect, "Warnings": host.warnings,
+            "RedirectsTo": host.redirect, "Warnings": host.warnings, "Wildcard": host.wildcard,
         })
     };
     json!({
         "CA": status.url, "Email": status.email, "CustomRoot": status.has_root, "Error": status.error,
-        "ReadTraefik": status.reads_traefik, "DNSHook": status.has_dns_hook,
+        "ReadTraefik": status.reads_traefik, "DNSHook": status.has_dns_hook, "EABKeyID": status.binding_id,
         "TrustedProxies": status.trusted_proxies.iter().map(IpNet::to_string).collect::<Vec<_>>(),
         "Hosts": status.hosts.iter().map(host).collect::<Vec<_>>(),
         "NodeConstraints": status.constraints,
@@ -55,7 +55,11 @@ pub(crate) async fn configure(State(app): State<ApiState>, body: JsonBody) -> Ha
     let (email, url, root) = (fields.option("Email")?, fields.option("CA")?, fields.option("Root")?);
     let (reads_traefik, dns_hook) = (fields.option("ReadTraefik")?, fields.option::<String>("DNSHook")?.map(Secret));
     let (trusted_proxies, nodes) = (fields.option("TrustedProxies")?, fields.option("NodeConstraints")?);
-    request(&app, EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies, nodes }).await
+    let binding = match (fields.option::<String>("EABKeyID")?, fields.option::<String>("EABKey")?) {
+        (None, None) => None,
+        (id, key) => Some(AccountBinding { id: id.unwrap_or_default(), key: Secret(key.unwrap_or_default()) }),
+    };
+    request(&app, EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies, nodes, binding }).await
 }
 
 pub(crate) async fn renew(State(app): State<ApiState>, body: JsonBody) -> Handled {

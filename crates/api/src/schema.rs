@@ -172,7 +172,7 @@ pub(crate) static SWARM_BACKUPS: Schema = Schema {
 /// `POST /skep/v1/alerts`.
 pub(crate) static ALERTS: Schema = plain("Delay Format Url");
 /// `POST /skep/v1/entry`.
-pub(crate) static ENTRY: Schema = plain("CA DNSHook Email NodeConstraints ReadTraefik Root TrustedProxies");
+pub(crate) static ENTRY: Schema = plain("CA DNSHook EABKey EABKeyID Email NodeConstraints ReadTraefik Root TrustedProxies");
 pub(crate) static ENTRY_RENEW: Schema = plain("All Hosts");
 /// `POST /skep/v1/entry/check`.
 pub(crate) static ENTRY_CHECK: Schema = plain("Url");

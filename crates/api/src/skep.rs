@@ -12,8 +12,8 @@
 //! | `GET /skep/v1/alerts` | | `{Server, Format, Delay, DeliveredAt, Pending: {Time, Attempts, NextAttempt, Error}, Problems: [{Kind, ID, Text, Since, Reported, GoneSince}]}` |
 //! | `POST /skep/v1/alerts` | `{Url, Format, Delay}`: an empty address turns alerts off; missing fields keep their value | the same |
 //! | `POST /skep/v1/alerts/test` | | the same, after a test message was delivered |
-//! | `GET /skep/v1/entry` | | host names of services: `{CA, Email, CustomRoot, Error, Hosts: [{Host, Path, RedirectsTo, Warnings, Service, Tasks, OwnCertificate, ExpiresAt, RenewsAt, Error, NextAttempt}], NodeConstraints, Nodes: [{Hostname, Error}]}`. `CA` is empty until the user has chosen a certificate authority |
-//! | `POST /skep/v1/entry` | `{Email, CA, Root, DNSHook, ReadTraefik, TrustedProxies, NodeConstraints}`: an empty `CA` stands for Let's Encrypt; the last two are texts with commas; missing fields keep their value | the same |
+//! | `GET /skep/v1/entry` | | host names of services: `{CA, Email, CustomRoot, EABKeyID, Error, Hosts: [{Host, Path, RedirectsTo, Warnings, Service, Tasks, OwnCertificate, ExpiresAt, RenewsAt, Error, NextAttempt, Wildcard}], NodeConstraints, Nodes: [{Hostname, Error}]}`. `CA` is empty until the user has chosen a certificate authority |
+//! | `POST /skep/v1/entry` | `{Email, CA, Root, EABKeyID, EABKey, DNSHook, ReadTraefik, TrustedProxies, NodeConstraints}`: an empty `CA` stands for Let's Encrypt; the last two are texts with commas; missing fields keep their value | the same |
 //! | `POST /skep/v1/entry/renew` | `{Hosts}` or `{All: true}`: requests new certificates and keys | the same |
 //! | `POST /skep/v1/entry/check` | `{Url}`: an address of a service | its response on this node, or on a node with an entry: `{Status, Problem, Error, Duration, DNSError}`, with the duration in milliseconds. `Problem` is `connection`, `certificate` or `protocol` if there is no status. `DNSError` says why DNS has no address for the host name |
 //! | `GET /skep/v1/timeline` | as `GET /events` | all recorded events of the swarm as JSON lines, then new ones |

@@ -59,6 +59,8 @@ impl Certificates {
 
 /// Reads a chain of certificates and its private key from a PEM file.
 fn read(pem: &[u8]) -> Result<CertifiedKey, String> {
+    let text = skep_types::pem::normalize(&String::from_utf8_lossy(pem));
+    let pem = text.as_bytes();
     let chain =
         CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(|e| format!("read the chain: {e}"))?;
     if chain.is_empty() {
@@ -96,6 +98,16 @@ mod tests {
         assert!(Arc::ptr_eq(first.find("a.test").unwrap(), second.find("a.test").unwrap()));
         let (third, _) = Certificates::load(&all[1..], &BTreeMap::new(), &second);
         assert_eq!((third.files(), third.find("b.test").is_some()), (vec![FileId(2)], true), "the wildcard is left");
+    }
+
+    #[test]
+    fn whole_chain_is_served_although_files_were_joined_carelessly() {
+        let made = |name: &str| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let (leaf, issuer) = (made("a.test"), made("ca.test").cert.pem());
+        let (first, key) = (leaf.cert.pem(), leaf.signing_key.serialize_pem());
+        for text in [format!("{}{issuer}{key}", first.trim_end()), format!("\u{feff}{first}\u{feff}{issuer}\u{feff}{key}")] {
+            assert_eq!(read(text.as_bytes()).unwrap().cert.len(), 2);
+        }
     }
 
     #[test]

@@ -1,31 +1,33 @@
 //! Requests certificates for the host names of services. `skep_plan::certificates` decides on the steps, and the leader carries
 //! them out. The result of each step is stored before the next one, so a new leader continues the orders of the former one.
 
+mod authority;
+mod check;
 mod settings;
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use skep_pki::ServerCertificate;
-use skep_plan::certificates::{self as plan, CheckError, Step};
+use skep_plan::certificates::{self as plan, Step};
 use skep_state::{Op, Store};
 use skep_types::control::{ControlError, ControlResponse};
-use skep_types::entry::{ChallengeAnswer, FORMAT, SELECTION_FORMAT};
+use skep_types::entry::{FORMAT, SELECTION_FORMAT};
 use skep_types::file::{FileKind, FileSpec, StoredFile};
-use skep_types::object::{Meta, Node};
-use skep_types::site::{EntryRequest, Issuer, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
-use skep_types::{FileId, Secret, Time};
+use skep_types::object::Meta;
+use skep_types::site::{BINDING_FORMAT, EntryRequest, Issuer, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
+use skep_types::{ClusterId, FileId, Time};
 
 use crate::ca;
 use crate::control::{entry_status, needs_dns_hook, require_managers};
-use crate::dispatch::has_entry;
 use crate::error::WriteError;
 use crate::shared::Shared;
+
+pub use authority::{CertificateAuthority, Misdirected, PlacedOrder};
+pub use skep_plan::certificates::{AuthorityError, RenewalAdvice};
 
 /// Interval at which the leader looks for steps that are due, in addition to changes of the tables.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -33,141 +35,15 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const GATHER: Duration = Duration::from_millis(100);
 /// Name of the step that creates the account. No host name is empty.
 const ACCOUNT: &str = "";
-/// Max steps at the same time. A certificate takes a few seconds, and the orders are limited anyway.
-const MAX_PARALLEL: usize = 8;
-/// Time limit for checking a host name. DNS and the request have shorter limits of their own.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a step at the authority.
 const AUTHORITY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for a DNS record. Some providers need more than a minute until all their servers have it.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(180);
-/// How long the leader waits until all nodes have the answers. A node that does not respond must not prevent certificates.
-const NODES_TIMEOUT: Duration = Duration::from_secs(5);
-/// Max nodes in a message about DNS.
-const MAX_NAMED: usize = 3;
-
-/// Reason why a step at the authority has failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AuthorityError {
-    /// The authority rejects the request. Another attempt is a new order.
-    Rejected(String),
-    /// The authority could not be reached, or has an internal problem. The step is repeated.
-    Unavailable(String),
-}
-
-/// A host name does not lead to this swarm.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Misdirected {
-    /// Addresses of the name in DNS. `None` if the name server does not answer.
-    pub addresses: Option<Vec<IpAddr>>,
-    /// The result instead of the expected answer.
-    pub reason: String,
-}
-
-/// An order that the authority has accepted.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PlacedOrder {
-    /// Address of the order.
-    pub url: String,
-    /// Private key for the new certificate, in PEM format.
-    pub key: Secret,
-    /// Answers of the nodes to the authority. Empty if it trusts an earlier answer, or checks a DNS record.
-    pub answers: Vec<ChallengeAnswer>,
-    /// Value of the DNS record that the authority checks. Empty if it checks none.
-    pub record: String,
-}
-
-/// Connection to a certificate authority, and to the host names as clients see them.
-#[async_trait]
-pub trait CertificateAuthority: Send + Sync + 'static {
-    /// Checks that requests to a host name get an answer of this swarm.
-    ///
-    /// # Errors
-    /// [`Misdirected`].
-    async fn check(&self, name: &str, expected: &ChallengeAnswer) -> Result<(), Misdirected>;
-
-    /// Creates an account, and accepts the terms of the authority. Returns the account with its private key.
-    ///
-    /// # Errors
-    /// [`AuthorityError`].
-    async fn create_account(&self, issuer: &Issuer) -> Result<Secret, AuthorityError>;
-
-    /// Places an order for a host name. With `by_dns`, the authority checks a DNS record.
-    ///
-    /// # Errors
-    /// [`AuthorityError`].
-    async fn order(&self, issuer: &Issuer, name: &str, by_dns: bool) -> Result<PlacedOrder, AuthorityError>;
-
-    /// Returns an order for a host name that the authority has accepted, but whose address is not stored. Authorities that return such
-    /// an order to a second call of [`Self::order`] need not find it.
-    async fn open_order(&self, _issuer: &Issuer, _name: &str, _by_dns: bool) -> Option<PlacedOrder> {
-        None
-    }
-
-    /// Creates the DNS record for a host name, and waits until the name servers have it. Can be repeated.
-    ///
-    /// # Errors
-    /// [`AuthorityError::Unavailable`] if the hook does not accept it.
-    async fn create_record(&self, issuer: &Issuer, name: &str, value: &str) -> Result<(), AuthorityError>;
-
-    /// Removes the DNS record. Can be repeated.
-    ///
-    /// # Errors
-    /// [`AuthorityError::Unavailable`] if the hook does not accept it.
-    async fn remove_record(&self, issuer: &Issuer, name: &str, value: &str) -> Result<(), AuthorityError>;
-
-    /// Asks the authority to request the answers.
-    ///
-    /// # Errors
-    /// [`AuthorityError`].
-    async fn answer(&self, issuer: &Issuer, order: &SiteOrder) -> Result<(), AuthorityError>;
-
-    /// Returns the chain of certificates in PEM format. `None` if the authority needs more time.
-    ///
-    /// # Errors
-    /// [`AuthorityError`].
-    async fn finish(&self, issuer: &Issuer, name: &str, order: &SiteOrder) -> Result<Option<String>, AuthorityError>;
-}
-
-/// Returns the text `a, b or c`.
-fn alternatives(all: &[String]) -> String {
-    match all {
-        [] => "an address of a node".to_owned(),
-        [one] => one.clone(),
-        [first @ .., last] => format!("{} or {last}", first.join(", ")),
-    }
-}
-
-/// Says how to make a host name lead to the swarm.
-fn advice(store: &Store, name: &str, found: &Misdirected) -> String {
-    let addresses = |node: &Node| -> Vec<IpAddr> {
-        let six = node.description.ipv6.iter().flatten().map(|addr| IpAddr::from(*addr));
-        node.addr.map(IpAddr::from).into_iter().chain(six).collect()
-    };
-    let entries = store.nodes().filter(|node| has_entry(store, node));
-    let own: Vec<String> = entries.filter_map(|node| node.addr).take(MAX_NAMED).map(|addr| addr.to_string()).collect();
-    let Some(given) = &found.addresses else {
-        return format!("the leader cannot look up {name} ({}): check the name servers in its /etc/resolv.conf", found.reason);
-    };
-    if given.is_empty() {
-        return format!("DNS has no address for {name}. Point it to {}", alternatives(&own));
-    }
-    let named = store.nodes().filter(|node| addresses(node).iter().any(|addr| given.contains(addr)));
-    match named.min_by_key(|node| has_entry(store, node)) {
-        Some(node) if !has_entry(store, node) => {
-            let host = &node.description.hostname;
-            format!("DNS leads to {host}, which skep entry set --nodes does not select. Point it to {}", alternatives(&own))
-        }
-        Some(node) => {
-            let host = &node.description.hostname;
-            format!("http://{name} does not answer from outside ({}): open TCP port 80 of {host}", found.reason)
-        }
-        None => {
-            let given: Vec<String> = given.iter().take(MAX_NAMED).map(IpAddr::to_string).collect();
-            format!("DNS gives {}, which is no node of this swarm. Point it to {}", given.join(", "), alternatives(&own))
-        }
-    }
-}
+/// Time in which the agents connect to a new leader.
+const CONNECTING: Duration = Duration::from_secs(5);
+/// How long the leader waits until all agents confirm the answers. Busy nodes need more than 5 s, but a node that does not respond must not
+/// prevent certificates.
+const NODES_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Shared {
     /// Stores the result of a step. Does nothing if the order has changed since the step began, for example because of new
@@ -205,6 +81,21 @@ fn put(site: Site) -> Vec<Op> {
     vec![Op::PutSite(Box::new(site))]
 }
 
+/// Returns the operations that store what a step has changed.
+fn put_changes(old: (&Issuer, &Site), (issuer, site): (Issuer, Site)) -> Vec<Op> {
+    let mut ops = if site == *old.1 { Vec::new() } else { put(site) };
+    if issuer != *old.0 {
+        ops.push(Op::PutIssuer(Box::new(issuer)));
+    }
+    ops
+}
+
+/// Returns the ID by which the authority knows the present certificate. `None` if the certificate is from another authority.
+fn renewal_id(store: &Store, issuer: &Issuer, site: &Site) -> Option<String> {
+    let certificate = site.certificate.as_ref().filter(|certificate| certificate.issuer == issuer.url)?;
+    skep_pki::renewal_id(std::str::from_utf8(&store.file(certificate.file)?.spec.data.0).ok()?)
+}
+
 /// Returns the operations that replace the certificate of a host name.
 fn install(store: &Store, issuer: &Issuer, site: &Site, id: FileId, chain: &str, key: &str, now: Time) -> Vec<Op> {
     let pem = format!("{}\n{key}", chain.trim_end());
@@ -227,7 +118,7 @@ fn install(store: &Store, issuer: &Issuer, site: &Site, id: FileId, chain: &str,
     let certificate = SiteCertificate { file: id, from, until, issuer: issuer.url.clone() };
     let mut ops: Vec<Op> = old.map(Op::DeleteFile).into_iter().collect();
     ops.push(Op::PutFile(Box::new(StoredFile { id, meta: Meta::default(), spec })));
-    ops.push(Op::PutSite(Box::new(plan::issued(site, certificate))));
+    ops.extend(put_changes((issuer, site), plan::issued(issuer, site, certificate, now)));
     tracing::info!(host = site.name, until = until.rfc3339(), "certificates: new certificate");
     ops
 }
@@ -262,29 +153,125 @@ async fn remove_record(authority: &dyn CertificateAuthority, issuer: &Issuer, na
     }
 }
 
-/// Returns the state of a site after a failed step.
-fn after_error(site: &Site, error: &AuthorityError, now: Time) -> Vec<Op> {
-    tracing::warn!(host = site.name, ?error, "certificates: no certificate yet");
-    match error {
-        AuthorityError::Rejected(why) => put(plan::failed(site, why, now)),
-        AuthorityError::Unavailable(why) => put(plan::pending(site, Some(why), now)),
+/// A step for a host name, with the tables as they were at its start.
+struct Attempt<'a> {
+    shared: &'a Shared,
+    authority: &'a dyn CertificateAuthority,
+    store: &'a Store,
+    issuer: &'a Issuer,
+    site: &'a Site,
+}
+
+impl Attempt<'_> {
+    /// Stores the result of a request to the authority.
+    async fn store_result<T>(
+        &self,
+        result: Result<T, AuthorityError>,
+        success: impl FnOnce(T, &Store, &Issuer, &Site, Time) -> Vec<Op>,
+    ) -> Result<(), WriteError> {
+        let change = |store: &Store, issuer: &Issuer, site: &Site, now| match result {
+            Ok(value) => success(value, store, issuer, site, now),
+            Err(error) => {
+                tracing::warn!(host = site.name, ?error, "certificates: no certificate yet");
+                put_changes((issuer, site), plan::refused(issuer, &self.issuer.account, site, &error, now))
+            }
+        };
+        self.shared.store_step(self.site, change).await
+    }
+
+    async fn check(&self, cluster: ClusterId) -> Result<(), WriteError> {
+        let result = check::check(self.authority, self.store, &self.site.name, &own_answer(cluster)).await;
+        let change = |_: &Store, issuer: &Issuer, site: &Site, now| {
+            put_changes((issuer, site), plan::checked(issuer, site, result, now))
+        };
+        self.shared.store_step(self.site, change).await
+    }
+
+    /// Places an order. Unless it is new, the authority may have accepted it already: the response was lost, or the leader with it.
+    async fn place(&self, by_dns: bool, is_new: bool) -> Result<PlacedOrder, AuthorityError> {
+        let (issuer, name) = (self.issuer, self.site.name.as_str());
+        if by_dns && issuer.dns_hook.is_empty() {
+            return Err(AuthorityError::Rejected(needs_dns_hook(name)));
+        }
+        if !is_new
+            && let Ok(Some(open)) =
+                tokio::time::timeout(AUTHORITY_TIMEOUT, self.authority.open_order(issuer, name, by_dns)).await
+        {
+            tracing::info!(host = name, "certificates: continuing an order that was not stored");
+            return Ok(open);
+        }
+        let replaces = renewal_id(self.store, issuer, self.site);
+        within(self.authority.order(issuer, name, by_dns, replaces.as_deref())).await
+    }
+
+    async fn order(&self, order: &SiteOrder, is_new: bool) -> Result<(), WriteError> {
+        let result = self.place(order.by_dns, is_new).await;
+        self.store_result(result, |PlacedOrder { url, key, answers, record }, _, _, site, now| {
+            put(plan::placed(site, SiteOrder { url, key, answers, record, ..SiteOrder::default() }, now))
+        })
+        .await
+    }
+
+    /// Waits until all nodes have the answers.
+    async fn await_nodes(&self, cluster: ClusterId) {
+        // Agents that are still connecting to a new leader are missing from the minimum below.
+        if let Some(began) = self.shared.leading_since() {
+            tokio::time::sleep_until(began + CONNECTING).await;
+        }
+        // The tables already contain the answers, and the agents confirm when their entries have them.
+        let mut applied_by_all = self.shared.progress.minimum();
+        let all = applied_by_all.wait_for(|applied| *applied >= self.store.applied());
+        let are_confirmed = matches!(tokio::time::timeout(NODES_TIMEOUT, all).await, Ok(Ok(_)));
+        let are_served = check::await_answers(self.authority, self.store, self.site, &own_answer(cluster)).await;
+        if !are_confirmed || !are_served {
+            tracing::info!(host = self.site.name, "certificates: some nodes may not have the answer yet");
+        }
+    }
+
+    async fn answer(&self, order: &SiteOrder, cluster: ClusterId) -> Result<(), WriteError> {
+        let (authority, issuer, name) = (self.authority, self.issuer, self.site.name.as_str());
+        if !order.answers.is_empty() {
+            self.await_nodes(cluster).await;
+        }
+        let result = match create_record(authority, issuer, name, order).await {
+            Ok(()) => within(authority.answer(issuer, order)).await,
+            Err(error) => Err(error),
+        };
+        if result.as_ref().is_err_and(ends_order) {
+            remove_record(authority, issuer, name, order).await;
+        }
+        self.store_result(result, |(), _, _, site, now| put(plan::answered(site, now))).await
+    }
+
+    async fn finish(&self, order: &SiteOrder) -> Result<(), WriteError> {
+        let (authority, issuer, name) = (self.authority, self.issuer, self.site.name.as_str());
+        let result = within(authority.finish(issuer, name, order)).await;
+        if result.as_ref().map_or_else(ends_order, Option::is_some) {
+            // Before the end of the order is stored, so that the next leader removes the record if this one cannot.
+            remove_record(authority, issuer, name, order).await;
+        }
+        let id = FileId(self.shared.clock.new_id());
+        self.store_result(result, |chain, store, issuer, site, now| match chain {
+            Some(chain) => install(store, issuer, site, id, &chain, &order.key, now),
+            None => put(plan::pending(site, None, now)),
+        })
+        .await
+    }
+
+    async fn inquire(&self) -> Result<(), WriteError> {
+        let result = match renewal_id(self.store, self.issuer, self.site) {
+            Some(id) => within(self.authority.inquire(self.issuer, &id)).await,
+            None => Ok(RenewalAdvice::default()),
+        };
+        if let Err(error) = &result {
+            tracing::warn!(host = self.site.name, ?error, "certificates: no advice on the renewal; keeping its time");
+        }
+        self.shared.store_step(self.site, |_, _, site, now| put(plan::advised(site, &result, now))).await
     }
 }
 
-/// Places an order. Unless it is new, the authority may have accepted it already: the response was lost, or the leader with it.
-async fn place(
-    authority: &dyn CertificateAuthority,
-    issuer: &Issuer,
-    name: &str,
-    by_dns: bool,
-    is_new: bool,
-) -> Result<PlacedOrder, AuthorityError> {
-    if !is_new && let Ok(Some(open)) = tokio::time::timeout(AUTHORITY_TIMEOUT, authority.open_order(issuer, name, by_dns)).await
-    {
-        tracing::info!(host = name, "certificates: continuing an order that was not stored");
-        return Ok(open);
-    }
-    within(authority.order(issuer, name, by_dns)).await
+fn ends_order(error: &AuthorityError) -> bool {
+    matches!(error, AuthorityError::Rejected(_) | AuthorityError::AccountLost(_))
 }
 
 /// Carries out a step and stores its result. `follows_check` means that the previous step for the name was a check by this leader.
@@ -297,88 +284,18 @@ async fn perform(
 ) -> Result<(), WriteError> {
     let store = shared.store();
     let (Some(issuer), Some(site), Some(cluster)) = (store.issuer(), store.site(name), store.cluster()) else { return Ok(()) };
-    let order = site.order.as_ref();
-    match (step, order) {
-        (Step::Check, _) => {
-            let expected = own_answer(cluster.id);
-            let check = async {
-                // A wildcard has no address of its own.
-                if name.starts_with("*.") { Ok(()) } else { authority.check(name, &expected).await }
-            };
-            let late = || Misdirected { addresses: None, reason: "no answer".to_owned() };
-            let result = tokio::time::timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(|_| Err(late()));
-            let result = result.map_err(|found| match found.addresses {
-                Some(_) => CheckError::Misdirected(advice(&store, name, &found)),
-                None => CheckError::NoNameServer(advice(&store, name, &found)),
-            });
-            shared
-                .store_step(site, |_, issuer, site, now| {
-                    let (new_issuer, new_site) = plan::checked(issuer, site, result, now);
-                    let mut ops = if new_site == *site { Vec::new() } else { put(new_site) };
-                    if new_issuer != *issuer {
-                        ops.push(Op::PutIssuer(Box::new(new_issuer)));
-                    }
-                    ops
-                })
-                .await
-        }
-        (Step::Order, _) => {
-            let by_dns = order.is_some_and(|order| order.by_dns);
-            let result = if by_dns && issuer.dns_hook.is_empty() {
-                Err(AuthorityError::Rejected(needs_dns_hook(name)))
-            } else {
-                place(authority, issuer, name, by_dns, follows_check).await
-            };
-            shared
-                .store_step(site, |_, _, site, now| match result {
-                    Ok(PlacedOrder { url, key, answers, record }) => {
-                        put(plan::placed(site, SiteOrder { url, key, answers, record, ..SiteOrder::default() }, now))
-                    }
-                    Err(error) => after_error(site, &error, now),
-                })
-                .await
-        }
-        (Step::Answer, Some(order)) => {
-            // Agents that are still connecting to a new leader are missing from the minimum below.
-            if let Some(began) = shared.leading_since() {
-                tokio::time::sleep_until(began + NODES_TIMEOUT).await;
-            }
-            // The tables already contain the answers, and the agents confirm when their entries have them.
-            let mut applied_by_all = shared.progress.minimum();
-            let all = applied_by_all.wait_for(|applied| *applied >= store.applied());
-            if !matches!(tokio::time::timeout(NODES_TIMEOUT, all).await, Ok(Ok(_))) {
-                tracing::info!(host = name, "certificates: some nodes may not have the answer yet");
-            }
-            let result = match create_record(authority, issuer, name, order).await {
-                Ok(()) => within(authority.answer(issuer, order)).await,
-                Err(error) => Err(error),
-            };
-            if let Err(AuthorityError::Rejected(_)) = result {
-                remove_record(authority, issuer, name, order).await;
-            }
-            shared
-                .store_step(site, |_, _, site, now| match result {
-                    Ok(()) => put(plan::answered(site, now)),
-                    Err(error) => after_error(site, &error, now),
-                })
-                .await
-        }
-        (Step::Finish, Some(order)) => {
-            let result = within(authority.finish(issuer, name, order)).await;
-            if matches!(result, Ok(Some(_)) | Err(AuthorityError::Rejected(_))) {
-                // Before the end of the order is stored, so that the next leader removes the record if this one cannot.
-                remove_record(authority, issuer, name, order).await;
-            }
-            let id = FileId(shared.clock.new_id());
-            shared
-                .store_step(site, |store, issuer, site, now| match result {
-                    Ok(Some(chain)) => install(store, issuer, site, id, &chain, &order.key, now),
-                    Ok(None) => put(plan::pending(site, None, now)),
-                    Err(error) => after_error(site, &error, now),
-                })
-                .await
-        }
-        (Step::Answer | Step::Finish, None) => Ok(()),
+    // The account can have been lost since the step was planned.
+    if issuer.account.is_empty() {
+        return Ok(());
+    }
+    let attempt = Attempt { shared, authority, store: &store, issuer, site };
+    match (step, &site.order) {
+        (Step::Check, _) => attempt.check(cluster.id).await,
+        (Step::Inquire, _) => attempt.inquire().await,
+        (Step::Order, Some(order)) => attempt.order(order, follows_check).await,
+        (Step::Answer, Some(order)) => attempt.answer(order, cluster.id).await,
+        (Step::Finish, Some(order)) => attempt.finish(order).await,
+        (Step::Order | Step::Answer | Step::Finish, None) => Ok(()),
     }
 }
 
@@ -393,8 +310,8 @@ async fn create_account(shared: &Shared, authority: &dyn CertificateAuthority) -
     }
     let new = match result {
         Ok(account) => plan::account_created(&seen, account),
-        Err(AuthorityError::Rejected(error) | AuthorityError::Unavailable(error)) => {
-            tracing::warn!(authority = seen.url, error, "certificates: cannot create an account");
+        Err(error) => {
+            tracing::warn!(authority = seen.url, ?error, "certificates: cannot create an account");
             plan::account_failed(&seen, &error, shared.clock.now())
         }
     };
@@ -406,7 +323,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     let Some(authority) = shared.config.authority.clone() else { return std::future::pending().await };
     let authority = &*authority;
     let mut changed = shared.tables.watch();
-    let (mut busy, mut steps) = (BTreeSet::new(), FuturesUnordered::new());
+    let (mut running, mut steps) = (BTreeMap::new(), FuturesUnordered::new());
+    let mut creates_account = false;
     // Names whose latest step was a check.
     let mut checked = BTreeSet::<String>::new();
     let failed = |error: WriteError| tracing::warn!(%error, "certificates: cannot store the state; trying again");
@@ -417,13 +335,13 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             false
         });
         let store = shared.store();
-        if plan::needs_account(&store, shared.clock.now()) && busy.insert(ACCOUNT.to_owned()) {
+        if plan::needs_account(&store, shared.clock.now()) && !creates_account {
+            creates_account = true;
             steps.push(async move { (ACCOUNT.to_owned(), create_account(shared, authority).await) }.boxed());
         }
         checked.retain(|name| store.site(name).is_some());
-        let free = MAX_PARALLEL.saturating_sub(busy.len());
-        for (name, step) in plan::due(&store, shared.clock.now(), free, &busy) {
-            busy.insert(name.clone());
+        for (name, step) in plan::due(&store, shared.clock.now(), &running) {
+            running.insert(name.clone(), step);
             let follows_check = checked.remove(&name);
             if step == Step::Check {
                 checked.insert(name.clone());
@@ -438,7 +356,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         tokio::select! {
             Some((name, result)) = steps.next(), if !steps.is_empty() => {
                 result.unwrap_or_else(failed);
-                busy.remove(&name);
+                creates_account &= name != ACCOUNT;
+                running.remove(&name);
             }
             () = tokio::time::sleep_until(shared.next_turn(INTERVAL)), if !is_idle => {}
             result = changed.changed() => {
@@ -454,6 +373,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
 /// Checks that each manager supports a request. A leader of an earlier release would ignore unknown settings.
 pub(crate) fn require_support(store: &Store, request: &EntryRequest) -> Result<(), ControlError> {
     let (format, what) = match request {
+        EntryRequest::Configure { binding: Some(_), .. } => (BINDING_FORMAT, "external account binding"),
         EntryRequest::Configure { nodes: Some(_), .. } => (SELECTION_FORMAT, "selected nodes for host names"),
         EntryRequest::Renew(_) => (SELECTION_FORMAT, "renewals on request"),
         EntryRequest::Get | EntryRequest::Configure { .. } => (FORMAT, "host names of services"),

@@ -52,7 +52,7 @@ mod tunnel;
 mod zones;
 
 pub use alerts::AlertSender;
-pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder};
+pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};
 pub use control::shown;
 pub use dispatch::SecretDrivers;
 pub use error::ManagerError;

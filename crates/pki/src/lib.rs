@@ -28,7 +28,7 @@ pub use root::RootCa;
 pub use ticket::{check_ticket, issue_ticket};
 pub use token::{JoinToken, root_digest, token_digest};
 pub use unlock::UnlockKey;
-pub use web::{ServerCertificate, dns_names, fingerprint, name_request, self_signed};
+pub use web::{ServerCertificate, binding_key, dns_names, fingerprint, name_request, renewal_id, self_signed};
 
 /// DNS name in the certificate of every manager. A joining node uses it to verify that it talks to the swarm's CA.
 pub const CA_NAME: &str = "swarm-ca";

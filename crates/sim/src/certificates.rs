@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
-use skep_manager::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder};
+use skep_manager::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};
 use skep_types::Secret;
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::entry::ChallengeAnswer;
@@ -77,7 +77,7 @@ impl CertificateAuthority for SimAuthority {
         self.ask(|_| Ok(Secret("account".to_owned()))).await
     }
 
-    async fn order(&self, _: &Issuer, name: &str, _: bool) -> Result<PlacedOrder, AuthorityError> {
+    async fn order(&self, _: &Issuer, name: &str, _: bool, _: Option<&str>) -> Result<PlacedOrder, AuthorityError> {
         let made = skep_pki::self_signed(&[name.to_owned()], UNIX_EPOCH + VALID_FROM);
         let (chain, key) = made.map_err(|error| AuthorityError::Rejected(error.to_string()))?;
         self.ask(|orders| {
@@ -119,6 +119,10 @@ impl CertificateAuthority for SimAuthority {
         })
         .await
     }
+
+    async fn inquire(&self, _: &Issuer, _: &str) -> Result<RenewalAdvice, AuthorityError> {
+        self.ask(|_| Ok(RenewalAdvice::default())).await
+    }
 }
 
 fn service(number: usize) -> Box<ServiceSpec> {
@@ -150,6 +154,7 @@ pub fn certificates_with_changing_leaders(seed: u64) -> Result<(), String> {
             dns_hook: None,
             trusted_proxies: None,
             nodes: None,
+            binding: None,
         };
         call(&world, ControlRequest::Entry(settings)).await?;
         let create = async {

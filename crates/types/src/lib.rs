@@ -42,6 +42,7 @@ pub mod options;
 pub mod page;
 pub mod path;
 pub mod peers;
+pub mod pem;
 pub mod reference;
 pub mod resources;
 pub mod restore;

@@ -244,7 +244,8 @@ pub enum DaemonStop {
 /// - 11: selected nodes for host names ([`Cluster::entry_nodes`]) and renewals on request ([`crate::site::Site::is_renewal_requested`]), which
 ///   only managers need
 /// - 12: records of volumes and stamps of their files ([`crate::stamp`]), backups of several volumes at one moment, restores that the
-///   managers carry out, announced stops of daemons, and further rules of host names ([`crate::entry::RULES_FORMAT`])
+///   managers carry out, announced stops of daemons, further rules of host names ([`crate::entry::RULES_FORMAT`]), and external account binding
+///   ([`crate::site::AccountBinding`])
 pub const OBJECT_FORMAT: u32 = 12;
 
 /// Availability of a node as the managers see it.

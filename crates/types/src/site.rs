@@ -17,6 +17,18 @@ pub const MANAGED: &str = "skep.entry.certificate";
 /// Start of the names of secrets with the users in Traefik's labels. They have the label [`MANAGED`], too.
 pub const USERS: &str = "users/";
 
+/// Object format of managers that keep an [`AccountBinding`]; see [`crate::object::OBJECT_FORMAT`].
+pub const BINDING_FORMAT: u32 = 12;
+
+/// Credentials that bind a new account to one that the user already has at the authority (RFC 8555, 7.3.4).
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct AccountBinding {
+    /// ID of the key.
+    pub id: String,
+    /// The key, in Base64.
+    pub key: Secret,
+}
+
 /// The certificate authority, the state of the swarm's account, and settings of the entries.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Issuer {
@@ -49,6 +61,18 @@ pub struct Issuer {
     /// The account is not created before this time.
     #[serde(default)]
     pub next: Time,
+    /// Credentials for authorities that require external account binding.
+    #[serde(default)]
+    pub binding: Option<AccountBinding>,
+    /// Start of the doubtful orders in the last hour that have not succeeded; see [`SiteOrder::is_doubtful`]. Their number is limited.
+    #[serde(default)]
+    pub doubtful_orders: Vec<Time>,
+    /// The authority has asked for no requests before this time.
+    #[serde(default)]
+    pub not_before: Time,
+    /// Time at which the swarm last replaced an account that the authority did not know. 0 if that has never happened.
+    #[serde(default)]
+    pub account_replaced_at: Time,
 }
 
 /// A certificate of the swarm.
@@ -87,6 +111,9 @@ pub struct SiteOrder {
     /// Value of this record. Empty if the authority has not requested one.
     #[serde(default)]
     pub record: String,
+    /// The name has failed the check, and nothing else suggests that the order will succeed.
+    #[serde(default)]
+    pub is_doubtful: bool,
 }
 
 /// A host name for which the swarm requests certificates.
@@ -124,6 +151,27 @@ pub struct Site {
     /// A user wants a new certificate and key before the time of the renewal.
     #[serde(default)]
     pub is_renewal_requested: bool,
+    /// The last check found no address for the host name.
+    #[serde(default)]
+    pub has_no_address: bool,
+    /// The check has failed, and the order waits for a limit of such names.
+    #[serde(default)]
+    pub is_queued: bool,
+    /// The authority's reason for the last failure while [`Self::error`] has that of the check.
+    #[serde(default)]
+    pub rejection: String,
+    /// The authority has asked for no requests about this name before this time.
+    #[serde(default)]
+    pub not_before: Time,
+    /// Times in the last week at which a young certificate was replaced. Their number is limited.
+    #[serde(default)]
+    pub early_renewals: Vec<Time>,
+    /// Start and end of the period in which the authority wants the certificate to be renewed (RFC 9773).
+    #[serde(default)]
+    pub renewal_window: Option<(Time, Time)>,
+    /// Time of the next request for this period.
+    #[serde(default)]
+    pub next_inquiry: Time,
 }
 
 /// Returns what all entries answer at a fixed path, so that the leader can check whether a host name leads to this swarm.
@@ -158,6 +206,9 @@ pub enum EntryRequest {
         /// Constraints that select the nodes with an entry, separated by commas. An empty text stands for all nodes.
         #[serde(default)]
         nodes: Option<String>,
+        /// Credentials for external account binding. Empty ones remove them.
+        #[serde(default)]
+        binding: Option<AccountBinding>,
     },
     /// Replace the certificates and keys of these host names, or of all if the list is empty.
     Renew(Vec<String>),
@@ -178,6 +229,9 @@ pub struct EntryStatus {
     /// A server changes DNS records. Its address can contain a password.
     #[serde(default)]
     pub has_dns_hook: bool,
+    /// ID of the key for external account binding. Empty if there is none.
+    #[serde(default)]
+    pub binding_id: String,
     /// Reason why the swarm has no account at the authority yet. Empty if there is no problem.
     pub error: String,
     /// Addresses of trusted proxies in front of the nodes.
@@ -219,6 +273,9 @@ pub struct HostStatus {
     /// Problems of the route, such as labels that the next update would reject.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The wildcard whose certificate the name uses. Empty if it gets one of its own.
+    #[serde(default)]
+    pub wildcard: String,
 }
 
 /// A node, as far as host names are concerned.

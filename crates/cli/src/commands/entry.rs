@@ -1,5 +1,8 @@
 //! `entry`: the host names of services, and the certificates that the swarm requests for them.
 
+use std::fs::File;
+use std::io::Read;
+
 use serde_json::Value;
 use skep_json::json;
 use skep_units::date::{parse, span};
@@ -16,12 +19,16 @@ const SET: &str = "
     --ca string Address of another certificate authority's ACME directory (\"\" for Let's Encrypt)
     --ca-root pem-file Root certificate for the connection to this authority (\"\" for those that this host trusts)
     --dns-hook string Address of a server that changes DNS records, for certificates of wildcards (\"\" for none)
+    --eab-key-file string File with the key for external account binding (- for standard input)
+    --eab-key-id string ID of this key, from the certificate authority (\"\" for none)
     --email string Address to which the authority may write (\"\" for none)
     --nodes string Constraints for the nodes that accept requests and get the private keys (\"\" for all)
     --read-traefik bool Read Traefik's labels when services are created or updated
     --trusted-proxies string Addresses and ranges of proxies in front of the nodes, which describe their clients (\"\" for none)";
 const RENEW: &str = "--all bool Replace the certificates of all host names";
 const LS: &str = "--format string Output format: table or json (default table)";
+/// Max size of the file with the key for external account binding. Keys have less than 100 characters.
+const MAX_KEY_FILE: u64 = 4096;
 
 /// The command group.
 pub(super) const GROUP: Command = Command::group(
@@ -48,6 +55,7 @@ pub(super) const GROUP: Command = Command::group(
         .with_examples(&[
             "entry set --email admin@example.com",
             "entry set --ca https://ca.internal/acme/directory --ca-root ca.pem",
+            "entry set --ca https://ca.example/directory --eab-key-id ID --eab-key-file - < key",
             "entry set --dns-hook https://user:password@dns.internal:8080",
             "entry set --read-traefik",
             "entry set --trusted-proxies 192.0.2.7,10.0.0.0/8",
@@ -83,6 +91,18 @@ async fn call(app: &App, method: &str, body: Option<&Value>) -> Result<Value, Fa
     })
 }
 
+/// Reads the key for external account binding. It is no argument, because all users of a host can read those.
+fn read_key(path: &str) -> Result<String, Failure> {
+    let mut text = String::new();
+    let read = match path {
+        "-" => std::io::stdin().take(MAX_KEY_FILE).read_to_string(&mut text),
+        _ => File::open(path).and_then(|file| file.take(MAX_KEY_FILE).read_to_string(&mut text)),
+    };
+    // The error does not repeat the path: it may be the key, given by mistake.
+    read.map_err(|e| Failure::new(format!("read the file of --eab-key-file: {e}")))?;
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
 /// Returns the request for the flags that were given.
 fn request(matches: &Matches) -> Result<Value, Failure> {
     let mut body = json!({});
@@ -90,6 +110,7 @@ fn request(matches: &Matches) -> Result<Value, Failure> {
         ("email", "Email"),
         ("ca", "CA"),
         ("dns-hook", "DNSHook"),
+        ("eab-key-id", "EABKeyID"),
         ("nodes", "NodeConstraints"),
         ("trusted-proxies", "TrustedProxies"),
     ] {
@@ -99,6 +120,11 @@ fn request(matches: &Matches) -> Result<Value, Failure> {
     }
     if let Some(path) = matches.text("ca-root") {
         body["Root"] = if path.is_empty() { String::new() } else { pem(path).map_err(Failure::new)? }.into();
+    }
+    match (matches.text_or_empty("eab-key-id").is_empty(), matches.text("eab-key-file")) {
+        (true, None) => {}
+        (false, Some(path)) => body["EABKey"] = read_key(path)?.into(),
+        _ => return Err(Failure::new("external account binding needs both --eab-key-id and --eab-key-file")),
     }
     if let Some(is_on) = matches.switch("read-traefik") {
         body["ReadTraefik"] = is_on.into();
@@ -138,7 +164,11 @@ fn renewals(status: &Value, given: &[String]) -> String {
         lines.push(match (host["OwnCertificate"] == true, host["ExpiresAt"].is_null()) {
             (true, _) => format!("{name} keeps your own certificate: replace its secret yourself\n"),
             (false, true) => format!("{name} has no certificate yet\n"),
-            (false, false) => format!("{name} gets a new certificate\n"),
+            (false, false) => match (text(&host["Error"]), text(&host["Wildcard"])) {
+                ("", "") => format!("{name} gets a new certificate\n"),
+                ("", wildcard) => format!("{name} gets the new certificate of {wildcard}\n"),
+                (error, _) => format!("{name} gets a new certificate later: {error}\n"),
+            },
         });
     }
     if lines.is_empty() {
@@ -155,6 +185,12 @@ fn summary(request: &Value, status: &Value) -> String {
         "" => String::new(),
         authority => format!("Certificates come from {authority}.\n"),
     };
+    if !request["EABKeyID"].is_null() {
+        out += &match text(&status["EABKeyID"]) {
+            "" => "New accounts are not bound to an external one.\n".to_owned(),
+            id => format!("The account is bound to the key {id}: skep entry ls shows whether the authority accepts it.\n"),
+        };
+    }
     if !request["DNSHook"].is_null() {
         out += match status["DNSHook"] == true {
             true => "Wildcards get certificates through the DNS hook.\n",
@@ -254,8 +290,12 @@ fn problems(status: &Value, now: i128) -> Vec<String> {
         notes.push(format!("{authority}: {}", text(&status["Error"])));
     }
     for host in hosts.iter().filter(|host| !text(&host["Error"]).is_empty()) {
-        let next = until(&host["NextAttempt"], now).map(|left| format!(". Next attempt in {left}")).unwrap_or_default();
-        let note = format!("{}: {}{next}.", text(&host["Host"]), text(&host["Error"]).trim_end_matches('.'));
+        let name = Some(text(&host["Wildcard"])).filter(|name| !name.is_empty()).unwrap_or(text(&host["Host"]));
+        let error = text(&host["Error"]).trim_end_matches('.');
+        // A period would become part of a link when it is copied.
+        let end = if error.rsplit(' ').next().is_some_and(|word| word.contains("://")) { " " } else { ". " };
+        let next = until(&host["NextAttempt"], now).map(|left| format!("Next attempt in {left}.")).unwrap_or_default();
+        let note = format!("{name}: {error}{end}{next}").trim_end().to_owned();
         // A host name with several paths has one certificate.
         if !notes.contains(&note) {
             notes.push(note);
@@ -358,6 +398,29 @@ mod tests {
         assert!(off.starts_with("Traefik's labels are ignored"), "{off}");
         assert_eq!(request("--trusted-proxies 10.0.0.0/8").unwrap(), json!({"TrustedProxies": "10.0.0.0/8"}));
         assert!(request("").unwrap_err().message.contains("use --email ADDRESS"));
+    }
+
+    #[test]
+    fn binding_key_comes_from_a_file_and_needs_its_id() {
+        let request = |line: &str| request(&read(&format!("entry set {line}")));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "c2VjcmV0\r\n").unwrap();
+        let flag = format!("--eab-key-file {}", file.path().display());
+        assert_eq!(request(&format!("--eab-key-id k1 {flag}")).unwrap(), json!({"EABKeyID": "k1", "EABKey": "c2VjcmV0"}));
+        assert_eq!(request("--eab-key-id=").unwrap(), json!({"EABKeyID": ""}));
+        for line in ["--eab-key-id k1", &flag] {
+            assert!(request(line).unwrap_err().message.contains("needs both"), "{line}");
+        }
+        assert!(!request("--eab-key-id k1 --eab-key-file c2VjcmV0").unwrap_err().message.contains("c2VjcmV0"));
+    }
+
+    #[test]
+    fn error_of_a_wildcard_appears_once_and_its_link_can_be_copied() {
+        let error = "visit https://ca/unpause?jwt=a.b";
+        let mut covered = host("pr1.w.test", None, None, error);
+        covered["Wildcard"] = "*.w.test".into();
+        let status = json!({"CA": "https://ca/dir", "Hosts": [host("*.w.test", None, None, error), covered]});
+        assert_eq!(problems(&status, 10 * DAY), [format!("*.w.test: {error} Next attempt in 4 minutes.")]);
     }
 
     #[test]

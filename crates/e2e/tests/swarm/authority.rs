@@ -21,39 +21,50 @@ pub(crate) struct Authority {
     pub(crate) machine: String,
     /// Address of the ACME directory.
     pub(crate) url: String,
-    _programs: [Running; 2],
+    _names: Running,
+    program: Option<Running>,
 }
 
 impl Authority {
     /// Starts the authority. For its name server, all names lead to `target`. Returns `None` if Pebble is not installed.
     pub(crate) fn start(bed: &Testbed, target: &str) -> Option<Self> {
-        let (pebble, dns) = (program("pebble")?, program("pebble-challtestsrv")?);
+        let (_, dns) = (program("pebble")?, program("pebble-challtestsrv")?);
         let (dir, machine) = (bed.playground.place.data.clone(), bed.playground.place.machine().to_string());
         let file = |name: &str| dir.join(name).display().to_string();
         let write = |name: &str, text: String| std::fs::write(file(name), text).expect("written");
         let own = rcgen::generate_simple_self_signed([machine.clone()]).expect("a certificate");
         write("ca.pem", own.cert.pem());
         write("ca.key", own.signing_key.serialize_pem());
-        let config = json!({"pebble": {
-            "listenAddress": format!("{machine}:14000"), "managementListenAddress": format!("{machine}:15000"),
-            "certificate": file("ca.pem"), "privateKey": file("ca.key"), "httpPort": 80, "tlsPort": 443, "ocspResponderURL": "",
-            "externalAccountBindingRequired": false,
-        }});
-        write("pebble.json", config.to_string());
         let (resolver, management) = (format!("{machine}:8053"), format!("{machine}:8055"));
         let mut names = Command::new(dns);
         names.args(["-defaultIPv4", target, "-defaultIPv6", "", "-dns01", &resolver, "-management", &management]);
         names.args(["-http01", "", "-https01", "", "-tlsalpn01", ""]);
         let names = Running::start(&dir.join("dns.log"), &mut names);
-        let mut authority = Command::new(pebble);
-        authority.args(["-config", &file("pebble.json"), "-dnsserver", &resolver]).env("PEBBLE_VA_NOSLEEP", "1");
-        let authority = Running::start(&dir.join("pebble.log"), &mut authority);
         let url = format!("https://{machine}:14000/dir");
+        let mut authority = Self { dir, machine, url, _names: names, program: None };
+        authority.restart(None);
+        Some(authority)
+    }
+
+    /// Starts Pebble, which then knows no account. With the ID and the key of a `binding`, it requires external account binding.
+    pub(crate) fn restart(&mut self, binding: Option<(&str, &str)>) {
+        self.program = None;
+        let (machine, keys) = (&self.machine, binding.map(|(id, key)| json!({id: key})));
+        let config = json!({"pebble": {
+            "listenAddress": format!("{machine}:14000"), "managementListenAddress": format!("{machine}:15000"),
+            "certificate": self.file("ca.pem"), "privateKey": self.file("ca.key"), "httpPort": 80, "tlsPort": 443, "ocspResponderURL": "",
+            "externalAccountBindingRequired": binding.is_some(), "externalAccountMACKeys": keys,
+        }});
+        std::fs::write(self.file("pebble.json"), config.to_string()).expect("written");
+        let mut pebble = Command::new(program("pebble").expect("found at the start"));
+        pebble
+            .args(["-config", &self.file("pebble.json"), "-dnsserver", &format!("{machine}:8053")])
+            .env("PEBBLE_VA_NOSLEEP", "1");
+        self.program = Some(Running::start(&self.dir.join("pebble.log"), &mut pebble));
         wait("the certificate authority", || {
-            let directory = curl(&["--cacert", &file("ca.pem"), &url]);
+            let directory = curl(&["--cacert", &self.file("ca.pem"), &self.url]);
             that(directory.out.contains("newOrder"), format!("{directory:?}"))
         });
-        Some(Self { dir, machine, url, _programs: [names, authority] })
     }
 
     pub(crate) fn file(&self, name: &str) -> String {

@@ -142,6 +142,39 @@ fn only_selected_nodes_accept_requests_and_keys_are_replaced_on_request() {
     await_entries(&["manager", "worker1", "worker2"]);
 }
 
+#[test]
+fn lost_account_is_replaced_by_one_with_external_binding() {
+    needs!();
+    let bed = Testbed::swarm(1, 1);
+    let Some(mut authority) = Authority::start(&bed, &bed.address("manager")) else { return skip("needs pebble") };
+    bed.load_demo("web:1", "1.0");
+    let skep = |line: &str| bed.skep("manager", &line.split(' ').collect::<Vec<_>>()).ok();
+    let await_text = |text: &str| {
+        wait(text, || {
+            let shown = skep("entry ls");
+            that(shown.contains(text), shown)
+        });
+    };
+    skep("service create -d --name web --label skep.host=app.test --label skep.host.port=8000 web:1");
+    authority.choose(&bed, &[]);
+    await_text("valid, renews in");
+
+    let key = "a2V5LW9mLXRoZS1leHRlcm5hbC1hY2NvdW50LWZvci10ZXN0cw";
+    authority.restart(Some(("k1", key)));
+    skep("entry renew app.test");
+    await_text("needs external account binding");
+    std::fs::write(authority.file("eab"), format!("{key}\n")).expect("written");
+    let confirmation = skep(&format!("entry set --eab-key-id k1 --eab-key-file {}", authority.file("eab")));
+    let (root, address) = (authority.fetch_root(), format!("app.test:443:{}", bed.address("manager")));
+    wait("a certificate of the new root", || {
+        let page = curl(&["--cacert", &root, "--resolve", &address, "https://app.test"]);
+        that(page.code == 0, format!("{page:?} {}", skep("entry ls")))
+    });
+    assert!(![confirmation, skep("entry ls --format json"), bed.log("manager")].concat().contains(key));
+    let search = Run::of(std::process::Command::new("grep").args(["-rlF", key]).arg(bed.swarm_dir("manager")));
+    assert_eq!((search.code, search.out.as_str()), (1, ""), "the key is stored only in encrypted form");
+}
+
 /// Requests of an order as Pebble logs them. At the second and the third, the authority has an order that the leader has not stored.
 const STEPS: [&str; 6] = ["/sign-me-up", "/order-plz", "/authZ/", "/chalZ/", "/finalize-order/", "/certZ/"];
 

@@ -15,6 +15,6 @@ mod table;
 
 pub use forward::{SocketOpener, Upstream};
 pub use host::HostDns;
-pub use record::await_record;
+pub use record::{await_record, follow_aliases};
 pub use serve::{DnsSockets, Resolver};
 pub use table::{DnsTable, NetNames};

@@ -1,12 +1,12 @@
-//! Waits until the name servers of a zone have a TXT record. Only they are asked: other servers remember for a while that a record does
-//! not exist.
+//! Finds the name at which a TXT record belongs, and waits until the name servers of its zone have it. Only they are asked for the record:
+//! other servers remember for a while that it does not exist.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use simple_dns::rdata::RData;
-use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, Question, TYPE};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, Question, RCODE, TYPE};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
@@ -22,11 +22,51 @@ const PAUSE: Duration = Duration::from_secs(2);
 const MAX_SERVERS: usize = 16;
 /// Max size of an answer over UDP.
 const MAX_MESSAGE: usize = 4096;
+/// Max aliases that are followed. Resolvers give up after about as many.
+const MAX_ALIASES: usize = 8;
+
+fn resolvers() -> Vec<SocketAddr> {
+    HostDns::of_host().servers.into_iter().map(|server| (server, PORT).into()).collect()
+}
+
+/// Returns the name to which the CNAME records of a name lead. Returns the name itself if it has none, or if no name server answers.
+pub async fn follow_aliases(name: &str) -> String {
+    last_alias(name, &resolvers()).await
+}
+
+async fn last_alias(name: &str, resolvers: &[SocketAddr]) -> String {
+    let Some(mut target) = alias(name, resolvers).await else { return name.to_owned() };
+    // An alias for all names of a domain (`*.example.com`) delegates nothing: a record for the name itself takes precedence.
+    if alias(&format!("_skep{name}"), resolvers).await.as_ref() == Some(&target) {
+        return name.to_owned();
+    }
+    for _ in 1..MAX_ALIASES {
+        let Some(next) = alias(&target, resolvers).await else { break };
+        target = next;
+    }
+    target
+}
+
+/// Returns the target of a name's CNAME record.
+async fn alias(name: &str, resolvers: &[SocketAddr]) -> Option<String> {
+    for resolver in resolvers {
+        let Ok(answer) = ask(*resolver, name, TYPE::CNAME).await else { continue };
+        let Ok(packet) = Packet::parse(&answer) else { continue };
+        if matches!(packet.rcode(), RCODE::NoError | RCODE::NameError) {
+            let mut own = packet.answers.iter().filter(|record| record.name.to_string().eq_ignore_ascii_case(name));
+            return own.find_map(|record| match &record.rdata {
+                RData::CNAME(target) => Some(target.0.to_string().to_ascii_lowercase()),
+                _ => None,
+            });
+        }
+    }
+    None
+}
 
 /// Returns when all name servers of a zone have a TXT record with this value, or at the end of `limit`. Returns at once if the zone has no
 /// name servers that this host can find: a private one, for example.
 pub async fn await_record(name: &str, value: &str, limit: Duration) {
-    let resolvers: Vec<SocketAddr> = HostDns::of_host().servers.into_iter().map(|server| (server, PORT).into()).collect();
+    let resolvers = resolvers();
     let visible = async {
         let servers = authorities(name, &resolvers).await;
         while !has_record(&servers, name, value).await {
@@ -110,12 +150,17 @@ async fn ask(server: SocketAddr, name: &str, kind: TYPE) -> io::Result<Vec<u8>> 
 #[cfg(test)]
 mod tests {
     use simple_dns::ResourceRecord;
-    use simple_dns::rdata::TXT;
+    use simple_dns::rdata::{CNAME, TXT};
 
     use super::*;
 
     /// A name server with one TXT record.
     async fn server(value: &'static str) -> SocketAddr {
+        serve(move |_| Some(RData::TXT(TXT::new().with_string(value).expect("short")))).await
+    }
+
+    /// A name server with at most one record for each name.
+    async fn serve(record: impl Fn(&str) -> Option<RData<'static>> + Send + 'static) -> SocketAddr {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
         let address = socket.local_addr().expect("an address");
         tokio::spawn(async move {
@@ -124,12 +169,30 @@ mod tests {
                 let question = Packet::parse(&query[..length]).expect("a query");
                 let mut reply = Packet::new_reply(question.id());
                 let name = question.questions[0].qname.clone();
-                let text = RData::TXT(TXT::new().with_string(value).expect("short"));
-                reply.answers.push(ResourceRecord::new(name, CLASS::IN, 60, text));
+                reply.answers.extend(record(&name.to_string()).map(|data| ResourceRecord::new(name, CLASS::IN, 60, data)));
                 socket.send_to(&reply.build_bytes_vec().expect("encodes"), client).await.expect("sent");
             }
         });
         address
+    }
+
+    #[tokio::test]
+    async fn aliases_are_followed_except_those_of_a_whole_domain() {
+        let resolver = serve(|name| {
+            let target = match name {
+                "_acme-challenge.deleg.test" => "first.other.test",
+                "first.other.test" => "Last.other.test",
+                "_acme-challenge.loop.test" => "_acme-challenge.loop.test",
+                _ if name.ends_with(".wild.test") => "balancer.provider.test",
+                _ => return None,
+            };
+            Some(RData::CNAME(CNAME(Name::new_unchecked(target))))
+        });
+        let resolver = resolver.await;
+        assert_eq!(last_alias("_acme-challenge.deleg.test", &[resolver]).await, "last.other.test");
+        for name in ["_acme-challenge.plain.test", "_acme-challenge.loop.test", "_acme-challenge.wild.test"] {
+            assert_eq!(last_alias(name, &[resolver]).await, name);
+        }
     }
 
     #[tokio::test]

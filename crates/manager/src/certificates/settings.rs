@@ -7,7 +7,7 @@ use skep_plan::constraint::{Constraint, fits_all};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::object::Cluster;
-use skep_types::site::{EntryRequest, Issuer, LETS_ENCRYPT};
+use skep_types::site::{AccountBinding, EntryRequest, Issuer, LETS_ENCRYPT};
 use skep_types::{IpNet, Secret, Time, hosts};
 
 use crate::control::DecisionError;
@@ -26,15 +26,19 @@ pub(super) fn change(store: &Store, request: &EntryRequest, now: Time) -> Result
     if let EntryRequest::Renew(names) = request {
         transaction.ops = renew(store, names, now)?;
     }
-    let EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies, nodes } = request else {
+    let EntryRequest::Configure { email, url, root, reads_traefik, dns_hook, trusted_proxies, nodes, binding } = request else {
         return Ok(transaction);
     };
-    let is_for_issuer = [email, url, root].into_iter().any(Option::is_some) || reads_traefik.is_some() || dns_hook.is_some();
+    let is_for_issuer = [email, url, root].into_iter().any(Option::is_some)
+        || reads_traefik.is_some()
+        || dns_hook.is_some()
+        || binding.is_some();
     let is_for_cluster = trusted_proxies.is_some() || nodes.is_some();
     // Other nodes may be the remedy for failed orders, too.
     if is_for_issuer || !is_for_cluster || (nodes.is_some() && store.issuer().is_some()) {
         let old = store.issuer().map(|issuer| &**issuer);
         let mut new = configure(old, email.clone(), url.clone(), root.clone())?;
+        configure_binding(old, &mut new, binding.as_ref())?;
         configure_entries(&mut new, *reads_traefik, dns_hook.clone())?;
         transaction.ops = plan::configured(old, new, store.sites().map(|site| &**site), now);
     }
@@ -56,17 +60,19 @@ pub(super) fn change(store: &Store, request: &EntryRequest, now: Time) -> Result
 /// Returns the operations that request new certificates for these host names, or for all if there is none.
 fn renew(store: &Store, names: &[String], now: Time) -> Result<Vec<Op>, ControlError> {
     let names: BTreeSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+    let mut chosen = BTreeSet::new();
     for name in &names {
         if !store.hosts().any(|(used, _)| used.host == *name) {
             return Err(rpc(Code::NotFound, format!("renew {name}: no service has this host name: see skep entry ls")));
         }
-        if store.site(name).is_none_or(|site| site.unused_since.is_some()) {
+        let Some(site) = plan::managing_site(store, name) else {
             let advice = format!("create another secret and change the label {}", hosts::CERTIFICATE);
             return Err(invalid(format!("renew {name}: it has a certificate of your own: {advice}")));
-        }
+        };
+        chosen.insert(&site.name);
     }
     // Unused certificates are included, because they return with their service.
-    let sites = store.sites().filter(|site| site.certificate.is_some() && (names.is_empty() || names.contains(&site.name)));
+    let sites = store.sites().filter(|site| site.certificate.is_some() && (names.is_empty() || chosen.contains(&site.name)));
     Ok(sites.map(|site| Op::PutSite(Box::new(plan::renewal_requested(site, now)))).collect())
 }
 
@@ -122,15 +128,39 @@ pub(super) fn configure(
         if root.len() > MAX_ROOT {
             return Err(invalid(format!("the root certificates have more than {MAX_ROOT} bytes")));
         }
+        new.root = skep_types::pem::normalize(&root);
         if !root.is_empty() {
-            skep_pki::certificates(&root).map_err(|error| invalid(format!("root certificate of the authority: {error}")))?;
+            skep_pki::certificates(&new.root)
+                .map_err(|error| invalid(format!("root certificate of the authority: {error}")))?;
         }
-        new.root = root;
     }
     if new.url.is_empty() && chooses_authority {
         LETS_ENCRYPT.clone_into(&mut new.url);
     }
     Ok(new)
+}
+
+/// Applies new credentials for external account binding. `None` keeps them, unless they belong to another authority.
+fn configure_binding(old: Option<&Issuer>, new: &mut Issuer, binding: Option<&AccountBinding>) -> Result<(), ControlError> {
+    match binding {
+        None if old.is_some_and(|old| old.url == new.url) => {}
+        None => new.binding = None,
+        Some(binding) if *binding == AccountBinding::default() => new.binding = None,
+        Some(binding) => {
+            let is_word =
+                |text: &str| (1..=MAX_ADDRESS).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+            if !is_word(&binding.id) || !is_word(&binding.key) {
+                let rule = format!("each with 1 to {MAX_ADDRESS} characters and without spaces");
+                return Err(invalid(format!("external account binding needs the ID of the key and the key, {rule}")));
+            }
+            skep_pki::binding_key(&binding.key).map_err(|error| invalid(error.to_string()))?;
+            if new.url.is_empty() {
+                return Err(invalid("external account binding needs a certificate authority: add --ca URL"));
+            }
+            new.binding = Some(binding.clone());
+        }
+    }
+    Ok(())
 }
 
 /// Reads the addresses of trusted proxies. An empty text stands for none.

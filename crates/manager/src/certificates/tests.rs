@@ -3,13 +3,17 @@
 #![allow(clippy::unwrap_used)]
 use std::time::SystemTime;
 
+use async_trait::async_trait;
 use skep_state::Transaction;
 use skep_types::NodeId;
-use skep_types::object::Node;
-use skep_types::site::LETS_ENCRYPT;
+use skep_types::entry::ChallengeAnswer;
+use skep_types::object::{Node, NodeState};
+use skep_types::site::{AccountBinding, LETS_ENCRYPT};
 use skep_types::spec::{Availability, Role};
-use skep_types::{IpNet, hosts};
+use skep_types::{IpNet, Secret, hosts};
+use tokio::time::Instant;
 
+use super::check::{advice, await_answers};
 use super::settings::configure;
 use super::*;
 use crate::rotation::tests::cluster;
@@ -19,6 +23,7 @@ fn store() -> Store {
         let mut node = Node::new(NodeId(id), Role::Manager, Availability::Active);
         node.description.hostname = format!("node{id}");
         node.addr = Some(addr.parse().unwrap());
+        node.state = NodeState::Ready;
         Op::PutNode(Box::new(node))
     };
     let mut store = Store::default();
@@ -78,6 +83,7 @@ fn proxies_are_trusted_without_an_authority() {
             dns_hook: None,
             trusted_proxies,
             nodes: None,
+            binding: None,
         };
         settings::change(store, &request, Time(2)).map_err(ControlError::from)
     };
@@ -115,6 +121,7 @@ fn select(constraints: &str) -> EntryRequest {
         dns_hook: None,
         trusted_proxies: None,
         nodes,
+        binding: None,
     }
 }
 
@@ -194,4 +201,97 @@ fn new_certificate_replaces_the_secret_of_the_old_one() {
         panic!("stored")
     };
     assert_eq!(failed.error, "the certificate is for app.test");
+}
+
+fn bind(url: Option<&str>, binding: Option<(&str, &str)>) -> EntryRequest {
+    EntryRequest::Configure {
+        email: None,
+        url: url.map(str::to_owned),
+        root: None,
+        reads_traefik: None,
+        dns_hook: None,
+        trusted_proxies: None,
+        nodes: None,
+        binding: binding.map(|(id, key)| AccountBinding { id: id.to_owned(), key: Secret(key.to_owned()) }),
+    }
+}
+
+#[test]
+fn binding_belongs_to_one_authority_and_its_key_is_never_shown() {
+    let (mut store, url, key) = (store(), Some("https://ca/dir"), "c2VjcmV0");
+    for (request, expected) in [
+        (bind(None, Some(("k1", key))), "add --ca URL"),
+        (bind(url, Some(("", key))), "needs the ID of the key and the key"),
+        (bind(url, Some(("k1", ""))), "needs the ID of the key and the key"),
+        (bind(url, Some(("k1", "c2VjcmV0!"))), "must be in Base64"),
+    ] {
+        let error = apply(&mut store, &request).unwrap_err();
+        assert!(error.contains(expected) && !error.contains(key) && store.issuer().is_none(), "{error}");
+    }
+    let request = bind(url, Some(("k1", key)));
+    apply(&mut store, &request).unwrap();
+    apply(&mut store, &bind(url, None)).unwrap();
+    let status = entry_status(&store, Time(2));
+    assert_eq!(status.binding_id, "k1");
+    assert!(!format!("{request:?} {status:?} {:?}", store.issuer()).contains(key));
+    apply(&mut store, &bind(Some("https://other/dir"), None)).unwrap();
+    assert_eq!(store.issuer().unwrap().binding, None);
+
+    let mut old = Node::clone(store.node(NodeId(2)).unwrap());
+    (old.description.form, old.description.engine_version) = (BINDING_FORMAT - 1, "0.1.0".into());
+    store.apply(store.applied() + 1, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(old))])).unwrap();
+    assert!(require_support(&store, &request).is_err(), "this manager would ignore the binding");
+}
+
+/// The entry of node 1 gets the answers at this time, if ever. A firewall hides node 2.
+struct LateEntry(Option<Instant>);
+
+#[async_trait]
+impl CertificateAuthority for LateEntry {
+    async fn check(&self, name: &str, expected: &ChallengeAnswer) -> Result<(), Misdirected> {
+        let has_answer = expected.token.starts_with("skep-") || self.0.is_some_and(|at| Instant::now() >= at);
+        if name != "198.51.100.2" && has_answer { Ok(()) } else { Err(Misdirected { addresses: None, reason: String::new() }) }
+    }
+
+    async fn create_account(&self, _: &Issuer) -> Result<Secret, AuthorityError> {
+        unreachable!()
+    }
+
+    async fn order(&self, _: &Issuer, _: &str, _: bool, _: Option<&str>) -> Result<PlacedOrder, AuthorityError> {
+        unreachable!()
+    }
+
+    async fn create_record(&self, _: &Issuer, _: &str, _: &str) -> Result<(), AuthorityError> {
+        unreachable!()
+    }
+
+    async fn remove_record(&self, _: &Issuer, _: &str, _: &str) -> Result<(), AuthorityError> {
+        unreachable!()
+    }
+
+    async fn answer(&self, _: &Issuer, _: &SiteOrder) -> Result<(), AuthorityError> {
+        unreachable!()
+    }
+
+    async fn finish(&self, _: &Issuer, _: &str, _: &SiteOrder) -> Result<Option<String>, AuthorityError> {
+        unreachable!()
+    }
+
+    async fn inquire(&self, _: &Issuer, _: &str) -> Result<RenewalAdvice, AuthorityError> {
+        unreachable!()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn authority_is_asked_only_when_the_entries_serve_the_answer() {
+    let (store, own) = (store(), own_answer(cluster().id));
+    let order =
+        SiteOrder { answers: vec![ChallengeAnswer { token: "t".into(), answer: "t.key".into() }], ..SiteOrder::default() };
+    for is_unreachable in [false, true] {
+        let site = Site { name: "a.test".into(), order: Some(order.clone()), is_unreachable, ..Site::default() };
+        let served_at = Instant::now() + Duration::from_secs(20);
+        assert!(await_answers(&LateEntry(Some(served_at)), &store, &site, &own).await);
+        assert!(Instant::now() >= served_at, "the entry does not have the answer yet");
+        assert!(!await_answers(&LateEntry(None), &store, &site, &own).await, "a stuck entry does not prevent the order");
+    }
 }

@@ -15,7 +15,7 @@ use skep_types::entry::{FORMAT, HTTP, HTTPS, RULES_FORMAT};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::hosts::{self, HostOptions, HostPath};
 use skep_types::object::{Node, NodeState, Service};
-use skep_types::site::{EntryNode, EntryStatus, HostStatus};
+use skep_types::site::{EntryNode, EntryStatus, HostStatus, Issuer};
 use skep_types::spec::{PortConfig, Protocol, ServiceSpec};
 use skep_types::{ServiceId, Time, htpasswd};
 
@@ -195,6 +195,7 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
         has_root: !issuer.root.is_empty(),
         reads_traefik: issuer.reads_traefik,
         has_dns_hook: !issuer.dns_hook.is_empty(),
+        binding_id: issuer.binding.map(|binding| binding.id).unwrap_or_default(),
         url: issuer.url,
         email: issuer.email,
         error: issuer.error,
@@ -219,18 +220,21 @@ fn host_status(store: &Store, name: &HostPath, service: &Service, certificate: O
         next_attempt: None,
         redirect: None,
         warnings: Vec::new(),
+        wildcard: String::new(),
     };
     if let Some(secret) = certificate {
         let file = store.file_by_name(FileKind::Secret, secret);
         let read = file.and_then(|file| read_certificate(file).ok());
         status.expires = read.map(|read| ca::time(read.validity.1));
-    } else if let Some(site) = store.site(&name.host) {
-        if let Some(certificate) = &site.certificate {
-            status.expires = Some(certificate.until);
-            status.renews = Some(if site.is_renewal_requested { now } else { certificates::renewal(&site.name, certificate) });
+    } else if let Some(site) = certificates::managing_site(store, &name.host) {
+        status.expires = certificates::served(store, &name.host).map(|certificate| certificate.until);
+        status.renews = certificates::renewal(site).map(|at| if site.is_renewal_requested { now } else { at });
+        let default = Issuer::default();
+        (status.error, status.next_attempt) =
+            certificates::explain(store.issuer().map_or(&default, |issuer| issuer), site, now);
+        if site.name != name.host {
+            status.wildcard.clone_from(&site.name);
         }
-        status.error.clone_from(&site.error);
-        status.next_attempt = Some(site.next).filter(|next| !site.error.is_empty() && *next > now);
     }
     status
 }

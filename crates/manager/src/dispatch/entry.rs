@@ -6,6 +6,7 @@ mod auth;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_plan::certificates::served;
 use skep_plan::constraint::fits_all;
 use skep_state::{Change, Store};
 use skep_types::dataplane::{IngressBackend, SharedPart};
@@ -45,8 +46,8 @@ fn answers(site: &Site) -> &[ChallengeAnswer] {
 }
 
 /// The fields of a site that the entries have.
-fn shown(site: &Site) -> (Option<FileId>, &[ChallengeAnswer]) {
-    (site.certificate.as_ref().map(|certificate| certificate.file), answers(site))
+fn shown(site: &Site) -> (Option<FileId>, bool, &[ChallengeAnswer]) {
+    (site.certificate.as_ref().map(|certificate| certificate.file), site.unused_since.is_none(), answers(site))
 }
 
 /// Whether the change of a certificate or an order affects the entries.
@@ -173,12 +174,12 @@ fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<I
         }
     }
     view.certificates.extend(by_file.into_iter().map(|(file, names)| EntryCertificate { names, file }));
-    for site in store.sites() {
-        view.answers.extend_from_slice(answers(site));
-        if let Some(certificate) = site.certificate.as_ref().filter(|_| requested.contains(site.name.as_str())) {
-            view.certificates.push(EntryCertificate { names: vec![site.name.clone()], file: certificate.file });
-        }
+    view.answers.extend(store.sites().flat_map(|site| answers(site)).cloned());
+    let mut names_by_file: BTreeMap<FileId, Vec<String>> = BTreeMap::new();
+    for (name, certificate) in requested.into_iter().filter_map(|name| Some((name, served(store, name)?))) {
+        names_by_file.entry(certificate.file).or_default().push(name.to_owned());
     }
+    view.certificates.extend(names_by_file.into_iter().map(|(file, names)| EntryCertificate { names, file }));
     if let Some(cluster) = store.cluster() {
         view.answers.push(own_answer(cluster.id));
         view.trusted_proxies.clone_from(&cluster.trusted_proxies);

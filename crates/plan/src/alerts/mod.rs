@@ -11,6 +11,7 @@
 //! A message stays in the tables until it is delivered, and there is at most one. If the webhook cannot be reached, later problems wait. Those
 //! that are over by then are never reported.
 
+mod certificates;
 mod incidents;
 mod problems;
 #[cfg(test)]

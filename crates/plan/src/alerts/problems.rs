@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::alert::AlertSubject;
-use skep_types::hosts::HostPath;
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, UpdateState};
 use skep_types::schedule::RunOutcome;
 use skep_types::spec::ServiceMode;
-use skep_types::{NodeId, ServiceId, Time};
+use skep_types::{NodeId, Time};
 use skep_units::text::brief;
 
 use super::MAX_TEXT;
@@ -55,7 +54,7 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
         since: None,
         text: format!("the disk of node {} is full", name(node)),
     });
-    let certificates = certificate_problems(store);
+    let certificates = super::certificates::problems(store, now);
     let services = store.services().filter_map(|service| {
         let (since, text) =
             service_problem(store, service, now).or_else(|| Some((None, certificates.get(&service.id)?.clone())))?;
@@ -64,18 +63,6 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
     });
     // The texts contain output of commands, and reports of nodes.
     nodes.chain(disks).chain(services).map(|problem| Problem { text: brief(&problem.text, MAX_TEXT), ..problem }).collect()
-}
-
-/// Returns the services with a host name for which the last order has failed, each with the reason.
-fn certificate_problems(store: &Store) -> BTreeMap<ServiceId, String> {
-    let of = |(name, service): (&HostPath, ServiceId)| {
-        let site =
-            store.site(&name.host).filter(|site| !site.error.is_empty() && (site.failures > 0 || site.is_unreachable))?;
-        let what = if site.certificate.is_some() { "is not renewed" } else { "is not issued" };
-        let error: String = site.error.chars().take(MAX_ERROR).collect();
-        Some((service, format!("the certificate for {} {what}: {error}", site.name)))
-    };
-    store.hosts().filter_map(of).collect()
 }
 
 fn name(node: &Node) -> &str {

@@ -2,19 +2,22 @@
 //! new leader continues an order of the former one.
 //!
 //! ```text
-//! wanted ──► Check ──► Order ──► Answer ──► Finish ──► certificate ──► after two thirds of its lifetime: Check
-//!   ▲          │         └─────────┴──────────┴─ rejected: again after 1 min, 5 min, 30 min, then every 6 h
-//!   └──────────┴─ the name does not lead here: checked every 4 min, ordered at most once an hour
+//! wanted ──► Check ──► Order ──► Answer ──► Finish ──► certificate ──► Inquire, twice a day
+//!   ▲          │         │         │          │             └─ when the authority advises it, or after two thirds of its lifetime: Check
+//!   │          │         └─────────┴──────────┴─ rejected: again after 1 min, 5 min, 30 min, 6 h, finally once a day
+//!   └──────────┴─ the name does not lead here: checked every 4 min, ordered after 1 h, 2 h, 4 h, finally once a day
 //! ```
 //!
 //! [`due`] returns the next steps. The caller performs each one, passes its result to one of the functions of `step`, and
 //! stores what they return before the next step.
 
+mod limits;
+mod report;
 mod step;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 use std::time::Duration;
 
@@ -26,15 +29,15 @@ use skep_types::hosts;
 use skep_types::object::Service;
 use skep_types::site::{Issuer, Site, SiteCertificate, USERS};
 
+pub use report::explain;
+pub(crate) use report::{minute, shorten};
 pub use step::{
-    CheckError, account_created, account_failed, answered, checked, configured, failed, issued, pending, placed,
-    renewal_requested,
+    AuthorityError, CheckError, RenewalAdvice, account_created, account_failed, advised, answered, checked, configured, failed,
+    issued, pending, placed, refused, renewal_requested,
 };
 
-/// Max orders per hour in the swarm. Let's Encrypt accepts 100, also from other swarms of the user.
-const MAX_ORDERS: usize = 20;
-/// The period of the limits.
 const HOUR: Duration = Duration::from_secs(3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Time for which the certificate of a removed service is kept, so that the service can return without an order.
 const KEEP: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Max changes in a transaction, which keeps it far below the size limit.
@@ -51,10 +54,49 @@ pub enum Step {
     Answer,
     /// Fetch the certificate.
     Finish,
+    /// Request the period in which the authority wants the certificate to be renewed.
+    Inquire,
+}
+
+/// Steps that share a limit on how many run at the same time. Slow steps in one lane do not delay those in another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Orders,
+    DoubtfulOrders,
+    Checks,
+    Inquiries,
+}
+
+impl Lane {
+    fn of(site: &Site, step: Step) -> Self {
+        match step {
+            Step::Check => Self::Checks,
+            Step::Inquire => Self::Inquiries,
+            _ if site.order.as_ref().is_some_and(|order| order.is_doubtful) => Self::DoubtfulOrders,
+            _ => Self::Orders,
+        }
+    }
+
+    /// Returns the max steps at the same time.
+    fn width(self) -> usize {
+        match self {
+            // A certificate takes a few seconds, and the orders are limited anyway.
+            Self::Orders | Self::DoubtfulOrders => 8,
+            // A check that gets no answer takes up to 9 s, so 100 of them take about half a minute.
+            Self::Checks => 32,
+            // They are not urgent, and authorities limit requests per second.
+            Self::Inquiries => 2,
+        }
+    }
+}
+
+/// Returns the wildcard that stands for a host name.
+fn wildcard_of(name: &str) -> Option<String> {
+    name.split_once('.').filter(|(first, _)| *first != "*").map(|(_, parent)| format!("*.{parent}"))
 }
 
 /// Returns the host names that need a certificate from the authority.
-fn wanted(store: &Store) -> BTreeSet<&str> {
+fn wanted(store: &Store, now: Time) -> BTreeSet<&str> {
     // Without a certificate of the user, which is for all host names of a service, and for all services of a host name.
     let requests = |service| {
         store
@@ -63,13 +105,39 @@ fn wanted(store: &Store) -> BTreeSet<&str> {
     };
     let own: BTreeSet<&str> =
         store.hosts().filter(|(_, service)| !requests(*service)).map(|(name, _)| name.host.as_str()).collect();
-    store.hosts().map(|(name, _)| name.host.as_str()).filter(|host| !own.contains(host)).collect()
+    let names: BTreeSet<&str> = store.hosts().map(|(name, _)| name.host.as_str()).filter(|host| !own.contains(host)).collect();
+    // A name does not depend on a wildcard whose orders fail.
+    let works = |site: &Site| {
+        site.error.is_empty() || valid_certificate(site, now).is_some_and(|certificate| now < last_sixth(certificate))
+    };
+    let covers = |wildcard: String| names.contains(wildcard.as_str()) && store.site(&wildcard).is_none_or(|site| works(site));
+    names.iter().copied().filter(|name| !wildcard_of(name).is_some_and(covers)).collect()
+}
+
+/// Returns the site of a host name and that of its wildcard, as far as they exist.
+fn candidates<'a>(store: &'a Store, name: &str) -> impl Iterator<Item = &'a Site> + use<'a> {
+    let wildcard = wildcard_of(name).and_then(|wildcard| store.site(&wildcard));
+    store.site(name).into_iter().chain(wildcard).map(|site| &**site)
+}
+
+/// Returns the site that orders the certificates for a host name: its own, or that of a wildcard.
+#[must_use]
+pub fn managing_site<'a>(store: &'a Store, name: &str) -> Option<&'a Site> {
+    candidates(store, name).find(|site| site.unused_since.is_none())
+}
+
+/// Returns the certificate that clients get for a host name. When a wildcard is added or removed, the former one stays until the new one
+/// has arrived.
+#[must_use]
+pub fn served<'a>(store: &'a Store, name: &str) -> Option<&'a SiteCertificate> {
+    let all = candidates(store, name).filter_map(|site| Some((site.unused_since.is_none(), site.certificate.as_ref()?)));
+    all.max_by_key(|(is_used, certificate)| (*is_used, certificate.until)).map(|(_, certificate)| certificate)
 }
 
 /// Returns the changes for host names that were added or removed, and for certificates that have been unused for long.
 #[must_use]
 pub fn follow_services(store: &Store, now: Time) -> Vec<Op> {
-    let wanted = wanted(store);
+    let wanted = wanted(store, now);
     let mut ops = Vec::new();
     for name in wanted.iter().filter(|name| store.site(name).is_none()) {
         ops.push(Op::PutSite(Box::new(Site { name: (*name).to_owned(), next: now, ..Site::default() })));
@@ -103,63 +171,129 @@ pub fn unused_users(store: &Store) -> Vec<Op> {
     unused.take(MAX_CHANGES).map(|file| Op::DeleteFile(file.id)).collect()
 }
 
-/// Returns the time at which a new certificate is requested: after two thirds of the lifetime, and up to a twelfth later,
-/// depending on the name. So certificates that were issued together are not renewed together.
+fn valid_certificate(site: &Site, now: Time) -> Option<&SiteCertificate> {
+    site.certificate.as_ref().filter(|certificate| certificate.until > now)
+}
+
+/// Returns the start of the last sixth of the lifetime.
+fn last_sixth(certificate: &SiteCertificate) -> Time {
+    certificate.from.after(certificate.until.since(certificate.from) / 6 * 5)
+}
+
+/// Returns the time at which a new certificate is requested: within the period that the authority has advised, or else after two thirds
+/// of the lifetime and up to a twelfth later. The point depends on the name, so certificates that were issued together are not renewed
+/// together. `None` if there is no certificate.
 #[must_use]
-pub fn renewal(name: &str, certificate: &SiteCertificate) -> Time {
+pub fn renewal(site: &Site) -> Option<Time> {
+    let certificate = site.certificate.as_ref()?;
     let lifetime = certificate.until.since(certificate.from);
-    let mut digest = Fnv::default();
-    digest.write(name.as_bytes());
-    let part = u32::try_from(digest.finish() % 1000).unwrap_or(0);
-    certificate.from.after(lifetime * 2 / 3 + lifetime / 12 * part / 1000)
-}
-
-/// How urgent a new certificate is; lower values come first. `None` if none is needed.
-fn urgency(issuer: &Issuer, site: &Site, now: Time) -> Option<(u8, Time)> {
-    let Some(certificate) = site.certificate.as_ref().filter(|certificate| certificate.until > now) else {
-        return Some((1, site.ordered_at));
+    let (start, length) = match site.renewal_window {
+        Some((start, end)) => (start, end.since(start)),
+        None => (certificate.from.after(lifetime * 2 / 3), lifetime / 12),
     };
-    let left = certificate.until.since(now);
-    if left < certificate.until.since(certificate.from) / 6 {
-        return Some((0, certificate.until));
+    let mut digest = Fnv::default();
+    digest.write(site.name.as_bytes());
+    let part = u32::try_from(digest.finish() % 1000).unwrap_or(0);
+    Some(start.after(length * part / 1000).min(last_sixth(certificate)))
+}
+
+/// How urgent a new certificate is; lower values come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    /// The certificate is in the last sixth of its lifetime.
+    Expiring,
+    /// There is no valid certificate.
+    Missing,
+    /// The time of the renewal has come.
+    Due,
+}
+
+/// Returns how urgent a new certificate is. `None` if none is needed.
+pub(crate) fn urgency(issuer: &Issuer, site: &Site, now: Time) -> Option<Urgency> {
+    let Some(certificate) = valid_certificate(site, now) else { return Some(Urgency::Missing) };
+    if now >= last_sixth(certificate) {
+        return Some(Urgency::Expiring);
     }
-    let is_due = renewal(&site.name, certificate) <= now || certificate.issuer != issuer.url || site.is_renewal_requested;
-    is_due.then_some((2, certificate.until))
+    let is_due = renewal(site).is_some_and(|at| at <= now) || certificate.issuer != issuer.url || site.is_renewal_requested;
+    is_due.then_some(Urgency::Due)
 }
 
-/// Returns the number of orders that may begin now.
-fn free_orders(issuer: &Issuer, now: Time) -> usize {
-    MAX_ORDERS.saturating_sub(issuer.orders.iter().filter(|at| now.since(**at) < HOUR).count())
+/// True if the last check has failed, and no certificate shows that the authority reaches the name anyway.
+fn is_doubtful(site: &Site, now: Time) -> bool {
+    site.is_unreachable && (site.failures > 0 || valid_certificate(site, now).is_none())
 }
 
-/// Returns up to `max` steps that are due, those of open orders first, except for the names in `busy`.
-#[must_use]
-pub fn due(store: &Store, now: Time, max: usize, busy: &BTreeSet<String>) -> Vec<(String, Step)> {
-    let Some(issuer) = store.issuer().filter(|issuer| !issuer.account.is_empty()) else { return Vec::new() };
-    let (mut steps, mut new) = (Vec::new(), Vec::new());
-    for site in store.sites().filter(|site| has_come(site.next, now) && !busy.contains(&site.name)) {
-        match &site.order {
-            Some(order) if order.url.is_empty() => steps.push((site.name.clone(), Step::Order)),
-            Some(order) if !order.is_answered => steps.push((site.name.clone(), Step::Answer)),
-            Some(_) => steps.push((site.name.clone(), Step::Finish)),
-            None if site.unused_since.is_some() => {}
-            None => new.extend(urgency(issuer, site, now).map(|urgency| (urgency, &site.name))),
+/// Returns the names that are ready for a check, the most urgent first.
+fn checks<'a>(store: &'a Store, issuer: &Issuer, now: Time) -> Vec<&'a Site> {
+    let mut ready = Vec::new();
+    for site in store.sites().filter(|site| site.order.is_none() && site.unused_since.is_none()) {
+        let Some(urgency) = urgency(issuer, site, now) else { continue };
+        let has_turn = has_come(site.next, now) || site.is_queued && limits::doubtful_wait(issuer, site, now).is_none();
+        if has_turn && limits::wait(issuer, site, now).is_none() {
+            let since = valid_certificate(site, now).map_or(site.ordered_at, |certificate| certificate.until);
+            ready.push(((is_doubtful(site, now), urgency, site.has_no_address, since), &**site));
         }
     }
-    new.sort_unstable();
-    steps.extend(new.into_iter().take(free_orders(issuer, now)).map(|(_, name)| (name.clone(), Step::Check)));
-    steps.truncate(max);
+    ready.sort_by_key(|(rank, _)| *rank);
+    // Checks run side by side, and the first to end gets the order. So the last orders are kept for certificates that expire.
+    let expiring =
+        ready.iter().take_while(|((is_doubtful, urgency, ..), _)| !is_doubtful && *urgency == Urgency::Expiring).count();
+    if limits::free_orders(issuer, now) <= expiring {
+        ready.truncate(expiring);
+    }
+    ready.into_iter().map(|(_, site)| site).collect()
+}
+
+/// Returns the next step of an open order, if it is due.
+fn order_step(site: &Site, now: Time) -> Option<Step> {
+    let order = site.order.as_ref().filter(|_| has_come(site.next, now) && !limits::is_held(site.not_before, now))?;
+    Some(match order.is_answered {
+        _ if order.url.is_empty() => Step::Order,
+        false => Step::Answer,
+        true => Step::Finish,
+    })
+}
+
+/// True if it is time to request the authority's advice on the renewal.
+fn needs_inquiry(issuer: &Issuer, site: &Site, now: Time) -> bool {
+    let is_current = valid_certificate(site, now).is_some_and(|certificate| certificate.issuer == issuer.url);
+    is_current && site.order.is_none() && site.unused_since.is_none() && has_come(site.next_inquiry, now)
+}
+
+/// Returns the steps that can begin now, those of open orders first. `running` has the steps that have not ended yet.
+#[must_use]
+pub fn due(store: &Store, now: Time, running: &BTreeMap<String, Step>) -> Vec<(String, Step)> {
+    let is_usable = |issuer: &Issuer| !issuer.account.is_empty() && !limits::is_held(issuer.not_before, now);
+    let Some(issuer) = store.issuer().filter(|issuer| is_usable(issuer)) else { return Vec::new() };
+    let mut used: BTreeMap<Lane, usize> = BTreeMap::new();
+    for (site, step) in running.iter().filter_map(|(name, step)| Some((store.site(name)?, *step))) {
+        *used.entry(Lane::of(site, step)).or_default() += 1;
+    }
+    let sites = || store.sites().map(|site| &**site);
+    let orders = sites().filter_map(|site| Some((site, order_step(site, now)?)));
+    let checks = checks(store, issuer, now).into_iter().map(|site| (site, Step::Check));
+    let inquiries = sites().filter(|site| needs_inquiry(issuer, site, now)).map(|site| (site, Step::Inquire));
+    let mut steps: Vec<(String, Step)> = Vec::new();
+    for (site, step) in orders.chain(checks).chain(inquiries) {
+        let lane = Lane::of(site, step);
+        let used = used.entry(lane).or_default();
+        if *used < lane.width() && !running.contains_key(&site.name) && steps.iter().all(|(name, _)| *name != site.name) {
+            *used += 1;
+            steps.push((site.name.clone(), step));
+        }
+    }
     steps
 }
 
 /// True if the time of a step has come. One that is further ahead than the longest delay comes from a wrong clock.
 fn has_come(next: Time, now: Time) -> bool {
-    next <= now || next > now.after(step::MAX_DELAY)
+    next <= now || next > now.after(DAY)
 }
 
 /// True if the swarm has to create its account at the authority.
 #[must_use]
 pub fn needs_account(store: &Store, now: Time) -> bool {
-    let needs = |issuer: &Issuer| !issuer.url.is_empty() && issuer.account.is_empty() && has_come(issuer.next, now);
+    let may_ask = |issuer: &Issuer| has_come(issuer.next, now) && !limits::is_held(issuer.not_before, now);
+    let needs = |issuer: &Issuer| !issuer.url.is_empty() && issuer.account.is_empty() && may_ask(issuer);
     store.issuer().is_some_and(|issuer| needs(issuer)) && store.sites().any(|site| site.unused_since.is_none())
 }

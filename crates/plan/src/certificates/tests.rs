@@ -1,7 +1,10 @@
 //! Simulates host names, an authority and a clock.
 
 #![allow(clippy::unwrap_used)]
-use std::collections::{BTreeMap, BTreeSet};
+mod authority;
+mod crowd;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skep_state::{Op, Store, Transaction};
@@ -12,10 +15,10 @@ use skep_types::site::{Issuer, MANAGED, Site, SiteCertificate, SiteOrder};
 use skep_types::spec::{Labels, ServiceMode, ServiceSpec};
 use skep_types::{FileId, Secret, ServiceId, Time};
 
+use super::limits::MAX_ORDERS;
 use super::*;
 
 const MINUTE: Duration = Duration::from_secs(60);
-const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// A swarm whose authority issues certificates with this lifetime.
 struct World {
@@ -24,11 +27,19 @@ struct World {
     lifetime: Duration,
     /// Times at which orders were placed.
     orders: Vec<(String, Time)>,
+    /// The authority's advice on a certificate.
+    advice: fn(&SiteCertificate) -> RenewalAdvice,
 }
 
 impl World {
     fn new(names: usize, lifetime: Duration) -> Self {
-        let mut world = Self { store: Store::default(), now: Time(1_000_000_000), lifetime, orders: Vec::new() };
+        let mut world = Self {
+            store: Store::default(),
+            now: Time(1_000_000_000),
+            lifetime,
+            orders: Vec::new(),
+            advice: |_| RenewalAdvice::default(),
+        };
         let issuer = Issuer { url: "https://ca/dir".into(), account: Secret("key".into()), ..Issuer::default() };
         world.write(vec![Op::PutIssuer(Box::new(issuer))]);
         let services = (0..names).map(|number| Op::PutService(Box::new(service(number as u128 + 1, &host(number)))));
@@ -58,30 +69,60 @@ impl World {
 
     /// Performs all steps that are due, as the leader does. `check` and `order` are the results for a host name.
     fn act(&mut self, check: &dyn Fn(Time) -> Result<(), String>, order: &dyn Fn(Time) -> Result<(), String>) {
-        while let Some((name, step)) = due(&self.store, self.now, 1, &BTreeSet::new()).pop() {
-            let (issuer, site) = (self.store.issuer().unwrap().clone(), self.site(&name).clone());
-            let new = match step {
-                Step::Check => {
-                    let (issuer, site) = checked(&issuer, &site, check(self.now).map_err(CheckError::Misdirected), self.now);
-                    self.write(vec![Op::PutIssuer(Box::new(issuer))]);
-                    site
-                }
-                Step::Order => {
-                    self.orders.push((name.clone(), self.now));
-                    let (url, key) = (format!("order of {name}"), Secret("key".into()));
-                    placed(&site, SiteOrder { url, key, ..SiteOrder::default() }, self.now)
-                }
-                Step::Answer => answered(&site, self.now),
-                Step::Finish => match order(self.now) {
-                    Ok(()) => {
-                        let (from, until) = (self.now, self.now.after(self.lifetime));
-                        issued(&site, SiteCertificate { file: FileId(1), from, until, issuer: issuer.url.clone() })
-                    }
-                    Err(error) => failed(&site, &error, self.now),
-                },
-            };
-            self.write(vec![Op::PutSite(Box::new(new))]);
+        while let Some((name, step)) = due(&self.store, self.now, &BTreeMap::new()).into_iter().next() {
+            let check = check(self.now).map_err(CheckError::Misdirected);
+            self.perform(&name, step, check, order(self.now).map_err(AuthorityError::Rejected));
         }
+    }
+
+    /// Stores the result of a step. `order` is the result of the whole order.
+    fn perform(&mut self, name: &str, step: Step, check: Result<(), CheckError>, order: Result<(), AuthorityError>) {
+        let (issuer, site, now) = (self.issuer(), self.site(name).clone(), self.now);
+        let (issuer, site) = match (step, order) {
+            (Step::Check, _) => checked(&issuer, &site, check, now),
+            (Step::Order, order) => {
+                self.orders.push((name.to_owned(), now));
+                let (url, key) = (format!("order of {name}"), Secret("key".into()));
+                match order {
+                    Ok(()) | Err(AuthorityError::Rejected(_)) => {
+                        (issuer, placed(&site, SiteOrder { url, key, ..SiteOrder::default() }, now))
+                    }
+                    Err(error) => refused(&issuer, &issuer.account, &site, &error, now),
+                }
+            }
+            (Step::Answer, _) => (issuer, answered(&site, now)),
+            (Step::Finish, Ok(())) => {
+                let (file, until) = (FileId(self.orders.len() as u128), now.after(self.lifetime));
+                issued(&issuer, &site, SiteCertificate { file, from: now, until, issuer: issuer.url.clone() }, now)
+            }
+            (Step::Finish, Err(error)) => refused(&issuer, &issuer.account, &site, &error, now),
+            (Step::Inquire, _) => (issuer, advised(&site, &Ok((self.advice)(site.certificate.as_ref().unwrap())), now)),
+        };
+        self.write(vec![Op::PutIssuer(Box::new(issuer)), Op::PutSite(Box::new(site))]);
+    }
+
+    /// Lets time pass in steps of `interval`, with the same results for all names.
+    fn pass(&mut self, time: Duration, interval: Duration, check: &Result<(), CheckError>, order: &Result<(), AuthorityError>) {
+        let end = self.now.after(time);
+        while self.now < end {
+            self.follow();
+            while let Some((name, step)) = due(&self.store, self.now, &BTreeMap::new()).into_iter().next() {
+                self.perform(&name, step, check.clone(), order.clone());
+            }
+            self.now = self.now.after(interval);
+        }
+    }
+
+    fn issuer(&self) -> Issuer {
+        (**self.store.issuer().unwrap()).clone()
+    }
+
+    fn explain(&self, name: &str) -> String {
+        explain(&self.issuer(), self.site(name), self.now).0
+    }
+
+    fn request_renewal(&mut self, name: &str) {
+        self.write(vec![Op::PutSite(Box::new(renewal_requested(self.site(name), self.now)))]);
     }
 
     fn most_orders_per_hour(&self) -> usize {
@@ -116,7 +157,7 @@ fn rejected_orders_are_repeated_at_growing_intervals() {
 
 /// Scenario H3.
 #[test]
-fn names_that_lead_elsewhere_are_ordered_once_an_hour_and_at_once_after_the_correction() {
+fn names_that_lead_elsewhere_are_ordered_ever_less_often_and_at_once_after_the_correction() {
     // The correction comes at each point between two checks, and before and after an order.
     for minutes in [1, 2, 3, 4, 5, 6, 7, 60, 61, 62] {
         correct_after(HOUR * 30 + MINUTE * minutes);
@@ -133,7 +174,7 @@ fn correct_after(time: Duration) {
         world.now = world.now.after(MINUTE);
     }
     assert_eq!(world.most_orders_per_hour(), 1);
-    assert!((25..=32).contains(&world.orders.len()), "{}", world.orders.len());
+    assert!((5..=6).contains(&world.orders.len()), "{}", world.orders.len());
     while world.site(&host(0)).certificate.is_none() {
         world.act(&check, &|_| Ok(()));
         world.now = world.now.after(MINUTE);
@@ -149,7 +190,11 @@ fn many_short_certificates_are_renewed_in_time_and_within_the_limit() {
     let start = world.now;
     let mut known: BTreeMap<String, SiteCertificate> = BTreeMap::new();
     while world.now.since(start) < 30 * DAY {
-        world.act(&|_| Ok(()), &|_| Ok(()));
+        // Inquiries do not depend on the limit, and would take most of the time.
+        let is_for_order = |(_, step): &(String, Step)| *step != Step::Inquire;
+        while let Some((name, step)) = due(&world.store, world.now, &BTreeMap::new()).into_iter().find(is_for_order) {
+            world.perform(&name, step, Ok(()), Ok(()));
+        }
         for site in world.store.sites() {
             match &site.certificate {
                 Some(certificate) => {
@@ -189,7 +234,7 @@ fn requested_renewal_is_tried_at_once_although_the_check_fails() {
     world.write(vec![Op::PutSite(Box::new(renewal_requested(world.site(&host(0)), world.now)))]);
     for _ in 0..50 {
         world.act(&|_| Err("no answer".to_owned()), &|_| Err("rejected".to_owned()));
-        assert_eq!(world.orders.len(), 2, "after a rejection, once an hour");
+        assert_eq!(world.orders.len(), 2, "after a rejection, not within an hour");
         world.now = world.now.after(MINUTE);
     }
 }
@@ -282,12 +327,12 @@ fn nothing_happens_before_the_user_has_chosen_an_authority() {
     store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(service(1, "a.b")))])).unwrap();
     let ops = follow_services(&store, Time(1));
     store.apply(2, &Transaction::new(Time(1), vec![], ops)).unwrap();
-    assert!(due(&store, Time(1), 9, &BTreeSet::new()).is_empty() && !needs_account(&store, Time(1)));
+    assert!(due(&store, Time(1), &BTreeMap::new()).is_empty() && !needs_account(&store, Time(1)));
     let issuer = Issuer { url: "https://ca/dir".into(), ..Issuer::default() };
     let ops = configured(None, issuer, store.sites().map(|site| &**site), Time(1));
     store.apply(3, &Transaction::new(Time(1), vec![], ops)).unwrap();
     assert!(needs_account(&store, Time(1)));
-    let failed = account_failed(store.issuer().unwrap(), "no connection", Time(1));
+    let failed = account_failed(store.issuer().unwrap(), &AuthorityError::Unavailable("no connection".into()), Time(1));
     store.apply(4, &Transaction::new(Time(1), vec![], vec![Op::PutIssuer(Box::new(failed))])).unwrap();
     assert!(!needs_account(&store, Time(1)) && needs_account(&store, Time(1).after(MINUTE)));
 }

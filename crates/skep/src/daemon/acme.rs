@@ -1,38 +1,37 @@
 //! Requests certificates from an authority with the ACME protocol (RFC 8555), for the manager of this host.
 
+mod http;
 mod orders;
+mod renewal;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Display;
-use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use futures_util::FutureExt;
-use hyper::body::Body;
-use hyper::{Request, Response, Uri};
+use hyper::Uri;
 use instant_acme::{
-    Account, AccountCredentials, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeType, Error, HttpClient, Identifier,
-    NewAccount, NewOrder, Order, OrderStatus, Problem,
+    Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeType, Error, ExternalAccountKey,
+    HttpClient, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
 };
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client};
-use skep_node::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder};
+use skep_node::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};
 use skep_types::Secret;
 use skep_types::entry::{CHALLENGE, ChallengeAnswer, HTTP};
 use skep_types::site::{Issuer, SiteOrder};
 
+use self::http::{Busy, Http};
 use super::alerts::with_causes;
 use super::dns_hook;
 
-/// Time limit for a request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Max size of a response. Chains of certificates have a few kilobytes.
-const MAX_RESPONSE: usize = 1 << 20;
-/// Interval at which a new order is checked, and the number of checks before the manager is told to try again later.
-const POLL: (Duration, usize) = (Duration::from_secs(1), 20);
+/// Shortest pause between requests for the state of an order.
+const POLL: Duration = Duration::from_secs(1);
+/// Time after which these requests end, and the manager is told to try again later.
+const POLL_TIME: Duration = Duration::from_secs(20);
+/// Longest pause that an authority can demand while it works on an order. Some name a day although they need a minute.
+const MAX_POLL: Duration = Duration::from_secs(10 * 60);
 /// Max size of the answer to a check, which has about 30 characters.
 const MAX_ANSWER: usize = 1000;
 /// Time limit for the addresses of a host name. The resolver tries the next name server after 5 s.
@@ -58,11 +57,25 @@ fn explain(problem: &Problem) -> String {
 
 /// Converts an error. Only a decision of the authority ends an order.
 fn failed(error: Error) -> AuthorityError {
+    let unavailable = |why: String| AuthorityError::Unavailable(format!("the certificate authority cannot be used: {why}"));
     match error {
         Error::Api(problem) if problem.status.is_none_or(|status| status < 500) => {
-            rejected(format!("the certificate authority rejects the request: {}", explain(&problem)))
+            let why = explain(&problem);
+            match problem.r#type.as_deref().and_then(|kind| kind.strip_prefix("urn:ietf:params:acme:error:")) {
+                Some("accountDoesNotExist") => AuthorityError::AccountLost(format!(
+                    "the certificate authority has lost the account, so a new one is created: {why}"
+                )),
+                Some("externalAccountRequired") => rejected(format!(
+                    "the certificate authority needs external account binding: use skep entry set with --eab-key-id and --eab-key-file: {why}"
+                )),
+                _ => rejected(format!("the certificate authority rejects the request: {why}")),
+            }
         }
-        other => AuthorityError::Unavailable(format!("the certificate authority cannot be used: {}", with_causes(&other))),
+        Error::Other(cause) => match cause.downcast::<Busy>() {
+            Ok(busy) => (*busy).into(),
+            Err(cause) => unavailable(with_causes(&*cause)),
+        },
+        other => unavailable(with_causes(&other)),
     }
 }
 
@@ -70,52 +83,6 @@ fn failed(error: Error) -> AuthorityError {
 async fn guarded<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let result = AssertUnwindSafe(work).catch_unwind().await;
     result.unwrap_or_else(|_| Err(AuthorityError::Unavailable("the certificate authority sends invalid data".to_owned())))
-}
-
-/// The HTTP client of this program, for the library.
-struct Http(Client);
-
-impl Http {
-    fn new(issuer: &Issuer) -> Result<Self> {
-        let builder = Client::builder().redirect(Policy::none()).https_only(true).timeout(REQUEST_TIMEOUT);
-        let builder = if issuer.root.is_empty() {
-            builder
-        } else {
-            builder.tls_certs_only(Certificate::from_pem_bundle(issuer.root.as_bytes()).map_err(rejected)?)
-        };
-        let unusable =
-            |error| AuthorityError::Unavailable(format!("prepare the connection to the certificate authority: {error}"));
-        Ok(Self(builder.build().map_err(unusable)?))
-    }
-}
-
-impl HttpClient for Http {
-    fn request(
-        &self,
-        request: Request<BodyWrapper<Bytes>>,
-    ) -> Pin<Box<dyn Future<Output = std::result::Result<BytesResponse, Error>> + Send>> {
-        let client = self.0.clone();
-        Box::pin(async move {
-            let other = |error: reqwest::Error| Error::Other(Box::new(error));
-            let (parts, mut body) = request.into_parts();
-            // The body consists of a single part, and reading it cannot fail.
-            let part = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
-            let body = part.and_then(std::result::Result::ok).and_then(|part| part.into_data().ok()).unwrap_or_default();
-            let request = client.request(parts.method, parts.uri.to_string()).headers(parts.headers).body(body);
-            let mut response = request.send().await.map_err(other)?;
-            let (mut head, ()) = Response::new(()).into_parts();
-            head.status = response.status();
-            head.headers.clone_from(response.headers());
-            let mut body = Vec::new();
-            while let Some(chunk) = response.chunk().await.map_err(other)? {
-                if body.len() + chunk.len() > MAX_RESPONSE {
-                    return Err(Error::Str("the response is too large"));
-                }
-                body.extend_from_slice(&chunk);
-            }
-            Ok(BytesResponse { parts: head, body: Box::new(Bytes::from(body)) })
-        })
-    }
 }
 
 /// Opens the account of the swarm.
@@ -128,21 +95,36 @@ async fn account_with(issuer: &Issuer, http: Box<dyn HttpClient>) -> Result<Acco
     Account::builder_with_http(http).from_credentials(credentials).await.map_err(failed)
 }
 
-/// Returns the reason why an order is invalid.
+/// Returns the reason why an order is invalid: that of a failed challenge, or else that of the order, which is set if its finalization fails.
 async fn rejection(order: &mut Order) -> String {
+    let of_order = order.state().error.as_ref().map(explain);
     let mut all = order.authorizations();
     while let Some(Ok(authorization)) = all.next().await {
         if let Some(problem) = authorization.challenges.iter().find_map(|challenge| challenge.error.as_ref()) {
             return explain(problem);
         }
     }
-    "the certificate authority gives no reason".to_owned()
+    of_order.unwrap_or_else(|| "the certificate authority gives no reason".to_owned())
 }
 
-async fn place(issuer: &Issuer, name: &str, by_dns: bool) -> Result<PlacedOrder> {
+async fn place(issuer: &Issuer, name: &str, by_dns: bool, replaces: Option<&str>) -> Result<PlacedOrder> {
     let names = [Identifier::Dns(name.to_owned())];
-    let order = account(issuer).await?.new_order(&NewOrder::new(&names)).await.map_err(failed)?;
-    prepare(order, by_dns).await
+    let account = account(issuer).await?;
+    if let Some((key, serial)) = replaces.and_then(|id| id.split_once('.')) {
+        let former = CertificateIdentifier { authority_key_identifier: key.into(), serial: serial.into() };
+        match account.new_order(&NewOrder::new(&names).replaces(former)).await {
+            Ok(order) => return prepare(order, by_dns).await,
+            Err(Error::Unsupported(_)) => {}
+            Err(error) => match failed(error) {
+                // The certificate belongs to a former account, or an earlier order already names it. Authorities differ in their errors.
+                AuthorityError::Rejected(why) | AuthorityError::Unavailable(why) => {
+                    tracing::info!(host = name, why, "certificates: no order for a replacement; placing a plain one");
+                }
+                error => return Err(error),
+            },
+        }
+    }
+    prepare(account.new_order(&NewOrder::new(&names)).await.map_err(failed)?, by_dns).await
 }
 
 /// Reads the challenges of an order, and creates the key for its certificate.
@@ -186,24 +168,28 @@ async fn answer(issuer: &Issuer, placed: &SiteOrder) -> Result<()> {
 }
 
 async fn finish(issuer: &Issuer, name: &str, placed: &SiteOrder) -> Result<Option<String>> {
-    let mut order = account(issuer).await?.order(placed.url.clone()).await.map_err(failed)?;
-    for _ in 0..POLL.1 {
+    let http = Http::new(issuer)?;
+    let account = account_with(issuer, Box::new(http.clone())).await?;
+    let mut order = account.order(placed.url.clone()).await.map_err(failed)?;
+    let begin = Instant::now();
+    loop {
+        if order.state().status == OrderStatus::Ready {
+            let request = skep_pki::name_request(&placed.key, name).map_err(rejected)?;
+            order.finalize_csr(&request).await.map_err(failed)?;
+        }
         match order.state().status {
             OrderStatus::Valid => return order.certificate().await.map_err(failed),
             OrderStatus::Invalid => return Err(rejected(rejection(&mut order).await)),
-            OrderStatus::Ready => {
-                let request = skep_pki::name_request(&placed.key, name).map_err(rejected)?;
-                order.finalize_csr(&request).await.map_err(failed)?;
-                if order.state().status == OrderStatus::Valid {
-                    continue;
-                }
-            }
-            OrderStatus::Pending | OrderStatus::Processing => {}
+            OrderStatus::Pending | OrderStatus::Ready | OrderStatus::Processing => {}
         }
-        tokio::time::sleep(POLL.0).await;
+        let pause = http.retry_after().unwrap_or(POLL).clamp(POLL, MAX_POLL);
+        if begin.elapsed() + pause > POLL_TIME {
+            let why = "the certificate authority is still working on the order".to_owned();
+            return if pause > POLL { Err(AuthorityError::Postponed(why, pause)) } else { Ok(None) };
+        }
+        tokio::time::sleep(pause).await;
         order.refresh().await.map_err(failed)?;
     }
-    Ok(None)
 }
 
 #[async_trait]
@@ -239,14 +225,20 @@ impl CertificateAuthority for Acme {
         let new = NewAccount { contact: contacts, terms_of_service_agreed: true, only_return_existing: false };
         let work = async {
             let builder = Account::builder_with_http(Box::new(Http::new(issuer)?));
-            let (_, credentials) = builder.create(&new, issuer.url.clone(), None).await.map_err(failed)?;
+            let binding = match &issuer.binding {
+                Some(binding) => {
+                    Some(ExternalAccountKey::new(binding.id.clone(), &skep_pki::binding_key(&binding.key).map_err(rejected)?))
+                }
+                None => None,
+            };
+            let (_, credentials) = builder.create(&new, issuer.url.clone(), binding.as_ref()).await.map_err(failed)?;
             serde_json::to_string(&credentials).map(Secret).map_err(rejected)
         };
         guarded(work).await
     }
 
-    async fn order(&self, issuer: &Issuer, name: &str, by_dns: bool) -> Result<PlacedOrder> {
-        guarded(place(issuer, name, by_dns)).await
+    async fn order(&self, issuer: &Issuer, name: &str, by_dns: bool, replaces: Option<&str>) -> Result<PlacedOrder> {
+        guarded(place(issuer, name, by_dns, replaces)).await
     }
 
     async fn open_order(&self, issuer: &Issuer, name: &str, by_dns: bool) -> Option<PlacedOrder> {
@@ -274,5 +266,9 @@ impl CertificateAuthority for Acme {
 
     async fn finish(&self, issuer: &Issuer, name: &str, order: &SiteOrder) -> Result<Option<String>> {
         guarded(finish(issuer, name, order)).await
+    }
+
+    async fn inquire(&self, issuer: &Issuer, certificate: &str) -> Result<RenewalAdvice> {
+        renewal::inquire(issuer, certificate).await
     }
 }

@@ -7,7 +7,7 @@ use reqwest::Client;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use serde_json::json;
-use skep_engine::dns::await_record;
+use skep_engine::dns::{await_record, follow_aliases};
 use skep_node::AuthorityError;
 
 use super::alerts::with_causes;
@@ -16,8 +16,6 @@ use super::alerts::with_causes;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 /// Time limit until all name servers have the record. Then, the authority decides.
 const VISIBLE: Duration = Duration::from_secs(120);
-/// Max length of the server's explanation in an error.
-const MAX_REASON: usize = 200;
 
 /// Returns the name of the record (RFC 8555, 8.4). A wildcard has the same one as the name without its star.
 fn record_name(name: &str) -> String {
@@ -26,32 +24,31 @@ fn record_name(name: &str) -> String {
 
 /// Creates the record for a host name. Returns when the name servers have it.
 pub(super) async fn create(hook: &str, name: &str, value: &str) -> Result<(), AuthorityError> {
-    request(hook, "present", name, value).await?;
-    await_record(&record_name(name), value, VISIBLE).await;
+    // An alias delegates the record to a zone that the hook can change.
+    let record = follow_aliases(&record_name(name)).await;
+    request(hook, "present", &record, value).await?;
+    await_record(&record, value, VISIBLE).await;
     Ok(())
 }
 
 /// Removes the record of a host name.
 pub(super) async fn remove(hook: &str, name: &str, value: &str) -> Result<(), AuthorityError> {
-    request(hook, "cleanup", name, value).await
+    request(hook, "cleanup", &follow_aliases(&record_name(name)).await, value).await
 }
 
-async fn request(hook: &str, action: &str, name: &str, value: &str) -> Result<(), AuthorityError> {
+async fn request(hook: &str, action: &str, record: &str, value: &str) -> Result<(), AuthorityError> {
     let failed = |why: String| AuthorityError::Unavailable(format!("the DNS hook cannot be used: {why}"));
     // The address can contain a password.
     let broken = |error: reqwest::Error| failed(with_causes(&error.without_url()));
     let client = Client::builder().redirect(Policy::none()).timeout(REQUEST_TIMEOUT).build().map_err(broken)?;
-    let body = json!({"fqdn": format!("{}.", record_name(name)), "value": value}).to_string();
+    let body = json!({"fqdn": format!("{record}."), "value": value}).to_string();
     let request = client.post(format!("{}/{action}", hook.trim_end_matches('/'))).header(CONTENT_TYPE, "application/json");
-    let mut response = request.body(body).send().await.map_err(broken)?;
-    let status = response.status();
+    let status = request.body(body).send().await.map_err(broken)?.status();
     if status.is_success() {
         return Ok(());
     }
-    let reason = response.chunk().await.ok().flatten().unwrap_or_default();
-    let reason: String = String::from_utf8_lossy(&reason).trim().chars().take(MAX_REASON).collect();
-    let reason = if reason.is_empty() { reason } else { format!(" ({})", reason.escape_debug()) };
-    Err(failed(format!("it answers /{action} with {status}{reason}")))
+    // The body could repeat the address.
+    Err(failed(format!("it answers /{action} for {record} with {status}: see its log")))
 }
 
 #[cfg(test)]
@@ -71,11 +68,12 @@ mod tests {
             while !received.ends_with(b"}") {
                 assert!(stream.read_buf(&mut received).await.expect("a request") > 0);
             }
-            let response = format!("HTTP/1.1 {status}\r\nContent-Length: 7\r\nConnection: close\r\n\r\nno zone");
+            let response = format!("HTTP/1.1 {status}\r\nContent-Length: 7\r\nConnection: close\r\n\r\n/dns/ ?");
             stream.write_all(response.as_bytes()).await.expect("written");
             String::from_utf8(received).expect("text").to_lowercase()
         };
-        tokio::join!(remove(&hook, "*.example.com", "proof"), server)
+        let record = record_name("*.example.com");
+        tokio::join!(request(&hook, "cleanup", &record, "proof"), server)
     }
 
     #[tokio::test]
@@ -87,10 +85,11 @@ mod tests {
         assert!(request.contains("authorization: basic ") && request.contains("content-type: application/json"), "{request}");
         assert!(request.ends_with(r#"{"fqdn":"_acme-challenge.example.com.","value":"proof"}"#), "{request}");
         let Err(AuthorityError::Unavailable(why)) = ask("500 Internal Server Error").await.0 else { panic!("accepted") };
-        assert_eq!(why, "the DNS hook cannot be used: it answers /cleanup with 500 Internal Server Error (no zone)");
+        let expected = "it answers /cleanup for _acme-challenge.example.com with 500 Internal Server Error: see its log";
+        assert_eq!(why, format!("the DNS hook cannot be used: {expected}"), "the body can repeat a token in the path");
         // A server that has just ended.
         let address = TcpListener::bind("127.0.0.1:0").await.expect("bound").local_addr().expect("an address");
-        let result = remove(&format!("http://user:secret@{address}"), "a.test", "x").await;
+        let result = super::request(&format!("http://user:secret@{address}"), "cleanup", "a.test", "x").await;
         let Err(AuthorityError::Unavailable(why)) = result else { panic!("accepted") };
         assert!(why.contains("refused") && !why.contains("secret"), "{why}");
     }

@@ -117,6 +117,20 @@ fn entries_follow_services_tasks_and_certificates() {
 }
 
 #[test]
+fn names_below_a_wildcard_get_its_certificate_also_after_it_is_removed() {
+    let mut world = World::default();
+    world.apply(basics());
+    let site = Site { name: "*.w.test".into(), certificate: Some(certificate(7)), ..Site::default() };
+    let named = |id, host| service(id, &[(hosts::HOST, host), (hosts::PORT, "80")]);
+    world.apply(vec![named(1, "*.w.test"), named(2, "pr1.w.test"), secret(7, "c", &[]), Op::PutSite(Box::new(site))]);
+    let shared =
+        |names: &[&str]| [EntryCertificate { names: names.iter().map(|name| (*name).into()).collect(), file: FileId(7) }];
+    assert_eq!(world.view().certificates, shared(&["*.w.test", "pr1.w.test"]));
+    world.apply(vec![Op::DeleteService(ServiceId(1))]);
+    assert_eq!(world.view().certificates, shared(&["pr1.w.test"]));
+}
+
+#[test]
 fn rules_name_their_files_and_never_fall_away() {
     let mut world = World::default();
     world.apply(basics());
