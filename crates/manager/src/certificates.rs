@@ -222,7 +222,7 @@ impl Attempt<'_> {
         let mut applied_by_all = self.shared.progress.minimum();
         let all = applied_by_all.wait_for(|applied| *applied >= self.store.applied());
         let are_confirmed = matches!(tokio::time::timeout(NODES_TIMEOUT, all).await, Ok(Ok(_)));
-        let are_served = check::await_answers(self.authority, self.store, self.site, &own_answer(cluster)).await;
+        let are_served = check::await_answers(self.authority, &|| self.shared.store(), self.site, &own_answer(cluster)).await;
         if !are_confirmed || !are_served {
             tracing::info!(host = self.site.name, "certificates: some nodes may not have the answer yet");
         }
@@ -353,6 +353,12 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             steps.push(perform.boxed());
         }
         let is_idle = follows && store.sites().next().is_none();
+        // The steps continue during the pause. Each of them changes the tables, so otherwise only ten would end in a second.
+        let gathered = async {
+            let result = changed.changed().await;
+            tokio::time::sleep(GATHER).await;
+            result
+        };
         tokio::select! {
             Some((name, result)) = steps.next(), if !steps.is_empty() => {
                 result.unwrap_or_else(failed);
@@ -360,11 +366,10 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 running.remove(&name);
             }
             () = tokio::time::sleep_until(shared.next_turn(INTERVAL)), if !is_idle => {}
-            result = changed.changed() => {
+            result = gathered => {
                 if result.is_err() {
                     return;
                 }
-                tokio::time::sleep(GATHER).await;
             }
         }
     }

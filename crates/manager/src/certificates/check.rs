@@ -1,11 +1,13 @@
 //! Checks from the leader that a host name leads to the swarm, and that the entries have the answers for the authority.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use skep_plan::certificates::CheckError;
 use skep_state::Store;
+use skep_types::NodeId;
 use skep_types::entry::ChallengeAnswer;
 use skep_types::object::{Node, NodeState};
 use skep_types::site::Site;
@@ -52,7 +54,7 @@ pub(super) async fn check(
 /// its entry. Returns false if an entry still lacks them.
 pub(super) async fn await_answers(
     authority: &dyn CertificateAuthority,
-    store: &Store,
+    tables: &(dyn Fn() -> Arc<Store> + Sync),
     site: &Site,
     own: &ChallengeAnswer,
 ) -> bool {
@@ -62,14 +64,19 @@ pub(super) async fn await_answers(
             tokio::time::sleep(ANSWERS_PAUSE).await;
         }
     };
-    let of_node = |addr: String| async move {
+    // The entry of a node without a daemon continues to run, but gets no answers.
+    let is_ready = |id| tables().node(id).is_some_and(|node| node.state == NodeState::Ready);
+    let of_node = |(id, addr): (NodeId, String)| async move {
         // Without the fixed answer, the leader cannot reach the entry, for example because of a firewall between the nodes.
-        while let (Err(_), Ok(())) = join(authority.check(&addr, answer), authority.check(&addr, own)).await {
+        while is_ready(id)
+            && let (Err(_), Ok(())) = join(authority.check(&addr, answer), authority.check(&addr, own)).await
+        {
             tokio::time::sleep(ANSWERS_PAUSE).await;
         }
     };
-    let nodes = store.nodes().filter(|node| node.state == NodeState::Ready && has_entry(store, node));
-    let addresses: Vec<String> = nodes.filter_map(|node| node.addr).take(MAX_PROBED).map(|addr| addr.to_string()).collect();
+    let store = tables();
+    let nodes = store.nodes().filter(|node| has_entry(&store, node));
+    let addresses: Vec<_> = nodes.filter_map(|node| Some((node.id, node.addr?.to_string()))).take(MAX_PROBED).collect();
     tokio::time::timeout(ANSWERS_TIMEOUT, join(by_name, join_all(addresses.into_iter().map(of_node)))).await.is_ok()
 }
 

@@ -65,7 +65,8 @@ fn renew(store: &Store, names: &[String], now: Time) -> Result<Vec<Op>, ControlE
         if !store.hosts().any(|(used, _)| used.host == *name) {
             return Err(rpc(Code::NotFound, format!("renew {name}: no service has this host name: see skep entry ls")));
         }
-        let Some(site) = plan::managing_site(store, name) else {
+        let is_managed = plan::managed_hosts(store).any(|(managed, _)| managed == name);
+        let (true, Some(site)) = (is_managed, plan::managing_site(store, name)) else {
             let advice = format!("create another secret and change the label {}", hosts::CERTIFICATE);
             return Err(invalid(format!("renew {name}: it has a certificate of your own: {advice}")));
         };

@@ -284,14 +284,37 @@ impl CertificateAuthority for LateEntry {
 
 #[tokio::test(start_paused = true)]
 async fn authority_is_asked_only_when_the_entries_serve_the_answer() {
-    let (store, own) = (store(), own_answer(cluster().id));
+    let (tables, own) = (|| Arc::new(store()), own_answer(cluster().id));
     let order =
         SiteOrder { answers: vec![ChallengeAnswer { token: "t".into(), answer: "t.key".into() }], ..SiteOrder::default() };
     for is_unreachable in [false, true] {
         let site = Site { name: "a.test".into(), order: Some(order.clone()), is_unreachable, ..Site::default() };
         let served_at = Instant::now() + Duration::from_secs(20);
-        assert!(await_answers(&LateEntry(Some(served_at)), &store, &site, &own).await);
+        assert!(await_answers(&LateEntry(Some(served_at)), &tables, &site, &own).await);
         assert!(Instant::now() >= served_at, "the entry does not have the answer yet");
-        assert!(!await_answers(&LateEntry(None), &store, &site, &own).await, "a stuck entry does not prevent the order");
+        assert!(!await_answers(&LateEntry(None), &tables, &site, &own).await, "a stuck entry does not prevent the order");
     }
+    let lost_at = Instant::now() + Duration::from_secs(3);
+    let tables = || Arc::new(if Instant::now() < lost_at { store() } else { Store::default() });
+    let site = Site { order: Some(order), is_unreachable: true, ..Site::default() };
+    assert!(await_answers(&LateEntry(None), &tables, &site, &own).await, "the wait ends with the node");
+}
+
+#[test]
+fn name_below_a_wildcard_renews_it_unless_it_has_a_certificate_of_the_user() {
+    let mut store = store();
+    let service = |id: u128, labels: &[(&str, &str)]| {
+        let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        let spec = skep_types::spec::ServiceSpec { name: format!("s{id}"), labels, ..Default::default() };
+        Op::PutService(Box::new(skep_types::object::Service::new(skep_types::ServiceId(id), spec, Time(1))))
+    };
+    let certificate = Some(SiteCertificate { file: FileId(1), from: Time(0), until: Time(9), issuer: String::new() });
+    let mut ops = put(Site { name: "*.w.test".into(), certificate, ..Site::default() });
+    ops.push(service(1, &[(hosts::HOST, "*.w.test,pr1.w.test")]));
+    ops.push(service(2, &[(hosts::HOST, "own.w.test"), (hosts::CERTIFICATE, "mine")]));
+    store.apply(2, &Transaction::new(Time(1), vec![], ops)).unwrap();
+    let renew = |name: &str| EntryRequest::Renew(vec![name.to_owned()]);
+    assert!(apply(&mut store, &renew("own.w.test")).unwrap_err().contains("a certificate of your own"));
+    apply(&mut store, &renew("pr1.w.test")).unwrap();
+    assert!(store.site("*.w.test").unwrap().is_renewal_requested);
 }

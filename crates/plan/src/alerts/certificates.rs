@@ -6,7 +6,7 @@ use skep_state::Store;
 use skep_types::site::{Issuer, Site};
 use skep_types::{ServiceId, Time};
 
-use crate::certificates::{Urgency, managing_site, minute, shorten, urgency};
+use crate::certificates::{Urgency, managed_hosts, managing_site, minute, shorten, urgency};
 
 /// Max length of a reason in characters. `skep entry ls` shows all of it.
 const MAX_REASON: usize = 200;
@@ -16,8 +16,8 @@ pub(super) fn problems(store: &Store, now: Time) -> BTreeMap<ServiceId, String> 
     let default = Issuer::default();
     let issuer = store.issuer().map_or(&default, |issuer| issuer);
     let mut found = BTreeMap::new();
-    for (name, service) in store.hosts() {
-        let Some(site) = managing_site(store, &name.host) else { continue };
+    for (name, service) in managed_hosts(store) {
+        let Some(site) = managing_site(store, name) else { continue };
         let Some(urgency) = urgency(issuer, site, now) else { continue };
         let Some(text) = problem(issuer, site, urgency, now) else { continue };
         if found.get(&service).is_none_or(|(known, _)| urgency < *known) {

@@ -22,12 +22,12 @@ use std::hash::Hasher;
 use std::time::Duration;
 
 use skep_state::{Op, Store};
-use skep_types::Time;
 use skep_types::digest::Fnv;
 use skep_types::file::FileKind;
 use skep_types::hosts;
 use skep_types::object::Service;
 use skep_types::site::{Issuer, Site, SiteCertificate, USERS};
+use skep_types::{ServiceId, Time};
 
 pub use report::explain;
 pub(crate) use report::{minute, shorten};
@@ -95,17 +95,18 @@ fn wildcard_of(name: &str) -> Option<String> {
     name.split_once('.').filter(|(first, _)| *first != "*").map(|(_, parent)| format!("*.{parent}"))
 }
 
+/// Returns the host names without a certificate of the user, each with its service.
+pub fn managed_hosts(store: &Store) -> impl Iterator<Item = (&str, ServiceId)> {
+    // A certificate of the user is for all host names of a service, and for all services of a host name.
+    let requests = |service: &Service| hosts::of(&service.spec).iter().all(|options| options.certificate.is_none());
+    let all = move || store.hosts().map(|(name, id)| (name.host.as_str(), id));
+    let own: BTreeSet<&str> = all().filter(|(_, id)| !store.service(*id).is_some_and(|service| requests(service))).map(|(host, _)| host).collect();
+    all().filter(move |(host, _)| !own.contains(host))
+}
+
 /// Returns the host names that need a certificate from the authority.
 fn wanted(store: &Store, now: Time) -> BTreeSet<&str> {
-    // Without a certificate of the user, which is for all host names of a service, and for all services of a host name.
-    let requests = |service| {
-        store
-            .service(service)
-            .is_some_and(|service| hosts::of(&service.spec).iter().all(|options| options.certificate.is_none()))
-    };
-    let own: BTreeSet<&str> =
-        store.hosts().filter(|(_, service)| !requests(*service)).map(|(name, _)| name.host.as_str()).collect();
-    let names: BTreeSet<&str> = store.hosts().map(|(name, _)| name.host.as_str()).filter(|host| !own.contains(host)).collect();
+    let names: BTreeSet<&str> = managed_hosts(store).map(|(name, _)| name).collect();
     // A name does not depend on a wildcard whose orders fail.
     let works = |site: &Site| {
         site.error.is_empty() || valid_certificate(site, now).is_some_and(|certificate| now < last_sixth(certificate))

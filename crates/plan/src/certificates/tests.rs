@@ -190,10 +190,16 @@ fn many_short_certificates_are_renewed_in_time_and_within_the_limit() {
     let start = world.now;
     let mut known: BTreeMap<String, SiteCertificate> = BTreeMap::new();
     while world.now.since(start) < 30 * DAY {
-        // Inquiries do not depend on the limit, and would take most of the time.
-        let is_for_order = |(_, step): &(String, Step)| *step != Step::Inquire;
-        while let Some((name, step)) = due(&world.store, world.now, &BTreeMap::new()).into_iter().find(is_for_order) {
-            world.perform(&name, step, Ok(()), Ok(()));
+        loop {
+            let mut steps = due(&world.store, world.now, &BTreeMap::new());
+            // Inquiries do not depend on the limit, and would take most of the time.
+            steps.retain(|(_, step)| *step != Step::Inquire);
+            if steps.is_empty() {
+                break;
+            }
+            for (name, step) in steps {
+                world.perform(&name, step, Ok(()), Ok(()));
+            }
         }
         for site in world.store.sites() {
             match &site.certificate {
