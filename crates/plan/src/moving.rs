@@ -20,7 +20,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::moving::{ImageOrder, MoveStep, OrderState, PassGoal, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::ServiceSpec;
-use skep_types::stamp::ClaimedFiles;
+use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::volume::on_node;
 use skep_types::volume_record::{self, Remedy, VolumeRecord, slot_name};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
@@ -120,10 +120,21 @@ fn recorded(store: &Store, service: &Service, state: &VolumeMove) -> Ties {
 fn switched(store: &Store, service: &Service, state: &VolumeMove, now: Time) -> Vec<VolumeRecord> {
     let ties = recorded(store, service, state);
     let records = state.volumes.iter().filter(|name| ties.volumes.contains(*name)).filter_map(|name| store.volume(name));
-    records
+    let moved = records
         .filter(|record| record.holder == state.from)
-        .map(|record| restore::record(state, record, now).unwrap_or_else(|| installed(store, record, state.id, state.to, now)))
-        .collect()
+        .map(|record| restore::record(state, record, now).unwrap_or_else(|| installed(store, record, state.id, state.to, now)));
+    moved.chain(state.volumes.iter().filter_map(|name| replaced(store, service, state, store.volume(name)?, now))).collect()
+}
+
+/// Returns the next record of a volume whose recorded files a move replaces, because the service had its own under this name.
+fn replaced(store: &Store, service: &Service, state: &VolumeMove, record: &VolumeRecord, now: Time) -> Option<VolumeRecord> {
+    if state.restore.is_some() || record.holder != state.to {
+        return None;
+    }
+    let apart = record.apart.iter().copied().filter(|id| *id != service.id).collect();
+    // The origin is that of the files on the source.
+    let claim = VolumeClaim { files: ClaimedFiles::Any, ..record.claim.clone() };
+    Some(installed(store, &VolumeRecord { claim, holder: state.from, apart, ..*record }, state.id, state.to, now))
 }
 
 /// Returns the record of a volume after a move or a standby has put its files in place on another node.
@@ -144,8 +155,8 @@ fn moves(store: &Store, fits: fn(MoveStep) -> bool) -> impl Iterator<Item = (&Se
 /// Returns the record that a volume gets if its users are held for a move.
 pub(crate) fn arriving(store: &Store, record: &VolumeRecord) -> Option<VolumeRecord> {
     let name = &record.claim.name;
-    let moves =
-        moves(store, MoveStep::holds_task).filter(|(_, state)| state.from == record.holder && state.volumes.contains(name));
+    let concerns = |state: &VolumeMove| [state.from, state.to].contains(&record.holder) && state.volumes.contains(name);
+    let moves = moves(store, MoveStep::holds_task).filter(|(_, state)| concerns(state));
     moves.flat_map(|(service, state)| switched(store, service, state, state.since)).find(|next| next.claim.name == *name)
 }
 
@@ -254,6 +265,10 @@ fn next_task<'a>(store: &'a Store, service: &Service, state: &VolumeMove) -> Opt
     desired_task(store, service, state.slot).filter(|task| is_prepared(task) && task.status.state != TaskState::Complete)
 }
 
+fn is_elsewhere(store: &Store, volume: &str, node: NodeId) -> bool {
+    store.volume(volume).is_some_and(|record| record.holder != node)
+}
+
 /// Decides how a move continues.
 #[must_use]
 pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Reports, now: Time) -> Verdict {
@@ -271,8 +286,10 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
             // Until then, an operator can return to the files of the source.
             let runs = |task: &Arc<Task>| task.node == Some(state.to) && task.running_since.is_some();
             let next = desired_task(store, service, state.slot).filter(|_| !service.spec.mode.is_job());
-            let has_run = next.is_none_or(runs);
-            return if has_run { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
+            // The task cannot run before a user has moved its other volumes, too.
+            let is_split = || volume::names(store, service, state.slot).iter().any(|name| is_elsewhere(store, name, state.to));
+            let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split()));
+            return if is_over { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
         }
         _ => {}
     }

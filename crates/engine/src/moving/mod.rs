@@ -259,13 +259,11 @@ impl VolumeMoves {
         let incoming = crate::lock(&self.incoming).get(&id).cloned();
         let store = Arc::clone(&self.engine.volumes);
         let install = move || {
-            if volumes.iter().all(|name| store.has_installed(id, name)) {
-                return Ok(());
-            }
-            if !incoming.is_some_and(|incoming| incoming.is_complete()) {
+            let is_repeated = volumes.iter().all(|name| store.has_installed(id, name));
+            if !is_repeated && !incoming.is_some_and(|incoming| incoming.is_complete()) {
                 return Err(EngineError::new(Code::FailedPrecondition, "the last pass is missing"));
             }
-            volumes.iter().try_for_each(|name| store.install(id, name))
+            volumes.iter().try_for_each(|name| store.install_moved(id, name))
         };
         blocking(install).await
     }

@@ -5,6 +5,7 @@
 //! volumes/NAME/moved                     the move that brought them
 //! volumes/.moving/MOVE/NAME              received files until the managers order to use them
 //! volumes/.kept/NAME@SECONDS@MOVE/_data  replaced files, and the time (since 1970) at which they are deleted
+//! volumes/.kept/NAME@SECONDS@MOVE/stamp  their stamp, until a cancelled move returns to them
 //! ```
 //!
 //! Each change is a rename, so files are never lost if the daemon is killed.
@@ -14,7 +15,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use skep_archive::remove_tree;
-use skep_types::MoveId;
+use skep_types::stamp::Stamp;
+use skep_types::{MoveId, OriginId};
 
 use super::{REMOVED, VolumeParameters, VolumeStore};
 use crate::error::{Result, conflict, internal};
@@ -28,6 +30,8 @@ const STANDBY: &str = ".standby";
 pub(super) const KEPT: &str = ".kept";
 /// Name of the file with the id of the move that brought a volume's files.
 const MOVED: &str = "moved";
+/// Name of the file with the stamp of replaced files.
+const STAMP: &str = "stamp";
 /// Time in seconds for which replaced files are kept.
 pub(super) const KEEP: i64 = 86_400;
 
@@ -84,13 +88,16 @@ impl VolumeStore {
         if !files.exists() {
             return Ok(());
         }
-        let kept = self.put_aside(id, name, files).and_then(|()| self.limit_copies(id, name));
+        let kept = self.put_aside(id, name, files, None).and_then(|()| self.limit_copies(id, name));
         kept.map_err(|e| internal(&format!("put the copy of volume {name} aside"), e))
     }
 
-    fn put_aside(&self, id: MoveId, name: &str, files: &Path) -> io::Result<()> {
+    fn put_aside(&self, id: MoveId, name: &str, files: &Path, stamp: Option<Stamp>) -> io::Result<()> {
         let kept = self.kept(id, name);
         fs::create_dir_all(&kept)?;
+        if let Some(stamp) = stamp {
+            write_json(&kept.join(STAMP), &stamp, true)?;
+        }
         fs::rename(files, kept.join("_data"))
     }
 
@@ -157,6 +164,22 @@ impl VolumeStore {
         self.install_from(id, name, &self.received(id, name))
     }
 
+    /// Like [`install`](Self::install), for the files of another node. They get an origin of their own until a task claims them. With that
+    /// of the replaced files, their backups would displace the last ones of those.
+    ///
+    /// # Errors
+    /// Those of [`install`](Self::install).
+    pub(crate) fn install_moved(&self, id: MoveId, name: &str) -> Result<()> {
+        self.install(id, name)?;
+        let (replaced, origin) = (self.replaced_stamp(id, name), OriginId(u128::from_le_bytes(crate::random()?)));
+        self.stamp(name, |old| if replaced == Some(old) { Stamp { origin, ..old } } else { old })
+    }
+
+    /// Returns the stamp of the files that a move has replaced.
+    fn replaced_stamp(&self, id: MoveId, name: &str) -> Option<Stamp> {
+        read_json(&self.find_kept(id, name)?.join(STAMP)).ok()
+    }
+
     /// Like [`install`](Self::install), with the files in another directory.
     ///
     /// # Errors
@@ -182,7 +205,7 @@ impl VolumeStore {
         }
         // This fails if there are files.
         if fs::remove_dir(&data).is_err() && data.exists() {
-            self.put_aside(id, name, &data)?;
+            self.put_aside(id, name, &data, self.get(name).ok().map(|info| info.stamp))?;
         }
         // Written first: the move has brought the files if both the record and the directory exist.
         write_json(&moved, &id, true)?;
@@ -195,6 +218,9 @@ impl VolumeStore {
     /// # Errors
     /// When the disk reports an error.
     pub(crate) fn uninstall(&self, id: MoveId, name: &str) -> Result<()> {
+        if let Some(stamp) = self.replaced_stamp(id, name).filter(|_| self.has_installed(id, name)) {
+            self.stamp(name, |_| stamp)?;
+        }
         self.swap_out(id, name).map_err(|e| internal(&format!("return to the previous files of volume {name}"), e))?;
         self.changes.send_replace(());
         Ok(())
@@ -214,7 +240,7 @@ impl VolumeStore {
             match self.find_kept(id, name) {
                 Some(kept) => {
                     fs::rename(kept.join("_data"), &data)?;
-                    fs::remove_dir(kept)?;
+                    fs::remove_dir_all(kept)?;
                 }
                 None => fs::create_dir(&data)?,
             }
@@ -305,6 +331,23 @@ mod tests {
                 assert!(root.join("volumes/v/_data").exists());
             }
         }
+    }
+
+    #[test]
+    fn moved_files_do_not_inherit_the_origin_of_those_that_they_replace() {
+        let root = tempfile::tempdir().expect("a directory");
+        let volumes = store(root.path());
+        let (old, _) =
+            volumes.create(VolumeParameters { name: "v".to_owned(), ..VolumeParameters::default() }).expect("created");
+        fs::write(root.path().join("volumes/v/_data/file"), "old").expect("written");
+        receive(&volumes, "new");
+        volumes.install_moved(MOVE, "v").expect("installed");
+        let moved = volumes.get("v").expect("found").stamp;
+        assert_ne!(moved.origin, old.stamp.origin);
+        volumes.install_moved(MOVE, "v").expect("repeated");
+        assert_eq!(store(root.path()).get("v").expect("found").stamp, moved);
+        volumes.uninstall(MOVE, "v").expect("returned");
+        assert_eq!(store(root.path()).get("v").expect("found").stamp, old.stamp);
     }
 
     #[test]

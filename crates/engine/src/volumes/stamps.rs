@@ -147,7 +147,7 @@ impl VolumeStore {
     }
 
     /// Changes the stamp of a volume, first on disk, then in memory.
-    fn stamp(&self, name: &str, change: impl FnOnce(Stamp) -> Stamp) -> Result<()> {
+    pub(super) fn stamp(&self, name: &str, change: impl FnOnce(Stamp) -> Stamp) -> Result<()> {
         let mut volumes = crate::lock(&self.volumes);
         let info = volumes.get_mut(name).ok_or_else(|| not_found(format!("get {name}: no such volume")))?;
         let next = VolumeInfo { stamp: change(info.stamp), ..info.clone() };

@@ -354,7 +354,9 @@ fn check(
     };
     let mut sum = Some(0u64);
     for name in &found.volumes {
-        let volume = get(here, name).ok_or_else(|| refused(format!("{from} has no volume {name}")))?;
+        let service = &found.service.spec.name;
+        let missing = || refused(format!("{from} has no volume {name}: skep why {service} names the next step"));
+        let volume = get(here, name).ok_or_else(missing)?;
         if !volume.is_plain {
             let text = format!("the options of {name} place its files elsewhere on {from}: copy them, then use a constraint");
             return Err(refused(text));

@@ -79,7 +79,13 @@ impl Destination {
             Location::Nowhere => return Self::Any,
             Location::Prepared(id) => return usable(id).cloned().map_or(Self::Any, Self::Home),
             Location::At(id) => id,
-            Location::Split(places) if wait().is_none() => return forever(places[0].1, Cause::Split(places)),
+            Location::Split(places) if wait().is_none() => {
+                // Lost files cannot move.
+                return match names.iter().filter_map(|name| store.volume(name)).find(|r| volume::is_missing(store, r)) {
+                    Some(lost) => forever(lost.holder, Cause::Missing(lost.claim.name.clone())),
+                    None => forever(places[0].1, Cause::Split(places)),
+                };
+            }
             Location::Split(places) => task.home.as_ref().map_or(places[0].1, |home| home.node),
             Location::Unclear(name, nodes) => {
                 let Some(&last) = nodes.last() else { return Self::Any };
@@ -109,18 +115,23 @@ impl Destination {
         }
         // A task that is bound to its node needs no other reason to wait.
         let is_only = || !store.nodes().any(|other| other.id != id && meets_constraints(other));
+        // A task that gives up some files keeps the others.
+        let without_files = || {
+            let mut intact = names.iter().filter(|name| volume::has_intact(store, name)).filter_map(|name| store.volume(name));
+            intact.find_map(|record| usable(record.holder)).cloned().map_or(Self::Any, Self::Home)
+        };
         if cause == Cause::Excluded || wait == Some(Duration::ZERO) || (cause == Cause::Unavailable && is_only()) {
-            return Self::Any;
+            return without_files();
         }
         let since = task.home.as_ref().map_or(task.meta.created_at, |home| home.since);
         let until = match (wait, store.node(id)) {
             (None, _) => None,
             // A removed node does not return.
-            (Some(_), None) => return Self::Any,
+            (Some(_), None) => return without_files(),
             (Some(_), Some(node)) if is_returning(node) || serves(store, task, id) => None,
             (Some(wait), Some(_)) => Some(since.after(wait)),
         };
-        if until.is_some_and(|until| until <= now) { Self::Any } else { Self::Wait { node: id, until, cause } }
+        if until.is_some_and(|until| until <= now) { without_files() } else { Self::Wait { node: id, until, cause } }
     }
 }
 
@@ -193,8 +204,9 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                 until.iter().for_each(|until| draft.wake_slot(*until, task.service, task.slot_key()));
                 // Other tasks need only another label.
                 let is_protected = |service: &Arc<Service>| volume::wait(&draft.tables, service, &names).is_none();
-                let must_stay =
-                    draft.tables.service(task.service).is_some_and(is_protected) || moving::binds(&draft.tables, &task);
+                let must_stay = draft.tables.service(task.service).is_some_and(is_protected)
+                    || moving::binds(&draft.tables, &task)
+                    || (until.is_none() && serves(&draft.tables, &task, node));
                 if must_stay && !names.is_empty() {
                     let remedies = remedies(&draft.tables, group, &names, node, &cause);
                     advice = Some(Box::new(TaskVolumes { remedies, ..TaskVolumes::default() }));

@@ -16,7 +16,7 @@ use skep_types::volume_record::Remedy;
 use super::filter::Group;
 use super::home::Cause;
 use crate::constraint::fits_all;
-use crate::volume::{Ties, User, has_files, has_unrelated_files, is_held, tied};
+use crate::volume::{Ties, User, has_files, has_intact, has_unrelated_files, is_held, tied};
 use crate::{moving, standby};
 
 /// Max nodes whose files are offered.
@@ -54,6 +54,11 @@ pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, i
     }
 }
 
+/// True unless a node reports that it has no files of these volumes. Nodes of the previous release report nothing.
+fn may_have_files(node: &Node, volumes: &BTreeSet<String>) -> bool {
+    volumes.iter().any(|name| node.volume(name).is_none_or(|volume| has_files(&volume)))
+}
+
 impl Waiting<'_> {
     fn can_run(&self, node: &Node) -> bool {
         node.accepts_tasks() && self.group.first_failing(self.store, node).is_none()
@@ -63,7 +68,9 @@ impl Waiting<'_> {
     fn nodes(&self) -> Vec<&Arc<Node>> {
         let ranked = self.store.ranked().filter_map(|(_, id)| self.store.node(id));
         let mut nodes: Vec<&Arc<Node>> = ranked.filter(|node| self.can_run(node)).collect();
-        nodes.sort_by_key(|node| !self.ties.fit(node));
+        // A choice applies to all tied volumes, so another node would also give up those that are intact.
+        let holds_any = |node: &Node| self.ties.held_by(self.store, node.id).iter().any(|name| has_intact(self.store, name));
+        nodes.sort_by_cached_key(|node| (!self.ties.fit(node), !holds_any(node)));
         nodes
     }
 
@@ -86,8 +93,9 @@ impl Waiting<'_> {
             && holder.description.form.min(node.description.form) >= FORMAT
             && self.can_run(node)
             && self.ties.fit(node)
+            && volumes.iter().all(|name| has_intact(self.store, name))
             && !volumes.iter().any(has_options);
-        let replace = volumes.iter().any(|name| node.volume(name).is_some_and(|other| has_files(&other)));
+        let replace = may_have_files(node, &volumes);
         is_possible.then(|| Remedy::Move { volume: volume.to_owned(), node: node.id, replace })
     }
 
@@ -109,8 +117,7 @@ impl Waiting<'_> {
         let volumes = self.ties.held_by(self.store, holder.id);
         let is_taken = |node: &Node| volumes.iter().any(|name| has_unrelated_files(self.store, node, name));
         let mut nodes = self.nodes();
-        let has_any = |node: &Node| volumes.iter().any(|name| node.volume(name).is_some_and(|other| has_files(&other)));
-        nodes.sort_by_key(|node| (is_taken(node), has_any(node)));
+        nodes.sort_by_key(|node| (is_taken(node), may_have_files(node, &volumes)));
         let target = nodes.into_iter().find_map(|node| Some((node, self.move_to(&self.volume, holder, node)?)));
         let mut found = Vec::new();
         match target {

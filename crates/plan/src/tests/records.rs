@@ -1,5 +1,7 @@
 //! Tests that tasks start only with the newest files of their volumes, whatever happens to their services and nodes.
 
+mod split;
+
 use skep_types::alert::Alerts;
 use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeReport};
 use skep_types::restore::Restore;

@@ -39,6 +39,14 @@ pub fn is_missing(store: &Store, record: &VolumeRecord) -> bool {
     reported.is_some_and(|volume| record.claim.admit(&volume) == Admission::Refused)
 }
 
+/// True if the holder of a volume has the recorded files, as far as the managers know. A record can precede its directory.
+pub(crate) fn has_intact(store: &Store, name: &str) -> bool {
+    store.volume(name).is_some_and(|record| {
+        let reported = store.node(record.holder).map(|holder| holder.volume(name));
+        !is_missing(store, record) && reported.is_some_and(|volume| volume.is_none_or(|volume| volume.files.is_some()))
+    })
+}
+
 /// Returns the highest generation of the files that a node has or had.
 pub(super) fn generation(volume: &NodeVolume) -> u64 {
     volume.files.iter().chain(&volume.discarded).map(|files| files.stamp.generation).max().unwrap_or(0)

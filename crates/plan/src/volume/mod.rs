@@ -25,7 +25,7 @@ use skep_types::{Time, options};
 
 use crate::draft::Draft;
 use crate::moving;
-pub(crate) use locate::{Location, has_unrelated_files, locate};
+pub(crate) use locate::{Location, has_intact, has_unrelated_files, locate};
 pub use locate::{has_files, is_disputed, is_missing};
 pub use records::record_at;
 pub(crate) use records::{adopt, adopt_stopped, claim, follow_reports, is_displaced, record_found};

@@ -8,7 +8,7 @@ use skep_plan::constraint::fits_all;
 use skep_state::Store;
 use skep_types::object::NodeState;
 use skep_types::options::VOLUME_WAIT;
-use skep_types::spec::{Availability, Labels};
+use skep_types::spec::{Availability, Labels, ServiceSpec, UpdateOrder};
 use skep_types::standby::Failover;
 use skep_types::{MoveId, OriginId, ServiceId, TaskId, Time, backup, standby};
 
@@ -21,6 +21,8 @@ use crate::world::World;
 const LONG: Duration = Duration::from_secs(100);
 /// Time after an outage in which the managers may still act on it.
 const AFTERMATH: Duration = Duration::from_secs(30);
+/// Time in which the old task of a start-first update stops after the new one has begun to run.
+const STOP: Duration = Duration::from_secs(15);
 
 type Finding = (Invariant, String);
 
@@ -78,6 +80,8 @@ pub(super) struct Ledger {
     /// Unprotected services and their tasks that have their own files under a name, as with Docker. Their rows are not followed.
     apart_services: BTreeSet<(ServiceId, &'static str)>,
     apart: BTreeSet<(TaskId, &'static str)>,
+    /// The tasks of unprotected services with `start-first`. As with Docker, they run until their successor does, also one with other files.
+    overlapping: BTreeSet<TaskId>,
     /// The volumes for which a command of the user has accepted a loss.
     pub(super) accepted: BTreeSet<&'static str>,
     /// The last time at which the volumes were not protected.
@@ -141,7 +145,9 @@ impl Ledger {
                 end.after(AFTERMATH) > now && (has_own_wait || now.min(*end).since(*start) >= LONG)
             });
             let has_files = world.disks.lock().hosts[newest.host].volumes.get(*name).is_some_and(|v| v.files == newest.files);
-            let is_split = self.newest.values().any(|other| other.host != newest.host);
+            // While no service ties the volumes, `volume use` can choose another node for one of them.
+            let holders: BTreeSet<_> = VOLUMES.iter().filter_map(|name| Some(store.volume(name)?.holder)).collect();
+            let is_split = self.newest.values().any(|other| other.host != newest.host) || (spec.is_none() && holders.len() > 1);
             if !is_suitable || is_away || !has_files || is_split {
                 self.displaced_at = now;
             }
@@ -149,6 +155,11 @@ impl Ledger {
         for task in store.tasks().filter(|task| task.node.is_some()) {
             if task.volumes.as_ref().is_some_and(|volumes| volumes.loss.is_some()) && self.reported.insert(task.id) {
                 (self.reported_at, self.decided_at) = (now, task.meta.created_at);
+            }
+            let starts_first =
+                |spec: &ServiceSpec| spec.update.as_ref().is_some_and(|update| update.order == UpdateOrder::StartFirst);
+            if self.unprotected_at == now && store.service(task.service).is_some_and(|service| starts_first(&service.spec)) {
+                self.overlapping.insert(task.id);
             }
             for name in VOLUMES {
                 let has_claim = task.claims().iter().any(|claim| claim.name == name);
@@ -271,7 +282,8 @@ impl Ledger {
         if files != newest.files || self.abandoned.contains(&(task, name)) {
             // Without a lease, nothing stops a container on a host that the managers do not reach.
             let is_unreached = self.calm_from().after(AFTERMATH) > now;
-            if is_unreached && container.created < newest.abandoned_at && host != newest.host {
+            let is_replaced = self.overlapping.contains(&task) && now.since(newest.abandoned_at) <= STOP;
+            if (is_unreached || is_replaced) && container.created < newest.abandoned_at && host != newest.host {
                 self.abandoned.insert((task, name));
                 return Ok(());
             }

@@ -6,6 +6,7 @@ mod actions;
 mod ledger;
 mod outages;
 mod settle;
+mod situation;
 mod user;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,6 +23,7 @@ use crate::run::{form, simulated};
 use crate::schedule::Size;
 use crate::world::World;
 use ledger::Ledger;
+use situation::Situation;
 use user::User;
 
 /// Name of the service.
@@ -60,9 +62,12 @@ impl Scene {
 
     /// Lets the containers write and the daemons work on their standbys, until the simulation ends.
     async fn tick(self) {
-        let world = &self.world;
+        let (world, mut situation) = (&self.world, Situation::default());
         loop {
             tokio::time::sleep(TICK).await;
+            if let Some(leader) = world.leader() {
+                situation.log(&leader.store());
+            }
             let mut ledger = self.ledger();
             let observed = world.leader().map_or(Ok(()), |leader| ledger.observe(world, &leader.store()));
             let checked = observed.and_then(|()| {

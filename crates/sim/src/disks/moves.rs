@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use skep_types::moving::{FoundVolume, OrderState, PassGoal, VolumeAction, VolumeReport};
 use skep_types::{MoveId, NodeId};
 
-use super::{AllDisks, Disk, Volumes, complete};
+use super::{AllDisks, Disk, Volume, Volumes, complete};
 use crate::world::World;
 
 /// Free space of each host, and the size of a volume with rows, in bytes.
@@ -51,7 +51,10 @@ impl Disk {
                     if let Some((_, user)) = self.users(names).next().filter(|_| fetched.is_some()) {
                         return Err(format!("the volume is in use by {}", user.name));
                     }
-                    self.install(id, &fetched.or(received).ok_or("the last pass is missing")?);
+                    match fetched {
+                        Some(fetched) => self.install(id, &fetched),
+                        None => self.install_moved(id, &received.ok_or("the last pass is missing")?),
+                    }
                 }
             }
             VolumeAction::Discard => {
@@ -82,8 +85,11 @@ impl Disk {
     /// Deletes the files that a cancelled move has brought, and returns to the previous ones.
     fn uninstall(&mut self, id: MoveId, name: &str) {
         if self.has_installed(id, name) {
-            let files = self.kept.remove(&(id, name.to_owned())).map_or_else(|| self.empty_files(), |kept| kept.files);
-            self.volumes.entry(name.to_owned()).and_modify(|volume| (volume.files, volume.installed) = (files, None));
+            let kept = self.kept.remove(&(id, name.to_owned()));
+            let files = kept.as_ref().map_or_else(|| self.empty_files(), |kept| kept.files);
+            self.volumes.entry(name.to_owned()).and_modify(|volume| {
+                *volume = Volume { files, stamp: kept.map_or(volume.stamp, |kept| kept.stamp), installed: None };
+            });
         }
     }
 }

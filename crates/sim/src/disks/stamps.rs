@@ -46,6 +46,20 @@ impl Disk {
         }
     }
 
+    /// Like [`install`](Self::install), for the files of a move. They do not inherit the origin of those that they replace.
+    pub(super) fn install_moved(&mut self, id: MoveId, received: &Volumes) {
+        self.install(id, received);
+        for name in received.keys() {
+            let origin = OriginId(self.empty_files().birth.into());
+            let replaced = self.kept.get(&(id, name.clone())).filter(|kept| kept.files.last.is_some()).map(|kept| kept.stamp);
+            if let Some(volume) = self.volumes.get_mut(name).filter(|volume| Some(volume.stamp) == replaced)
+                && !self.is_earlier_release
+            {
+                volume.stamp.origin = origin;
+            }
+        }
+    }
+
     /// Removes a volume as `volume rm` does, unless a container uses it.
     pub(crate) fn remove(&mut self, name: &str) -> Option<Volume> {
         self.take_unused(name).inspect(|volume| self.discard(name, volume))

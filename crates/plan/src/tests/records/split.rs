@@ -1,0 +1,100 @@
+//! Tests of a database whose two volumes are on different nodes, and of remedies that must work in such a state.
+
+use super::*;
+
+/// Returns a swarm in which `tables` is on node 1 and `wal` on node 2, without a service.
+fn split() -> Swarm {
+    let mut swarm = Swarm::new(3);
+    for (node, volume) in [(1, "tables"), (2, "wal")] {
+        let id = ServiceId(20 + node);
+        swarm.create(id, on(node, spec(volume, &[volume], &[])));
+        swarm.remove(id);
+    }
+    swarm
+}
+
+fn on(node: u128, mut spec: ServiceSpec) -> ServiceSpec {
+    spec.task.placement.constraints = vec![format!("node.hostname==host{node}")];
+    spec
+}
+
+fn moved(volume: &str, node: u128, replace: bool) -> Remedy {
+    Remedy::Move { volume: volume.into(), node: NodeId(node), replace }
+}
+
+#[test]
+fn lost_volume_is_not_offered_for_a_move() {
+    let mut swarm = split();
+    swarm.set(1, "tables", NodeVolume::default());
+    swarm.create(S, spec("db", &["tables", "wal"], &[FOREVER]));
+    assert_eq!(swarm.task(S).remedies(), [Remedy::Use { volume: "tables".into(), node: NodeId(2), empty: true }]);
+}
+
+#[test]
+fn volume_that_no_task_has_created_is_not_offered_for_a_move() {
+    let mut swarm = split();
+    swarm.create(S, on(3, spec("db", &["wal", "new"], &[FOREVER])));
+    let mut changes = skep_state::VolumeChanges::new(&swarm.0.store);
+    changes.put(crate::volume::record_at(&swarm.0.store, "new", NodeId(2), swarm.0.now));
+    let mut transaction = Transaction::new(swarm.0.now, Vec::new(), Vec::new());
+    changes.add_to(&mut transaction);
+    swarm.commit(Some(transaction));
+    assert!(matches!(swarm.task(S).remedies(), [Remedy::RemoveConstraint { .. }]), "{:?}", swarm.task(S).remedies());
+}
+
+#[test]
+fn move_ends_although_the_task_waits_for_a_second_one() {
+    let mut swarm = split();
+    swarm.create(S, on(3, spec("db", &["tables", "wal"], &[FOREVER])));
+    assert_eq!(swarm.task(S).remedies(), [moved("tables", 3, false)]);
+    assert_eq!(swarm.move_to(3, &["tables"], S), [0; 5]);
+    assert_eq!(swarm.task(S).remedies(), [moved("wal", 3, false)]);
+    assert_eq!(swarm.move_to(3, &["wal"], S).last(), Some(&3));
+}
+
+#[test]
+fn unprotected_task_that_gives_up_one_volume_keeps_the_other() {
+    let mut swarm = split();
+    swarm.create(OTHER, on(2, spec("busy", &[], &[])));
+    swarm.change_node(1, |node| node.state = NodeState::Down);
+    swarm.create(S, spec("db", &["tables", "wal"], &[]));
+    swarm.pass(600);
+    assert_eq!(swarm.place(S), 2);
+}
+
+#[test]
+fn move_to_a_node_without_reports_replaces_what_it_may_have() {
+    let mut swarm = Swarm::new(2);
+    swarm.create(S, on(1, spec("db", &["pg"], &[FOREVER])));
+    swarm.0.update(|spec| spec.task.placement.constraints.clear());
+    swarm.change_node(2, |node| node.description.volumes = None);
+    swarm.change_node(1, |node| node.spec.availability = Availability::Drain);
+    assert_eq!(swarm.task(S).remedies(), [moved("pg", 2, true), Remedy::Activate(NodeId(1))]);
+}
+
+#[test]
+fn start_first_update_that_waits_for_a_paused_node_has_remedies() {
+    let mut db = spec("db", &["pg"], &[]);
+    db.update = Some(UpdateConfig { order: UpdateOrder::StartFirst, ..UpdateConfig::default() });
+    let mut swarm = Swarm::new(2);
+    swarm.create(S, db);
+    let home = swarm.place(S);
+    swarm.change_node(home, |node| node.spec.availability = Availability::Pause);
+    swarm.0.update(|spec| spec.task.container.image = "next".into());
+    swarm.pass(600);
+    let next = swarm.0.store.tasks_of_service(S).find(|task| task.node.is_none()).unwrap();
+    assert_eq!(next.remedies(), [moved("pg", 3 - home, false), Remedy::Activate(NodeId(home))]);
+}
+
+#[test]
+fn own_files_that_move_to_the_holder_become_the_recorded_ones() {
+    let mut swarm = Swarm::new(2);
+    swarm.create(OTHER, on(1, spec("second", &["wal"], &[])));
+    swarm.create(S, on(2, spec("db", &["tables", "wal"], &[])));
+    swarm.set(2, "wal", files(7, 0));
+    swarm.remove(OTHER);
+    swarm.0.update(|spec| spec.task.placement.constraints.clear());
+    assert_eq!(swarm.move_to(1, &["tables", "wal"], S).last(), Some(&1));
+    let record = swarm.0.store.volume("wal").unwrap();
+    assert_eq!((record.claim.files.origin(), &record.apart[..]), (Some(OriginId(7)), &[][..]));
+}
