@@ -13,7 +13,7 @@ use skep_types::{MoveId, OriginId};
 
 use super::restore::Download;
 use super::{NAMED, checked, listed, repository, stored};
-use crate::volumes::replaced::{copy_kept, put_aside_at};
+use crate::volumes::replaced::{content_time, copy_kept};
 
 /// Max backups in a report: the newest ones. Messages between nodes have at most 4 MiB.
 const MAX_LISTED: usize = 2000;
@@ -26,7 +26,7 @@ fn shortened(mut backup: BackupInfo) -> BackupInfo {
 
 /// Describes replaced files like a backup. Without their stamp, they get an origin of their own, so that their backups displace no others.
 fn describe(kept: &KeptFiles, size: u64) -> StoredBackup {
-    let time = put_aside_at(kept);
+    let time = content_time(kept);
     let origin = kept.stamp.map_or(OriginId(kept.id.0), |stamp| stamp.origin);
     StoredBackup { volume: kept.name.clone(), time, origin, size, ..StoredBackup::default() }
 }

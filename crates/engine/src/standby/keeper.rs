@@ -270,8 +270,9 @@ impl Keeper {
         crate::lock(&self.state).has_ended = true;
         let keep = |keeper: &Self, copies: &mut VolumeCopies| {
             copies.apply().map_err(|e| keeper.failure("update the copy", e))?;
-            let mut complete = keeper.volumes.iter().filter(|_| copies.time().is_some());
-            complete.try_for_each(|name| keeper.around.engine.volumes.keep(keeper.id, name, &copies.files(name)))
+            let Some(time) = copies.time() else { return Ok(()) };
+            let volumes = &keeper.around.engine.volumes;
+            keeper.volumes.iter().try_for_each(|name| volumes.keep(keeper.id, name, &copies.files(name), time))
         };
         if let Err(error) = self.work(keep).await {
             tracing::warn!(%error, "standbys: the copy of an ended standby is deleted at once");

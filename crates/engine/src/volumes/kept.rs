@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use skep_archive::remove_tree;
 use skep_types::stamp::Stamp;
-use skep_types::{MoveId, OriginId};
+use skep_types::{MoveId, OriginId, Time};
 
 use super::{REMOVED, VolumeParameters, VolumeStore};
 use crate::error::{Result, conflict, internal};
@@ -80,15 +80,15 @@ impl VolumeStore {
         self.discard(&self.standby_dir(id)).map_err(|e| internal("delete the files of a standby", e))
     }
 
-    /// Keeps the copy of a volume for a day, if it is still there.
+    /// Keeps the copy of a volume for a day, if it is still there. `time` is that of its files.
     ///
     /// # Errors
     /// When the disk reports an error.
-    pub(crate) fn keep(&self, id: MoveId, name: &str, files: &Path) -> Result<()> {
+    pub(crate) fn keep(&self, id: MoveId, name: &str, files: &Path, time: Time) -> Result<()> {
         if !files.exists() {
             return Ok(());
         }
-        let kept = self.put_aside(id, name, files, None).and_then(|()| self.limit_copies(id, name));
+        let kept = self.put_aside(id, name, files, None).and_then(|()| self.limit_copies(id, name, time));
         kept.map_err(|e| internal(&format!("put the copy of volume {name} aside"), e))
     }
 

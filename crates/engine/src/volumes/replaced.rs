@@ -11,9 +11,9 @@ use skep_types::{MoveId, Time};
 use super::VolumeStore;
 use super::kept::{KEEP, KEPT};
 use crate::error::{Result, internal, invalid, not_found};
-use crate::files::read_json;
+use crate::files::{read_json, write_json};
 
-/// Name of the file that marks the copy of a standby that has ended.
+/// Name of the file that marks the copy of a standby that has ended. It contains the time of the copy.
 const COPY: &str = "standby";
 /// Stands for all replaced files of a volume.
 const ALL: &str = "all";
@@ -27,9 +27,10 @@ fn read(dir: &Path) -> Option<KeptFiles> {
     Some(KeptFiles { name, id, until, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())
 }
 
-/// Returns the time at which files were replaced, in whole seconds.
-pub(crate) fn put_aside_at(kept: &KeptFiles) -> Time {
-    Time::from_unix_seconds(u64::try_from(kept.until.unix_seconds() - KEEP).unwrap_or(0))
+/// Returns the time of the last change that replaced files contain, in whole seconds. A standby can end long after its last copy.
+pub(crate) fn content_time(kept: &KeptFiles) -> Time {
+    let copied = read_json::<Time>(&directory(kept).join(COPY)).map(Time::unix_seconds);
+    Time::from_unix_seconds(u64::try_from(copied.unwrap_or(kept.until.unix_seconds() - KEEP)).unwrap_or(0))
 }
 
 fn directory(kept: &KeptFiles) -> PathBuf {
@@ -77,10 +78,10 @@ impl VolumeStore {
 
     /// Notes that the files just put aside are the copy of a standby, and deletes all such copies but the oldest and the newest. Each
     /// scaling to 0 leaves one. The oldest may be the only one from before a mistake.
-    pub(super) fn limit_copies(&self, id: MoveId, name: &str) -> io::Result<()> {
+    pub(super) fn limit_copies(&self, id: MoveId, name: &str, time: Time) -> io::Result<()> {
         let mut copies: Vec<KeptFiles> = self.all_kept().into_iter().filter(|kept| kept.name == name).collect();
         let Some(new) = copies.iter().rposition(|kept| kept.id == id) else { return Ok(()) };
-        fs::write(directory(&copies.remove(new)).join(COPY), "")?;
+        write_json(&directory(&copies.remove(new)).join(COPY), &time, true)?;
         let older = copies.iter().map(directory).filter(|dir| dir.join(COPY).exists());
         older.skip(1).try_for_each(|dir| self.discard(&dir))
     }
@@ -133,7 +134,7 @@ mod tests {
             let copy = root.path().join("copy");
             fs::create_dir(&copy).expect("created");
             fs::write(copy.join("file"), number.to_string()).expect("written");
-            volumes.keep(MoveId(number), "v", &copy).expect("put aside");
+            volumes.keep(MoveId(number), "v", &copy, Time::from_unix_seconds(1000)).expect("put aside");
             // Times of directories have the resolution of a timer tick.
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
@@ -142,6 +143,7 @@ mod tests {
         assert_eq!(left, ["1", "5", "moved away"]);
 
         let first = volumes.kept_files("v", &MoveId(1).to_string()).expect("found");
+        assert_eq!(content_time(&first), Time::from_unix_seconds(1000));
         let back = root.path().join("back");
         copy_kept(&first, TreeReceiver::new(back.clone()), &|| false).expect("copied");
         assert_eq!(fs::read_to_string(back.join("file")).expect("a file"), "1");

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use skep_plan::backups::{self, Settings};
 use skep_plan::moving::{in_progress, restore};
 use skep_plan::volume::{Ties, tied, users};
-use skep_state::{Store, Transaction};
+use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, Restore, RestoreSource};
 use skep_types::stored_backup::{FORMAT, Reading, StoredBackup};
-use skep_types::{MoveId, NodeId, Time};
+use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use super::lookup;
 use super::moving::with_move;
@@ -159,10 +159,33 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
                 _ => {}
             }
             let id = id.unwrap_or_else(|| MoveId(shared.clock.new_id()));
-            (id, read(shared, request, &job, id, Some(reading)).await?)
+            let report = read(shared, request, &job, id, Some(reading)).await?;
+            if let (Reading::Check, RestoreSource::Scheduled(service)) = (reading, &job.source) {
+                note_check(shared, *service, &request.volume, &report).await;
+            }
+            (id, report)
         }
     };
     Ok(job.answer(&store, id, report))
+}
+
+/// Stores damage that a check has found, so that `skep why` does not call the backup good. The user gets the report in any case.
+async fn note_check(shared: &Shared, service: ServiceId, volume: &str, report: &VolumeReport) {
+    let changed = |store: &Store| backups::after_check(store.service(service)?, volume, &report.listed);
+    if changed(&shared.store()).is_none() {
+        return;
+    }
+    let stored = shared.decide(|store| -> Result<_, DecisionError> {
+        let (mut reads, mut ops) = (Vec::new(), Vec::new());
+        if let Some(next) = changed(store) {
+            reads.push((ObjectKey::Service(service), next.meta.version));
+            ops.push(Op::PutService(Box::new(next)));
+        }
+        Ok((Transaction::new(shared.clock.now(), reads, ops), ()))
+    });
+    if let Err(error) = stored.await {
+        tracing::warn!(volume, error = ControlError::from(error).message, "backups: the result of a check was not stored");
+    }
 }
 
 /// Orders the node to read backups, or queries the state of that. Without `reading`, the nodes forget the work.

@@ -25,7 +25,7 @@ use skep_types::backup::{BACKUP, BackupAttempt, BackupFailure, BackupItem, Backu
 use skep_types::object::{NodeState, Service, Task};
 use skep_types::schedule::OffsetChange;
 use skep_types::spec::{Labels, ServiceMode};
-use skep_types::stored_backup::{self, StoredBackup};
+use skep_types::stored_backup::{self, BackupInfo, StoredBackup};
 use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
@@ -308,6 +308,22 @@ fn warning(backup: &StoredBackup) -> Option<String> {
         ),
     };
     Some(brief(&text, 2 * MAX_ERROR))
+}
+
+/// Returns the service after a user's check has found its latest backup of a volume damaged. `None` if nothing changes.
+#[must_use]
+pub fn after_check(service: &Service, volume: &str, checked: &[BackupInfo]) -> Option<Service> {
+    let latest = checked.iter().filter(|backup| backup.volume == volume).max_by_key(|backup| backup.time)?;
+    let mut next = service.clone();
+    let item = next.backup.as_mut()?.items.get_mut(volume)?;
+    // A backup may have been completed during the check.
+    let is_last = item.last?.at.unix_seconds() <= latest.time.unix_seconds();
+    if is_last && (latest.is_damaged || !latest.damage.is_empty()) {
+        item.warning = Some(format!("a check has found it damaged: skep volume backups {volume}"));
+        // Otherwise, a stopped service would get no further backup.
+        item.unchanged = None;
+    }
+    (next != *service).then_some(next)
 }
 
 /// Returns what is wrong with the backups of a service, and since when.

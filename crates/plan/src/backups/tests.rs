@@ -420,3 +420,23 @@ fn tasks_with_equal_names_of_volumes_need_one_node() {
     assert_eq!((read(&pinned), read(&named)), (Ok(()), Ok(())));
     assert_eq!(read(&|spec| drop(spec.labels.insert(SCALE_MAX.into(), "1".into()))), Ok(()), "it only sleeps");
 }
+
+#[test]
+fn damage_that_a_check_finds_in_the_last_backup_is_stored() {
+    let mut service = Service::new(ServiceId(1), spec("db", &[]), at(0));
+    revise(None, &mut service, Vec::new(), at(0)).expect("valid");
+    let last = Some(LastBackup { at: at(DAY), node: NodeId(1), size: 1, sent: 1 });
+    let item = BackupItem { last, unchanged: Some(1), ..BackupItem::default() };
+    service.backup.as_mut().expect("scheduled").items.insert("db-data".into(), item);
+    let backup = |time, damage: &str| BackupInfo {
+        volume: "db-data".into(),
+        time: at(time),
+        damage: damage.into(),
+        ..BackupInfo::default()
+    };
+    let check = |found: &[BackupInfo]| Some(after_check(&service, "db-data", found)?.backup?.items["db-data"].clone());
+    assert_eq!(check(&[backup(HOUR, "a pack is missing"), backup(DAY, "")]), None);
+    assert_eq!(check(&[backup(HOUR, "a pack is missing")]), None, "a later backup is complete");
+    let item = check(&[backup(HOUR, ""), backup(DAY, "a pack is missing")]).expect("changed");
+    assert!(item.unchanged.is_none() && item.warning.is_some_and(|text| text.contains("damaged")));
+}

@@ -241,6 +241,7 @@ fn adopt_volume(
 /// Follows the reports of a holder: notes the stamp that files have got, and ends the records of files that a user has removed.
 pub(crate) fn follow_reports(draft: &mut Draft<'_>, node: NodeId) {
     let Some(node) = draft.tables.node(node).cloned() else { return };
+    forget_left(draft, &node);
     let (mut stamped, mut ended) = (Vec::new(), Vec::new());
     for (name, record) in &node.volumes {
         let Some(volume) = node.volume(name) else { continue };
@@ -271,6 +272,28 @@ pub(crate) fn follow_reports(draft: &mut Draft<'_>, node: NodeId) {
             changes.put(record);
         }
     });
+}
+
+/// Stops offering the other files on a node when a user has removed all of them.
+fn forget_left(draft: &mut Draft<'_>, node: &Node) {
+    let store = &draft.tables;
+    let reported = node.description.volumes.iter().flat_map(|volumes| &volumes.by_name);
+    let removed = reported.filter(|(_, volume)| volume.files.is_none());
+    let is_gone = |name: &String| node.volume(name).is_some_and(|volume| volume.files.is_none());
+    let is_stale = |task: &&Arc<Task>| {
+        !task.must_move()
+            && task.left_files().is_some_and(|(left, _)| left == node.id)
+            && names_of(store, task).iter().all(is_gone)
+    };
+    let users = removed.flat_map(|(name, _)| other_users(store, name, None));
+    let stale: Vec<_> = users.flat_map(|user| user.tasks(store)).filter(is_stale).map(|task| task.id).collect();
+    for id in stale {
+        draft.edit(id, |task| {
+            if let Some((home, node)) = task.home.as_deref_mut().zip(task.node) {
+                (home.node, home.left) = (node, None);
+            }
+        });
+    }
 }
 
 /// True if a service mounts a volume, or a task of a removed one may have created it a moment ago.

@@ -177,7 +177,9 @@ fn backup(volume: &Value, node: &Value, services: &[&Value]) -> String {
         let mut names = volume["Services"].as_array().into_iter().flatten();
         names.any(|name| *name == service["Spec"]["Name"])
     };
-    for service in services.iter().filter(|service| uses(service)) {
+    // The backups of a service also contain the volumes that are tied to its own.
+    let contains = |service: &Value| service["Backup"]["Volumes"][text(&volume["Name"])]["Last"]["Node"] == *node;
+    for service in services.iter().filter(|service| uses(service) || contains(service)) {
         let items = &service["Backup"]["Volumes"];
         let dump = &items[format!("{}.dump", text(&service["Spec"]["Name"]))];
         let item = if dump.is_object() { dump } else { &items[text(&volume["Name"])] };
@@ -210,6 +212,8 @@ mod tests {
         assert!(of(true, "n2", &service).ends_with(" years ago, failed"));
         assert!(of(false, "n1", &service).ends_with(" years ago, failed"));
         assert_eq!(of(false, "n2", &service), "");
+        let tied = json!({"Spec": {"Name": "web"}, "Backup": service["Backup"]});
+        assert!(of(true, "n1", &tied).ends_with(" years ago, failed") && of(true, "n2", &tied).is_empty());
         let other = json!({"Spec": {"Name": "web"}, "Backup": {"Volumes": {}}});
         let new = json!({"Spec": {"Name": "db"}, "Backup": {"Volumes": {}}});
         assert_eq!((of(true, "n1", &other), of(true, "n1", &new)), (String::new(), "none".to_owned()));

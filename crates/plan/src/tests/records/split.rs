@@ -98,3 +98,14 @@ fn own_files_that_move_to_the_holder_become_the_recorded_ones() {
     let record = swarm.0.store.volume("wal").unwrap();
     assert_eq!((record.claim.files.origin(), &record.apart[..]), (Some(OriginId(7)), &[][..]));
 }
+
+#[test]
+fn other_files_are_no_longer_offered_after_their_removal() {
+    let (mut swarm, home) = Swarm::database(("skep.volume.wait", "1m"));
+    swarm.change_node(home, |node| node.spec.availability = Availability::Drain);
+    swarm.pass(600);
+    assert_eq!(swarm.task(S).left_files().map(|(node, _)| node), Some(NodeId(home)));
+    swarm.set(home, "pg", NodeVolume { discarded: files(100 + home, 1).files, ..NodeVolume::default() });
+    swarm.settle();
+    assert_eq!(swarm.task(S).left_files(), None);
+}
