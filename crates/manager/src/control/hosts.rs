@@ -47,9 +47,18 @@ fn entry_port(ports: &[PortConfig]) -> Option<u16> {
     used.filter(|port| [HTTP, HTTPS].contains(port)).max()
 }
 
+/// True if an update changes the number of tasks, and nothing about host names. Such an update keeps the stored ones, even if this release
+/// would reject their labels: an operator must always be able to scale.
+pub(super) fn only_scales(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.mode != new.mode && old.labels == new.labels && old.endpoint == new.endpoint
+}
+
 /// Checks the host names of a service, and that the entries can have the ports 80 and 443. `id` is the id of the service in case
 /// of an update.
 pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
+    if id.and_then(|id| store.service(id)).is_some_and(|old| only_scales(&old.spec, spec)) {
+        return Ok(());
+    }
     let own_port = entry_port(&spec.endpoint.ports);
     HostOptions::check(&spec.labels).map_err(invalid)?;
     let groups = hosts::of(spec);

@@ -14,6 +14,7 @@ use skep_types::site::{MANAGED, USERS};
 use skep_types::spec::ServiceSpec;
 use skep_types::{FileId, ServiceId};
 
+use super::hosts::only_scales;
 use super::validate::require_managers;
 use crate::error::invalid;
 
@@ -68,6 +69,9 @@ pub(super) fn translate(
     spec: &ServiceSpec,
     id: Option<ServiceId>,
 ) -> Result<(ServiceSpec, Vec<Op>), ControlError> {
+    if let Some(old) = id.and_then(|id| store.service(id)).filter(|old| only_scales(&old.spec, spec)) {
+        return Ok((ServiceSpec { traefik: old.spec.traefik.clone(), ..spec.clone() }, Vec::new()));
+    }
     let translator = Translator::new(store, id);
     let (traefik, secrets) =
         if translator.applies_to(spec) { translator.read(spec).map_err(invalid)? } else { Default::default() };
@@ -124,6 +128,22 @@ mod tests {
 
     fn apply(store: &mut Store, ops: Vec<Op>) {
         store.apply(store.applied() + 1, &Transaction::new(Time(1), vec![], ops)).unwrap();
+    }
+
+    #[test]
+    fn service_with_labels_that_are_rejected_now_can_be_scaled() {
+        let mut stored = spec("web", &[("traefik.http.routers.a.rule", "Host(`a.test`)")]);
+        stored.mode = ServiceMode::Replicated { replicas: 1 };
+        stored.traefik = hosts::of(&spec("web", &[(hosts::HOST, "a.test")])).into_owned();
+        let mut store = Store::default();
+        apply(&mut store, vec![Op::PutIssuer(Box::new(Issuer { reads_traefik: true, ..Issuer::default() }))]);
+        apply(&mut store, vec![Op::PutService(Box::new(Service::new(ServiceId(1), stored.clone(), Time(1))))]);
+        let id = Some(ServiceId(1));
+        assert!(translate(&store, &stored, id).is_err());
+        let scaled = ServiceSpec { mode: ServiceMode::Replicated { replicas: 3 }, ..stored };
+        let requested = ServiceSpec { traefik: Vec::new(), ..scaled.clone() };
+        assert_eq!(translate(&store, &requested, id), Ok((scaled.clone(), Vec::new())));
+        assert_eq!(crate::control::hosts::check(&store, &scaled, id), Ok(()));
     }
 
     #[test]

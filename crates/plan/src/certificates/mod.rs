@@ -100,7 +100,8 @@ pub fn managed_hosts(store: &Store) -> impl Iterator<Item = (&str, ServiceId)> {
     // A certificate of the user is for all host names of a service, and for all services of a host name.
     let requests = |service: &Service| hosts::of(&service.spec).iter().all(|options| options.certificate.is_none());
     let all = move || store.hosts().map(|(name, id)| (name.host.as_str(), id));
-    let own: BTreeSet<&str> = all().filter(|(_, id)| !store.service(*id).is_some_and(|service| requests(service))).map(|(host, _)| host).collect();
+    let own: BTreeSet<&str> =
+        all().filter(|(_, id)| !store.service(*id).is_some_and(|service| requests(service))).map(|(host, _)| host).collect();
     all().filter(move |(host, _)| !own.contains(host))
 }
 

@@ -96,7 +96,7 @@ fn own_files_that_move_to_the_holder_become_the_recorded_ones() {
     swarm.0.update(|spec| spec.task.placement.constraints.clear());
     assert_eq!(swarm.move_to(1, &["tables", "wal"], S).last(), Some(&1));
     let record = swarm.0.store.volume("wal").unwrap();
-    assert_eq!((record.claim.files.origin(), &record.apart[..]), (Some(OriginId(7)), &[][..]));
+    assert_eq!((record.claim.files.origin(), record.apart.len()), (Some(OriginId(7)), 0));
 }
 
 #[test]
