@@ -240,7 +240,7 @@ impl VolumeStore {
             match self.find_kept(id, name) {
                 Some(kept) => {
                     fs::rename(kept.join("_data"), &data)?;
-                    fs::remove_dir_all(kept)?;
+                    remove_tree(&kept)?;
                 }
                 None => fs::create_dir(&data)?,
             }
