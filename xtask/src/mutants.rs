@@ -180,17 +180,23 @@ fn copy(from: &Path, to: &Path, others: &BTreeMap<String, String>) -> Result<(),
 /// Runs a test with the bug enabled. Returns how the test detected it, or `None`.
 fn in_test(workspace: &Workspace, tree: &Path, bug: &str, test: &str) -> Result<Option<String>, String> {
     let (package, filter) = test.split_once(' ').unwrap_or((test, ""));
-    let status = cargo()
-        .args(["test", "--quiet", "--package", package, "-j2", "--target-dir"])
-        .arg(workspace.target.join("mutants/build"))
-        .arg(filter)
-        .env(SWITCH, bug)
-        .current_dir(tree)
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .map_err(|e| format!("run {test}: {e}"))?;
-    Ok((!status.success()).then(|| format!("test {test}")))
+    let passes = |bug: &str| {
+        let status = cargo()
+            .args(["test", "--quiet", "--package", package, "-j2", "--target-dir"])
+            .arg(workspace.target.join("mutants/build"))
+            .arg(filter)
+            .env(SWITCH, bug)
+            .current_dir(tree)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .status();
+        status.map(|status| status.success()).map_err(|e| format!("run {test}: {e}"))
+    };
+    // Otherwise a copy that does not compile would seem to detect every bug.
+    if !passes("")? {
+        return Err(format!("{test} fails without any bug: run cargo test --package {test} in {}", tree.display()));
+    }
+    Ok((!passes(bug)?).then(|| format!("test {test}")))
 }
 
 /// Runs a test of the web page with the bug enabled. Returns how the test detected it, or `None`.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
 use skep_types::object::{Node, Service};
+use skep_types::options::VOLUME_WAIT;
 use skep_types::standby::is_requested;
 use skep_types::volume_record::{MAX_SLOT, is_protected, recorded_names};
 
@@ -28,7 +29,10 @@ pub fn volume_warnings(service: &Service, all: &[&Service], nodes: &[&Node]) -> 
     let left = held.filter(|(_, record)| own.contains(&record.claim.name) && !record.apart.contains(&service.id));
     let left = left.take(MAX_WARNINGS).map(|(host, record)| {
         let volume = &record.claim.name;
-        let is_shared = || others.iter().any(|(other, names)| names.contains(volume) && is_protected(other));
+        let is_shared = || {
+            !service.spec.labels.contains_key(VOLUME_WAIT)
+                && others.iter().any(|(other, names)| names.contains(volume) && is_protected(other))
+        };
         let effect = match is_protected(service) || is_shared() {
             true => format!("{name} waits until the files have moved to another node"),
             false => format!("{name} starts elsewhere without these files. To return to them, change the constraints again"),
@@ -76,7 +80,8 @@ mod tests {
             assert_eq!(volume_warnings(&db, &[&db], &[&node]), [""; 0]);
             db.spec.task.placement.constraints = vec!["node.hostname==node2".to_owned()];
             let expected = format!("the constraints of db exclude node1, which has the volume pg: {effect}");
-            assert!(volume_warnings(&db, &[&db], &[&node])[0].starts_with(&expected));
+            let protected = service(2, "other", 1, ("skep.volume.wait", "forever"));
+            assert!(volume_warnings(&db, &[&db, &protected], &[&node])[0].starts_with(&expected));
         }
     }
 

@@ -18,8 +18,11 @@ pub(crate) fn run(draft: &mut Draft<'_>, service: &Service, desired: u64) {
     let all = read_slots(&draft.tables, id);
     let filled: BTreeMap<SlotKey, Slot> = all.into_iter().filter(|(_, s)| is_filled(draft, service, s)).collect();
     let surplus = filled.len().saturating_sub(usize::try_from(desired).unwrap_or(usize::MAX));
-    let victims: BTreeSet<SlotKey> =
-        if surplus > 0 { victims(&filled, surplus).into_iter().collect() } else { BTreeSet::new() };
+    let victims: BTreeSet<SlotKey> = if surplus > 0 {
+        victims(&filled, surplus, &volume::holders(&draft.tables, service)).into_iter().collect()
+    } else {
+        BTreeSet::new()
+    };
     let keys: BTreeSet<SlotKey> = draft.tables.slots_of_service(id).collect();
     for key in keys.iter().copied() {
         if draft.is_full() {
@@ -60,8 +63,9 @@ pub(crate) fn is_filled(draft: &Draft<'_>, service: &Service, slot: &Slot) -> bo
 }
 
 /// Selects the slots to remove. Tasks without a node go first, then tasks on the nodes with the most replicas, then
-/// tasks that are not running, then the highest slot numbers.
-fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize) -> Vec<SlotKey> {
+/// tasks that are not running, then the highest slot numbers. One slot stays on each of the `holders` for as long as possible: the other
+/// replicas have their own files under the name of a volume, which began empty.
+fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<NodeId>) -> Vec<SlotKey> {
     let best = |s: &Slot| s.desired_tasks().max_by_key(|t| t.status.state == TaskState::Running).cloned();
     let mut order: Vec<(SlotKey, Option<NodeId>, bool)> = filled
         .iter()
@@ -74,7 +78,8 @@ fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize) -> Vec<SlotKey> {
     // Count running tasks and low slot numbers first, so that the other replicas on a node are removed first.
     order.sort_by_key(|(n, _, running)| (!running, *n));
     let mut copies: BTreeMap<NodeId, u64> = BTreeMap::new();
-    let mut ranked: Vec<(u64, bool, SlotKey)> = order
+    let mut unused = holders.clone();
+    let mut ranked: Vec<(bool, u64, bool, SlotKey)> = order
         .into_iter()
         .map(|(number, node, running)| {
             let nth = node.map_or(u64::MAX, |n| {
@@ -82,9 +87,11 @@ fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize) -> Vec<SlotKey> {
                 *c += 1;
                 *c
             });
-            (nth, !running, number)
+            let home = || best(&filled[&number])?.home.as_ref().map(|home| home.node);
+            let has_files = node.or_else(home).is_some_and(|node| unused.remove(&node));
+            (!has_files, nth, !running, number)
         })
         .collect();
     ranked.sort_unstable();
-    ranked.into_iter().rev().take(count).map(|(_, _, n)| n).collect()
+    ranked.into_iter().rev().take(count).map(|(.., n)| n).collect()
 }

@@ -164,6 +164,10 @@ impl HostOptions {
         let Some(text) = labels.get(HOST) else {
             let is_for_traefik = |key: &&str| WITH_TRAEFIK.contains(key) && traefik::has_labels(labels);
             return match OF_HOST.iter().find(|key| labels.contains_key(**key) && !is_for_traefik(key)) {
+                // A host name would replace the routers, and the protection of their middlewares.
+                Some(key) if traefik::has_labels(labels) => Err(format!(
+                    "label {key} has no effect without {HOST}: use a middleware of Traefik, or replace all labels of Traefik by those of Skep"
+                )),
                 Some(key) => Err(needs_host(key)),
                 None => Ok(None),
             };

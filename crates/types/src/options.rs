@@ -264,7 +264,12 @@ fn meant_option<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
 /// prevent an update. `old` are the labels before the update.
 #[must_use]
 pub fn without_kept(labels: &Labels, old: &Labels) -> Labels {
-    let is_checked = |(key, value): &(&String, &String)| key.starts_with(PREFIX) || old.get(*key) != Some(value);
+    let is_checked = |(key, value): &(&String, &String)| {
+        // Other labels can give an option its meaning, as those of Traefik do.
+        let may_be_misspelled =
+            !key.starts_with(PREFIX) && key.trim().to_ascii_lowercase().starts_with(PREFIX.trim_end_matches('.'));
+        !may_be_misspelled || old.get(*key) != Some(value)
+    };
     labels.iter().filter(is_checked).map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
@@ -385,6 +390,8 @@ mod tests {
         for key in ["skep_version", "skep-test", "skeptic.host", "com.skep.preview", "skep", "", DEADLINE] {
             assert_eq!(misspelled(key), None, "{key}");
         }
+        let traefik = one("traefik.enable", "true");
+        assert_eq!(without_kept(&traefik, &traefik), traefik);
         assert_eq!(without_kept(&one(DEADLINE, "x"), &one(DEADLINE, "x")), one(DEADLINE, "x"));
     }
 }

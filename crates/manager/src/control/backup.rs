@@ -5,7 +5,7 @@ use std::sync::Arc;
 use skep_plan::backups::{self, Settings};
 use skep_state::Store;
 use skep_types::Time;
-use skep_types::backup::{BackupAccess, FORMAT, LOCK, NODE, NODE_FORMAT, SECRET, TO, ZONE, first_label};
+use skep_types::backup::{BackupAccess, BackupItem, FORMAT, LOCK, NODE, NODE_FORMAT, SECRET, TO, ZONE, first_label};
 use skep_types::control::ControlError;
 use skep_types::file::FileKind;
 use skep_types::object::{Node, Service};
@@ -54,6 +54,24 @@ pub(crate) fn keeper(store: &Store, settings: &Settings) -> Result<Option<Arc<No
     }
 }
 
+/// Rejects another key for a target that has backups of the service. It would neither read those nor add any.
+fn check_key(store: &Store, old: &Service, settings: &Settings, new: &BackupAccess) -> Result<(), String> {
+    // After a failure, the present key may be the wrong one.
+    let is_good = |item: &BackupItem| item.last.is_some() && item.failure.is_none();
+    let has_backups = old.backup.iter().flat_map(|state| state.items.values()).any(is_good);
+    let before = Settings::read(&old.spec).ok().flatten().filter(|before| has_backups && before.to == settings.to);
+    // Without the former secret, the keys cannot be compared.
+    let Some(before) = before.and_then(|before| access(store, &before).ok()) else { return Ok(()) };
+    if before.endpoint != new.endpoint || before.key == new.key || new.former_keys.contains(&before.key) {
+        return Ok(());
+    }
+    Err(format!(
+        "label {SECRET}={}: the secret has another key than the backups in {}, so they could not be restored or continued: keep the \
+         key, or also change {TO}",
+        settings.secret, settings.to
+    ))
+}
+
 /// Sets the state of the backups of a service with a new spec. `old` is the service before an update.
 pub(super) fn set(
     store: &Store,
@@ -65,7 +83,8 @@ pub(super) fn set(
     let zone = match Settings::read(&service.spec).map_err(invalid)? {
         Some(settings) => {
             require_support(store, &service.spec)?;
-            access(store, &settings).map_err(invalid)?;
+            let keys = access(store, &settings).map_err(invalid)?;
+            old.map_or(Ok(()), |old| check_key(store, old, &settings, &keys)).map_err(invalid)?;
             if settings.lock.is_some() {
                 require_managers(store, NODE_FORMAT, LOCK)?;
             }
@@ -80,4 +99,48 @@ pub(super) fn set(
         None => Vec::new(),
     };
     backups::revise(old, service, zone, now).map_err(invalid)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_state::{Op, Transaction};
+    use skep_types::backup::{BACKUP, LastBackup};
+    use skep_types::file::{FileSpec, StoredFile};
+    use skep_types::object::Meta;
+    use skep_types::spec::{Labels, Mount, ServiceMode};
+    use skep_types::{FileId, NodeId, ServiceId};
+
+    use super::*;
+
+    fn spec(secret: &str, to: &str) -> ServiceSpec {
+        let labels = [(BACKUP, "0 3 * * *"), (TO, to), (SECRET, secret)].map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let mut spec =
+            ServiceSpec { labels: labels.into(), mode: ServiceMode::Replicated { replicas: 1 }, ..ServiceSpec::default() };
+        spec.task.container.mounts = vec![Mount { source: "pg".to_owned(), ..Mount::default() }];
+        spec
+    }
+
+    #[test]
+    fn key_of_a_target_with_backups_cannot_change() {
+        let (first, second) = ("0123456789abcdef".repeat(4), "fedcba9876543210".repeat(4));
+        let texts = [("old", first.clone()), ("same", format!("SKEP_BACKUP_KEY={first}\n")), ("other", second)];
+        let secrets = texts.into_iter().zip(1..).map(|((name, text), id)| {
+            let (kind, name, data) = (FileKind::Secret, name.to_owned(), text.into_bytes().into());
+            let spec = FileSpec { kind, name, labels: Labels::new(), data, template: false, driver: None };
+            Op::PutFile(Box::new(StoredFile { id: FileId(id), meta: Meta::default(), spec }))
+        });
+        let mut store = Store::default();
+        store.apply(1, &Transaction::new(Time(1), vec![], secrets.collect())).expect("applied");
+        let mut old = Service::new(ServiceId(1), spec("old", "/nas"), Time(1));
+        backups::revise(None, &mut old, Vec::new(), Time(1)).expect("valid");
+        let check = |old: &Service, secret, to| {
+            let settings = Settings::read(&spec(secret, to)).expect("valid").expect("scheduled");
+            check_key(&store, old, &settings, &access(&store, &settings).expect("a key"))
+        };
+        assert_eq!(check(&old, "other", "/nas"), Ok(()), "there is no backup yet");
+        let last = Some(LastBackup { at: Time(1), node: NodeId(1), size: 1, sent: 1 });
+        old.backup.as_mut().expect("scheduled").items.insert("pg".to_owned(), BackupItem { last, ..BackupItem::default() });
+        assert!(check(&old, "other", "/nas").is_err_and(|error| error.contains("has another key than the backups in /nas")));
+        assert_eq!((check(&old, "same", "/nas"), check(&old, "other", "/new")), (Ok(()), Ok(())));
+    }
 }

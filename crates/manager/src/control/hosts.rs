@@ -73,6 +73,9 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
         };
     };
     require_support(store, spec)?;
+    if let Some(old) = id.and_then(|id| store.service(id)) {
+        check_protection(&old.spec, spec, &groups).map_err(invalid)?;
+    }
     let first = &first.names[0].host;
     if spec.mode.is_job() {
         return Err(invalid(format!("{first}: a job cannot have a host name, because it does not answer requests for long")));
@@ -103,6 +106,20 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
     for options in &*groups {
         check_files(store, spec, options).map_err(invalid)?;
         shared.check_certificate(options, id).and_then(|()| shared.check_order(options, id)).map_err(invalid)?;
+    }
+    Ok(())
+}
+
+/// Rejects an update after which Skep's labels override the protection of Traefik's, which the service still seems to have.
+fn check_protection(old: &ServiceSpec, new: &ServiceSpec, groups: &[HostOptions]) -> Result<(), String> {
+    let is_limited = |groups: &[HostOptions]| groups.iter().any(|options| options.rules.limits_access());
+    let overrides = new.labels.contains_key(hosts::HOST) && hosts::traefik::has_labels(&new.labels);
+    if overrides && is_limited(&old.traefik) && !is_limited(groups) {
+        let (host, allow, auth) = (hosts::HOST, hosts::ALLOW, hosts::AUTH);
+        return Err(format!(
+            "label {host} overrides the labels of Traefik, whose middlewares limit the access: add {allow} or {auth}, or remove the \
+             labels of Traefik"
+        ));
     }
     Ok(())
 }
@@ -193,6 +210,10 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
         status.redirect = options.rules.redirect.as_ref().map(|to| to.host.clone()).filter(|host| *host != name.host);
         // The warning of the service is listed with its first host name.
         status.warnings = warning.take().into_iter().chain(warnings.of_route(name, service, options, certificate)).collect();
+        if let Some(secret) = certificate.filter(|_| status.expires.is_some_and(|expires| expires <= now)) {
+            let advice = format!("create another secret and change the label {}", hosts::CERTIFICATE);
+            status.warnings.push(format!("{}: its certificate {secret} has expired: {advice}", name.host));
+        }
         hosts_of_services.push(status);
     }
     let issuer = store.issuer().map(|issuer| (**issuer).clone()).unwrap_or_default();

@@ -301,7 +301,12 @@ pub fn configured<'a>(old: Option<&Issuer>, new: Issuer, sites: impl Iterator<It
         && old.is_some_and(|old| old.email == new.email && (new.binding.is_none() || new.binding == old.binding));
     let account = if has_same_account { new.account.clone() } else { Secret::default() };
     let kept = |not_before| if has_same_authority { not_before } else { Time(0) };
-    let issuer = Issuer { account, failures: 0, error: String::new(), next: now, not_before: kept(new.not_before), ..new };
+    let mut issuer = Issuer { account, failures: 0, error: String::new(), next: now, not_before: kept(new.not_before), ..new };
+    if !has_same_authority {
+        // Each authority has its own limits: attempts with a staging server must not delay the real certificates.
+        issuer.orders.clear();
+        issuer.doubtful_orders.clear();
+    }
     let waiting = sites.filter(|site| site.order.is_some() || site.next > now || site.not_before > now);
     let retry = |site: &Site| {
         let order = if has_same_account { site.order.clone() } else { None };

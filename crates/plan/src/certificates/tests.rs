@@ -359,4 +359,5 @@ fn new_settings_end_the_delay_but_not_the_limit_of_failures() {
     let ops = configured(Some(&issuer), other, std::iter::empty(), world.now);
     let [Op::PutIssuer(new)] = &ops[..] else { panic!("{ops:?}") };
     assert!(new.account.is_empty(), "the other authority does not know the account");
+    assert!(new.orders.is_empty() && new.doubtful_orders.is_empty(), "it has its own limits");
 }

@@ -21,7 +21,7 @@ use skep_types::object::{Node, Service, SlotKey, Task, TaskState, VolumeHome};
 use skep_types::spec::Availability;
 use skep_types::volume::on_node;
 use skep_types::volume_record::MAX_SLOT;
-use skep_types::{Time, options};
+use skep_types::{NodeId, Time, options};
 
 use crate::draft::Draft;
 use crate::moving;
@@ -39,6 +39,12 @@ pub(crate) fn has_volumes(service: &Service) -> bool {
 /// Whether the service's tasks wait for the nodes with the files of their volumes.
 pub(crate) fn waits(service: &Service) -> bool {
     has_volumes(service) && options::volume_wait(&service.spec.labels) != Some(Duration::ZERO)
+}
+
+/// Returns the holders of the volumes that all tasks of a service mount under the same name.
+pub(crate) fn holders(store: &Store, service: &Service) -> BTreeSet<NodeId> {
+    let records = on_node(&service.spec.task.container).filter_map(|name| store.volume(name));
+    records.filter(|record| !record.apart.contains(&service.id)).map(|record| record.holder).collect()
 }
 
 /// Whether an operator has drained the node for a short time.

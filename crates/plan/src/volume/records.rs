@@ -227,6 +227,9 @@ fn adopt_volume(
     if record.holder == node.id && !is_missing(&draft.tables, &record) {
         return Some(record.claim);
     }
+    if record.holder != node.id && is_further_replica(&draft.tables, task, record.holder) {
+        return None;
+    }
     // The other users have moved, too, unless one of them still has a claim for the files of the holder.
     let has_claim = |other: &Arc<Task>| other.node == Some(record.holder) && other.claims().iter().any(|c| c.name == name);
     let others = other_users(&draft.tables, name, Some(task.service));
@@ -236,6 +239,15 @@ fn adopt_volume(
         return None;
     }
     put(draft, record_at(&draft.tables, name, node.id, draft.now))
+}
+
+/// True if another slot of a task's service has used the files of the holder. The task got its own while the service had several tasks.
+fn is_further_replica(store: &Store, task: &Task, holder: NodeId) -> bool {
+    let Some(service) = store.service(task.service).filter(|service| !service.spec.mode.is_job()) else { return false };
+    // The tasks of a slot that was scaled down may be deleted already.
+    let was_there = || service.volume_nodes.iter().any(|(slot, node)| *slot != task.slot && *node == holder);
+    store.tasks_of_service(task.service).any(|other| other.slot != task.slot && other.node == Some(holder))
+        || (task.desired == TaskState::Remove && was_there())
 }
 
 /// Follows the reports of a holder: notes the stamp that files have got, and ends the records of files that a user has removed.

@@ -197,6 +197,9 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if !matches.on("check") {
         return Ok(0);
     }
+    if found.is_empty() {
+        return Err(Failure::new("no backups were found, so nothing was checked: name their volume, or correct --from"));
+    }
     Failure::all(found.iter().filter_map(damage).collect())?;
     warn(&format!("No damage in {} backups.", found.len()));
     Ok(0)

@@ -209,6 +209,16 @@ fn forward_auth_waits_for_managers_and_names_workers_of_the_previous_release() {
 }
 
 #[test]
+fn own_host_name_does_not_silently_override_a_middleware() {
+    let old = translated(&router("web", "Host(`a.test`)", "0", true));
+    let mut new = ServiceSpec { traefik: Vec::new(), ..old.clone() };
+    new.labels.insert(hosts::HOST.to_owned(), "a.test".to_owned());
+    assert!(check_protection(&old, &new, &hosts::of(&new)).unwrap_err().contains("overrides the labels of Traefik"));
+    new.labels.insert(hosts::ALLOW.to_owned(), "10.0.0.0/8".to_owned());
+    assert_eq!(check_protection(&old, &new, &hosts::of(&new)), Ok(()));
+}
+
+#[test]
 fn timeout_needs_host_names_of_either_kind() {
     let mut web = router("web", "Host(`a.test`)", "0", false);
     web.labels.insert(hosts::TIMEOUT.to_owned(), "5m".to_owned());

@@ -3,6 +3,8 @@
 //! Entries call only tasks and ports to which a host name already leads. A label therefore cannot make them call the host, another
 //! machine, or a port that is not meant for requests.
 
+use std::collections::BTreeSet;
+
 use skep_state::Store;
 use skep_types::entry::HTTP;
 use skep_types::history::STACK_LABEL;
@@ -15,28 +17,34 @@ use skep_types::object::Service;
 /// Returns the reason why there is none, with a solution.
 pub(crate) fn auth_route(store: &Store, protected: &Service, forward: &ForwardAuth) -> Result<HostPath, String> {
     let route = match forward.port.is_none() && forward.name.contains('.') {
-        true => of_host_name(store, forward)?,
+        true => of_host_name(store, protected, forward)?,
         false => of_port(find_service(store, protected, &forward.name)?, forward.port.unwrap_or(HTTP))?,
     };
     // With the slash, the path belongs to this route however it is compared.
     Ok(HostPath { path: format!("{}/", route.path.trim_end_matches('/')), host: route.host })
 }
 
-/// Returns the route that would get a client's request for the address.
-fn of_host_name(store: &Store, forward: &ForwardAuth) -> Result<HostPath, String> {
+/// Returns the route that would get a client's request for the address. No second service may match it: when the first one is missing, that
+/// service would get the questions, and many answer any path with status 200.
+fn of_host_name(store: &Store, protected: &Service, forward: &ForwardAuth) -> Result<HostPath, String> {
     let (host, path) = (&forward.name, forward.path.split('?').next().unwrap_or_default());
     let instead = "use the name of the service and the port of its containers, such as http://authelia:9091";
-    let mut longest = None;
+    let (mut longest, mut services) = (None, BTreeSet::new());
     // Paths that include each other are sorted by their length.
     for (name, id) in store.hosts().filter(|(name, _)| name.host == *host) {
         let groups = store.service(id).map(|service| hosts::of(&service.spec)).unwrap_or_default();
         let options = groups.iter().find(|options| options.names.contains(name));
         if let Some(options) = options.filter(|options| options.rules.path_match.includes(&name.path, path)) {
             let is_redirected = options.rules.redirect.as_ref().is_some_and(|redirect| redirect.host != *host);
+            services.insert(id);
             longest = Some((name, is_redirected || options.rules.strip && name.path != "/"));
         }
     }
     match longest {
+        Some((_, false)) if services.contains(&protected.id) => {
+            Err(format!("{host}{path} can lead to the protected service itself: {instead}"))
+        }
+        Some((_, false)) if services.len() > 1 => Err(format!("{host}{path} can lead to several services: {instead}")),
         Some((name, false)) => Ok(name.clone()),
         Some((name, true)) => Err(format!("{name} changes or redirects its requests: {instead}")),
         None => Err(format!("no service of the swarm has the address {host}{path}: {instead}")),

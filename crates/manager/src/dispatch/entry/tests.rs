@@ -209,6 +209,7 @@ fn forward_auth_reaches_only_ports_with_a_host_name() {
         named(2, "sso_auth", &["auth", "login"], &[(hosts::HOST, "sso.test"), port]),
         named(3, "shop_auth", &["auth"], &[(hosts::HOST, "sso.test/shop"), port, (hosts::STRIP, "true")]),
         named(4, "db", &[], &[]),
+        named(6, "gate", &[], &[(hosts::HOST, "sso.test/gate"), port]),
     ]);
     let route = |world: &mut World| world.view().routes[0].rules.forward.clone().unwrap().route.map(|route| route.to_string());
     for (stack, address, expected) in [
@@ -216,6 +217,8 @@ fn forward_auth_reaches_only_ports_with_a_host_name() {
         ("other", "http://sso_auth:9091/", Ok("sso.test/")),
         ("other", "https://sso.test/verify?a=b", Ok("sso.test/")),
         ("other", "https://sso.test/shop/verify", Err("sso.test/shop changes or redirects its requests")),
+        ("other", "https://sso.test/gate/verify", Err("sso.test/gate/verify can lead to several services")),
+        ("other", "https://app.test/verify", Err("can lead to the protected service itself")),
         ("other", "https://elsewhere.test/", Err("no service of the swarm has the address elsewhere.test/")),
         ("other", "http://auth:9091/", Err("auth is a name of both")),
         ("other", "http://sso_auth:22/", Err("no host name leads to port 22 of service sso_auth")),

@@ -109,3 +109,38 @@ fn other_files_are_no_longer_offered_after_their_removal() {
     swarm.settle();
     assert_eq!(swarm.task(S).left_files(), None);
 }
+
+#[test]
+fn scaling_down_keeps_the_task_with_the_recorded_files() {
+    let (mut swarm, home) = Swarm::database(FOREVER);
+    let scale = |swarm: &mut Swarm, replicas| {
+        swarm.0.update(|spec| spec.mode = ServiceMode::Replicated { replicas });
+        swarm.settle();
+    };
+    scale(&mut swarm, 3);
+    // Its successor waits without a node.
+    swarm.change_node(home, |node| node.state = NodeState::Down);
+    swarm.pass(60);
+    scale(&mut swarm, 2);
+    scale(&mut swarm, 1);
+    swarm.change_node(home, |node| node.state = NodeState::Ready);
+    swarm.pass(60);
+    assert_eq!((swarm.place(S), swarm.0.store.volume("pg").unwrap().holder), (home, NodeId(home)));
+}
+
+#[test]
+fn files_of_a_second_replica_never_become_the_recorded_ones() {
+    for counts in [&[2, 1][..], &[2, 0, 1], &[3, 2, 1]] {
+        let (mut swarm, home) = Swarm::database(FOREVER);
+        let record = swarm.0.store.volume("pg").unwrap().clone();
+        for &replicas in counts {
+            swarm.0.update(|spec| spec.mode = ServiceMode::Replicated { replicas });
+            swarm.pass(10);
+            for other in (1..=3).filter(|node| *node != home) {
+                swarm.set(other, "pg", files(other, 0));
+            }
+        }
+        swarm.pass(10);
+        assert_eq!((swarm.place(S), swarm.0.store.volume("pg")), (home, Some(&record)), "{counts:?}");
+    }
+}
