@@ -131,6 +131,7 @@ fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, messag
         task.status.err = None;
         task.status.timestamp = now;
     });
+    crate::volume::forget_left(draft, task.id);
 }
 
 /// True if a node has everything that the next task of a service needs. The caller checks that it accepts tasks.

@@ -28,7 +28,7 @@ use crate::moving;
 pub(crate) use locate::{Location, has_intact, has_unrelated_files, locate};
 pub use locate::{has_files, is_disputed, is_missing};
 pub use records::record_at;
-pub(crate) use records::{adopt, adopt_stopped, claim, follow_reports, is_displaced, record_found};
+pub(crate) use records::{adopt, adopt_stopped, claim, follow_reports, forget_left, is_displaced, record_found};
 pub use ties::{Ties, User, names, tied, users};
 pub(crate) use ties::{is_held, names_of, wait};
 

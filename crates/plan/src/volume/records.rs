@@ -10,10 +10,10 @@ use std::time::Duration;
 use skep_state::{Store, VolumeChanges};
 use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
 use skep_types::options::volume_wait;
-use skep_types::stamp::{Admission, ClaimedFiles, Stamp, VolumeClaim};
+use skep_types::stamp::{Admission, ClaimedFiles, NodeVolume, Stamp, VolumeClaim};
 use skep_types::volume::on_node;
 use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord, is_protected, recorded_names};
-use skep_types::{NodeId, ServiceId, Time};
+use skep_types::{NodeId, ServiceId, TaskId, Time};
 
 use super::locate::{Location, expected, generation, is_missing, locate, search};
 use super::ties::{names, names_of, other_users};
@@ -253,7 +253,9 @@ fn is_further_replica(store: &Store, task: &Task, holder: NodeId) -> bool {
 /// Follows the reports of a holder: notes the stamp that files have got, and ends the records of files that a user has removed.
 pub(crate) fn follow_reports(draft: &mut Draft<'_>, node: NodeId) {
     let Some(node) = draft.tables.node(node).cloned() else { return };
-    forget_left(draft, &node);
+    for task in users_of_removed(&draft.tables, &node) {
+        forget_left(draft, task);
+    }
     let (mut stamped, mut ended) = (Vec::new(), Vec::new());
     for (name, record) in &node.volumes {
         let Some(volume) = node.volume(name) else { continue };
@@ -286,25 +288,25 @@ pub(crate) fn follow_reports(draft: &mut Draft<'_>, node: NodeId) {
     });
 }
 
-/// Stops offering the other files on a node when a user has removed all of them.
-fn forget_left(draft: &mut Draft<'_>, node: &Node) {
-    let store = &draft.tables;
+/// Returns the tasks that use the volumes which a user has removed from a node.
+fn users_of_removed(store: &Store, node: &Node) -> Vec<TaskId> {
     let reported = node.description.volumes.iter().flat_map(|volumes| &volumes.by_name);
-    let removed = reported.filter(|(_, volume)| volume.files.is_none());
-    let is_gone = |name: &String| node.volume(name).is_some_and(|volume| volume.files.is_none());
-    let is_stale = |task: &&Arc<Task>| {
-        !task.must_move()
-            && task.left_files().is_some_and(|(left, _)| left == node.id)
-            && names_of(store, task).iter().all(is_gone)
-    };
-    let users = removed.flat_map(|(name, _)| other_users(store, name, None));
-    let stale: Vec<_> = users.flat_map(|user| user.tasks(store)).filter(is_stale).map(|task| task.id).collect();
-    for id in stale {
-        draft.edit(id, |task| {
-            if let Some((home, node)) = task.home.as_deref_mut().zip(task.node) {
-                (home.node, home.left) = (node, None);
-            }
-        });
+    let users = reported.filter(|(_, volume)| is_removed(volume)).flat_map(|(name, _)| other_users(store, name, None));
+    users.flat_map(|user| user.tasks(store)).map(|task| task.id).collect()
+}
+
+fn is_removed(volume: &NodeVolume) -> bool {
+    volume.files.is_none() && volume.discarded.is_some()
+}
+
+/// Stops offering the other files of an assigned task when a user has removed all of them.
+pub(crate) fn forget_left(draft: &mut Draft<'_>, id: TaskId) {
+    let store = &draft.tables;
+    let Some(task) = store.task(id).filter(|task| !task.must_move()) else { return };
+    let Some((node, left)) = task.node.zip(task.left_files().and_then(|(left, _)| store.node(left))) else { return };
+    let names = names_of(store, task);
+    if !names.is_empty() && names.iter().all(|name| left.volume(name).is_some_and(|volume| is_removed(&volume))) {
+        draft.edit(id, |task| task.home.iter_mut().for_each(|home| (home.node, home.left) = (node, None)));
     }
 }
 
