@@ -25,6 +25,7 @@ use skep_state::{Op, Store};
 use skep_types::digest::Fnv;
 use skep_types::file::FileKind;
 use skep_types::hosts;
+use skep_types::hosts::order::wildcard_of;
 use skep_types::object::Service;
 use skep_types::site::{Issuer, Site, SiteCertificate, USERS};
 use skep_types::{ServiceId, Time};
@@ -88,11 +89,6 @@ impl Lane {
             Self::Inquiries => 2,
         }
     }
-}
-
-/// Returns the wildcard that stands for a host name.
-fn wildcard_of(name: &str) -> Option<String> {
-    name.split_once('.').filter(|(first, _)| *first != "*").map(|(_, parent)| format!("*.{parent}"))
 }
 
 /// Returns the host names without a certificate of the user, each with its service.
