@@ -1,14 +1,10 @@
-//! Links the binary at a fixed address, and records the commit that `version` shows.
-//!
-//! A position-independent binary costs each process a private copy of a megabyte of relocated tables. There is one shim
-//! process per container, and this reduces its private memory from 1.3 MB to 0.3 MB.
+//! Records the commit that `version` shows.
 
 use std::path::Path;
 use std::process::Command;
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
-    println!("cargo:rustc-link-arg-bins=-no-pie");
     // Git appends to this file with every commit and checkout.
     if let Some(log) = git(&["rev-parse", "--git-path", "logs/HEAD"]).filter(|log| Path::new(log).exists()) {
         println!("cargo:rerun-if-changed={log}");

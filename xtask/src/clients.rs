@@ -38,8 +38,9 @@ pub(crate) fn provide(target: &Path) -> Result<Option<PathBuf>, String> {
     if std::fs::read_to_string(&done).is_ok_and(|text| text == requested) {
         return Ok(Some(folder));
     }
-    if program("npm").is_none() || program("python3").is_none() {
-        println!("npm or python3 is missing: tests with clients from their registries will be skipped");
+    let has_pip = Command::new("python3").args(["-m", "pip", "--version"]).output().is_ok_and(|pip| pip.status.success());
+    if program("npm").is_none() || !has_pip {
+        println!("npm or pip is missing: tests with clients from their registries will be skipped");
         return Ok(None);
     }
     // A folder of an earlier version or an interrupted installation; it may not exist.

@@ -16,14 +16,8 @@ pub(crate) const USAGE: &str = "  cross ARCH             package an unoptimised 
 /// `cargo build`.
 const UNOPTIMISED: [&str; 4] = ["-Copt-level=0", "-Cdebuginfo=0", "-Cdebug-assertions=off", "-Cstrip=symbols"];
 
-/// Options for a program with the C library and a fixed address, which needs no table of offsets. They belong together: without the
-/// static C library, dependencies would also be linked as shared libraries, which cannot have a fixed address.
-const STATIC: [&str; 2] = ["-Ctarget-feature=+crt-static", "-Crelocation-model=static"];
-/// Options that make a package smaller. Functions that cannot panic need no tables for unwinding, and with frame pointers, the tables of
-/// the others are shorter.
-const SMALL: [&str; 2] = ["-Cforce-unwind-tables=no", "-Cforce-frame-pointers=yes"];
-/// Options of the linker that merge identical functions, constants and tables for unwinding, and texts with the same end.
-const MERGE: &str = "-Wl,--icf=all,--ignore-data-address-equality,-O2";
+/// Option for a program that contains the C library. It is position-independent where Rust supports both together, as on x86-64.
+const STATIC: &str = "-Ctarget-feature=+crt-static";
 
 /// Builds the binary and runs it.
 pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
@@ -77,9 +71,8 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
             "debug"
         }
         BuildProfile::Release => {
-            flags.extend(STATIC.into_iter().chain(SMALL).map(str::to_owned));
+            flags.push(STATIC.to_owned());
             command.arg("--release");
-            command.args(["skep", "skep-api"].map(|name| format!("--config=profile.release.package.{name}.codegen-units=1")));
             "release"
         }
     };
@@ -92,12 +85,12 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
     Ok(workspace.target.join(target).join(dir).join("skep"))
 }
 
-/// Returns the options for the last step of a build, which link the C library into the binary and merge identical parts.
+/// Returns the options for the last step of a build, which link the C library into the binary.
 fn link_options(architecture: Architecture) -> Result<Vec<String>, String> {
-    let mut options = STATIC.map(str::to_owned).to_vec();
-    // The GNU linker cannot merge functions. The toolchain's own linker is the default only on x86-64.
+    let mut options = vec![STATIC.to_owned()];
+    // The toolchain's own linker is faster than the GNU linker, but the default only on x86-64.
     let linker = toolchain()?.join("lib/rustlib").join(Architecture::HOST.target()).join("bin/gcc-ld");
-    options.extend(["-fuse-ld=lld", &format!("-B{}", linker.display()), MERGE].map(|a| format!("-Clink-arg={a}")));
+    options.extend(["-fuse-ld=lld", &format!("-B{}", linker.display())].map(|a| format!("-Clink-arg={a}")));
     if architecture == Architecture::Arm64 {
         // The code of glibc reaches only the first 32 KiB of the global offset table, and the linker truncates larger offsets without an
         // error: the binary crashes before `main`. Entries are in the order of the libraries, so glibc must come before the crates.

@@ -59,7 +59,7 @@ pub(crate) fn run() -> Result<ExitCode, String> {
 /// Lists all Rust sources of the workspace in a stable order.
 fn rust_files(root: &Path) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
-    let mut dirs = vec![root.join("crates"), root.join("xtask")];
+    let mut dirs = vec![root.join("crates"), root.join("patches"), root.join("xtask")];
     while let Some(dir) = dirs.pop() {
         let fail = |e: std::io::Error| format!("list {}: {e}", dir.display());
         for entry in std::fs::read_dir(&dir).map_err(fail)? {

@@ -182,7 +182,7 @@ fn in_test(workspace: &Workspace, tree: &Path, bug: &str, test: &str) -> Result<
     let (package, filter) = test.split_once(' ').unwrap_or((test, ""));
     let passes = |bug: &str| {
         let status = cargo()
-            .args(["test", "--quiet", "--package", package, "-j2", "--target-dir"])
+            .args(["test", "--quiet", "--package", package, "--target-dir"])
             .arg(workspace.target.join("mutants/build"))
             .arg(filter)
             .env(SWITCH, bug)

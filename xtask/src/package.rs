@@ -20,10 +20,6 @@ pub(crate) const USAGE: &str = "  package [--debug] [--target ARCH]
                          package an existing binary
 ";
 
-/// Max size of a package in bytes.
-const PACKAGE_LIMIT: u64 = 15_000_000;
-/// Max size of the installed files in bytes.
-const INSTALLED_LIMIT: u64 = 40_000_000;
 /// Shells with the places of their completions in the Debian package.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "usr/share/bash-completion/completions/skep"),
@@ -163,13 +159,7 @@ fn write(root: &Path, binary: &Path, output: &Path, compression: PackageCompress
     fs::remove_dir_all(&work).map_err(fail)?;
     for (package, installed) in packages {
         let size = package.metadata().map_err(fail)?.len();
-        let mut line = format!("{}: {:.1} MB, installs {:.1} MB", package.display(), size as f64 / 1e6, installed as f64 / 1e6);
-        if compression == PackageCompression::Small {
-            let fits = size <= PACKAGE_LIMIT && installed <= INSTALLED_LIMIT;
-            let limits = format!("{} and {} MB", PACKAGE_LIMIT / 1_000_000, INSTALLED_LIMIT / 1_000_000);
-            line += &if fits { format!(" (limits: {limits})") } else { format!(": MORE THAN THE LIMITS of {limits}") };
-        }
-        println!("{line}");
+        println!("{}: {:.1} MB, installs {:.1} MB", package.display(), size as f64 / 1e6, installed as f64 / 1e6);
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -108,7 +108,7 @@ pub(crate) fn build_of(workspace: &Workspace, tree: &Path) -> Result<PathBuf, St
 
 fn build_with(workspace: &Workspace, tree: &Path, options: &[&str]) -> Result<PathBuf, String> {
     let mut command = cargo();
-    command.args(["build", "--quiet", "--profile", "sim", "--package", "skep-sim", "-j2"]).args(options);
+    command.args(["build", "--quiet", "--profile", "sim", "--package", "skep-sim"]).args(options);
     let status = optimised(&mut command, workspace).current_dir(tree).status();
     let status = status.map_err(|e| format!("build the simulator: {e}"))?;
     let binary = workspace.target.join("sim/sim/skep-sim");

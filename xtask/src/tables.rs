@@ -21,6 +21,9 @@ mod flags;
 #[path = "../../crates/cli/src/commands/install/flags.rs"]
 #[allow(dead_code, reason = "the program uses all of it")]
 mod install;
+#[path = "../../crates/options/src/table.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the program uses all of it")]
+mod labels;
 
 use daemon::{ConfigOption, Effect, SETTINGS, SHORT};
 use flags::Flag;
@@ -41,7 +44,8 @@ struct Part {
     write: fn(&str) -> Result<String, String>,
 }
 
-const PARTS: [Part; 5] = [
+const PARTS: [Part; 6] = [
+    Part { page: "docs/labels.md", name: "labels", write: label_rows },
     Part { page: "docs/reference.md", name: "container options", write: container_options },
     Part { page: "docs/reference.md", name: "daemon options", write: daemon_options },
     Part { page: "docs/install.md", name: "install options", write: install_options },
@@ -95,6 +99,12 @@ impl Part {
         let new = (self.write)(old).map_err(|e| format!("{}: {e}", self.page))?;
         Ok(format!("{before}{begin}{new}{end}{after}"))
     }
+}
+
+fn label_rows(_: &str) -> Result<String, String> {
+    let rows =
+        labels::LABELS.iter().map(|label| [format!("`{}`", label.name), label.default.to_owned(), label.help.to_owned()]);
+    Ok(table("", ["Label", "Default", "Effect"], rows))
 }
 
 /// Returns the cells of a row. Only the last one may contain the separator.

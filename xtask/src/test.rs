@@ -1,10 +1,11 @@
 //! `cargo xtask test`: installs what the tests need, builds `skep`, and runs the tests.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use crate::turn::Turn;
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::{Workspace, call, cargo};
 use crate::{clients, packages, sim, ui};
 
 /// Runs the tests and passes `extra` to `cargo nextest run`. Its summary is the last output.
@@ -14,15 +15,19 @@ pub(crate) fn run(extra: &[&str]) -> Result<ExitCode, String> {
 
 /// Runs the tests with additional environment variables.
 pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<ExitCode, String> {
-    packages::for_tests()?;
-    if packages::program("cargo-nextest").is_none() {
-        return Err("cargo-nextest is missing: install it with `cargo install --locked cargo-nextest`".to_owned());
-    }
+    let selection = Selection::read(extra)?;
     let workspace = Workspace::read()?;
+    if selection.needs_clients() {
+        packages::for_tests()?;
+    }
+    provide_nextest()?;
     // The registries are slow at times, and the build needs only the processor.
     let [docker, dockerd, sshd] = ["docker", "dockerd", "sshd"].map(|name| workspace.target.join(name));
     let (binary, clients) = std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
+            if !selection.needs_clients() {
+                return Ok((None, None));
+            }
             packages::unpack_docker(&docker)?;
             packages::unpack_ssh_server(&sshd)?;
             packages::unpack_dockerd(&dockerd)?;
@@ -48,10 +53,13 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
     let filter: &[&str] = if is_full { &[] } else { &["--ignore-default-filter"] };
     // Create the copy only after getting the lock, because another run may still be using the old one.
     let binary = stripped(binary);
+    let skipped = workspace.target.join("skipped");
+    std::fs::write(&skipped, "").map_err(|e| format!("write {}: {e}", skipped.display()))?;
     let status = cargo()
         .args(["nextest", "run", "--workspace"])
         .args(filter)
-        .args(extra)
+        .args(selection.arguments())
+        .env("SKEP_SKIPPED", &skipped)
         .current_dir(&workspace.root)
         .env("NEXTEST_TEST_THREADS", threads)
         .env("SKEP_BIN", binary)
@@ -64,7 +72,65 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
         .envs(environment.iter().copied())
         .status()
         .map_err(|e| format!("run cargo nextest: {e}"))?;
+    let reasons = std::fs::read_to_string(&skipped).map_err(|e| format!("read {}: {e}", skipped.display()))?;
+    print!("{}", not_run(&reasons));
     Ok(if status.success() && has_simulated { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Installs nextest if the machine lacks it.
+fn provide_nextest() -> Result<(), String> {
+    if packages::program("cargo-nextest").is_some() {
+        return Ok(());
+    }
+    eprintln!("==> installing cargo-nextest, which runs the tests");
+    // Without optimisation and updates of itself, it is built in a third of the time.
+    let options =
+        ["install", "--locked", "--debug", "--no-default-features", "--features", "default-no-update", "cargo-nextest"];
+    call(cargo().args(options).env_remove("RUSTC_WORKSPACE_WRAPPER")).map(drop)
+}
+
+/// Returns a line for each reason why tests did not run. `reasons` has lines with a test, a tab and its reason.
+fn not_run(reasons: &str) -> String {
+    let mut tests: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (test, reason) in reasons.lines().filter_map(|line| line.split_once('\t')) {
+        tests.entry(reason).or_default().insert(test);
+    }
+    tests.iter().map(|(reason, tests)| format!("{} of these tests did not run: each {reason}\n", tests.len())).collect()
+}
+
+/// The arguments for nextest, with the crates apart. All tests are built together, and `--workspace` would override `--package`.
+struct Selection<'a> {
+    packages: Vec<&'a str>,
+    others: Vec<&'a str>,
+}
+
+impl<'a> Selection<'a> {
+    fn read(arguments: &[&'a str]) -> Result<Self, String> {
+        let mut selection = Self { packages: Vec::new(), others: Vec::new() };
+        let mut words = arguments.iter().copied();
+        while let Some(word) = words.next() {
+            match (word, word.strip_prefix("--package=")) {
+                ("-p" | "--package", _) => selection.packages.push(words.next().ok_or("-p needs a crate, such as skep-plan")?),
+                (_, Some(name)) => selection.packages.push(name),
+                _ => selection.others.push(word),
+            }
+        }
+        if !selection.packages.is_empty() && selection.others.iter().any(|word| matches!(*word, "-E" | "--filterset")) {
+            return Err("-p cannot be combined with -E: add `& package(NAME)` to the expression".to_owned());
+        }
+        Ok(selection)
+    }
+
+    /// True unless all selected crates are tested with Rust alone.
+    fn needs_clients(&self) -> bool {
+        const WITH_CLIENTS: [&str; 5] = ["skep-e2e", "skep-image", "skep-linux", "skep-testkit", "skep-ui"];
+        self.packages.is_empty() || self.packages.iter().any(|name| WITH_CLIENTS.contains(name))
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        let packages = self.packages.iter().flat_map(|name| ["-E".to_owned(), format!("package(={name})")]);
+        packages.chain(self.others.iter().map(|word| (*word).to_owned())).collect()
+    }
 }
 
 /// Returns a copy of the binary without symbols. The tests load images that contain the binary, on every host: without symbols
@@ -94,7 +160,7 @@ pub(crate) fn build(workspace: &Workspace, package: &str, profile: BuildProfile)
 /// Builds a binary of a package and returns its path.
 pub(crate) fn build_binary(workspace: &Workspace, package: &str, name: &str, profile: BuildProfile) -> Result<PathBuf, String> {
     let mut command = cargo();
-    command.args(["build", "-j2"]).current_dir(&workspace.root);
+    command.arg("build").current_dir(&workspace.root);
     // Cargo unifies the features of all packages in one build. For tests, all binaries and tests are therefore built at once,
     // so that shared dependencies are compiled only once. A release has only the features that it needs.
     let dir = match profile {
@@ -113,4 +179,24 @@ pub(crate) fn build_binary(workspace: &Workspace, package: &str, name: &str, pro
         return Err(format!("build {package}: cargo build ended with {status}"));
     }
     Ok(workspace.target.join(dir).join(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crates_become_filters_and_need_no_clients() {
+        let selection = Selection::read(&["-p", "skep-plan", "drain", "--package=skep-state"]).unwrap();
+        assert_eq!(selection.arguments(), ["-E", "package(=skep-plan)", "-E", "package(=skep-state)", "drain"]);
+        assert!(!selection.needs_clients());
+        assert!(Selection::read(&["drain"]).unwrap().needs_clients());
+        assert!(Selection::read(&["-p"]).is_err() && Selection::read(&["-p", "skep-plan", "-E", "all()"]).is_err());
+    }
+
+    #[test]
+    fn tests_that_did_not_run_are_counted_once() {
+        assert_eq!(not_run(""), "");
+        assert_eq!(not_run("a\tneeds root\na\tneeds root\nb\tneeds root\n"), "2 of these tests did not run: each needs root\n");
+    }
 }

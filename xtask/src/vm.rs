@@ -106,7 +106,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         strip(&tests, &root.join("root").join(name))?;
     }
     if set.daemon {
-        succeed(cargo().args(["build", "--workspace", "--bin", "skep", "-j2"]).current_dir(&workspace.root))?;
+        succeed(cargo().args(["build", "--workspace", "--bin", "skep"]).current_dir(&workspace.root))?;
         strip(&workspace.target.join("debug/skep"), &root.join("usr/local/bin/skep"))?;
         for name in ["docker", "busybox"] {
             let tool = packages::program(name).ok_or_else(|| format!("{name} is missing: `cargo xtask test` installs it"))?;
@@ -211,7 +211,7 @@ fn place(path: &Path, text: &str, mode: u32) -> Result<(), String> {
 /// Builds the test binaries in the same way as `cargo xtask test`.
 fn build_tests(workspace: &Workspace, set: &TestBinaries) -> Result<Vec<PathBuf>, String> {
     let mut command = cargo();
-    command.args(["test", "--workspace", "--no-run", "-j2", "--message-format", "json-render-diagnostics"]);
+    command.args(["test", "--workspace", "--no-run", "--message-format", "json-render-diagnostics"]);
     // Building all test binaries would take minutes.
     command.args(set.tests.iter().flat_map(|name| ["--test", name]));
     let output = command.current_dir(&workspace.root).stderr(Stdio::inherit()).output();

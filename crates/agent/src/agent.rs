@@ -174,7 +174,7 @@ impl Agent {
         managers.extend(config.managers.iter().cloned());
         let (events, rx) = mpsc::channel(EVENTS);
         let (managers_to_save, changed_managers) = watch::channel(Vec::new());
-        skep_spawn::future(save_managers(files.clone(), changed_managers));
+        tokio::spawn(save_managers(files.clone(), changed_managers));
         let description = Arc::new(Description::new(config.uplink.clone()));
         let attachments = config.executor.attachments().unwrap_or_default();
         attachments.open(true);
@@ -200,12 +200,12 @@ impl Agent {
         });
         let worker = Worker::start(inner.config.executor.clone(), inner.config.clock.clone(), files).await;
         let (plane, reporter) = (worker.plane.clone(), worker.reporter.clone());
-        let gossip = skep_spawn::future(gossip::run(inner.config.uplink.clone(), plane.clone()));
-        let describing = skep_spawn::future(inner.description.clone().follow(inner.config.executor.clone()));
+        let gossip = tokio::spawn(gossip::run(inner.config.uplink.clone(), plane.clone()));
+        let describing = tokio::spawn(inner.description.clone().follow(inner.config.executor.clone()));
         let (executor, clock) = (inner.config.executor.clone(), inner.config.clock.clone());
-        let measuring = skep_spawn::future(load::follow(inner.loads.clone(), executor.clone(), clock));
-        let counting = skep_spawn::future(load::follow_ports(inner.ports.clone(), executor.clone()));
-        let waking = skep_spawn::future(load::follow_services(inner.services.clone(), executor));
+        let measuring = tokio::spawn(load::follow(inner.loads.clone(), executor.clone(), clock));
+        let counting = tokio::spawn(load::follow_ports(inner.ports.clone(), executor.clone()));
+        let waking = tokio::spawn(load::follow_services(inner.services.clone(), executor));
         let runtime = inner.config.executor.session_runtime().unwrap_or_else(Handle::current);
         let join = runtime.spawn(session::run(inner.clone(), worker));
         (Self { inner, plane, reporter, join, background: [gossip, describing, measuring, counting, waking] }, rx)

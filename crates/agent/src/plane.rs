@@ -136,8 +136,8 @@ impl Plane {
             let host = host.clone();
             async move { host.set_entry(config).await }
         };
-        skep_spawn::future(entry::follow(apply, stored, entry, confirmed_by_entry));
-        skep_spawn::future(async move {
+        tokio::spawn(entry::follow(apply, stored, entry, confirmed_by_entry));
+        tokio::spawn(async move {
             while rx.changed().await.is_ok() {
                 loop {
                     executor.wait_for_dataplane().await;
@@ -205,7 +205,7 @@ impl Plane {
         }
         // Keep ended tasks out of the data plane until the managers have received the reports about them.
         let plane = self.clone();
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             let mut progress = plane.progress.subscribe();
             if tokio::time::timeout(REPORTING, progress.wait_for(|t| !t.online)).await.is_err() {
                 plane.set_isolated(false);

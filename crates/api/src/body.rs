@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::array_text::ArrayText;
 use axum::body::Body;
 use axum::extract::FromRequest;
 use axum::http::{HeaderMap, Request, header};
@@ -10,7 +11,6 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 use skep_engine_api::Upload;
-use skep_json::ArrayText;
 use skep_types::host::Progress;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -133,7 +133,7 @@ pub(crate) fn progress(receiver: mpsc::Receiver<Progress>) -> Response {
     json_lines(ReceiverStream::new(receiver).map(|p| {
         let mut out = serde_json::Map::new();
         if let Some(error) = p.error {
-            out.insert("errorDetail".to_owned(), skep_json::json!({"message": error}));
+            out.insert("errorDetail".to_owned(), serde_json::json!({"message": error}));
             out.insert("error".to_owned(), Value::String(error));
             return Value::Object(out);
         }
@@ -146,7 +146,7 @@ pub(crate) fn progress(receiver: mpsc::Receiver<Progress>) -> Response {
             out.insert("id".to_owned(), Value::String(p.id));
         }
         if let Some((current, total)) = p.bytes {
-            out.insert("progressDetail".to_owned(), skep_json::json!({"current": current, "total": total}));
+            out.insert("progressDetail".to_owned(), serde_json::json!({"current": current, "total": total}));
         }
         Value::Object(out)
     }))

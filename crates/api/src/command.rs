@@ -1,12 +1,11 @@
 //! Runs a command in the container of a task on any node, on behalf of a manager.
 
 use axum::http::Method;
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, DuplexStream};
 
 use crate::error::Handled;
-use crate::remote::RemoteApi;
+use crate::swarm::remote::RemoteApi;
 
 /// Runs a command through a shell and returns its standard output. Each of the two `connections` serves the API of the container. The
 /// command ends when the caller gives up.

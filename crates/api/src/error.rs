@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use skep_json::json;
+use serde_json::json;
 use skep_types::control::{Code, ControlError};
 
 /// Max size in bytes of a text with which the framework rejects a request. The texts have one line.

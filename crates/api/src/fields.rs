@@ -2,7 +2,6 @@
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use skep_units::SharedSort;
 
 use crate::error::{ApiError, Handled};
 use crate::schema::Schema;
@@ -98,7 +97,7 @@ impl JsonFields {
         let is_empty = |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty);
         let mut keys: Vec<String> =
             lists.into_iter().flatten().filter(|(_, list)| is_empty(list)).map(|(key, _)| key.clone()).collect();
-        keys.shared_sort();
+        keys.sort();
         keys
     }
 

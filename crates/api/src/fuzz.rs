@@ -6,9 +6,9 @@ use tokio::io::AsyncReadExt;
 
 use crate::fields::JsonFields;
 use crate::filters::Filters;
-use crate::messages::{self, Message};
 use crate::schema::SERVICE_SPEC;
-use crate::websocket::plain_stream;
+use crate::server::messages::{self, Message};
+use crate::server::websocket::plain_stream;
 
 /// Parses filters and applies them to an object with a name and a label.
 pub fn filters(text: &str) {
@@ -23,7 +23,7 @@ pub fn filters(text: &str) {
 /// Parses the body of `POST /services/create`.
 pub fn service(text: &[u8]) {
     if let Ok(value) = serde_json::from_slice::<serde_json::Value>(text) {
-        let _ = JsonFields::new(value, &SERVICE_SPEC).and_then(crate::spec_read::service);
+        let _ = JsonFields::new(value, &SERVICE_SPEC).and_then(crate::swarm::spec_read::service);
     }
 }
 

@@ -1,122 +1,49 @@
 //! The Docker Engine HTTP API: routes, JSON, streams and Docker's exact texts, on top of the traits [`Engine`] and
 //! [`SwarmBackend`].
 //!
-//! No other crate deals with Docker's JSON. This crate depends on neither the cluster's state nor the kernel.
+//! No other crate of the daemon deals with Docker's JSON. This crate depends on neither the cluster's state nor the kernel.
 
 #![forbid(unsafe_code)]
 // The objects of `inspect` and `info` are long.
 #![recursion_limit = "256"]
 
-mod admission;
-mod alerts;
-mod auth;
-mod authorize;
-mod backup_json;
+mod array_text;
 mod body;
 mod boundary;
-mod build_events;
-mod build_text;
-mod buildkit;
-mod builds;
-mod client;
-mod cluster;
 mod command;
-mod container_filters;
-mod containers;
-mod create_checks;
-mod create_json;
-mod detach;
-mod disk;
-mod disk_usage;
-mod drain;
-mod entry;
-mod entry_logs;
 mod error;
-mod events;
-mod exec;
-mod failures;
 mod fields;
-mod files;
 mod filters;
-mod forecast;
-mod framing;
 #[doc(hidden)]
 pub mod fuzz;
-mod health_json;
-mod hijack;
-mod history;
-mod http2;
-mod image_json;
-mod image_uploads;
-mod images;
-mod inspect_json;
+mod host;
 mod json_error;
-mod limits_json;
-mod listen;
-mod load;
-mod messages;
 mod metrics;
-mod mount_json;
-mod netreport;
-mod network_create;
-mod network_status;
-mod networks;
-mod node_volumes;
-mod nodes;
-mod origin;
-mod page_access;
-mod page_logs;
-mod prune;
+mod own;
 mod query;
-mod reach;
-mod remote;
 mod requests;
 #[cfg(test)]
 mod round_trip;
 mod router;
-mod scale_json;
-mod schedule_json;
 mod schema;
-mod scope;
-mod security_json;
-mod service_load;
-mod service_logs;
-mod services;
-mod shell;
-mod skep;
-mod spec_read;
-mod spec_write;
-mod standby_json;
+mod server;
 mod swarm;
-mod swarm_backups;
-mod swarm_events;
-mod swarm_images;
-mod swarm_volumes;
-mod system;
-mod tasks;
 #[cfg(test)]
 mod test_app;
 mod time;
-mod timeline;
-mod tls;
-mod url_check;
-mod usage;
 mod version;
-mod viewer;
-mod volume_backups;
-mod volume_moves;
-mod volumes;
-mod watch;
-mod watch_feed;
-mod watch_load;
-mod watch_rows;
-mod websocket;
-mod why;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+pub use own::page_access::{PageApi, PageLink, PageUser};
+pub use own::watch_feed::{ObjectSource, Pages};
+pub use server::authorize::AuthorizationPlugins;
+pub use server::client::current_client;
+pub use server::listen::{ListenError, Listener, serve};
+pub use server::scope::{serve_container, serve_network};
+pub use server::tls::ServerTls;
 use skep_engine_api::{BuildKit, Builds, Containers, Events, Execs, Host, Images, Networks, Volumes};
 use skep_types::NodeId;
 use skep_types::container::Event;
@@ -131,16 +58,9 @@ use skep_types::metrics::SwarmCounts;
 use skep_types::page::PageRole;
 use tokio::sync::mpsc;
 
-pub use authorize::AuthorizationPlugins;
-pub use client::current_client;
 pub use command::run_command;
-pub use listen::{ListenError, Listener, serve};
 pub use metrics::serve_metrics;
-pub use page_access::{PageApi, PageLink, PageUser};
-pub use scope::{serve_container, serve_network};
-pub use tls::ServerTls;
 pub use version::{API_VERSION, MIN_API_VERSION};
-pub use watch_feed::{ObjectSource, Pages};
 
 /// Result of a call. The error has a class and a text for the client.
 pub type ApiResult<T> = Result<T, ControlError>;

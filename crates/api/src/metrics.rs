@@ -78,7 +78,7 @@ pub async fn serve_metrics(listener: TcpListener, app: ApiState) {
             continue;
         };
         let app = app.clone();
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
                 let app = app.clone();
                 async move { Ok::<_, Infallible>(answer(&app, request).await) }

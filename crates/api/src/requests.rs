@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-use crate::framing::Framing;
+use crate::server::framing::Framing;
 
 /// First bytes of a client that speaks HTTP/2 without an HTTP/1 upgrade.
 const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

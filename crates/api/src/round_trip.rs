@@ -13,9 +13,10 @@ use skep_types::{FileId, Ipv4Net, NetworkId};
 
 use crate::error::Handled;
 use crate::fields::JsonFields;
+use crate::host::{create_json, files, inspect_json, network_create, networks, volumes};
 use crate::schema::{self, Schema};
+use crate::swarm::{membership, nodes, spec_read, spec_write};
 use crate::version::NEWEST;
-use crate::{create_json, files, inspect_json, network_create, networks, nodes, spec_read, spec_write, swarm, volumes};
 
 /// Fields by JSON pointer, each with valid values in the form in which `inspect` returns them.
 type Choices = Vec<(&'static str, Vec<Value>)>;
@@ -447,8 +448,8 @@ fn node_and_swarm_can_be_updated_from_inspect() {
         "Raft": {"SnapshotInterval": 500, "KeepOldSnapshots": 2}, "Dispatcher": {"HeartbeatPeriod": 7_000_000_000_u64},
         "CAConfig": {"NodeCertExpiry": 3_600_000_000_000_u64, "ForceRotate": 1}, "EncryptionConfig": {"AutoLockManagers": true}
     });
-    let update = |body: &Value| read(body, &schema::SWARM_SPEC, |f| swarm::spec(f, ClusterSpec::default()));
-    let shown = swarm::spec_json(&update(&sent));
+    let update = |body: &Value| read(body, &schema::SWARM_SPEC, |f| membership::spec(f, ClusterSpec::default()));
+    let shown = membership::spec_json(&update(&sent));
     check_contains(&shown, &sent, "");
-    assert_eq!(swarm::spec_json(&update(&shown)), shown);
+    assert_eq!(membership::spec_json(&update(&shown)), shown);
 }

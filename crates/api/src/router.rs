@@ -6,18 +6,22 @@ use axum::Router;
 use axum::http::{Method, Uri};
 use axum::middleware::{from_fn, map_response};
 use axum::routing::{delete, get, patch, post};
-
 use skep_types::control::Code;
 use skep_types::file::FileKind;
 
+use crate::ApiState;
 use crate::error::{ApiError, json_rejection};
-use crate::{
-    ApiState, admission, alerts, buildkit, builds, cluster, containers, disk_usage, entry, entry_logs, events, exec, failures,
-    files, forecast, history, image_uploads, images, load, netreport, network_create, networks, node_volumes, nodes,
-    page_access, page_logs, prune, reach, scale_json, service_load, service_logs, services, shell, skep, swarm, swarm_backups,
-    swarm_events, swarm_images, swarm_volumes, system, tasks, timeline, url_check, usage, volume_backups, volume_moves,
-    volumes, watch, why,
+use crate::host::{
+    buildkit, builds, containers, disk_usage, events, exec, files, image_uploads, images, network_create, networks, prune,
+    system, usage, volumes,
 };
+use crate::own::{
+    alerts, entry, entry_logs, failures, forecast, history, load, netreport, node_volumes, page_access, page_logs, reach,
+    service_load, shell, skep, swarm_backups, swarm_images, swarm_volumes, timeline, url_check, volume_backups, volume_moves,
+    watch, why,
+};
+use crate::server::admission;
+use crate::swarm::{cluster, membership, nodes, scale_json, service_logs, services, swarm_events, tasks};
 
 pub(crate) fn router(app: ApiState) -> Router {
     Router::new()
@@ -74,13 +78,13 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/networks/{id}/connect", post(networks::connect))
         .route("/networks/{id}/disconnect", post(networks::disconnect))
         .route("/networks/{id}", get(networks::inspect).delete(networks::remove))
-        .route("/swarm", get(swarm::inspect))
-        .route("/swarm/init", post(swarm::init))
-        .route("/swarm/join", post(swarm::join))
-        .route("/swarm/leave", post(swarm::leave))
-        .route("/swarm/update", post(swarm::update))
-        .route("/swarm/unlock", post(swarm::unlock))
-        .route("/swarm/unlockkey", get(swarm::unlock_key))
+        .route("/swarm", get(membership::inspect))
+        .route("/swarm/init", post(membership::init))
+        .route("/swarm/join", post(membership::join))
+        .route("/swarm/leave", post(membership::leave))
+        .route("/swarm/update", post(membership::update))
+        .route("/swarm/unlock", post(membership::unlock))
+        .route("/swarm/unlockkey", get(membership::unlock_key))
         .route("/skep/v1/swarm/status", get(skep::status))
         .route("/skep/v1/swarm/failures", get(failures::failures))
         .route("/skep/v1/swarm/images", get(swarm_images::list))

@@ -16,7 +16,7 @@ pub(crate) fn now() -> Time {
 
 /// Converts a time on a local clock to UTC. Both are nanoseconds since 1970.
 fn local_to_utc(clock: i128, zone: &TimeZone) -> Option<i128> {
-    let clock = Timestamp::from_nanosecond(clock).ok()?.to_zoned(TimeZone::UTC).datetime();
+    let clock = Timestamp::from_nanosecond(clock).ok()?.to_zoned_datetime(TimeZone::UTC).datetime();
     zone.to_ambiguous_timestamp(clock).compatible().ok().map(|t| t.as_nanosecond())
 }
 

@@ -104,7 +104,7 @@ impl Fingerprint {
     /// Returns the digest as hexadecimal digits.
     #[must_use]
     pub fn finish(self) -> String {
-        self.hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.hash.finalize())
     }
 }
 

@@ -297,7 +297,7 @@ fn a_writable_layer_lists_and_packs_its_changes() {
     assert!(changes(&upper.join("empty"), &[]).expect("read").is_empty());
     fs::remove_dir_all(upper.join("empty")).expect("removed");
     assert_eq!(size(&upper).expect("read"), 8);
-    if !rustix::process::geteuid().is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     fs::create_dir(upper.join("bin")).expect("made");

@@ -67,7 +67,7 @@ impl Keep {
         for (unit, count) in &self.0 {
             let mut periods = BTreeSet::new();
             for time in &newest_first {
-                let at = Timestamp::from_second(*time).unwrap_or_default().to_zoned(TimeZone::UTC);
+                let at = Timestamp::from_second(*time).unwrap_or_default().to_zoned_datetime(TimeZone::UTC);
                 if periods.len() < *count as usize && periods.insert(period(*unit, at.date())) {
                     kept.insert(*time);
                 }

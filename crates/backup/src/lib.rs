@@ -65,7 +65,7 @@ fn is_damage(error: &io::Error) -> bool {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
 
 /// Decodes hexadecimal text. Returns `None` for any other text.

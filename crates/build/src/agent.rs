@@ -49,7 +49,7 @@ impl AgentSocket {
         let (mode, uid, gid) = mount.owner;
         std::fs::set_permissions(&socket, Permissions::from_mode(mode)).map_err(failed)?;
         chown(&socket, Some(uid), Some(gid)).map_err(failed)?;
-        let task = skep_spawn::future(serve(listener, Arc::clone(client), mount.id.clone()));
+        let task = tokio::spawn(serve(listener, Arc::clone(client), mount.id.clone()));
         Ok(Some(Self { socket, task }))
     }
 }

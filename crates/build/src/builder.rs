@@ -376,7 +376,7 @@ impl Builder {
 pub(crate) fn random_id() -> Result<String, BuildFailure> {
     let mut bytes = [0u8; 16];
     getrandom::fill(&mut bytes).map_err(|e| BuildFailure::new(format!("draw random bytes: {e}")))?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(bytes))
 }
 
 /// Where the Dockerfile is.

@@ -114,7 +114,7 @@ impl Caches {
         mount: &CacheMount,
         filling: Option<(ReadTree, String)>,
     ) -> Result<Held, BuildFailure> {
-        let hash: String = Sha256::digest(mount.id.as_bytes()).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(&Sha256::digest(mount.id.as_bytes())[..16]);
         let (name, lock, granted) = match mount.sharing {
             CacheSharing::Shared => {
                 let lock = self.lock(&hash);
@@ -226,7 +226,7 @@ impl Caches {
             let dir = self.root.join(name);
             // First the description, so that a partly removed directory is never used.
             let _ = std::fs::remove_file(dir.join(ABOUT));
-            let removed = skep_spawn::blocking({
+            let removed = tokio::task::spawn_blocking({
                 let dir = dir.clone();
                 move || remove_tree(&dir)
             });

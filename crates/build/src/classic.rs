@@ -67,7 +67,7 @@ impl Write for Pieces {
 /// Passes an archive on to a thread that may block, in large pieces. Clients send it in very small ones.
 fn blocking(mut archive: Upload) -> Chunks {
     let (sender, receiver) = mpsc::channel(PIECES);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         loop {
             let mut piece = Vec::with_capacity(PIECE);
             let read = (&mut archive).take(PIECE as u64).read_to_end(&mut piece).await;
@@ -89,7 +89,7 @@ pub(crate) async fn unpack(archive: Upload, to: PathBuf) -> Result<(), BuildFail
         extract(decompress(archive)?, &open_root(&to)?, Path::new(""), how)?;
         Ok(())
     };
-    let done = skep_spawn::blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
     done.map_err(|e| BuildFailure::invalid(format!("unpack the build context: {e}")))
 }
 
@@ -158,7 +158,7 @@ impl BuildClient for UploadClient {
         };
         let from = from.to_owned();
         let work = move || pack_all(&open_root(&from)?, BufWriter::with_capacity(SENT_PIECE, Pieces(events)));
-        let done = skep_spawn::blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+        let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
         done.map_err(|e| BuildFailure::new(format!("send the files of the result: {e}")))
     }
 }

@@ -102,7 +102,7 @@ impl BuilderState {
     /// Applies the rules while other work goes on.
     pub(crate) fn tidy(self: &Arc<Self>) {
         let shared = Arc::clone(self);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             // After another build, the rules are applied again.
             let Ok(_turn) = shared.tidying.try_lock() else { return };
             if let Err(e) = shared.workshop.save_uses().await {

@@ -203,7 +203,7 @@ pub(crate) async fn time(fetched: &Checkout) -> Result<Option<i64>, BuildFailure
         return Ok(fetched.time);
     }
     let root = files(&fetched.scratch);
-    let found = skep_spawn::blocking(move || remote::latest(&root)).await;
+    let found = tokio::task::spawn_blocking(move || remote::latest(&root)).await;
     let found = found.unwrap_or_else(|e| Err(std::io::Error::other(e)));
     found.map_err(|e| BuildFailure::new(format!("read the times of a build context: {e}")))
 }

@@ -3,9 +3,8 @@
 //! The times are those of the layers. A build whose steps were all cached therefore produces the same image again, and tools
 //! such as Compose do not replace their containers.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use skep_dockerfile::Graph;
-use skep_json::json;
 use skep_types::Time;
 
 /// Comment on the steps in `docker history`, as in Docker.

@@ -235,7 +235,7 @@ impl Repository {
         let time = git(&["log", "-1", "--format=%ct"]).await?.trim().parse().ok();
         if let Some(time) = time.filter(|_| self.address.commit_times) {
             let root = clone.clone();
-            let set = skep_spawn::blocking(move || set_times(root, time)).await;
+            let set = tokio::task::spawn_blocking(move || set_times(root, time)).await;
             let set = set.unwrap_or_else(|e| Err(std::io::Error::other(e)));
             set.map_err(|e| BuildFailure::new(format!("set the times of the files from {}: {e}", self.address.url)))?;
         }
@@ -263,7 +263,7 @@ async fn select(
     };
     shared.workshop.copy(job, WriteTarget::Directory(files), mounts).await?;
     // The rest is removed together with the other files of the build.
-    let _ = skep_spawn::blocking(move || skep_archive::remove_tree(&clone)).await;
+    let _ = tokio::task::spawn_blocking(move || skep_archive::remove_tree(&clone)).await;
     Ok(())
 }
 

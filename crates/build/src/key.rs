@@ -35,7 +35,7 @@ impl KeyBuilder {
 
     /// Returns the key as hexadecimal digits.
     pub(crate) fn hex(&self) -> String {
-        self.0.clone().finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.0.clone().finalize())
     }
 
     /// Returns the key as a digest, `sha256:…`.

@@ -76,7 +76,7 @@ pub(crate) async fn download(
     let since = Duration::from_secs(since.unwrap_or_default().as_secs());
     file.into_std().await.set_modified(UNIX_EPOCH + since).map_err(failed)?;
     report.transferred(&name, size, size).await;
-    let digest: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+    let digest = hex::encode(hash.finalize());
     Ok(Download { scratch, name, digest: format!("sha256:{digest}"), time })
 }
 

@@ -272,7 +272,7 @@ impl<'a> Runner<'a> {
     /// Turns the files that a step has written into a layer. This is completed even if the build is cancelled meanwhile.
     async fn keep(&self, scratch: Scratch) -> Result<ImageLayer, BuildFailure> {
         let workshop = Arc::clone(&self.shared.workshop);
-        let kept = skep_spawn::future(async move {
+        let kept = tokio::spawn(async move {
             let layer = workshop.keep(scratch.path().join("upper")).await;
             drop(scratch);
             layer
@@ -297,7 +297,7 @@ impl<'a> Runner<'a> {
         // Dropped with this future, which cancels the program.
         let (_alive, cancelled) = oneshot::channel();
         let (workshop, running) = (Arc::clone(&self.shared.workshop), self.shared.count());
-        let ended = skep_spawn::future(async move {
+        let ended = tokio::spawn(async move {
             let exit = workshop.run(program, sender, cancelled).await;
             // Until here, the program may have used all of this.
             drop((trees, caches, agents, running));

@@ -229,7 +229,7 @@ impl Builds for BuildService {
             }
             running.insert(id.clone(), cancel);
         }
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             build.run(cancelled).await;
             running.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
         });

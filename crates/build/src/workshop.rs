@@ -81,7 +81,7 @@ pub(crate) struct Workshop {
 
 /// Runs an operation of the image store on a thread that may block.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ImageError> + Send + 'static) -> Result<T, BuildFailure> {
-    let done = skep_spawn::blocking(work).await;
+    let done = tokio::task::spawn_blocking(work).await;
     Ok(done.map_err(|e| BuildFailure::new(format!("use the image store: {e}")))??)
 }
 
@@ -103,7 +103,7 @@ fn base_image(base: &BaseReference, id: String, config: &[u8]) -> Result<BaseIma
 /// Returns the content of a file in a directory of the build, or `None` if it does not exist.
 pub(crate) async fn read(dir: PathBuf, path: &str) -> Result<Option<Vec<u8>>, BuildFailure> {
     let name = PathBuf::from(path);
-    let read = skep_spawn::blocking(move || read_in(open_root(&dir)?, &name, MAX_READ)).await;
+    let read = tokio::task::spawn_blocking(move || read_in(open_root(&dir)?, &name, MAX_READ)).await;
     let read = read.unwrap_or_else(|e| Err(std::io::Error::other(e)));
     read.map_err(|e| BuildFailure::invalid(format!("read {path} of the build context: {e}")))
 }
@@ -283,7 +283,7 @@ impl Workshop {
     /// Returns the cached result of a step.
     pub(crate) async fn cached(&self, key: &str) -> Option<ImageLayer> {
         let (store, key) = (Arc::clone(&self.store), key.to_owned());
-        skep_spawn::blocking(move || store.cache_get(&key)).await.ok().flatten()
+        tokio::task::spawn_blocking(move || store.cache_get(&key)).await.ok().flatten()
     }
 
     /// Stores the result of a step.

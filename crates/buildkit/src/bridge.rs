@@ -118,7 +118,7 @@ impl BridgeService {
             });
         };
         let name = PathBuf::from(path);
-        let found = skep_spawn::blocking(move || look(&files.path(), &name)).await;
+        let found = tokio::task::spawn_blocking(move || look(&files.path(), &name)).await;
         // Clients match on this text.
         found.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(|e| match e.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {

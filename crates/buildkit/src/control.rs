@@ -79,7 +79,7 @@ impl Control for ControlService {
         let methods: Vec<String> = methods.iter().filter_map(|v| v.to_str().ok()).map(str::to_owned).collect();
         let (connection, outgoing) = tunnel::open(request.into_inner());
         let shared = Arc::clone(&self.0);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             if let Err(e) = shared.sessions.serve(id, methods, connection).await {
                 tracing::warn!(error = e, "session of a build rejected");
             }

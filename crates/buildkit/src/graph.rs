@@ -26,6 +26,6 @@ pub(crate) fn of_build(id: &str) -> Definition {
 
 /// Returns the digest by which a graph refers to an operation.
 pub(crate) fn digest(data: &[u8]) -> String {
-    let hex: String = Sha256::digest(data).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(Sha256::digest(data));
     format!("sha256:{hex}")
 }

@@ -22,7 +22,7 @@ pub(crate) fn build(
     client: Arc<dyn BuildClient>,
 ) -> mpsc::Receiver<BuildMessage> {
     let (messages, receiver) = mpsc::channel(QUEUE);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         let (reporter, events) = mpsc::channel(QUEUE);
         let building = async {
             let planned = builder.plan(order, Arc::clone(&client), reporter.clone()).await?;

@@ -63,7 +63,7 @@ const CONTENT: &str = "FROM scratch";
 async fn serve_files() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = Vec::new();
             while !request.ends_with(b"\r\n\r\n") && stream.read_buf(&mut request).await.is_ok_and(|n| n > 0) {}
@@ -113,10 +113,10 @@ impl Client {
         let daemon = BuildKitServer::new(Arc::new(builds), facts);
         let (near, far) = tokio::io::duplex(1 << 16);
         let serving = daemon.clone();
-        skep_spawn::future(async move { serving.serve(Box::new(far)).await });
+        tokio::spawn(async move { serving.serve(Box::new(far)).await });
         let connections = Arc::new(ClientSessions::new());
         let serving = Arc::clone(&connections);
-        skep_spawn::future(async move { serving.serve("daemon".to_owned(), [], near).await });
+        tokio::spawn(async move { serving.serve("daemon".to_owned(), [], near).await });
         let web = format!("http://{}", serve_files().await);
         Self { connection: connections.get("daemon").await.unwrap(), web, daemon, _root: root }
     }
@@ -129,9 +129,9 @@ impl Client {
             Ok::<_, Infallible>(Grpc::new(codec).unary(Decisions, request).await)
         });
         let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-        skep_spawn::future(server.serve_connection(TokioIo::new(far), service));
+        tokio::spawn(server.serve_connection(TokioIo::new(far), service));
         let daemon = self.daemon.clone();
-        skep_spawn::future(async move { daemon.session("s".to_owned(), Vec::new(), Box::new(near)).await });
+        tokio::spawn(async move { daemon.session("s".to_owned(), Vec::new(), Box::new(near)).await });
     }
 
     /// Sends a request that belongs to the build `b`.

@@ -24,11 +24,11 @@ pub(crate) fn forward_agent(session: ClientSession, id: &str) -> DuplexStream {
     if let Ok(id) = AsciiMetadataValue::try_from(id) {
         metadata.insert("buildkit.ssh.id", id);
     }
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         let (read, mut write) = tokio::io::split(far);
         let (messages, outgoing) = mpsc::channel(QUEUE);
         // The agent responds only after it has received a request, so start sending before there is a response.
-        skep_spawn::future(send(read, messages, |message| message));
+        tokio::spawn(send(read, messages, |message| message));
         match session.stream(FORWARD_AGENT, metadata, ReceiverStream::new(outgoing)).await {
             Ok(incoming) => receive(incoming, write).await,
             Err(e) => {
@@ -45,8 +45,8 @@ pub(crate) fn open(incoming: Streaming<BytesMessage>) -> (DuplexStream, Receiver
     let (near, far) = tokio::io::duplex(BUFFER);
     let (read, write) = tokio::io::split(far);
     let (messages, outgoing) = mpsc::channel(QUEUE);
-    skep_spawn::future(send(read, messages, Ok));
-    skep_spawn::future(receive(incoming, write));
+    tokio::spawn(send(read, messages, Ok));
+    tokio::spawn(receive(incoming, write));
     (near, ReceiverStream::new(outgoing))
 }
 

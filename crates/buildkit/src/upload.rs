@@ -59,7 +59,7 @@ impl LazyContext {
     /// Returns a file, or `None` if it does not exist.
     pub(crate) async fn read(&self, session: &ClientSession, path: &str) -> Result<Option<Vec<u8>>, BuildFailure> {
         let (root, name) = (self.files(session).await?.to_owned(), PathBuf::from(path));
-        let read = skep_spawn::blocking(move || read_in(open_root(&root)?, &name, MAX_READ)).await;
+        let read = tokio::task::spawn_blocking(move || read_in(open_root(&root)?, &name, MAX_READ)).await;
         read.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(|e| BuildFailure::new(format!("read {path}: {e}")))
     }
 
@@ -90,6 +90,6 @@ async fn unpack(archive: impl AsyncRead + Send + Unpin + 'static, to: PathBuf) -
         extract(decompress(BlockingStream { runtime, inner: archive })?, &open_root(&to)?, Path::new(""), how)?;
         Ok(())
     };
-    let done = skep_spawn::blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
     done.map_err(|e| BuildFailure::invalid(format!("unpack the context from standard input: {e}")))
 }

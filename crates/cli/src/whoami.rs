@@ -74,7 +74,7 @@ async fn serve_tcp(listener: TcpListener) {
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
         let Ok((stream, client)) = listener.accept().await else { continue };
         let own = stream.local_addr().unwrap_or(client);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             let service = service_fn(move |request| async move { Ok::<_, Infallible>(respond(&request, own, client)) });
             // With `half_close`, a client that has closed its sending side still receives the response. Errors of a
             // single connection do not affect the server.
@@ -101,8 +101,8 @@ pub async fn run(options: WhoamiOptions) -> std::io::Result<()> {
         Err(_) => UdpSocket::bind(("0.0.0.0", options.port)).await?,
     };
     say(format_args!("listening on port {}", options.port));
-    skep_spawn::future(serve_udp(udp));
-    skep_spawn::future(serve_tcp(listener));
+    tokio::spawn(serve_udp(udp));
+    tokio::spawn(serve_tcp(listener));
     tokio::select! {
         _ = terminate.recv() => tokio::time::sleep(options.slow_shutdown).await,
         _ = interrupt.recv() => {}

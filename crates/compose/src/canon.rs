@@ -3,8 +3,6 @@
 //! Lists of `KEY=value` become mappings, command lines become lists of words, ports and mounts get their long forms,
 //! and relative paths become absolute. Values of a wrong type are skipped, because `check` has already reported them.
 
-use skep_units::SharedSort;
-
 use crate::node::{Map, MappingEntry, Merge, Value, YamlNode, mapping};
 use crate::report::ProblemReport;
 use crate::volumes::Paths;
@@ -182,7 +180,7 @@ pub(crate) fn plain_dependencies(service: &mut YamlNode, files: &[String]) {
     let Some(map) = node.map_mut() else { return };
     if map.values().all(|e| matches!(e.node.value, Value::Null)) {
         let mut names: Vec<YamlNode> = map.iter().map(|(name, e)| YamlNode::text(&e.key_at, name.clone())).collect();
-        names.shared_sort_by_key(|n| (files.iter().position(|f| **f == *n.at.file), n.at.line, n.at.column));
+        names.sort_by_key(|n| (files.iter().position(|f| **f == *n.at.file), n.at.line, n.at.column));
         node.value = Value::List(names);
         return;
     }

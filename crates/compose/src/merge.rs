@@ -2,8 +2,6 @@
 //! Items that have an identity, such as the target of a mount, replace the earlier item with the same identity. Both
 //! trees must be in long form.
 
-use skep_units::SharedSort;
-
 use crate::node::{MappingEntry, Merge, Value, YamlNode};
 
 /// Merges a file into `base`.
@@ -61,7 +59,7 @@ fn merge_at(base: &mut YamlNode, over: YamlNode, path: &mut Vec<String>) {
         (Value::List(below), Value::List(above)) => {
             append(below, above, identity);
             if let Some(key) = sort_key(&names) {
-                below.shared_sort_by_key(|item| order(item, key));
+                below.sort_by_key(|item| order(item, key));
             }
         }
         // A network or service without settings keeps the earlier ones.

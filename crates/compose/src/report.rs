@@ -3,8 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use skep_units::SharedSort;
-
 use crate::limits;
 
 /// Position in a file.
@@ -158,10 +156,10 @@ impl ProblemReport {
     /// Returns the sorted warnings, or all errors if there are any.
     pub(crate) fn finish(mut self) -> Result<Vec<ComposeWarning>, FileErrors> {
         if self.errors.is_empty() {
-            self.warnings.shared_sort();
+            self.warnings.sort();
             return Ok(self.warnings);
         }
-        self.errors.shared_sort();
+        self.errors.sort();
         Err(FileErrors { list: self.errors, more: self.more })
     }
 }

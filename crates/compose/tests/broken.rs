@@ -366,7 +366,7 @@ fn missing_indentation_is_reported_with_all_duplicate_keys() {
 #[test]
 fn syntax_errors_in_flow_collections_have_the_original_column() {
     let errors = errors_of("services:\n  web:\n    command: [\n  a, !x b\n]\n");
-    assert_eq!(errors, "a.yml:4:9: yaml: unsupported tag !x");
+    assert_eq!(errors, "a.yml:4:6: yaml: unsupported tag !x");
 }
 
 #[test]

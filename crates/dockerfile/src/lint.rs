@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use skep_units::{InsertAll, SharedSort};
-
 use crate::fault::{Fault, Warning};
 
 /// A rule, with Docker's name and description.
@@ -182,7 +180,7 @@ impl Lint {
 
     /// Returns the findings by line.
     pub(crate) fn into_findings(mut self) -> Vec<Warning> {
-        self.findings.shared_sort_by_key(|finding| finding.lines);
+        self.findings.sort_by_key(|finding| finding.lines);
         self.findings
     }
 
@@ -191,7 +189,7 @@ impl Lint {
         let fails = self.settings.fails;
         let findings = self.into_findings();
         if fails && let Some(first) = findings.first() {
-            let rules: BTreeSet<&str> = findings.iter().map(|finding| finding.rule).insert_all();
+            let rules: BTreeSet<&str> = findings.iter().map(|finding| finding.rule).collect();
             let rules: Vec<&str> = rules.into_iter().collect();
             return Err(Fault::new(format!("lint violation found for rules: {}", rules.join(", "))).at(first.lines));
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use skep_types::reference::Reference;
-use skep_units::SharedSort;
 
 use crate::dockerfile::{Dockerfile, NeededImage, Stage};
 use crate::fault::Fault;
@@ -153,7 +152,7 @@ impl Stages {
                     .extend(origins.into_iter().filter_map(|o| if let StageOrigin::Stage(at) = o { Some(at) } else { None }));
             }
         }
-        out.missing.shared_sort_by_key(|needed| needed.lines);
+        out.missing.sort_by_key(|needed| needed.lines);
         Ok(out)
     }
 

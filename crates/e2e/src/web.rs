@@ -39,7 +39,7 @@ impl OwnCertificate {
         let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap_or_else(|e| panic!("certify {name}: {e}"));
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates([made.cert.der().clone()]);
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = ClientConfig::builder_with_provider(skep_tls::provider());
         let config = config.with_safe_default_protocol_versions().unwrap_or_else(|e| panic!("set up TLS: {e}"));
         let clients = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
         Self { pem: made.cert.pem() + &made.signing_key.serialize_pem(), clients }

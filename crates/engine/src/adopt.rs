@@ -158,12 +158,12 @@ impl Engine {
             driver.spawn();
             crate::lock(&engine.first_starts).extend(start);
         }
-        skep_spawn::future(Self::pack_logs(Arc::downgrade(&engine)));
-        skep_spawn::future(Plugins::watch(Arc::downgrade(&engine.plugins)));
-        skep_spawn::future(Self::record_load(Arc::downgrade(&engine)));
-        skep_spawn::future(Self::sweep_mounts(Arc::downgrade(&engine)));
-        skep_spawn::future(Self::expire_previews(Arc::downgrade(&engine)));
-        skep_spawn::future(Self::watch_exec_root(Arc::downgrade(&engine)));
+        tokio::spawn(Self::pack_logs(Arc::downgrade(&engine)));
+        tokio::spawn(Plugins::watch(Arc::downgrade(&engine.plugins)));
+        tokio::spawn(Self::record_load(Arc::downgrade(&engine)));
+        tokio::spawn(Self::sweep_mounts(Arc::downgrade(&engine)));
+        tokio::spawn(Self::expire_previews(Arc::downgrade(&engine)));
+        tokio::spawn(Self::watch_exec_root(Arc::downgrade(&engine)));
         Ok(engine)
     }
 

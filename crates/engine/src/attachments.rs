@@ -110,7 +110,7 @@ impl Engine {
         }
         if places.iter().any(|place| place.held.each_host.is_some()) {
             let engine = Arc::clone(self);
-            skep_spawn::future(async move { engine.tidy_networks().await });
+            tokio::spawn(async move { engine.tidy_networks().await });
         }
     }
 

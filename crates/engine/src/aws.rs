@@ -28,7 +28,7 @@ pub(crate) struct Signed<'a> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(bytes)
 }
 
 /// Returns a SHA-256 digest in hexadecimal.

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use skep_types::container::Event;
-use skep_units::SharedSort;
 use tokio::sync::broadcast;
 
 /// Events of each class that are kept for `--since`. Docker keeps the same number of all events together.
@@ -43,7 +42,7 @@ impl History {
     /// Returns all events in the order in which they were published.
     fn all(&self) -> Vec<Event> {
         let mut all: Vec<&(u64, Event)> = self.kept.iter().flatten().collect();
-        all.shared_sort_by_key(|(number, _)| *number);
+        all.sort_by_key(|(number, _)| *number);
         all.into_iter().map(|(_, event)| event.clone()).collect()
     }
 }

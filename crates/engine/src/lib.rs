@@ -26,13 +26,13 @@ mod http;
 mod load;
 mod logdriver;
 pub mod logs;
+mod lookup;
 pub mod metrics;
 pub mod moving;
 pub mod net;
 pub mod oci;
 pub mod plugin;
 mod plugin_networks;
-mod registry;
 mod shim_client;
 pub mod standby;
 mod task_load;
@@ -117,7 +117,7 @@ pub struct Engine {
     pub execs: Arc<ExecTable>,
     /// Background tasks that send container logs to remote servers.
     pub(crate) shippers: logdriver::Shippers,
-    registry: Mutex<registry::ContainerRegistry>,
+    registry: Mutex<lookup::ContainerRegistry>,
     /// Serialises the creation and removal of swarm networks that each host creates for itself.
     each_host: tokio::sync::Mutex<()>,
     /// Held while plugins change the networks of a container.
@@ -211,7 +211,7 @@ pub fn check_log_driver(driver: &str, options: &BTreeMap<String, String>) -> Res
 
 /// Runs an operation to its end, even if the caller is cancelled, for example because its client disconnects.
 pub(crate) async fn uninterrupted<T: Send + 'static>(operation: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    skep_spawn::future(operation).await.unwrap_or_else(|panic| Err(internal("complete the operation", panic)))
+    tokio::spawn(operation).await.unwrap_or_else(|panic| Err(internal("complete the operation", panic)))
 }
 
 /// Returns the current time.
@@ -234,5 +234,5 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N]> {
 
 /// Returns `N` random bytes as hexadecimal digits.
 pub(crate) fn random_hex<const N: usize>() -> Result<String> {
-    Ok(random::<N>()?.iter().map(|b| format!("{b:02x}")).collect())
+    Ok(hex::encode(random::<N>()?))
 }

@@ -220,7 +220,7 @@ impl Engine {
                 (self.cgroup(&container), Reading { id, service, name, age, ..Reading::default() })
             })
             .collect();
-        let read = skep_spawn::blocking(move || {
+        let read = tokio::task::spawn_blocking(move || {
             let host = Reading { id: HOST.to_owned(), counters: runtime.host_load(), age: Duration::MAX, ..Reading::default() };
             let containers = all.into_iter().map(|(cgroup, r)| Reading { counters: runtime.load(&cgroup), ..r });
             (Instant::now(), std::iter::once(host).chain(containers).collect())

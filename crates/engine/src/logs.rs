@@ -79,7 +79,7 @@ pub fn stream(
     running: impl Fn() -> bool + Send + Sync + 'static,
 ) -> mpsc::Receiver<LogRecord> {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    skep_spawn::blocking(move || {
+    tokio::task::spawn_blocking(move || {
         // Treat an unreadable log as empty: the container may never have started.
         let _ = send_all(&path, &options, &running, &sender);
     });

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_host_api::resources::{CgroupResources, DeviceKind, DeviceRule};
-use skep_json::json;
 use skep_types::container::{ContainerConfig, HostConfig, MountPoint};
 use skep_types::path;
 use skep_types::spec::Ulimit;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use async_recursion::async_recursion as boxed;
-use skep_json::json;
+use serde_json::json;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::Engine;

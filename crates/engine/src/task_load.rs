@@ -80,7 +80,7 @@ impl Engine {
                 Some((task, now.since(info.started_at), self.cgroup(&container), pid))
             })
             .collect();
-        let read = skep_spawn::blocking(move || {
+        let read = tokio::task::spawn_blocking(move || {
             let reading = |(task, age, cgroup, pid): (_, _, String, Option<i32>)| {
                 let tcp = pid.and_then(|pid| runtime.tcp(pid));
                 TaskReading { task, age, counters: runtime.load(&cgroup), tcp }

@@ -94,7 +94,7 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
 
 /// Returns the size of the files in a directory, in bytes. `None` if measuring is not complete by the deadline.
 pub(crate) async fn size_until(dir: PathBuf, deadline: tokio::time::Instant) -> Option<u64> {
-    let measure = skep_spawn::blocking(move || skep_archive::size(&dir));
+    let measure = tokio::task::spawn_blocking(move || skep_archive::size(&dir));
     tokio::time::timeout_at(deadline, measure).await.ok()?.ok()?.ok()
 }
 

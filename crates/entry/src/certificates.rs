@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rustls::crypto::ring::default_provider;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -67,7 +66,7 @@ fn read(pem: &[u8]) -> Result<CertifiedKey, String> {
         return Err("the file contains no certificate".to_owned());
     }
     let key = PrivateKeyDer::from_pem_slice(pem).map_err(|e| format!("read the private key: {e}"))?;
-    CertifiedKey::from_der(chain, key, &default_provider()).map_err(|e| format!("use the private key: {e}"))
+    CertifiedKey::from_der(chain, key, &skep_tls::provider()).map_err(|e| format!("use the private key: {e}"))
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use ring::hmac;
 use ring::rand::SystemRandom;
 use skep_types::htpasswd::{self, PasswordHash};
-use skep_units::InsertAll;
 
 /// Max length of a password in bytes, as in `htpasswd`. The time for [`apr1`] grows with it.
 const MAX_PASSWORD: usize = 255;
@@ -41,7 +40,7 @@ impl Passwords {
         let users = htpasswd::read(file)?.into_iter();
         Ok(Self {
             key: key.map_err(|_| "the host has no random numbers".to_owned())?,
-            users: users.map(|(name, hash)| (name, User { hash, accepted: OnceLock::new() })).insert_all(),
+            users: users.map(|(name, hash)| (name, User { hash, accepted: OnceLock::new() })).collect(),
         })
     }
 

@@ -21,7 +21,6 @@ use rustix::thread::{
 };
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::metrics::ResponseCounts;
-use skep_units::InsertAll;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -150,7 +149,7 @@ async fn session(
             match inbox.receive(stream).await {
                 Ok((Command::Apply(update), _)) => {
                     let Update { number, view, files } = *update;
-                    let files: BTreeMap<_, _> = files.into_iter().insert_all();
+                    let files: BTreeMap<_, _> = files.into_iter().collect();
                     *rejected.lock().unwrap_or_else(PoisonError::into_inner) = server.serving.apply(view, &files);
                     applied.send_replace(number);
                 }

@@ -12,7 +12,6 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use rustls::ServerConfig;
-use rustls::crypto::ring::{Ticketer, default_provider};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -75,12 +74,11 @@ impl Server {
     /// The host has no random numbers.
     pub(crate) fn new(threads: Threads) -> Result<Arc<Self>, rustls::Error> {
         let serving = Arc::new(Serving::new());
-        let versions =
-            ServerConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions()?;
+        let versions = ServerConfig::builder_with_provider(skep_tls::provider()).with_safe_default_protocol_versions()?;
         let mut config = versions.with_no_client_auth().with_cert_resolver(Arc::clone(&serving) as _);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // Clients resume their sessions without any memory of the entry.
-        config.ticketer = Ticketer::new()?;
+        config.ticketer = skep_tls::ticketer()?;
         Ok(Arc::new(Self {
             serving,
             threads,

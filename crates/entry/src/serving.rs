@@ -13,7 +13,6 @@ use skep_types::entry::{BackendProtocol, EntryView, LoggedRequests, Route, Rules
 use skep_types::file::Bytes;
 use skep_types::metrics::ResponseCounts;
 use skep_types::{FileId, IpNet, TaskId};
-use skep_units::InsertAll;
 use tokio::sync::watch;
 
 use crate::certificates::Certificates;
@@ -166,7 +165,7 @@ impl Serving {
     pub(crate) fn apply(&self, view: EntryView, files: &BTreeMap<FileId, Bytes>) -> Vec<String> {
         let former = self.current();
         let mut known: BTreeMap<TaskKey, Arc<Task>> =
-            former.routes.services().flat_map(|site| &site.tasks).map(|task| (task.key, Arc::clone(task))).insert_all();
+            former.routes.services().flat_map(|site| &site.tasks).map(|task| (task.key, Arc::clone(task))).collect();
         let mut used: BTreeMap<TaskKey, Arc<Task>> = BTreeMap::new();
         let (mut routes, mut counters) = (RouteTable::default(), BTreeMap::new());
         let (rule_files, mut errors) = RuleFiles::load(&view.routes, files, &former.files);
@@ -191,7 +190,7 @@ impl Serving {
         }
         let (certificates, unusable) = Certificates::load(&view.certificates, files, &former.certificates);
         errors.extend(unusable);
-        let answers = view.answers.into_iter().map(|answer| (answer.token, answer.answer)).insert_all();
+        let answers = view.answers.into_iter().map(|answer| (answer.token, answer.answer)).collect();
         let trusted_proxies = view.trusted_proxies;
         let logs_successes = routes.services().any(|site| site.rules.log == LoggedRequests::All);
         let next = Configuration {

@@ -26,7 +26,6 @@ use skep_types::file::Bytes;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::ResponseCounts;
 use skep_types::{FileId, ServiceId};
-use skep_units::InsertAll;
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc, watch};
 
@@ -378,7 +377,7 @@ pub(crate) struct HeldFiles(StdMutex<BTreeSet<FileId>>);
 
 impl HeldFiles {
     fn new(files: Vec<FileId>) -> Self {
-        Self(StdMutex::new(files.into_iter().insert_all()))
+        Self(StdMutex::new(files.into_iter().collect()))
     }
 
     fn get(&self) -> MutexGuard<'_, BTreeSet<FileId>> {
@@ -387,7 +386,7 @@ impl HeldFiles {
     }
 
     pub(crate) fn replace(&self, files: &[FileId]) {
-        *self.get() = files.iter().copied().insert_all();
+        *self.get() = files.iter().copied().collect();
     }
 
     /// True if the daemon has all files that the process uses. After its start, it gets them from the managers.

@@ -1,7 +1,7 @@
 //! Scheduled backups of a service: the last one, the next one, and failures.
 
 use serde_json::Value;
-use skep_types::backup::{BACKUP, DUMP};
+use skep_options::backup::{BACKUP, DUMP};
 use skep_units::date::{Moment, parse};
 
 use crate::schedule::next_time;

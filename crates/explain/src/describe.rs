@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_plan::{MOVING, waits_for_volumes};
-use skep_units::InsertAll;
 use skep_units::date::Moment;
 
 use crate::{
@@ -86,13 +85,13 @@ fn not_restarted(service: &Value, tasks: &[Value], nodes: &[Value], names: &Name
     }
     let slot = |t: &Value| (t["Slot"].as_u64().unwrap_or(0), name(t, names));
     let continues = |t: &&Value| is_active(t) || text(t, "/DesiredState") == "ready";
-    let live: BTreeSet<_> = tasks.iter().filter(continues).map(slot).insert_all();
+    let live: BTreeSet<_> = tasks.iter().filter(continues).map(slot).collect();
     // Tasks of a global service are not restarted on nodes that accept no tasks, whatever the restart policy.
     let accepts_tasks = |n: &&Value| text(n, "/Status/State") == "ready" && text(n, "/Spec/Availability") == "active";
-    let available: BTreeSet<&str> = nodes.iter().filter(accepts_tasks).map(|n| text(n, "/ID")).insert_all();
+    let available: BTreeSet<&str> = nodes.iter().filter(accepts_tasks).map(|n| text(n, "/ID")).collect();
     let may_run = |t: &Value| t["Slot"].as_u64().unwrap_or(0) > 0 || available.contains(text(t, "/NodeID"));
     let ended = |t: &&Value| matches!(text(t, "/Status/State"), "complete" | "failed" | "rejected") && may_run(t);
-    let slots: BTreeSet<_> = tasks.iter().filter(ended).map(slot).filter(|p| !live.contains(p)).insert_all();
+    let slots: BTreeSet<_> = tasks.iter().filter(ended).map(slot).filter(|p| !live.contains(p)).collect();
     let policy = &service["Spec"]["TaskTemplate"]["RestartPolicy"];
     let attempts = match policy["MaxAttempts"].as_u64() {
         None | Some(0) => String::new(),

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::InsertAll;
+use serde_json::{Value, json};
 
 use crate::{Names, standby, text};
 
@@ -177,8 +175,7 @@ fn lost_data(forecast: &Value, hostname: &str, names: &Names) -> Vec<LossProblem
 
 /// Returns the services whose tasks would move to nodes that cannot get the image.
 fn lost_images(forecast: &Value, hostname: &str, sole: &SoleNodes, names: &Names) -> Vec<LossProblem> {
-    let moved: BTreeSet<&str> =
-        forecast["Moves"].as_array().into_iter().flatten().map(|row| text(row, "/Service")).insert_all();
+    let moved: BTreeSet<&str> = forecast["Moves"].as_array().into_iter().flatten().map(|row| text(row, "/Service")).collect();
     let problem = |id| {
         let service = names.service(id);
         LossProblem::new("image", service, format!("{service} cannot start elsewhere: its image is only on {hostname}"))

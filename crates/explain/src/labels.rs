@@ -1,8 +1,8 @@
 //! Labels that a service has from an earlier release, and that would be rejected if they were set now.
 
 use serde_json::Value;
-use skep_plan::load::implausible_target;
-use skep_types::options::{SCALE_CPU, SCALE_MEMORY, misspelled};
+use skep_options::scale::implausible_target;
+use skep_options::{SCALE_CPU, SCALE_MEMORY, misspelled};
 
 /// Returns a line for each such label.
 pub(crate) fn lines(service: &Value) -> Vec<String> {
@@ -17,7 +17,9 @@ pub(crate) fn lines(service: &Value) -> Vec<String> {
         _ => misspelled(key),
     };
     let labels = service["Spec"]["Labels"].as_object().into_iter().flatten();
-    labels.filter_map(error).map(|error| format!("  Check its labels: {error}")).collect()
+    let invalid = service["InvalidLabels"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let invalid = invalid.map(|error| format!("{error}. Until it is corrected, it has no effect"));
+    invalid.chain(labels.filter_map(error)).map(|error| format!("  Check its labels: {error}")).collect()
 }
 
 #[cfg(test)]

@@ -16,8 +16,7 @@ mod standby;
 mod volume_warnings;
 mod volumes;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_units::date::{Moment, parse, span};
 use skep_units::text::printable;
 

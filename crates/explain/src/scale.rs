@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_units::date::{Moment, parse, span, split};
-use skep_units::{InsertAll, duration};
+use skep_units::duration;
 
 use crate::{Names, text};
 
@@ -12,7 +12,7 @@ use crate::{Names, text};
 const DAY: Moment = 86_400_000_000_000;
 
 fn label<'a>(service: &'a Value, name: &str) -> Option<&'a str> {
-    service["Spec"]["Labels"][name].as_str()
+    service["Spec"]["Labels"][name].as_str().map(str::trim)
 }
 
 /// Describes the limits after the number of running tasks: `; scaled by load, 2 to 10`. Empty for other services.
@@ -20,7 +20,7 @@ pub(crate) fn limits(service: &Value) -> String {
     let Some(max) = label(service, "skep.scale.max").filter(|_| service["Scale"].is_object()) else { return String::new() };
     let min = label(service, "skep.scale.min").unwrap_or("1");
     match label(service, "skep.scale.mode") {
-        Some("watch") => format!("; autoscaling only watches, {min} to {max}"),
+        Some(mode) if skep_options::is_watch(mode) => format!("; autoscaling only watches, {min} to {max}"),
         _ => format!("; scaled by load, {min} to {max}"),
     }
 }
@@ -43,7 +43,7 @@ fn reason(service: &Value, running: &[&Value], names: &Names, now: Moment) -> Op
         "watching" => format!("would have {wanted} tasks, but only watches (skep.scale.mode): {cause}"),
         "no-readings" => {
             let age = parse(text(note, "/Since")).map_or(0, |since| (now - since).max(0));
-            let nodes: BTreeSet<&str> = running.iter().map(|task| names.node(text(task, "/NodeID"))).insert_all();
+            let nodes: BTreeSet<&str> = running.iter().map(|task| names.node(text(task, "/NodeID"))).collect();
             let nodes: Vec<&str> = nodes.into_iter().collect();
             let metric = text(note, "/Metric");
             let reason = match cause {

@@ -43,7 +43,7 @@ pub(crate) fn is_stuck(service: &Value) -> bool {
 /// True if the schedule of a job starts no more runs until it is resumed.
 #[must_use]
 pub fn is_paused(service: &Value) -> bool {
-    label(service, "skep.schedule.pause") == "true"
+    skep_options::is_pause(label(service, skep_options::SCHEDULE_PAUSE))
 }
 
 /// Formats the time of the next run, which is in the local time of a zone: `at 03:00 Europe/Berlin, in 6 hours`. A time on another day has a date.

@@ -1,7 +1,7 @@
 //! The standbys of a service: whether they could take over, and what their last failover has cost.
 
 use serde_json::Value;
-use skep_types::standby::COPIES;
+use skep_options::standby::COPIES;
 use skep_units::date::{Moment, parse, split};
 
 use crate::scale::clock;

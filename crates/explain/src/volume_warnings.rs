@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use skep_options::VOLUME_WAIT;
+use skep_options::standby::is_requested;
+use skep_options::volume::{is_protected, recorded_names};
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
 use skep_types::object::{Node, Service};
-use skep_types::options::VOLUME_WAIT;
-use skep_types::standby::is_requested;
-use skep_types::volume_record::{MAX_SLOT, is_protected, recorded_names};
+use skep_types::volume_record::MAX_SLOT;
 
 /// Max warnings of one kind.
 const MAX_WARNINGS: usize = 3;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skep_types::backup::{BACKUP, DUMP};
-use skep_types::options::SCALE_MAX;
+use skep_options::SCALE_MAX;
+use skep_options::backup::{BACKUP, DUMP};
 use skep_types::spec::ServiceSpec;
 use skep_types::volume::is_on_disk;
 use skep_types::volume_record::slot_name;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use skep_types::hosts::{HostOptions, order, traefik};
+use skep_options::hosts::{order, traefik};
+use skep_types::hosts::HostOptions;
 use skep_types::spec::Labels;
 
 use crate::Target;
@@ -41,8 +42,8 @@ fn run(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     let labels: Labels = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let own = HostOptions::read(&labels);
-    assert!(own.is_ok() || HostOptions::check(&labels).is_err(), "accepted labels must stay readable");
+    let own = skep_options::hosts::read(&labels);
+    assert!(own.is_ok() || skep_options::hosts::check(&labels).is_err(), "accepted labels must stay readable");
     check(own.ok().flatten().as_slice());
 
     let mut middlewares = traefik::Middlewares::new(compile);

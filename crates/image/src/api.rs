@@ -88,7 +88,7 @@ impl LocalImages {
         work: impl FnOnce(&Arc<ImageStore>) -> std::result::Result<T, ImageError> + Send + 'static,
     ) -> Result<T> {
         let store = Arc::clone(&self.store);
-        let done = skep_spawn::blocking(move || work(&store)).await;
+        let done = tokio::task::spawn_blocking(move || work(&store)).await;
         Ok(done.unwrap_or_else(|e| Err(ImageError::io("receive", "an image", std::io::Error::other(e))))?)
     }
 
@@ -100,7 +100,7 @@ impl LocalImages {
     {
         let (sender, receiver) = mpsc::channel(QUEUE);
         let future = work(self.clone(), sender.clone());
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             let done = tokio::select! {
                 done = future => done,
                 () = sender.closed() => return tracing::debug!("a client has left its transfer of images"),
@@ -165,7 +165,7 @@ impl Images for LocalImages {
             store.remove_only(&name, &only, force, &of)
         };
         let failed = |e| ControlError::new(Code::Internal, format!("remove the image {reference}: {e}"));
-        let removed = skep_spawn::blocking(work).await.map_err(failed)??;
+        let removed = tokio::task::spawn_blocking(work).await.map_err(failed)??;
         for one in &removed {
             match one {
                 Removed::Untagged(name) => self.publish("untag", &image, name),
@@ -256,7 +256,7 @@ impl Images for LocalImages {
         }
         let (sender, receiver) = mpsc::channel(QUEUE);
         let store = Arc::clone(&self.store);
-        skep_spawn::blocking(move || {
+        tokio::task::spawn_blocking(move || {
             let out = std::io::BufWriter::with_capacity(PIECE, Pieces(sender.clone()));
             if let Err(e) = store.save_for(&names, &platforms, out) {
                 // Fails if the client has disconnected.

@@ -119,7 +119,7 @@ impl ImageStore {
     ) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let (store, archive) = (self.clone(), Blocking::new(archive));
-            let loaded = skep_spawn::blocking(move || store.load_for(archive, &platforms)).await;
+            let loaded = tokio::task::spawn_blocking(move || store.load_for(archive, &platforms)).await;
             let names = loaded.map_err(|e| ImageError::io("load", "archive", io::Error::other(e)))??;
             for name in &names {
                 let what = if name.starts_with("sha256:") { "Loaded image ID: " } else { "Loaded image: " };

@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use skep_types::Time;
-use skep_units::SharedSort;
 
 use crate::config::clock;
 use crate::error::{ImageError, Result};
@@ -219,7 +218,7 @@ impl ImageStore {
             diff_id: entry.diff_id,
         };
         let mut all: Vec<CachedResult> = entries.into_iter().map(result).collect();
-        all.shared_sort_by_key(|result| Reverse(result.last_used));
+        all.sort_by_key(|result| Reverse(result.last_used));
         all
     }
 

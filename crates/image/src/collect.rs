@@ -10,8 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use skep_units::SharedSort;
-
 use crate::error::Result;
 use crate::files::{remove, take_out};
 use crate::index::StoredImage;
@@ -65,7 +63,7 @@ impl Lease {
     /// Like [`Lease::end_shared`], without blocking.
     pub(crate) async fn end_soon(lease: Arc<Self>) {
         // If the thread panics, the next start deletes the files.
-        let _ = skep_spawn::blocking(move || Self::end_shared(lease)).await;
+        let _ = tokio::task::spawn_blocking(move || Self::end_shared(lease)).await;
     }
 
     /// Returns the files that have to be deleted.
@@ -135,7 +133,7 @@ impl ImageStore {
         let all = self.blobs.list()?.into_iter().chain(self.layers.list()?).collect();
         let (mut layers, files) = self.retire(&all);
         delete(&files);
-        layers.shared_sort();
+        layers.sort();
         Ok(layers)
     }
 

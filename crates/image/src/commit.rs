@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use serde_json::json;
 use skep_dockerfile::{Healthcheck, RunConfig};
-use skep_json::json;
 use skep_types::container::ContainerConfig;
 
 use crate::config::now;
@@ -61,7 +61,7 @@ impl ImageStore {
         run.change(&commit.changes)?;
         let store = Arc::clone(self);
         // The thread continues even if the client disconnects.
-        let done = skep_spawn::blocking(move || store.put_commit(&commit, run, &mut layer)).await;
+        let done = tokio::task::spawn_blocking(move || store.put_commit(&commit, run, &mut layer)).await;
         done.map_err(|e| ImageError::io("commit", "layer", io::Error::other(e)))?
     }
 

@@ -10,9 +10,8 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_archive::{Compression, Trimmed, decompress, seal_layer};
-use skep_json::json;
 use skep_types::Time;
 use skep_types::reference::Reference;
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use skep_dockerfile::Platform;
 use skep_types::reference::Reference;
-use skep_units::{InsertAll, SharedSort};
 
 use crate::archive::{BLOBS, SavedImage, descriptor, header};
 use crate::collect::Lease;
@@ -59,7 +58,7 @@ fn append(archive: &mut tar::Builder<impl Write>, path: &str, bytes: &[u8]) -> i
 impl ImageStore {
     /// True if a layout describes all images that an archive contains in Docker's older format.
     pub(crate) fn is_complete(&self, layout: &Index, saved: &[SavedImage]) -> bool {
-        let names: BTreeSet<String> = layout.manifests.iter().filter_map(name_of).map(|name| name.to_string()).insert_all();
+        let names: BTreeSet<String> = layout.manifests.iter().filter_map(name_of).map(|name| name.to_string()).collect();
         let named = |tag: &String| Reference::parse(tag).is_ok_and(|tag| names.contains(&tag.with_default_tag().to_string()));
         let has_names = saved.iter().flat_map(|image| image.repo_tags.iter().flatten()).all(named);
         has_names && !layout.manifests.is_empty() && layout.manifests.iter().all(|entry| self.blobs.has(&entry.digest))
@@ -102,7 +101,7 @@ impl ImageStore {
         let is_image = |m: &Descriptor| m.platform.as_ref().is_none_or(|platform| platform.os != "unknown");
         index.manifests.retain(|m| is_image(m) && self.blobs.has(&m.digest));
         let usual = choose(&index.manifests, None).map(|m| m.digest.clone());
-        index.manifests.shared_sort_by_key(|m| Some(&m.digest) != usual.as_ref());
+        index.manifests.sort_by_key(|m| Some(&m.digest) != usual.as_ref());
         let mut all = Vec::new();
         for found in &index.manifests {
             let manifest: ImageManifest = self.parse_blob(&found.digest, "manifest", lease)?;
@@ -193,7 +192,7 @@ impl ImageStore {
             .filter(|group| group.name.is_some())
             .flat_map(|group| &group.images)
             .map(|(id, _)| id.clone())
-            .insert_all();
+            .collect();
         groups.retain(|group| group.name.is_some() || !group.images.iter().any(|(id, _)| named.contains(id)));
 
         let (mut archive, mut written) = (tar::Builder::new(out), BTreeSet::new());

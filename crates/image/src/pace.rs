@@ -44,7 +44,7 @@ impl UploadLimit {
     #[must_use]
     pub fn apply(self: Arc<Self>, mut pieces: mpsc::Receiver<io::Result<Vec<u8>>>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
         let (sender, receiver) = mpsc::channel(1);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             while let Ok(room) = sender.reserve().await
                 && let Some(piece) = pieces.recv().await
             {

@@ -255,7 +255,7 @@ impl Fetch<'_> {
                 index.images.values().flat_map(|image| &image.layers).any(|l| l.blob == blob && l.diff_id == expected);
             if was_unpacked && !is_known { LayerStore::check(&store.blobs, &blob, &expected) } else { Ok(()) }
         };
-        let unpacked = skep_spawn::blocking(unpack).await;
+        let unpacked = tokio::task::spawn_blocking(unpack).await;
         let unpacked = unpacked.unwrap_or_else(|e| Err(ImageError::io("unpack layer", diff_id, io::Error::other(e))));
         unpacked.map_err(classify)
     }

@@ -177,7 +177,7 @@ impl ImageStore {
             lease.end();
             Ok(ImageDocuments { manifest, media_type: image.media_type, config, index: Bytes::default() })
         };
-        let read = skep_spawn::blocking(read).await;
+        let read = tokio::task::spawn_blocking(read).await;
         read.unwrap_or_else(|e| Err(ImageError::io("compress", image, io::Error::other(e))))
     }
 }

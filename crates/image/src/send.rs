@@ -34,7 +34,7 @@ impl ImageStore {
             None => (None, self.growing_layer(&request).await?),
         };
         let (sender, receiver) = mpsc::channel(WAITING);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             // An error means that the receiver has disconnected or is too slow. It continues with a new request.
             let _ = send(blob, &sender).await;
             drop(lease);
@@ -51,7 +51,7 @@ async fn send(mut blob: Box<dyn Read + Send>, to: &mpsc::Sender<io::Result<Vec<u
             let read = (&mut blob).take(PIECE as u64).read_to_end(&mut piece);
             (blob, read.map(|_| piece))
         };
-        let (rest, piece) = skep_spawn::blocking(read).await.map_err(io::Error::other)?;
+        let (rest, piece) = tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?;
         blob = rest;
         let is_last = piece.is_err();
         if piece.as_ref().is_ok_and(Vec::is_empty) {

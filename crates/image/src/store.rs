@@ -95,8 +95,7 @@ impl ImageStore {
     /// # Errors
     /// A directory cannot be created, or the index cannot be read.
     pub fn open(data_root: &Path, options: RegistryOptions) -> Result<Arc<Self>> {
-        // Fails only if the process already has a provider, which works as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        skep_tls::install_provider();
         let (root, boot) = (data_root.join("image"), boot());
         let blobs = Blobs::open(&root)?;
         let layers = LayerStore::open(&root)?;

@@ -98,7 +98,7 @@ impl HostImages {
     /// The disk does not accept writes.
     pub async fn clean(&self, used: BTreeSet<String>) -> Result<Vec<String>> {
         let store = Arc::clone(&self.store);
-        let cleaned = skep_spawn::blocking(move || store.clean(&used, clock())).await;
+        let cleaned = tokio::task::spawn_blocking(move || store.clean(&used, clock())).await;
         Ok(cleaned.unwrap_or_else(|e| Err(ImageError::io("remove", "unused images", std::io::Error::other(e))))?)
     }
 

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use skep_types::image::{HeldImage, MAX_REPORTED};
 use skep_types::reference::Reference;
-use skep_units::SharedSort;
 
 use crate::clean::REQUESTED;
 use crate::collect::Lease;
@@ -91,7 +90,7 @@ impl Index {
             size: 0,
         };
         let mut held: Vec<HeldImage> = found.into_iter().map(image).collect();
-        held.shared_sort_by_key(|image| std::cmp::Reverse(image.named));
+        held.sort_by_key(|image| std::cmp::Reverse(image.named));
         held.truncate(MAX_REPORTED);
         for image in &mut held {
             image.size = self.images.get(&image.id).map_or(0, |stored| size(&image.id, stored));

@@ -24,7 +24,7 @@ impl Scratch {
         let path = std::env::temp_dir().join(format!("skep-archives-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).unwrap();
-        rustix::process::geteuid().is_root().then_some(Self(path))
+        skep_testkit::has_root().then_some(Self(path))
     }
 
     fn store(&self, name: &str) -> Arc<ImageStore> {

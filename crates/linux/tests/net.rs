@@ -24,6 +24,8 @@ mod shares;
 mod six;
 #[path = "net/testbed.rs"]
 mod testbed;
+#[path = "net/watch.rs"]
+mod watch;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -175,12 +177,18 @@ async fn swarm_in(bed: Testbed, ports: &[(Protocol, u16)]) -> (Testbed, Vec<Host
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn overlay_and_ingress_carry_traffic() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     carries_traffic(swarm("a", &[]).await).await;
 }
 
 /// Linux before 5.16 does not support nftables on egress.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn overlay_and_ingress_carry_traffic_without_egress_hooks() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let mut bed = Testbed::new("k", 3);
     bed.egress = false;
     let (bed, mut hosts) = swarm_in(bed, &[]).await;
@@ -299,6 +307,9 @@ async fn carries_traffic((bed, mut hosts): (Testbed, Vec<Host>)) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn bridges_publish_ports_and_are_isolated() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("b", 1);
     let mut host = Host::open(&bed, 1, true).await;
     let port = |host_ip: &str, host_port| PublishedPort {
@@ -410,6 +421,9 @@ fn forged() -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn overlay_drops_packets_of_outsiders() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("c", 3);
     let mut hosts = Vec::new();
     for n in 1..=3 {
@@ -440,65 +454,6 @@ async fn overlay_drops_packets_of_outsiders() {
     assert_eq!(answers, 3, "those of the member and no other");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn watch_reports_only_changes_of_other_programs() {
-    let bed = Testbed::new("w", 1);
-    let mut host = Host::open(&bed, 1, true).await;
-    let mut watch = host.watch();
-    let mut changed = || watch.changed(std::time::Duration::ZERO).unwrap();
-    assert!(!changed());
-    let port = PublishedPort {
-        protocol: Protocol::Tcp,
-        host_ip: ip("0.0.0.0").into(),
-        host_port: 8081,
-        host_port_end: 0,
-        container_port: 80,
-        both: false,
-        routed: false,
-    };
-    let desired = NetworkRequest { network: "bridge".to_owned(), ..NetworkRequest::default() };
-    host.run(skep_engine::net::SandboxRequest { networks: vec![desired], ports: vec![port], ..request("own", 11) }).await;
-    assert!(!changed());
-    let _ = host.command("nft add table ip stranger");
-    assert!(changed());
-    assert!(!changed());
-    host.manager().detach(&testbed::id(11)).await.unwrap();
-    let _ = host.command("nft delete table ip stranger");
-    assert!(changed());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn unchanged_namespaces_need_not_be_read() {
-    let bed = Testbed::new("still", 1);
-    let host = Host::open(&bed, 1, true).await;
-    let _ = host.command("ip link add dm0 type bridge");
-    let _ = host.command("ip link set dm0 up");
-    assert!(host.may_differ(), "the first check");
-    let settle = || eventually("the namespace to be quiet", || !host.may_differ());
-    for command in [
-        "ip link set dm0 mtu 1400",
-        "ip address add 198.51.100.1/24 dev dm0",
-        "ip route add 203.0.113.0/24 dev dm0",
-        "ip rule add pref 77 fwmark 7 table 7",
-        "ip neigh add 198.51.100.7 lladdr 02:00:00:00:00:07 dev dm0",
-        "ip link add vx9 type vxlan id 9 dstport 4789",
-        "bridge fdb add 02:00:00:00:00:08 dev vx9 dst 198.51.100.8",
-        "nft add table ip stranger",
-        "nft delete table ip stranger",
-        "sysctl -w net.ipv4.ip_forward=0",
-        "sysctl -w net.ipv6.conf.all.forwarding=1",
-    ] {
-        settle();
-        let _ = host.command(command);
-        assert!(host.may_differ(), "{command}");
-    }
-    let key = "net/ipv4/conf/dm0/route_localnet";
-    settle();
-    assert!(!host.lacks_sysctl(key, "0"));
-    let _ = host.command("sysctl -w net.ipv4.conf.dm0.route_localnet=1");
-    assert!(host.lacks_sysctl(key, "0"));
-}
-
 /// Returns a network whose containers share a link of the host.
 fn sharing(name: &str, options: &[(&str, &str)]) -> LocalNetworkSpec {
     LocalNetworkSpec {
@@ -515,6 +470,9 @@ fn at(network: &str, address: &str) -> NetworkRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn macvlan_containers_are_reachable_from_the_lan() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("d", 2);
     let mut hosts = [Host::open(&bed, 1, false).await, Host::open(&bed, 2, false).await];
     let lan = |mode| LocalNetworkSpec {

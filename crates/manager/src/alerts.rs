@@ -9,11 +9,11 @@ use async_trait::async_trait;
 use skep_plan::alerts::{SEND_TIMEOUT, begin_attempt, end_attempt, judge, problems, report_incidents};
 use skep_raft::spawn;
 use skep_state::{Op, Store};
-use skep_types::NodeId;
 use skep_types::alert::{
     AlertFailure, AlertFormat, AlertMessage, AlertRequest, Alerts, DEFAULT_DELAY, DELAYS, Webhook, check_url,
 };
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
+use skep_types::{Feature, NodeId};
 use skep_wire::ControlCall;
 use tokio::time::Instant;
 
@@ -22,8 +22,6 @@ use crate::error::{WriteError, invalid, rpc};
 use crate::ingress;
 use crate::shared::Shared;
 
-/// Object format of managers that support alerts.
-const FORMAT: u32 = 9;
 /// Shortest and longest interval between two looks for problems. Longer delays of the alerts need fewer.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
 /// Share of the time that looking for problems may take, as a divisor. With a million tasks, one look takes a second.
@@ -41,7 +39,7 @@ pub trait AlertSender: Send + Sync + 'static {
 
 /// Checks that each manager supports alerts.
 pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "alerts")
+    require_managers(store, Feature::Alerts)
 }
 
 /// Applies new settings.
@@ -182,7 +180,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         }
         let (begin, now, notices) = (Instant::now(), shared.clock.now(), shared.notices(&store));
         let look = move || problems(&store, &notices, now);
-        let found = if shared.clock.is_simulated() { Ok(look()) } else { skep_spawn::blocking(look).await };
+        let found = if shared.clock.is_simulated() { Ok(look()) } else { tokio::task::spawn_blocking(look).await };
         // Without an answer, the problems are not over.
         let Ok(found) = found else { continue };
         took = begin.elapsed();

@@ -7,17 +7,15 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use skep_plan::backups::{
-    BackupResult, Settings, advance, attempts, finish, has_container, is_being_replaced, pending, sources,
-};
+use skep_plan::backups::{BackupResult, advance, attempts, finish, has_container, is_being_replaced, pending, sources};
 use skep_state::Store;
-use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand, FORMAT, NODE, NODE_FORMAT};
+use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand, NODE};
 use skep_types::control::{Code, ControlError};
 use skep_types::file::FileKind;
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::object::{NodeState, Service};
-use skep_types::stored_backup::{self, StoredBackup};
-use skep_types::{MoveId, NodeId, ServiceId, Time};
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
 use skep_units::key_file::former_secret_key;
 use tokio::time::Instant;
 
@@ -127,7 +125,8 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, names: Vec<String>, at
                 tracing::warn!(name, error, "backups: a scheduled backup failed");
             }
         }
-        if let Err(error) = shared.change_service(service, |service, _, now| finish(service, id, &result, now)).await {
+        if let Err(error) = shared.change_service(service, |service, store, now| finish(store, service, id, &result, now)).await
+        {
             tracing::warn!(%error, name, "backups: cannot store the result of a backup; trying again");
             tokio::time::sleep(RETRY).await;
         }
@@ -205,16 +204,15 @@ fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAtte
         return Err(BackupResult::Failed("its node was lost during the backup".to_owned()));
     };
     let host = &node.description.hostname;
-    // The labels were valid when they were written.
-    let settings = Settings::read(&service.spec).ok().flatten();
+    let settings = store.options(service.id).backup().cloned();
     let settings = settings.ok_or_else(|| BackupResult::Impossible("the service has no scheduled backups".to_owned()))?;
     let is_recent = settings.lock.is_some() || settings.to.starts_with(NODE);
-    if node.description.form < if is_recent { NODE_FORMAT } else { FORMAT } {
+    if node.description.form < if is_recent { Feature::NodeBackups.since() } else { Feature::Backups.since() } {
         let text = format!("{host} runs a release of Skep without such scheduled backups: update it");
         return Err(BackupResult::Impossible(text));
     }
     let mut access = backup_access(store, &settings).map_err(BackupResult::Impossible)?;
-    if node.description.form < stored_backup::FORMAT {
+    if !node.description.supports(Feature::Restores) {
         // Such a node tries only one key, and its earlier backups have the one that its release took from the secret.
         let secret = store.file_by_name(FileKind::Secret, &settings.secret);
         access.key = secret.and_then(|secret| former_secret_key(&secret.spec.data.0)).map_or(access.key, Into::into);

@@ -15,11 +15,10 @@ use skep_pki::ServerCertificate;
 use skep_plan::certificates::{self as plan, Step};
 use skep_state::{Op, Store};
 use skep_types::control::{ControlError, ControlResponse};
-use skep_types::entry::{FORMAT, SELECTION_FORMAT};
 use skep_types::file::{FileKind, FileSpec, StoredFile};
 use skep_types::object::Meta;
-use skep_types::site::{BINDING_FORMAT, EntryRequest, Issuer, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
-use skep_types::{ClusterId, FileId, Time};
+use skep_types::site::{EntryRequest, Issuer, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
+use skep_types::{ClusterId, Feature, FileId, Time};
 
 use crate::ca;
 use crate::control::{entry_status, needs_dns_hook, require_managers};
@@ -377,13 +376,13 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
 
 /// Checks that each manager supports a request. A leader of an earlier release would ignore unknown settings.
 pub(crate) fn require_support(store: &Store, request: &EntryRequest) -> Result<(), ControlError> {
-    let (format, what) = match request {
-        EntryRequest::Configure { binding: Some(_), .. } => (BINDING_FORMAT, "external account binding"),
-        EntryRequest::Configure { nodes: Some(_), .. } => (SELECTION_FORMAT, "selected nodes for host names"),
-        EntryRequest::Renew(_) => (SELECTION_FORMAT, "renewals on request"),
-        EntryRequest::Get | EntryRequest::Configure { .. } => (FORMAT, "host names of services"),
+    let feature = match request {
+        EntryRequest::Configure { binding: Some(_), .. } => Feature::AccountBinding,
+        EntryRequest::Configure { nodes: Some(_), .. } => Feature::SelectedEntries,
+        EntryRequest::Renew(_) => Feature::Renewals,
+        EntryRequest::Get | EntryRequest::Configure { .. } => Feature::HostNames,
     };
-    require_managers(store, format, what)
+    require_managers(store, feature)
 }
 
 /// Answers a request on the leader.

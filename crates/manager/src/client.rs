@@ -2,6 +2,7 @@
 //! swarm follows. The name belongs to the asynchronous task, so functions that decide about changes need not pass it on.
 
 use skep_state::{Store, Transaction};
+use skep_types::Feature;
 use skep_types::control::ControlRequest;
 use skep_wire::ControlCall;
 
@@ -9,8 +10,6 @@ use crate::control::{require_managers, writes};
 
 /// Max length of a name in characters.
 const MAX_NAME: usize = 100;
-/// Object format of managers that store the names of clients.
-const FORMAT: u32 = 9;
 
 tokio::task_local! {
     static CLIENT: String;
@@ -30,7 +29,7 @@ pub(crate) fn signed(transaction: &Transaction) -> Option<Transaction> {
 /// Returns the call for a request. `host` is the manager that has received it. Leaders of earlier releases get the request without the name.
 pub(crate) fn call(store: &Store, request: ControlRequest, client: &str, host: &str) -> ControlCall {
     let request = Box::new(request);
-    if client.is_empty() || !writes(&request) || require_managers(store, FORMAT, "names of clients").is_err() {
+    if client.is_empty() || !writes(&request) || require_managers(store, Feature::ClientNames).is_err() {
         return ControlCall::Request(request);
     }
     let name = client.chars().filter(|c| !c.is_control()).take(MAX_NAME);

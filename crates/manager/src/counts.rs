@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use skep_plan::load;
 use skep_state::Store;
 use skep_types::control::StatusReport;
 use skep_types::file::FileKind;
@@ -53,7 +52,7 @@ fn runs(schedule: &JobSchedule) -> JobRuns {
     }
 }
 
-fn service(service: &Service, (running, desired): (u64, u64)) -> ServiceCounts {
+fn service(store: &Store, service: &Service, (running, desired): (u64, u64)) -> ServiceCounts {
     let wanted = match service.spec.mode {
         ServiceMode::Replicated { replicas } => Some(replicas),
         ServiceMode::Global => Some(desired),
@@ -63,7 +62,7 @@ fn service(service: &Service, (running, desired): (u64, u64)) -> ServiceCounts {
         name: service.spec.name.clone(),
         replicas: wanted.map(|wanted| (wanted, running)),
         // Also while autoscaling only watches.
-        limits: load::Settings::read(&service.spec).ok().flatten().map(|settings| (settings.min, settings.max)),
+        limits: store.options(service.id).scale().map(|settings| (settings.min, settings.max)),
         update: service.update_status.as_ref().map(|update| update.state.as_str()),
         runs: service.schedule.as_deref().map(runs),
     }
@@ -93,7 +92,7 @@ fn counts(store: &Store, is_leader: bool) -> SwarmCounts {
     }
     if is_leader {
         let tasks = |id: ServiceId| tasks.get(&id).copied().unwrap_or_default();
-        counts.by_service = store.services().map(|s| service(s, tasks(s.id))).collect();
+        counts.by_service = store.services().map(|s| service(store, s, tasks(s.id))).collect();
     }
     counts
 }

@@ -1,13 +1,13 @@
 //! Forecasts: simulates a change on a copy of the tables. Nothing is written.
 
+use skep_options::DRAIN;
 use skep_plan::Baseline;
 use skep_state::{Op, Store, Transaction};
-use skep_types::Time;
 use skep_types::control::{Code, ControlError};
 use skep_types::forecast::{ForecastRequest, ServiceChange, TaskForecast};
 use skep_types::object::{Node, NodeState};
-use skep_types::options::DRAIN;
 use skep_types::spec::{ServiceMode, ServiceSpec};
+use skep_types::{Feature, Time};
 
 use crate::Manager;
 use crate::control::{add_service, find_node, find_service, node_removal, replace_spec, require_managers};
@@ -18,8 +18,6 @@ use crate::zones::TimeZones;
 /// Max replicas of the services in a simulation. The simulation of this many takes two seconds, and its time grows faster than their
 /// number.
 const MAX_REPLICAS: u64 = 10_000;
-/// Object format of managers that let tasks wait for a drained node.
-const RETURNS: u32 = 9;
 
 impl Manager {
     /// Returns what each of several alternative changes would do to the tasks, based on the tables of this manager.
@@ -41,7 +39,7 @@ impl Manager {
             let unchanged = Baseline::new(&store, now, ids);
             changes.iter().map(|change| unchanged.forecast(change, now, ids)).collect::<Result<Vec<_>, _>>()
         };
-        let done = skep_spawn::blocking(work).await;
+        let done = tokio::task::spawn_blocking(work).await;
         let effects = done.map_err(|e| rpc(Code::Internal, format!("simulate the change: {e}")))?;
         effects.map_err(|e| rpc(Code::FailedPrecondition, e))
     }
@@ -76,7 +74,7 @@ fn operations(store: &Store, zones: &dyn TimeZones, request: &ForecastRequest, n
             let mut node = Node::clone(&*find_node(store, node)?);
             node.spec.availability = *availability;
             if *returns {
-                require_managers(store, RETURNS, "skep.drain=return")?;
+                require_managers(store, Feature::ReturningNodes)?;
                 node.spec.labels.insert(DRAIN.to_owned(), "return".to_owned());
             }
             Ok(vec![Op::PutNode(Box::new(node))])

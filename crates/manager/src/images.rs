@@ -13,13 +13,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use skep_plan::transfers::Fetches;
 use skep_state::Store;
-use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
-use skep_types::image::{FORMAT, HeldImage, ImageHolder, ImagePin, MAX_REPORTED};
+use skep_types::image::{HeldImage, ImageHolder, ImagePin, MAX_REPORTED};
 use skep_types::object::{Node, NodeState, Service, TaskState};
 use skep_types::reference::{Reference, is_same_image};
 use skep_types::spec::TaskSpec;
-use skep_units::SharedSort;
+use skep_types::{Feature, NodeId};
 use skep_wire::{ControlAnswer, ControlCall, FindImages};
 
 use crate::control::require_managers;
@@ -120,7 +119,7 @@ impl Images {
             let image = HeldImage { id: request.target.clone(), ..HeldImage::default() };
             found.push(holder(node, image));
         }
-        found.shared_sort_by_key(|holder| std::cmp::Reverse(holder.image.named));
+        found.sort_by_key(|holder| std::cmp::Reverse(holder.image.named));
         found
     }
 
@@ -142,7 +141,7 @@ impl Images {
     /// another build.
     pub(crate) fn pin(&self, store: &Store, old: Option<&Service>, task: &mut TaskSpec) {
         let requested = task.image_pin.take();
-        if require_managers(store, FORMAT, "").is_err() {
+        if require_managers(store, Feature::NodeImages).is_err() {
             // A manager of an earlier release would not pass the image on to the nodes.
             return;
         }
@@ -212,7 +211,7 @@ impl Manager {
     /// [`ControlError`] if there is no quorum, or the leader runs an earlier release.
     pub async fn find_images(&self, request: FindImages) -> Result<Vec<ImageHolder>, ControlError> {
         // A leader of an earlier release could not read the request.
-        require_managers(&self.shared.store(), FORMAT, "images from other nodes")?;
+        require_managers(&self.shared.store(), Feature::NodeImages)?;
         match self.shared.call(ControlCall::FindImages(request)).await? {
             ControlAnswer::Images(found) => Ok(found),
             ControlAnswer::Error(e) => Err(e),

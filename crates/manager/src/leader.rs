@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::shared::Shared;
 use crate::{
-    alerts, backups, certificates, expiry, ingress, liveness, moving, numbers, planner, records, roles, rotation, standby,
-    zones,
+    alerts, backups, certificates, expiry, ingress, liveness, moving, planner, records, roles, rotation, scale_sources,
+    standby, zones,
 };
 
 /// First and maximum delay after a failed barrier. For about a millisecond after an election, the new leader does not
@@ -57,7 +57,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                 zones::run(&shared),
                 alerts::run(&shared),
                 certificates::run(&shared),
-                numbers::run(&shared),
+                scale_sources::run(&shared),
                 records::run(&shared),
                 moving::run(&shared),
                 backups::run(&shared),

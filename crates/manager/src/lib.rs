@@ -28,7 +28,6 @@ mod loads;
 mod logs;
 mod manager;
 mod moving;
-mod numbers;
 mod objects;
 mod observer;
 mod page_access;
@@ -41,6 +40,7 @@ mod repair;
 mod restore;
 mod roles;
 mod rotation;
+mod scale_sources;
 mod shared;
 mod standby;
 mod status;
@@ -51,6 +51,8 @@ mod tokens;
 mod tunnel;
 mod zones;
 
+pub use scale_sources::NumberSources;
+
 pub use alerts::AlertSender;
 pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};
 pub use control::shown;
@@ -58,7 +60,6 @@ pub use dispatch::SecretDrivers;
 pub use error::ManagerError;
 pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};
 pub use manager::{Bootstrap, Manager, ManagerConfig};
-pub use numbers::NumberSources;
 pub use observer::Observer;
 pub use repair::{Restored, check_log, force_single};
 /// Storage of a manager's log, and the keys that encrypt it.

@@ -11,7 +11,7 @@ use skep_types::control::ControlError;
 use skep_types::load::{LoadReadings, LoadReport, MAX_REPORTED, SourceReading, TaskLoad};
 use skep_types::object::TaskState;
 use skep_types::spec::Protocol;
-use skep_types::{NodeId, ServiceId, TaskId, Time};
+use skep_types::{Feature, NodeId, ServiceId, TaskId, Time};
 
 use crate::control::require_managers;
 use crate::shared::Shared;
@@ -45,12 +45,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Object format of managers that keep the load of tasks.
-const FORMAT: u32 = 9;
-
 /// Checks that each manager keeps the load of tasks.
 pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "the load of tasks")
+    require_managers(store, Feature::Loads)
 }
 
 /// True if a task may use resources.

@@ -21,19 +21,19 @@ use skep_wire::{ControlAnswer, ControlCall, Handler};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
-use crate::dispatch::DataPlanes;
+use crate::dispatch::{self, DataPlanes};
 use crate::error::{not_a_manager, rpc};
 use crate::events::EventPublisher;
 use crate::handler::ManagerHandler;
 use crate::links::{Contacts, Links, RaftLinks};
-use crate::numbers::NumberSources;
 use crate::presence::{self, LastHeard};
+use crate::scale_sources::NumberSources;
 use crate::shared::Shared;
 use crate::tables::Tables;
 use crate::zones::TimeZones;
 use crate::{
-    AlertSender, CertificateAuthority, ManagerError, Observer, SecretDrivers, ca, dispatch, leader, logs, reachability,
-    statuses, tokens, tunnel,
+    AlertSender, CertificateAuthority, ManagerError, Observer, SecretDrivers, ca, leader, logs, reachability, statuses, tokens,
+    tunnel,
 };
 
 /// Everything that a manager needs to start.

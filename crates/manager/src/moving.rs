@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use skep_options::VOLUME_BEFORE;
 use skep_plan::moving::{Reports, Verdict, change, judge, source_order, target_order, wanted};
 use skep_plan::volume::{User, tied};
 use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::{Service, Task, TaskState};
-use skep_types::options::VOLUME_BEFORE;
 use skep_types::{MoveId, NodeId, ServiceId};
 use skep_wire::WireError;
 use tokio::sync::Notify;

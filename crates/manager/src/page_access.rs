@@ -1,10 +1,10 @@
 //! Access of a team to the web page. Links and sessions are part of the cluster object, so all managers accept them.
 
 use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::Time;
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Cluster;
 use skep_types::page::{MAX_LIFETIME, PageAccess, PageRequest, PageRole, PageSession};
+use skep_types::{Feature, Time};
 
 use crate::control::{DecisionError, require_managers};
 use crate::error::rpc;
@@ -18,10 +18,8 @@ const MAX_ACCESS: usize = 200;
 /// leads, or let them outlive the session in which they were created.
 pub(crate) fn require_support(store: &Store, request: &PageRequest) -> Result<(), ControlError> {
     match request {
-        PageRequest::CreateLink { creator, .. } if !creator.is_empty() => {
-            require_managers(store, 7, "links that are created in the web page")
-        }
-        _ => require_managers(store, 6, "links to the web page"),
+        PageRequest::CreateLink { creator, .. } if !creator.is_empty() => require_managers(store, Feature::LinksFromPage),
+        _ => require_managers(store, Feature::PageLinks),
     }
 }
 
@@ -68,7 +66,7 @@ fn apply(
             }
             let expires_at = link_end(all, creator, now.after(*lifetime))?;
             let created = PageAccess {
-                id: random[..5].iter().map(|byte| format!("{byte:02x}")).collect(),
+                id: hex::encode(&random[..5]),
                 role: *role,
                 created_at: now,
                 expires_at,

@@ -120,7 +120,7 @@ async fn step(shared: &Arc<Shared>, dirty: Dirty) -> Result<Plan, WriteError> {
     let mut p = if shared.clock.is_simulated() {
         work()
     } else {
-        skep_spawn::blocking(work).await.map_err(|e| WriteError::Encode(format!("planner failed: {e}")))?
+        tokio::task::spawn_blocking(work).await.map_err(|e| WriteError::Encode(format!("planner failed: {e}")))?
     };
     if let Some(t) = p.transaction.take() {
         shared.write(&t).await?;

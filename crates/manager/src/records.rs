@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use skep_plan::load::{LoadRecord, measure, next_evaluation};
+use skep_plan::scale::{LoadRecord, measure, next_evaluation};
 use skep_state::Store;
 use skep_types::ServiceId;
 use skep_types::object::Service;
-use skep_units::SharedSort;
 
 use crate::shared::Shared;
 
@@ -36,7 +35,7 @@ impl LoadRecords {
 /// Returns the services to record: those that follow their load first, within the limits.
 fn recorded(store: &Store) -> Vec<Arc<Service>> {
     let mut services: Vec<&Arc<Service>> = store.services().filter(|service| service.spec.mode.replicas() > 0).collect();
-    services.shared_sort_by_key(|service| (service.scale.is_none(), service.id));
+    services.sort_by_key(|service| (service.scale.is_none(), service.id));
     let mut tasks = 0;
     let fits = |service: &&&Arc<Service>| {
         tasks += service.spec.mode.replicas();

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use skep_plan::backups::Settings;
 use skep_plan::moving::{Reports, restore};
 use skep_state::Store;
 use skep_types::control::{Code, ControlError};
@@ -40,7 +39,8 @@ impl Download {
             RestoreSource::Scheduled(id) => store.service(*id).ok_or("the service with the backups was removed")?,
         };
         let service_name = service.spec.name.clone();
-        let settings = Settings::read(&service.spec)?.ok_or_else(|| format!("{service_name} has no scheduled backups"))?;
+        let settings =
+            store.options(service.id).backup.clone()?.ok_or_else(|| format!("{service_name} has no scheduled backups"))?;
         let address = |id: NodeId, addr: Option<Ipv4Addr>, is_ready: bool| {
             let down = || format!("{}, which has the backups, is down", store.node_name(id));
             addr.filter(|_| is_ready).map(|addr| (id, addr)).ok_or_else(down)

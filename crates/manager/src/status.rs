@@ -81,6 +81,6 @@ impl Manager {
             return Err(rpc(Code::Unavailable, "this manager is too far behind the leader: create the backup on another one"));
         }
         let dump = self.store().dump();
-        skep_spawn::blocking(move || dump.to_vec()).await.map_err(|e| internal(&e))?.map_err(|e| internal(&e))
+        tokio::task::spawn_blocking(move || dump.to_vec()).await.map_err(|e| internal(&e))?.map_err(|e| internal(&e))
     }
 }

@@ -8,7 +8,7 @@ use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Cluster;
 use skep_types::spec::Role;
 use skep_types::token::{DEFAULT_LIFETIME, LimitedToken};
-use skep_types::{Secret, Time};
+use skep_types::{Feature, Secret, Time};
 
 use crate::control::{DecisionError, require_managers};
 use crate::error::{invalid, rpc};
@@ -119,7 +119,7 @@ fn add(c: &Cluster, token: LimitedToken, now: Time) -> Result<Cluster, ControlEr
 
 /// Checks that each manager supports tokens with limits. Any other manager would reject them as soon as it leads.
 pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, 5, "join tokens with limits")
+    require_managers(store, Feature::LimitedTokens)
 }
 
 /// Creates a join token that expires after `lifetime`, and with which at most `uses` nodes can join.

@@ -133,7 +133,7 @@ async fn open_stream(
     }
     for other in shared.raft.members().into_iter().filter(|m| m.peer.id != shared.config.raft_id) {
         let (shared, request) = (shared.clone(), request.clone());
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             let call = ControlCall::Tunnel { node, ask: Box::new(request) };
             if let Err(e) = shared.links.control(&other.peer.addr, call, FORWARD_TIMEOUT).await {
                 tracing::debug!(manager = other.peer.addr, error = %e, "tunnel: cannot forward the request");

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone, db};
+use skep_options::SCHEDULE_ZONE;
+use skep_options::backup::ZONE;
+use skep_options::schedule::Schedule;
 use skep_plan::backups;
-use skep_plan::runs::{Settings, with_zone};
-use skep_types::backup::ZONE;
+use skep_plan::schedule::with_zone;
+use skep_state::Store;
 use skep_types::control::ControlError;
 use skep_types::object::Service;
-use skep_types::options::SCHEDULE_ZONE;
 use skep_types::schedule::OffsetChange;
 use skep_types::{ServiceId, Time};
 
@@ -63,7 +65,7 @@ impl TimeZones for HostTimeZones {
 }
 
 /// Returns the changes of the zone of a schedule. The period consists of whole years, so that the result rarely changes.
-pub(crate) fn changes_for(zones: &dyn TimeZones, settings: &Settings, now: Time) -> Result<Vec<OffsetChange>, ControlError> {
+pub(crate) fn changes_for(zones: &dyn TimeZones, settings: &Schedule, now: Time) -> Result<Vec<OffsetChange>, ControlError> {
     changes_of(zones, SCHEDULE_ZONE, settings.zone(), now)
 }
 
@@ -92,13 +94,13 @@ pub(crate) fn changes_of(
 
 /// Returns a service with the present changes of its time zone. `None` if they are the same. A zone that is missing in the leader's
 /// database keeps its stored changes.
-fn refreshed(old: &Service, zones: &dyn TimeZones, now: Time) -> Option<Service> {
+fn refreshed(store: &Store, old: &Service, zones: &dyn TimeZones, now: Time) -> Option<Service> {
     if old.backup.is_some() {
-        let settings = backups::Settings::read(&old.spec).ok()??;
-        return backups::with_zone(old, changes_of(zones, ZONE, settings.zone(), now).ok()?, now);
+        let settings = store.options(old.id).backup()?;
+        return backups::with_zone(old, settings, changes_of(zones, ZONE, settings.zone(), now).ok()?, now);
     }
-    let settings = Settings::read(&old.spec).ok()??;
-    with_zone(old, changes_for(zones, &settings, now).ok()?, now)
+    let settings = store.options(old.id).schedule()?;
+    with_zone(old, settings, changes_for(zones, settings, now).ok()?, now)
 }
 
 /// Stores the time zones of all jobs and backups again if they have changed: with a new year, an update of the database, or another leader.
@@ -107,7 +109,7 @@ pub(crate) async fn run(shared: &Shared) {
         let is_scheduled = |service: &&Arc<Service>| service.schedule.is_some() || service.backup.is_some();
         let services: Vec<ServiceId> = shared.store().services().filter(is_scheduled).map(|service| service.id).collect();
         for id in services {
-            let stored = shared.change_service(id, |old, _, now| refreshed(old, &*shared.config.zones, now));
+            let stored = shared.change_service(id, |old, store, now| refreshed(store, old, &*shared.config.zones, now));
             if let Err(error) = stored.await {
                 tracing::warn!(%error, service = %id, "schedules: cannot store the time zone; trying again later");
             }
@@ -120,15 +122,16 @@ pub(crate) async fn run(shared: &Shared) {
 
 #[cfg(test)]
 mod tests {
+    use skep_options::ServiceOptions;
     use skep_types::spec::{ServiceMode, ServiceSpec};
 
     use super::*;
 
-    fn settings(zone: &str) -> Settings {
+    fn settings(zone: &str) -> Schedule {
         let labels = [("skep.schedule", "30 2 * * *"), ("skep.schedule.zone", zone)];
         let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let spec = ServiceSpec { mode: ServiceMode::GlobalJob, labels, ..ServiceSpec::default() };
-        Settings::read(&spec).expect("valid").expect("a schedule")
+        ServiceOptions::parse(&spec).schedule.expect("valid").expect("a schedule")
     }
 
     #[test]

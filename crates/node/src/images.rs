@@ -233,7 +233,7 @@ impl SwarmNode {
         request.ticket.clone_from(&holder.ticket);
         let mut pieces = client.layer(request, TURN + TURN / 2).await.map_err(|e| explain(addr, e))?;
         let (sender, receiver) = mpsc::channel(WAITING);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             while let Some(piece) = pieces.next().await {
                 if sender.send(piece).await.is_err() {
                     return;

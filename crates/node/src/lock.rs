@@ -42,7 +42,7 @@ pub(crate) async fn unlock(shared: &Arc<NodeContext>, key: &str) -> Result<(), C
 pub(crate) fn follow(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
     let (shared, weak): (Weak<NodeContext>, Weak<Manager>) = (Arc::downgrade(shared), Arc::downgrade(manager));
     let mut changed = manager.watch();
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         let mut seen = None;
         loop {
             let pause = match step(&shared, &weak, &mut seen).await {

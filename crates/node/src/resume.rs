@@ -78,7 +78,7 @@ fn show(shared: &Arc<NodeContext>, disk: &NodeRecord, obstacle: Obstacle) {
 /// disk.
 pub(crate) fn watch_failure(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
     let (shared, manager, ended) = (Arc::downgrade(shared), Arc::downgrade(manager), manager.ended());
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         ended.await;
         let Some(s) = shared.upgrade() else { return };
         let mut slot = s.running.lock().await;
@@ -117,7 +117,7 @@ async fn resume_after_failure(shared: &Arc<NodeContext>, disk: &NodeRecord, kek:
 /// Retries while the certificate appears to have expired, because the clock may have been wrong.
 fn retry_later(shared: &Arc<NodeContext>) {
     let shared: Weak<NodeContext> = Arc::downgrade(shared);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         loop {
             tokio::time::sleep(CHECK_EXPIRED).await;
             let Some(s) = shared.upgrade().filter(|s| s.view().expired) else { return };

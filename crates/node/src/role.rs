@@ -73,7 +73,7 @@ async fn apply_role(shared: &Arc<NodeContext>, r: &mut RunningNode) -> Result<()
 /// Requests membership in the raft group until it succeeds or this manager stops.
 pub(crate) fn join_later(shared: &Arc<NodeContext>, manager: Arc<Manager>) {
     let (shared, manager): (Weak<NodeContext>, Weak<Manager>) = (Arc::downgrade(shared), Arc::downgrade(&manager));
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         loop {
             let Some((s, m)) = shared.upgrade().zip(manager.upgrade()) else { return };
             let managers: Vec<String> = s.view().managers.into_iter().map(|(_, a)| a).collect();
@@ -99,7 +99,7 @@ pub(crate) fn join_later(shared: &Arc<NodeContext>, manager: Arc<Manager>) {
 /// Checks the role again when this manager is removed from the raft group.
 pub(crate) fn watch_removal(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
     let (shared, weak, mut removed) = (Arc::downgrade(shared), Arc::downgrade(manager), manager.removed());
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         // An error means that the manager was stopped.
         let was_removed = removed.wait_for(|r| *r).await.is_ok();
         while was_removed && weak.strong_count() > 0 {
@@ -115,7 +115,7 @@ pub(crate) fn watch_removal(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
 /// Reports this manager's address to the leader if it has changed. Retries until it succeeds or the manager stops.
 pub(crate) fn report_address(manager: &Arc<Manager>) {
     let manager: Weak<Manager> = Arc::downgrade(manager);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         loop {
             let Some(m) = manager.upgrade() else { return };
             match m.report_address().await {

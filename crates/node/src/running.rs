@@ -136,7 +136,7 @@ impl PeerServer {
         let node = SwarmNode { shared: Arc::clone(shared) };
         let (receiver, tls) = (agent.gossip_receiver(), tls.clone());
         let (images, volumes) = (node.image_handler(), node.volume_handler());
-        Self(skep_spawn::future(async move {
+        Self(tokio::spawn(async move {
             let mut warned = false;
             loop {
                 let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT)).await;

@@ -63,7 +63,7 @@ pub(crate) fn manager(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
 /// Handles the agent's events until the agent stops.
 pub(crate) fn agent(shared: &Arc<NodeContext>, mut events: mpsc::Receiver<AgentEvent>) {
     let weak = Arc::downgrade(shared);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         let mut renewal = Renewal::default();
         let mut pause = LEAST;
         loop {

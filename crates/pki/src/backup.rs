@@ -74,7 +74,7 @@ fn line(head: &BackupHead) -> String {
 fn digest(head: &BackupHead, body: &[u8]) -> String {
     let mut hash = Sha256::new_with_prefix(line(&BackupHead { sha256: String::new(), ..head.clone() }));
     hash.update(body);
-    hash.finalize().iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(hash.finalize())
 }
 
 /// Creates a backup. The time, swarm and version are taken from `head`. `nonce` must be random.

@@ -1,6 +1,5 @@
 //! Certificate chains: finds the issuer of a certificate and verifies a chain against a root.
 
-use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
@@ -51,7 +50,7 @@ pub fn verify_node(root_pem: &str, chain_pem: &str, at: SystemTime) -> Result<()
     for c in certificates(root_pem)? {
         roots.add(c).map_err(|e| no(&e))?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = skep_tls::provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().map_err(|e| no(&e))?;
     let chain = certificates(chain_pem)?;
     let at = UnixTime::since_unix_epoch(at.duration_since(UNIX_EPOCH).unwrap_or_default());

@@ -192,7 +192,7 @@ mod tests {
             assert!(from < now && to > now + DAYS_90 - Duration::from_secs(2));
             let mut roots = rustls::RootCertStore::empty();
             roots.add(certificates(root.cert_pem()).unwrap().remove(0)).unwrap();
-            let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+            let provider = skep_tls::provider();
             let v = rustls::client::WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build().unwrap();
             use rustls::client::danger::ServerCertVerifier;
             let check = |name: &str| {

@@ -64,7 +64,7 @@ pub fn check_ticket(root_pem: &str, ticket: &ImageTicket, node: NodeId, image: &
         return refuse("the ticket was not signed by a manager".to_owned());
     }
     let signer = parse(signer)?;
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = skep_tls::provider();
     // All keys of nodes are of this type.
     let algorithm = provider.signature_verification_algorithms.all.iter().find(|algorithm| {
         algorithm.public_key_alg_id() == alg_id::ECDSA_P256 && algorithm.signature_alg_id() == alg_id::ECDSA_SHA256

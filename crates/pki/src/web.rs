@@ -130,7 +130,7 @@ impl ServerCertificate {
         let chain = certificates(&pem)?;
         let key = key.map_err(|e| wrong_key(pem_cause(&e)))?;
         let (names, validity) = (dns_names(&chain[0])?, validity(&chain[0])?);
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = skep_tls::provider();
         match CertifiedKey::from_der(chain.clone(), key, &provider) {
             Ok(_) => Ok(Self { names, validity }),
             Err(rustls::Error::InconsistentKeys(_)) => Err(wrong_key(

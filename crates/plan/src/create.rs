@@ -1,8 +1,8 @@
 //! Creates tasks of a service's current revision, including their network addresses. Assigns a node only to tasks of
 //! global services.
 
+use skep_options::hosts;
 use skep_state::ObjectKey;
-use skep_types::hosts;
 use skep_types::object::{Service, SlotKey, Task, TaskState, TaskStatus};
 use skep_types::spec::PublishMode;
 use skep_types::{NodeId, TaskId, Time};

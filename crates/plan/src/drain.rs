@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use skep_types::object::{Node, Service, Task, TaskState};
 use skep_types::spec::{Availability, ServiceMode, UpdateOrder};
-use skep_types::{NodeId, ServiceId, TaskId, options};
+use skep_types::{NodeId, ServiceId, TaskId};
 
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
@@ -20,7 +20,7 @@ use crate::{reaper, restart, volume};
 
 /// Whether the node is drained in the update order of its services.
 pub(crate) fn is_drained_in_order(node: &Node) -> bool {
-    node.spec.availability == Availability::Drain && options::drains_by_update(&node.spec.labels)
+    node.spec.availability == Availability::Drain && skep_options::drains_by_update(&node.spec.labels)
 }
 
 /// Whether a task may stay on a drained node for now.

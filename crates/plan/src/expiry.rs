@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use skep_options::hosts::uses_file;
+use skep_options::{EXPIRES, expires};
 use skep_state::{ObjectKey, Store};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::STACK_LABEL;
-use skep_types::hosts::uses_file;
 use skep_types::object::{Meta, NodeState, Task};
-use skep_types::options::{EXPIRES, expires};
 use skep_types::spec::Labels;
 use skep_types::{NetworkId, Time};
 

@@ -15,7 +15,7 @@ use skep_types::object::{NodeState, SlotKey, Task, TaskState, TaskStatus};
 use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
-use crate::{Dirty, Due, plan, schedule};
+use crate::{Dirty, Due, placement, plan};
 
 /// Simulated time. Nearly all updates are shorter. For longer ones, the forecast shows the beginning.
 const MAX_TIME: Duration = Duration::from_secs(12 * 3600);
@@ -256,7 +256,7 @@ impl Simulation {
         for ((service, slot), place) in places.0.iter_mut().filter(|(_, place)| place.waits.is_some()) {
             let task =
                 self.tables.tasks_of_slot(*service, *slot).find(|task| task.is_desired() && !task.status.state.is_terminal());
-            place.waits = task.map(|task| schedule::missing(&self.tables, task));
+            place.waits = task.map(|task| placement::missing(&self.tables, task));
         }
         Places::of(start, &self.changed).compare(&places)
     }

@@ -11,7 +11,7 @@ use crate::constraint::fits_all;
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, ended_on_its_own, read_slot};
-use crate::{job, reaper, restart, rolling_update, runs};
+use crate::{job, reaper, restart, rolling_update, schedule};
 
 /// Reconciles every node.
 pub(crate) fn run(draft: &mut Draft<'_>, service: &Service) {
@@ -59,7 +59,7 @@ pub(crate) fn plan_node(draft: &mut Draft<'_>, service: &Service, id: NodeId) {
     } else {
         restart::replace_dead(draft, service, &s);
         let s = read_slot(&draft.tables, service.id, key);
-        if s.desired_tasks().next().is_none() && runs::is_open(service) && is_free(draft, service, &s) {
+        if s.desired_tasks().next().is_none() && schedule::is_open(service) && is_free(draft, service, &s) {
             // Wait for the previous task to stop, if there is one. Jobs with a schedule also wait for a run that they replace.
             let waits = !s.tasks.is_empty() || (s.has_removed && service.schedule.is_some());
             let desired = if waits { TaskState::Ready } else { service.desired_state() };

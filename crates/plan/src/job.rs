@@ -9,7 +9,7 @@ use skep_types::object::{Service, SlotKey, Task, TaskState};
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, read_slot, read_slots};
-use crate::{maintain_slot, reaper, restart, runs};
+use crate::{maintain_slot, reaper, restart, schedule};
 
 /// True if a task has an earlier spec and cannot have started: it has no node, or is held back. Its spec may be the reason, and it would block
 /// all later runs of a scheduled job.
@@ -73,7 +73,7 @@ pub(crate) fn run(draft: &mut Draft<'_>, service: &Service, max_concurrent: u64,
         s.desired_tasks().any(|t| !t.status.state.is_terminal() || restart::held_until(draft, service, t).is_some())
     };
     let active = all.values().filter(|s| is_live(draft, s)).count() as u64;
-    let mut free = if runs::is_open(service) { max_concurrent.saturating_sub(active) } else { 0 };
+    let mut free = if schedule::is_open(service) { max_concurrent.saturating_sub(active) } else { 0 };
     // Slots with tasks are complete, running or permanently failed, so only unused slots are filled.
     let mut number = 0;
     while free > 0 && number < total {

@@ -22,7 +22,6 @@
 pub mod alerts;
 pub mod allocate;
 pub mod backups;
-pub mod calendar;
 pub mod certificates;
 pub mod constraint;
 pub mod copies;
@@ -34,16 +33,16 @@ pub mod expiry;
 mod forecast;
 mod global;
 mod job;
-pub mod load;
 pub mod moving;
 mod node_down;
+mod placement;
 mod reaper;
 pub mod rebalance;
 mod replicated;
 mod restart;
 mod rolling_update;
-pub mod runs;
-mod schedule;
+pub mod scale;
+pub mod schedule;
 mod slot;
 pub mod standby;
 pub mod transfers;
@@ -52,6 +51,7 @@ mod weight;
 
 use std::collections::BTreeSet;
 
+pub use placement::{Needs, Occupants, by_reason, waits_for_volumes};
 use skep_state::{Store, Transaction};
 use skep_types::load::LoadReadings;
 use skep_types::object::{NodeState, Service, SlotKey, Task};
@@ -59,12 +59,10 @@ use skep_types::spec::ServiceMode;
 use skep_types::{NodeId, ServiceId, Time};
 
 pub use dirty::Dirty;
+use draft::Draft;
 pub use forecast::{Baseline, forecast};
 pub use restart::{MOVING, should_restart};
 pub use rolling_update::{endpoints_compatible, needs_no_update, next_revision};
-pub use schedule::{Needs, Occupants, by_reason, waits_for_volumes};
-
-use draft::Draft;
 
 /// An object that must be planned again at a certain time, even without an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,7 +105,7 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
         services.extend(store.services_with_tasks(ServiceId(0), usize::MAX));
     }
     for service in &dirty.loads {
-        if load::run(&mut draft, *service, readings) {
+        if scale::run(&mut draft, *service, readings) {
             services.insert(*service);
         }
     }
@@ -140,7 +138,7 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
         for (_, key) in keys.take(if job { 1 } else { usize::MAX }) {
             plan_slot(&mut draft, *s, *key);
         }
-        runs::finish(&mut draft, *s);
+        schedule::finish(&mut draft, *s);
         rolling_update::run(&mut draft, *s, false);
         drain::run(&mut draft, *s);
         reaper::forget_revisions(&mut draft, *s);
@@ -153,7 +151,7 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
         rebalance::run(&mut draft, *s);
     }
     let capacity_freed = dirty.all || dirty.capacity_freed || !dirty.nodes.is_empty();
-    schedule::run(&mut draft, if capacity_freed { None } else { Some(&services) });
+    placement::run(&mut draft, if capacity_freed { None } else { Some(&services) });
     draft.finish()
 }
 
@@ -167,8 +165,8 @@ fn plan_service(draft: &mut Draft<'_>, id: ServiceId) {
         remove_service(draft, id);
         return;
     };
-    let service = runs::start(draft, service);
-    load::wake(draft, &service);
+    let service = schedule::start(draft, service);
+    scale::wake(draft, &service);
     volume::adopt_stopped(draft, &service);
     match service.spec.mode {
         ServiceMode::Replicated { replicas } => replicated::run(draft, &service, replicas),
@@ -178,7 +176,7 @@ fn plan_service(draft: &mut Draft<'_>, id: ServiceId) {
         }
         ServiceMode::GlobalJob => global::run(draft, &service),
     }
-    runs::finish(draft, id);
+    schedule::finish(draft, id);
     rolling_update::run(draft, id, true);
     drain::run(draft, id);
     reaper::forget_revisions(draft, id);

@@ -22,8 +22,8 @@ use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, Vol
 use skep_types::spec::ServiceSpec;
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::volume::on_node;
-use skep_types::volume_record::{self, Remedy, VolumeRecord, slot_name};
-use skep_types::{MoveId, NodeId, ServiceId, Time};
+use skep_types::volume_record::{Remedy, VolumeRecord, slot_name};
+use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
 use crate::standby;
@@ -141,7 +141,7 @@ fn replaced(store: &Store, service: &Service, state: &VolumeMove, record: &Volum
 pub(crate) fn installed(store: &Store, record: &VolumeRecord, id: MoveId, node: NodeId, now: Time) -> VolumeRecord {
     let reported = || Some(store.node(record.holder)?.volume(&record.claim.name)?.files?.stamp.origin);
     let origin = record.claim.files.origin().or_else(reported).unwrap_or_default();
-    let knows_stamps = store.node(node).is_some_and(|node| node.description.form >= volume_record::FORMAT);
+    let knows_stamps = store.node(node).is_some_and(|node| node.description.supports(Feature::VolumeRecords));
     record.next(node, if knows_stamps { ClaimedFiles::Installed { id, origin } } else { ClaimedFiles::Any }, now)
 }
 

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
+use skep_options::REBALANCE;
 use skep_types::object::{Service, Task, TaskState, UpdateState};
-use skep_types::options::{self, REBALANCE};
 use skep_types::spec::{Availability, Mount, MountKind, ServiceMode, ServiceSpec};
 use skep_types::{NodeId, ServiceId, Time};
 
 use crate::draft::Draft;
-use crate::schedule::{Move, next_move, place_on};
+use crate::placement::{Move, next_move, place_on};
 use crate::slot::{ended_on_its_own, read_slot};
 use crate::{Due, drain, has_stopped, is_node_lost};
 
@@ -52,7 +52,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), String> {
 /// # Errors
 /// Returns a text that names the label.
 pub fn check_label(spec: &ServiceSpec) -> Result<(), String> {
-    if !options::rebalances(&spec.labels) {
+    if !skep_options::rebalances(&spec.labels) {
         return Ok(());
     }
     check(spec).map_err(|reason| format!("label {REBALANCE}=on: {reason}"))
@@ -62,7 +62,7 @@ pub fn check_label(spec: &ServiceSpec) -> Result<(), String> {
 pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId) {
     let Some(service) = draft.tables.service(id).cloned() else { return };
     let is_requested = service.rebalance.is_some();
-    if !is_requested && !options::rebalances(&service.spec.labels) {
+    if !is_requested && !skep_options::rebalances(&service.spec.labels) {
         return;
     }
     if draft.is_full() {

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use skep_types::Time;
 use skep_types::object::{Service, SlotKey, Task, TaskState};
 use skep_types::spec::{Availability, RestartCondition, RestartPolicy};
-use skep_types::{Time, options};
 
 use crate::constraint::fits_all;
 use crate::create::{TaskSlot, create};
@@ -121,7 +121,7 @@ pub(crate) fn is_settled(draft: &Draft<'_>, service: &Service, s: &Slot) -> bool
 /// service requests a growing delay, it doubles with each crash. A task that ran for longer than the maximum delay has
 /// not crashed.
 fn next_delay(service: &Service, policy: &RestartPolicy, task: &Task) -> (u32, Option<Duration>) {
-    let Some(longest) = options::backoff(&service.spec.labels) else { return (0, Some(policy.delay)) };
+    let Some(longest) = skep_options::backoff(&service.spec.labels) else { return (0, Some(policy.delay)) };
     let ran = task.running_since.map_or(Duration::ZERO, |since| task.status.timestamp.since(since));
     let before = if ran > longest { 0 } else { task.crashes };
     if before == 0 {

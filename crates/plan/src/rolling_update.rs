@@ -26,7 +26,7 @@ use skep_state::Store;
 use skep_types::object::{Service, SlotKey, Task, TaskState, UpdateState, UpdateStatus};
 use skep_types::reference::is_same_image;
 use skep_types::spec::{EndpointSpec, PublishMode, TaskSpec, UpdateConfig, UpdateOrder};
-use skep_types::{ServiceId, Time, options};
+use skep_types::{ServiceId, Time};
 
 use crate::constraint::{Constraint, fits_all};
 use crate::create::{TaskSlot, create};
@@ -83,7 +83,7 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
         since: status.started_at,
         slots,
         config: config.clone().unwrap_or_default(),
-        deadline: options::deadline(&service.spec.labels),
+        deadline: skep_options::deadline(&service.spec.labels),
         rollback,
     };
     update.adopt(draft, &service);

@@ -123,8 +123,8 @@ where
     F::Output: Send + 'static,
 {
     match GATE.try_with(Arc::clone) {
-        Ok(gate) => skep_spawn::future(gate.run(future)),
-        Err(_) => skep_spawn::future(future),
+        Ok(gate) => tokio::spawn(gate.run(future)),
+        Err(_) => tokio::spawn(future),
     }
 }
 

@@ -133,7 +133,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
         storage.pause().await;
         return r;
     }
-    skep_spawn::blocking(f).await.map_err(io::Error::other)?
+    tokio::task::spawn_blocking(f).await.map_err(io::Error::other)?
 }
 
 /// Nice value for the threads of [`background`]; the maximum is 19.

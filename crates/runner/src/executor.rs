@@ -188,7 +188,7 @@ impl TaskRunner {
     async fn has_full_disk(&self) -> bool {
         let Some(is_full) = self.disk_check.get().map(Arc::clone) else { return false };
         // A panic means that the answer is unknown.
-        skep_spawn::blocking(move || is_full()).await.unwrap_or(false)
+        tokio::task::spawn_blocking(move || is_full()).await.unwrap_or(false)
     }
 
     /// Creates the container of a task. This completes even if the caller is cancelled.
@@ -200,7 +200,7 @@ impl TaskRunner {
             let _creation = creation;
             engine.create(request, &each_host).await
         };
-        let created = skep_spawn::future(turn.run(create));
+        let created = tokio::spawn(turn.run(create));
         let failed = |panic| ControlError::new(Code::Internal, format!("create the container of a task: {panic}"));
         created.await.unwrap_or_else(|panic| Err(failed(panic)))
     }
@@ -408,7 +408,7 @@ impl Executor for TaskRunner {
     async fn logs(&self, task: TaskId, options: LogOptions) -> Result<mpsc::Receiver<LogRecord>, ExecError> {
         let (tx, rx) = mpsc::channel(LOG_QUEUE);
         let engine = Arc::clone(&self.engine);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             let label = task.to_string();
             let container = loop {
                 let found = engine.labelled(TASK_LABEL, &label);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use skep_options::EXPIRES;
 use skep_types::Time;
 use skep_types::clock::Clock;
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::file::{FileKind, FileSpec};
 use skep_types::history::STACK_LABEL;
-use skep_types::options::EXPIRES;
 use skep_types::spec::{Labels, ServiceMode, ServiceSpec, TaskSpec};
 use tokio::time::Instant;
 

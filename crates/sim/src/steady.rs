@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::{SCALE_CPU, SCALE_HOLD, SCALE_MAX, SCALE_MIN};
 use skep_types::ServiceId;
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::object::Service;
-use skep_types::options::{SCALE_CPU, SCALE_HOLD, SCALE_MAX, SCALE_MIN};
 use skep_types::spec::{Labels, ServiceMode, ServiceSpec, TaskSpec};
 use tokio::time::Instant;
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use skep_options::hosts;
 use skep_types::alert::Alerts;
 use skep_types::control::newer;
 use skep_types::file::StoredFile;
 use skep_types::history::ServiceHistory;
-use skep_types::hosts;
 use skep_types::object::{Meta, Network, Node, Service, Task, TaskState, Version};
 use skep_types::site::Issuer;
 use skep_types::spec::TaskSpec;

@@ -3,15 +3,17 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use skep_options::{ServiceOptions, hosts};
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::file::{FileKind, StoredFile};
-use skep_types::hosts::{self, HostPath};
+use skep_types::hosts::HostPath;
 use skep_types::object::{Network, Node, Service, SlotKey, Task, TaskState};
 use skep_types::spec::{PortConfig, Protocol, PublishMode, TaskSpec};
 use skep_types::volume::on_node;
-use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time, options};
+use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use crate::Rejection;
 use crate::table::{KeyTable, Table};
@@ -49,6 +51,8 @@ pub(crate) struct Indexes {
     pub(crate) service_names: OrdMap<String, ServiceId>,
     pub(crate) network_names: OrdMap<String, NetworkId>,
     pub(crate) file_names: OrdMap<(FileKind, String), FileId>,
+    /// The parsed labels of the services that have options.
+    pub(crate) options: OrdMap<ServiceId, Arc<ServiceOptions>>,
     /// Global services.
     pub(crate) globals: OrdSet<ServiceId>,
     /// Jobs that run after other jobs.
@@ -203,19 +207,23 @@ impl Indexes {
 
     pub(crate) fn add_service(&mut self, service: &Service) {
         self.service_names.insert(service.spec.name.clone(), service.id);
+        let parsed = ServiceOptions::parse(&service.spec);
+        if parsed != ServiceOptions::NONE {
+            self.options.insert(service.id, Arc::new(parsed));
+        }
         if service.spec.mode.is_global() {
             self.globals.insert(service.id);
         }
-        if options::follows_jobs(&service.spec.labels) {
+        if skep_options::follows_jobs(&service.spec.labels) {
             self.followers.insert(service.id);
         }
-        if options::rebalances(&service.spec.labels) || service.rebalance.is_some() {
+        if skep_options::rebalances(&service.spec.labels) || service.rebalance.is_some() {
             self.rebalanced.insert(service.id);
         }
         if service.volume_move.as_ref().is_some_and(|volumes| !volumes.is_confirmed) {
             self.moving.insert(service.id);
         }
-        if skep_types::standby::is_requested(&service.spec.labels) || !service.standbys.is_empty() {
+        if skep_options::standby::is_requested(&service.spec.labels) || !service.standbys.is_empty() {
             self.with_standbys.insert(service.id);
         }
         self.mounts.extend(mounts(service));
@@ -232,6 +240,7 @@ impl Indexes {
 
     pub(crate) fn remove_service(&mut self, service: &Service) {
         self.service_names.remove(&service.spec.name);
+        self.options.remove(&service.id);
         self.globals.remove(&service.id);
         self.followers.remove(&service.id);
         self.rebalanced.remove(&service.id);

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use skep_options::ServiceOptions;
 use skep_types::alert::Alerts;
 use skep_types::attach::HeldAddress;
 use skep_types::file::{FileKind, StoredFile};
@@ -92,6 +93,13 @@ impl Store {
     #[must_use]
     pub fn service(&self, id: ServiceId) -> Option<&Arc<Service>> {
         self.services.get(&id)
+    }
+
+    /// Returns the parsed labels of a service. A service that does not exist has none.
+    #[must_use]
+    pub fn options(&self, id: ServiceId) -> &ServiceOptions {
+        static NONE: ServiceOptions = ServiceOptions::NONE;
+        self.index.options.get(&id).map_or(&NONE, |options| options)
     }
 
     /// Returns a task.

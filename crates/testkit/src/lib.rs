@@ -12,6 +12,8 @@ pub mod linear;
 pub mod registry;
 pub mod typed;
 
+use std::fs::OpenOptions;
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -28,6 +30,22 @@ pub fn skip(reason: &str) {
     let set = |key: &str, value: &str| std::env::var(key).is_ok_and(|v| v == value);
     assert!(!(set("CI", "true") || set("SKEP_NO_SKIP", "1")), "this test must not be skipped, but it {reason}");
     println!("SKIP: {reason}");
+    // nextest hides the output of a test that passes, so `cargo xtask test` counts the lines of this file.
+    if let Some(path) = std::env::var_os("SKEP_SKIPPED") {
+        let line = format!("{} {}\t{reason}\n", std::process::id(), std::thread::current().name().unwrap_or_default());
+        let written = OpenOptions::new().append(true).open(path).and_then(|mut file| file.write_all(line.as_bytes()));
+        written.expect("the list of skipped tests is writable");
+    }
+}
+
+/// True if this process is root. Otherwise, the test counts as skipped, and must return.
+#[must_use]
+pub fn has_root() -> bool {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_root {
+        skip("needs root");
+    }
+    is_root
 }
 
 /// Polls until `probe` returns a value. Its error explains why there is none yet.

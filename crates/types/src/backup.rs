@@ -1,51 +1,15 @@
-//! Scheduled backups of services: their labels, their state, which is stored with the service, and the managers' orders for nodes.
+//! Scheduled backups of services: their state, which is stored with the service, and the managers' orders for nodes.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use skep_units::key_file::KeyFile;
 
-use crate::file::FileKind;
 use crate::schedule::{NextRun, OffsetChange};
-use crate::spec::Labels;
 use crate::{MoveId, NodeId, Secret, Time};
 
-/// Object format of managers that make scheduled backups; see [`crate::object::OBJECT_FORMAT`].
-pub const FORMAT: u32 = 9;
-
-/// Service option: times at which the volumes are backed up, such as `0 3 * * *`.
-pub const BACKUP: &str = "skep.backup";
-/// Service option: directory, object store or node for the backups.
-pub const TO: &str = "skep.backup.to";
-/// Service option: secret with the key of the backups and the access keys.
-pub const SECRET: &str = "skep.backup.secret";
-/// Service option: numbers of backups to keep, such as `7d 4w 12m`.
-pub const KEEP: &str = "skep.backup.keep";
-/// Service option: command whose output is stored instead of the files.
-pub const DUMP: &str = "skep.backup.dump";
-/// Service option: command that locks a database during the last pass.
-pub const LOCK: &str = "skep.backup.lock";
-/// Service option: time zone of the schedule.
-pub const ZONE: &str = "skep.backup.zone";
-
-/// Start of a value of [`TO`] that names a node.
+/// Start of a value of the label `skep.backup.to` that names a node.
 pub const NODE: &str = "node:";
-/// Object format of nodes that know [`NODE`] and [`LOCK`].
-pub const NODE_FORMAT: u32 = 10;
-
-/// Returns the first option for backups among the labels of a service.
-#[must_use]
-pub fn first_label(labels: &Labels) -> Option<&str> {
-    let is_option = |key: &&String| key.strip_prefix(BACKUP).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-    labels.keys().find(is_option).map(String::as_str)
-}
-
-/// True if the backups of a service need this secret.
-#[must_use]
-pub fn uses_file(labels: &Labels, kind: FileKind, name: &str) -> bool {
-    kind == FileKind::Secret && labels.get(SECRET).is_some_and(|used| used.trim() == name)
-}
-
 /// State of a service's scheduled backups.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct BackupSchedule {
@@ -248,13 +212,5 @@ mod tests {
             assert!(error.starts_with(expected) && !error.contains("hidden"), "{error}");
         }
         assert!(BackupAccess::read(&[0xff], "/mnt").is_err());
-    }
-
-    #[test]
-    fn options_and_their_secret_are_found() {
-        let labels = |key: &str| Labels::from([(key.to_owned(), "s3-key".to_owned())]);
-        assert_eq!((first_label(&labels(KEEP)), first_label(&labels("skep.backups"))), (Some(KEEP), None));
-        assert!(uses_file(&labels(SECRET), FileKind::Secret, "s3-key"));
-        assert!(!uses_file(&labels(SECRET), FileKind::Config, "s3-key") && !uses_file(&labels(TO), FileKind::Secret, "s3-key"));
     }
 }

@@ -7,12 +7,6 @@ use crate::dataplane::IngressBackend;
 use crate::hosts::{ForwardAuth, HostPath};
 use crate::{FileId, IpNet, ServiceId};
 
-/// Object format of managers that know host names of services; see [`crate::object::OBJECT_FORMAT`].
-pub const FORMAT: u32 = 9;
-/// Object format of managers that can select the nodes with an entry, and renew certificates on request.
-pub const SELECTION_FORMAT: u32 = 11;
-/// Object format of nodes that know redirects between host names, forward auth, and paths that are compared as Traefik does it.
-pub const RULES_FORMAT: u32 = 12;
 /// ID that no file has. An entry answers with status 503 while a file of a route is missing, so this ID closes the route.
 pub const NO_FILE: FileId = FileId(0);
 /// Port for requests without encryption.

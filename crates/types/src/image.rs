@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::file::Bytes;
 use crate::{NodeId, Time};
 
-/// Object format of nodes that can get images from each other; see [`crate::object::OBJECT_FORMAT`].
-pub const FORMAT: u32 = 9;
 /// Max images in a node's report. A report must not delay the heartbeats that share its connection: it takes about 100 KB.
 pub const MAX_REPORTED: usize = 500;
 

@@ -10,9 +10,6 @@ use crate::standby::{StandbyOrders, StandbyReport};
 use crate::stored_backup::{BackupInfo, FetchOrder, Reading, StoredBackup};
 use crate::{MoveId, NodeId, ServiceId, Time};
 
-/// Object format of nodes that can move volumes; see [`crate::object::OBJECT_FORMAT`].
-pub const FORMAT: u32 = 9;
-
 /// Step of a move. Until [`MoveStep::Switched`], only the files of the source count, and from then on only those of the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum MoveStep {
@@ -173,7 +170,7 @@ pub enum VolumeAction {
     Retire,
     /// Forget the move, or cancel the backup. The volumes stay as they are.
     Release,
-    /// Make a backup of each volume, all of one moment. Nodes before [`crate::stored_backup::FORMAT`] accept only one volume.
+    /// Make a backup of each volume, all of one moment. Nodes before [`crate::Feature::Restores`] accept only one volume.
     BackUp(Box<BackupOrder>),
     /// Download a backup of each volume as received files. When that is complete, `Install`, `Discard` and `Release` apply to them.
     Fetch(Box<FetchOrder>),

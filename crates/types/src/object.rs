@@ -238,15 +238,16 @@ pub enum DaemonStop {
 ///   ([`Service::rebalance`]), scheduled backups ([`Service::backup`]) and tasks that return to their volumes
 ///   ([`Service::returns_to_volumes`]), which only managers need; alerts ([`crate::alert::Alerts`]), the names of the clients
 ///   that make changes, images that no registry has ([`crate::spec::TaskSpec::image_pin`]), host names of services with their
-///   certificates ([`crate::hosts`], [`crate::site`]), logs of their requests ([`crate::logs::LogTarget::Requests`]), and moves of
+///   certificates ([`skep_options::hosts`], [`crate::site`]), logs of their requests ([`crate::logs::LogTarget::Requests`]), and moves of
 ///   volumes ([`Service::volume_move`]), which the two nodes must support, too
 /// - 10: standbys of volumes ([`Service::standbys`]) and backups on other nodes ([`crate::backup::NODE`]), which their two nodes must support, too
 /// - 11: selected nodes for host names ([`Cluster::entry_nodes`]) and renewals on request ([`crate::site::Site::is_renewal_requested`]), which
 ///   only managers need
 /// - 12: records of volumes and stamps of their files ([`crate::stamp`]), backups of several volumes at one moment, restores that the
-///   managers carry out, announced stops of daemons, further rules of host names ([`crate::entry::RULES_FORMAT`]), and external account binding
+///   managers carry out, announced stops of daemons, further rules of host names ([`crate::Feature::HostRules`]), and external account binding
 ///   ([`crate::site::AccountBinding`])
-pub const OBJECT_FORMAT: u32 = 12;
+/// - 13: other spellings of values in labels, which only managers need
+pub const OBJECT_FORMAT: u32 = 13;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

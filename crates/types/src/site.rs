@@ -17,9 +17,6 @@ pub const MANAGED: &str = "skep.entry.certificate";
 /// Start of the names of secrets with the users in Traefik's labels. They have the label [`MANAGED`], too.
 pub const USERS: &str = "users/";
 
-/// Object format of managers that keep an [`AccountBinding`]; see [`crate::object::OBJECT_FORMAT`].
-pub const BINDING_FORMAT: u32 = 12;
-
 /// Credentials that bind a new account to one that the user already has at the authority (RFC 8555, 7.3.4).
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AccountBinding {

@@ -7,26 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::moving::ImageOrder;
-use crate::spec::Labels;
 use crate::{MoveId, NodeId, Time};
-
-/// Object format of nodes that know standbys; see [`crate::object::OBJECT_FORMAT`].
-pub const FORMAT: u32 = 10;
-
-/// Service option: number of nodes with the files of a task's volumes. `2` keeps a standby.
-pub const COPIES: &str = "skep.volume.copies";
-/// Service option: age that the copy on the standby should not exceed.
-pub const INTERVAL: &str = "skep.volume.interval";
-/// Service option: max time for which containers are frozen for a copy.
-pub const FREEZE: &str = "skep.volume.freeze";
-/// Service option: max age of a copy with which a standby takes over automatically.
-pub const MAX_AGE: &str = "skep.volume.max-age";
-
-/// True if the tasks of a service with these labels have standbys.
-#[must_use]
-pub fn is_requested(service: &Labels) -> bool {
-    service.get(COPIES).is_some_and(|copies| copies.trim() == "2")
-}
 
 /// State of a standby.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

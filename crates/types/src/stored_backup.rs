@@ -8,9 +8,6 @@ use serde::{Deserialize, Serialize};
 use crate::backup::BackupAccess;
 use crate::{NodeId, OriginId, Time};
 
-/// Object format of nodes that back up several volumes at one moment, and know [`FetchOrder`].
-pub const FORMAT: u32 = 12;
-
 /// An order to download the backups of the order's volumes. All are of one time: the newest that each of them has.
 ///
 /// A daemon that restarts forgets the files, so `Install` fails. The order must then be repeated with the reported time and origins,

@@ -7,16 +7,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::object::Service;
-use crate::options::{SCALE_MAX, volume_wait};
-use crate::spec::{ContainerSpec, ServiceMode, ServiceSpec};
+use crate::spec::ServiceSpec;
 use crate::stamp::{ClaimedFiles, VolumeClaim};
 use crate::template::{TemplateContext, expand};
-use crate::volume::on_node;
 use crate::{NodeId, ServiceId, Time};
-
-/// Object format of nodes that report their volumes and check claims; see [`crate::object::OBJECT_FORMAT`].
-pub const FORMAT: u32 = 12;
 
 /// Highest slot whose volumes have records. Services with more tasks hardly keep data of their own.
 pub const MAX_SLOT: u64 = 100;
@@ -123,12 +117,6 @@ pub enum Remedy {
     },
 }
 
-/// True if the tasks of a service never start without their files.
-#[must_use]
-pub fn is_protected(service: &Service) -> bool {
-    volume_wait(&service.spec.labels).is_none()
-}
-
 /// Returns the name of a volume for a slot. `place` stands for all values that depend on the node or the task.
 #[must_use]
 pub fn slot_name(spec: &ServiceSpec, service_id: &str, name: &str, slot: u64, place: &str) -> Option<String> {
@@ -148,59 +136,4 @@ pub fn slot_name(spec: &ServiceSpec, service_id: &str, name: &str, slot: u64, pl
         task_name: place.to_owned(),
     };
     expand(name, &context).ok()
-}
-
-/// Returns the highest number of tasks that a service can have at a time. `None` if it has one on each node.
-#[must_use]
-pub fn max_tasks(spec: &ServiceSpec) -> Option<u64> {
-    match spec.mode {
-        ServiceMode::Replicated { replicas } => {
-            Some(spec.labels.get(SCALE_MAX).and_then(|max| max.trim().parse().ok()).unwrap_or(replicas).max(replicas))
-        }
-        ServiceMode::ReplicatedJob { max_concurrent, total_completions } => Some(max_concurrent.min(total_completions)),
-        ServiceMode::Global | ServiceMode::GlobalJob => None,
-    }
-}
-
-/// Returns the names of the volumes with records for a task in a slot. Names under which several tasks have their own files on their own
-/// nodes have no record, and neither have names that depend on the node or the task.
-#[must_use]
-pub fn recorded_names(service: &Service, container: &ContainerSpec, slot: u64) -> BTreeSet<String> {
-    let Some(tasks) = max_tasks(&service.spec) else { return BTreeSet::new() };
-    let recorded = |name: &str| {
-        if !name.contains("{{") {
-            return (tasks <= 1).then(|| name.to_owned());
-        }
-        if slot > MAX_SLOT {
-            return None;
-        }
-        let id = service.id.to_string();
-        let of = |slot, place| slot_name(&service.spec, &id, name, slot, place);
-        let own = of(slot, "a")?;
-        let is_own = tasks <= 1 || of(slot + 1, "a")? != own;
-        (is_own && of(slot, "b")? == own).then_some(own)
-    };
-    on_node(container).filter_map(recorded).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::spec::Mount;
-
-    #[test]
-    fn names_that_many_tasks_share_have_no_record() {
-        let names = |mode, slot| {
-            let mut spec = ServiceSpec { name: "db".to_owned(), mode, ..ServiceSpec::default() };
-            let sources = ["pg", "slot-{{.Task.Slot}}", "{{.Service.Name}}", "on-{{.Node.Hostname}}", "{{.Task.ID}}", ""];
-            spec.task.container.mounts = sources.map(|source| Mount { source: source.to_owned(), ..Mount::default() }).into();
-            let service = Service::new(ServiceId(1), spec, Time(1));
-            recorded_names(&service, &service.spec.task.container, slot).into_iter().collect::<Vec<_>>()
-        };
-        assert_eq!(names(ServiceMode::Replicated { replicas: 1 }, 2), ["db", "pg", "slot-2"]);
-        assert_eq!(names(ServiceMode::Replicated { replicas: 2 }, 2), ["slot-2"]);
-        assert_eq!(names(ServiceMode::Replicated { replicas: 200 }, MAX_SLOT + 1), [""; 0]);
-        assert_eq!(names(ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 3 }, 0), ["db", "pg", "slot-0"]);
-        assert_eq!(names(ServiceMode::Global, 0), [""; 0]);
-    }
 }

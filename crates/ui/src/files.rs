@@ -29,7 +29,7 @@ fn files() -> &'static [PageFile] {
     FILES.get_or_init(|| {
         let tag = |gzip: &[u8]| {
             let digest = digest(&SHA256, gzip);
-            let hex: String = digest.as_ref()[..16].iter().map(|b| format!("{b:02x}")).collect();
+            let hex = hex::encode(&digest.as_ref()[..16]);
             format!("\"{hex}\"")
         };
         EMBEDDED.iter().map(|(name, gzip)| PageFile { name, gzip, tag: tag(gzip) }).collect()

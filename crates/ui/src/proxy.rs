@@ -102,7 +102,7 @@ impl Proxy {
         let io = self.backend.connect(session).await?;
         let (sender, connection) = handshake(TokioIo::new(io)).await.map_err(|e| format!("connect to the daemon: {e}"))?;
         // The task ends when the sender and the response have been dropped.
-        skep_spawn::future(connection.with_upgrades());
+        tokio::spawn(connection.with_upgrades());
         Ok(sender)
     }
 
@@ -164,7 +164,7 @@ impl Proxy {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
             response.headers_mut().insert(UPGRADE, name);
             let api = hyper::upgrade::on(&mut response);
-            skep_spawn::future(async move {
+            tokio::spawn(async move {
                 tokio::select! {
                     () = carry(browser, api, is_websocket) => {}
                     () = ended => {}

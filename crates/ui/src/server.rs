@@ -12,8 +12,7 @@ use hyper::header::{CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue, LOCATION, SEC_
 use hyper::server::conn::http1;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -292,7 +291,7 @@ where
         let _ = stream.set_nodelay(true);
         let client = BrowserConnection { address: address.ip(), credentials: Arc::default(), _permit: Arc::new(permit) };
         let (site, prepared) = (Arc::clone(&site), handshake(stream));
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             if let Some(io) = prepared.await {
                 serve_connection(site, io, client).await;
             }

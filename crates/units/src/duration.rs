@@ -9,6 +9,10 @@ use crate::decimal::scaled;
 /// # Errors
 /// Go's text.
 pub fn parse(text: &str) -> Result<i64, String> {
+    read(text, false)
+}
+
+fn read(text: &str, has_days: bool) -> Result<i64, String> {
     let invalid = || format!("time: invalid duration {text:?}");
     let (negative, mut rest) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -38,6 +42,8 @@ pub fn parse(text: &str) -> Result<i64, String> {
             "s" => 1_000_000_000,
             "m" => 60_000_000_000,
             "h" => 3_600_000_000_000,
+            "d" if has_days => 86_400_000_000_000,
+            "w" if has_days => 604_800_000_000_000,
             other => return Err(format!("time: unknown unit {other:?} in duration {text:?}")),
         };
         total = scaled(number, nanos).and_then(|part| total.checked_add(part)).ok_or_else(invalid)?;
@@ -53,6 +59,20 @@ pub fn parse(text: &str) -> Result<i64, String> {
 pub fn parse_positive(text: &str) -> Result<Duration, String> {
     let nanos = u64::try_from(parse(text)?).map_err(|_| format!("time: invalid duration {text:?}"))?;
     Ok(Duration::from_nanos(nanos))
+}
+
+/// Reads a duration in a setting that Docker does not have. It may contain days, weeks and spaces between its parts: `1d 12h`.
+///
+/// # Errors
+/// Go's text, also for a negative duration.
+pub fn parse_with_days(text: &str) -> Result<Duration, String> {
+    let invalid = || format!("time: invalid duration {text:?}");
+    let mut total = Duration::ZERO;
+    for part in text.trim().split(' ') {
+        let nanos = u64::try_from(read(part, true)?).map_err(|_| invalid())?;
+        total = total.checked_add(Duration::from_nanos(nanos)).ok_or_else(invalid)?;
+    }
+    Ok(total)
 }
 
 /// Formats a duration as Go prints it: `1h2m3s`, `1.5s`, `300ms`.

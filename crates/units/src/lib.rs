@@ -1,5 +1,5 @@
-//! The text forms of durations, sizes, signals, CPU counts and dates that Docker's clients, files and API share, the comparison of
-//! misspelled words, and sorting. Pure: no clock, no time zone, no I/O; the caller passes both in.
+//! The text forms of durations, sizes, signals, CPU counts and dates that Docker's clients, files and API share, and the comparison of
+//! misspelled words. Pure: no clock, no time zone, no I/O; the caller passes both in.
 //!
 //! Error texts are those of Go and Docker, because scripts match on them.
 //!
@@ -22,14 +22,12 @@ pub mod key_file;
 pub mod retention;
 pub mod signal;
 pub mod size;
-mod sort;
 pub mod text;
 mod typos;
 
 pub use architecture::architecture;
 pub use cpus::parse as parse_cpus;
 pub use encoding::utf16_units;
-pub use sort::{InsertAll, SharedSort};
 pub use typos::{closest, typos};
 
 #[cfg(test)]

@@ -135,7 +135,7 @@ impl Server {
         let (stop, stopped) = watch::channel(false);
         let serve = |alive| serve(routes.clone(), alive, stopped.clone());
         let targets = Targets { quick: serve(SERVED), patient: serve(PATIENT) };
-        skep_spawn::future(accept(listener, tls, targets, received, stopped));
+        tokio::spawn(accept(listener, tls, targets, received, stopped));
         Ok(Self { stop, addr })
     }
 
@@ -180,7 +180,7 @@ fn serve(routes: Routes, alive: KeepAlive, mut until: watch::Receiver<bool>) -> 
         .initial_stream_window_size(4 * 1024 * 1024)
         .initial_connection_window_size(16 * 1024 * 1024)
         .add_routes(routes);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         let end = async move {
             // An error means that the server was dropped, which has the same effect.
             let _ = until.wait_for(|s| *s).await;
@@ -210,7 +210,7 @@ async fn accept(listener: TcpListener, tls: Tls, targets: Targets, received: OnR
             }
         };
         let (tls, targets, received, stop) = (tls.clone(), targets.clone(), received.clone(), stop.clone());
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             match handshake(tcp, remote, &tls, received, stop).await {
                 // Sending fails if the server has stopped in the meantime.
                 Ok((c, patient)) => {
@@ -323,7 +323,7 @@ impl rpc::dispatcher_server::Dispatcher for ManagerService {
         let whole =
             |m: Result<TunnelMessage, Status>| m.inspect_err(|e| tracing::debug!(error = %e, "wire: tunnel failed")).ok();
         let incoming: TunnelStream = Box::pin(r.into_inner().map_while(whole));
-        skep_spawn::future(async move { handler.tunnel(who, incoming, tx).await });
+        tokio::spawn(async move { handler.tunnel(who, incoming, tx).await });
         Ok(Response::new(Box::pin(ReceiverStream::new(rx).map(Ok))))
     }
 
@@ -332,7 +332,7 @@ impl rpc::dispatcher_server::Dispatcher for ManagerService {
         let (tx, rx) = mpsc::channel(SESSION_OUT);
         let handler = self.0.clone();
         let incoming: AgentStream = Box::pin(r.into_inner().map_while(Result::ok));
-        skep_spawn::future(async move { handler.session(who, peer.remote, incoming, tx).await });
+        tokio::spawn(async move { handler.session(who, peer.remote, incoming, tx).await });
         Ok(Response::new(Box::pin(ReceiverStream::new(rx).map(Ok))))
     }
 

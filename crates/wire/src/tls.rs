@@ -2,11 +2,11 @@
 //! role takes effect without a restart. Servers are always verified, except for fetching a root certificate that is
 //! checked afterwards.
 
+use skep_tls::provider;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::server::WebPkiClientVerifier;
@@ -108,10 +108,6 @@ impl Tls {
     pub(crate) fn state(&self) -> Arc<TlsState> {
         self.0.load_full()
     }
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn since_epoch(t: SystemTime) -> Duration {

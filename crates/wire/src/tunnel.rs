@@ -21,7 +21,7 @@ const CHUNK: usize = 32 << 10;
 pub fn stream(mut incoming: TunnelStream, out: mpsc::Sender<TunnelMessage>, kept: impl Send + 'static) -> DuplexStream {
     let (near, far) = tokio::io::duplex(BUFFER);
     let (mut read, mut write) = tokio::io::split(far);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         // Both directions return true if they were closed normally.
         let send = async {
             let mut chunk = vec![0; CHUNK];

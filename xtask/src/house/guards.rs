@@ -91,7 +91,7 @@ const FOLLOWING: &[&str] = &[
 ];
 
 /// The only file that accepts WebSockets.
-const WEBSOCKET: &str = "crates/api/src/websocket.rs";
+const WEBSOCKET: &str = "crates/api/src/server/websocket.rs";
 const ACCEPT: &str =
     "`websocket::accept` or `messages::accept` of the crate `api`, which check the page that opens the WebSocket";
 
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn websockets_are_accepted_in_one_place() {
         let text = "//! A.\nfn f(socket: WebSocketUpgrade) {}\nconst A: HeaderName = header::SEC_WEBSOCKET_ACCEPT;\n";
-        assert_eq!(super::check("crates/api/src/shell.rs", text).len(), 2);
+        assert_eq!(super::check("crates/api/src/own/shell.rs", text).len(), 2);
         assert_eq!(super::check(super::WEBSOCKET, text).len(), 1);
     }
 

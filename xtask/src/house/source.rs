@@ -15,6 +15,9 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     if !text.starts_with("//!") {
         findings.push(format!("{name}:1: must begin with `//!` and a sentence about its purpose"));
     }
+    if let Some(module) = name.strip_suffix("/mod.rs").filter(|_| name.contains("/src/")) {
+        findings.push(format!("{name}: a module with a directory has its file beside it: rename it to {module}.rs"));
+    }
     if !name.starts_with("crates/linux/") {
         for (number, line) in (1..).zip(code_of(text).lines()) {
             if words(line).any(|w| w == "unsafe") {

@@ -6,7 +6,7 @@ use skep_engine_api::{ContainerCount, HostInfo};
 use skep_types::metrics::{Durations, EngineMeasurements, ResponseCounts, ServiceCounts, SwarmCounts};
 
 use super::text::{MetricKind, MetricsPage};
-use crate::system::ENGINE_VERSION;
+use crate::host::system::ENGINE_VERSION;
 
 impl MetricsPage {
     /// Adds the properties of the host.

@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::framing;
+use crate::server::framing;
 
 /// Delivers bytes in pieces, with a pause after each.
 struct Pieces {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use skep_build::{BuildFailure, ContextSelection};
-use skep_spawn::BlockingWork;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
@@ -158,7 +158,7 @@ struct WriterThread {
     jobs: mpsc::Sender<WriterJob>,
     /// False if the files are no longer needed. The thread then stops at once, because the directory may be removed.
     is_needed: Arc<AtomicBool>,
-    thread: BlockingWork<std::io::Result<()>>,
+    thread: JoinHandle<std::io::Result<()>>,
 }
 
 impl WriterThread {
@@ -166,7 +166,7 @@ impl WriterThread {
         let (jobs, mut queue) = mpsc::channel(QUEUE);
         let is_needed = Arc::new(AtomicBool::new(true));
         let (directory, still_needed) = (directory.to_owned(), Arc::clone(&is_needed));
-        let thread = skep_spawn::blocking(move || {
+        let thread = tokio::task::spawn_blocking(move || {
             let mut writer = TreeWriter::new(&directory)?;
             while let Some(job) = queue.blocking_recv() {
                 if !still_needed.load(Ordering::Relaxed) {

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::{Body, Frame};
-use skep_spawn::BlockingWork;
 use tokio::io::{AsyncRead, ReadBuf};
+use tokio::task::JoinHandle;
 
 /// Size of a chunk.
 const CHUNK: usize = 64 << 10;
@@ -72,13 +72,13 @@ pub(crate) struct Written {
     /// Number of bytes that have been sent.
     pub(crate) bytes: Arc<AtomicU64>,
     /// Result of the thread.
-    pub(crate) work: BlockingWork<io::Result<()>>,
+    pub(crate) work: JoinHandle<io::Result<()>>,
 }
 
 /// Starts a thread that writes an archive.
 pub(crate) fn written(write: impl FnOnce(PipeWriter) -> io::Result<()> + Send + 'static) -> io::Result<Written> {
     let (reader, writer) = io::pipe()?;
-    let work = skep_spawn::blocking(move || write(writer));
+    let work = tokio::task::spawn_blocking(move || write(writer));
     let (reader, bytes) = Counted::new(tokio::fs::File::from_std(File::from(OwnedFd::from(reader))));
     Ok(Written { reader, bytes, work })
 }

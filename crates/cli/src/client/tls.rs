@@ -30,7 +30,7 @@ impl ClientTls {
     /// # Errors
     /// Fails if a file cannot be read or does not contain the expected data.
     pub fn load(verify: bool, ca: Option<&Path>, cert: Option<&Path>, key: Option<&Path>) -> Result<Self, String> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = skep_tls::provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|e| format!("set up TLS: {e}"))?;
@@ -122,7 +122,7 @@ mod tests {
         let (client, client_key) = issued("client");
         let (ca_file, cert_file, key_file) =
             (write("ca.pem", ca.pem()), write("cert.pem", client.pem()), write("key.pem", client_key.serialize_pem()));
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = skep_tls::provider();
         let config = || {
             let mut roots = RootCertStore::empty();
             roots.add(ca.der().clone()).unwrap();

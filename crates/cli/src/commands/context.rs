@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::path::Path;
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use super::{FORMAT, INSPECT_FORMAT, inspect};
 use crate::app::{App, Failure};
@@ -216,7 +214,7 @@ async fn inspect_contexts(app: &App, matches: &Matches) -> Result<u8, Failure> {
 async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut names = context::names(&app.config)?;
     names.push(DEFAULT.to_owned());
-    names.shared_sort_by(|a, b| natural::compare(a, b));
+    names.sort_by(|a, b| natural::compare(a, b));
     let quiet = matches.on("quiet");
     let mut rows = Vec::new();
     for name in names {

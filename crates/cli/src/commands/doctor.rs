@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::InsertAll;
+use serde_json::{Value, json};
 
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
@@ -83,9 +81,9 @@ fn is_node(node: &Value, requested: &str) -> bool {
 /// Formats the reports and returns the number of faults. Faults that concern a node that is not ready are omitted
 /// because they result from that state.
 fn summarize(reports: &[NodeReport], nodes: &[Value]) -> (String, usize) {
-    let names: BTreeMap<&str, &str> = nodes.iter().map(|n| (text(&n["ID"]), text(&n["Description"]["Hostname"]))).insert_all();
+    let names: BTreeMap<&str, &str> = nodes.iter().map(|n| (text(&n["ID"]), text(&n["Description"]["Hostname"]))).collect();
     let down = nodes.iter().filter(|n| n["Status"]["State"] != "ready");
-    let down: BTreeSet<&str> = down.map(|n| text(&n["ID"])).insert_all();
+    let down: BTreeSet<&str> = down.map(|n| text(&n["ID"])).collect();
     let (mut out, mut faults) = (String::new(), 0);
     for node in reports {
         let report = match &node.report {

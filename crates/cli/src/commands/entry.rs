@@ -3,8 +3,7 @@
 use std::fs::File;
 use std::io::Read;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_units::date::{parse, span};
 
 use super::entry_logs;

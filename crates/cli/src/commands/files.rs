@@ -4,9 +4,7 @@ use std::io::Read;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use super::each::each;
 use super::{FILTER, FORMAT, INSPECT_FORMAT, inspect};
@@ -152,7 +150,7 @@ async fn create(app: &App, matches: &Matches, kind: &str) -> Result<u8, Failure>
 fn rows(found: &[Value], kind: &str) -> Vec<Value> {
     let name = |object: &Value| object["Spec"]["Name"].as_str().unwrap_or_default().to_owned();
     let mut sorted: Vec<&Value> = found.iter().collect();
-    sorted.shared_sort_by(|a, b| natural::compare(&name(a), &name(b)));
+    sorted.sort_by(|a, b| natural::compare(&name(a), &name(b)));
     let row = |object: &&Value| {
         let text = |k: &str| object[k].as_str().unwrap_or_default();
         let mut row = json!({

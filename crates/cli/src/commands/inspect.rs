@@ -2,7 +2,6 @@
 //! with a template, then reports the missing ones.
 
 use serde_json::Value;
-use skep_units::SharedSort;
 
 use super::INSPECT_FORMAT;
 use crate::app::{App, Failure};
@@ -47,7 +46,7 @@ async fn inspect_any(app: &App, matches: &Matches) -> Result<u8, Failure> {
         && !KINDS.iter().any(|(k, ..)| *k == kind)
     {
         let mut known: Vec<String> = KINDS.iter().map(|(k, ..)| format!("{k:?}")).collect();
-        known.shared_sort();
+        known.sort();
         return Err(Failure::new(format!("unknown type: {kind:?}: must be one of {}", known.join(", "))));
     }
     let size = if matches.on("size") { "1" } else { "" };

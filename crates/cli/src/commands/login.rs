@@ -2,7 +2,7 @@
 
 use std::io::{IsTerminal, Read};
 
-use skep_json::json;
+use serde_json::json;
 
 use crate::app::{App, Failure};
 use crate::config::auth;

@@ -1,8 +1,6 @@
 //! The `network` commands.
 
-use serde_json::{Map, Value};
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Map, Value, json};
 
 use super::container::FILTER_LONG;
 use super::prune::PruneKind;
@@ -172,7 +170,7 @@ async fn create(app: &App, matches: &Matches) -> Result<u8, Failure> {
 fn rows(found: &[Value], no_trunc: bool) -> Vec<Value> {
     let text = |n: &Value, k: &str| n[k].as_str().unwrap_or_default().to_owned();
     let mut sorted: Vec<&Value> = found.iter().collect();
-    sorted.shared_sort_by(|a, b| natural::compare(&text(a, "Name"), &text(b, "Name")));
+    sorted.sort_by(|a, b| natural::compare(&text(a, "Name"), &text(b, "Name")));
     let row = |n: &&Value| {
         let id = text(n, "Id");
         let created = text(n, "Created");

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 use skep_units::date::{Moment, parse, span};
 
 use super::FORMAT;
@@ -60,7 +58,7 @@ fn rows(services: &[Value], node: &str, now: Moment) -> Vec<Value> {
         json!({"Name": stack, "URL": url, "Created": format!("{} ago", span(now - created)), "Ends": ends})
     };
     let mut rows: Vec<Value> = stacks.into_iter().map(row).collect();
-    rows.shared_sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
+    rows.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
     rows
 }
 

@@ -3,10 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 pub use skep_explain::{Names, name};
-use skep_json::json;
-use skep_units::SharedSort;
 
 use crate::app::Failure;
 use crate::client::{Client, escape};
@@ -93,7 +91,7 @@ fn order(a: &(String, &Value), b: &(String, &Value)) -> Ordering {
 pub fn rows(tasks: &[Value], names: &Names, show: Show<'_>) -> Vec<Value> {
     let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
     let mut named: Vec<(String, &Value)> = tasks.iter().map(|t| (name(t, names), t)).collect();
-    named.shared_sort_by(order);
+    named.sort_by(order);
     let table = list::is_table(show.format) && !show.quiet;
     let mut last = String::new();
     let mut out = Vec::with_capacity(named.len());

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::container;
 use crate::app::{App, Failure};

@@ -6,9 +6,7 @@ pub(in crate::commands) mod place;
 mod restore;
 mod swarm;
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use super::container::FILTER_LONG;
 use super::each::each;
@@ -220,7 +218,7 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
         all.retain(|v| v["ClusterVolume"].is_object());
     }
     let text = |v: &Value, k: &str| v[k].as_str().unwrap_or_default().to_owned();
-    all.shared_sort_by(|a, b| natural::compare(&text(a, "Name"), &text(b, "Name")));
+    all.sort_by(|a, b| natural::compare(&text(a, "Name"), &text(b, "Name")));
     let row = |v: &Value| {
         let cluster = &v["ClusterVolume"]["Spec"];
         json!({

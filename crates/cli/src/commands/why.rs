@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::Value;
 use skep_explain::{FULL_DISK, Names, Swarm, needs_all_tasks};
-use skep_units::{InsertAll, SharedSort};
 
 use super::{entry, service};
 use crate::app::{App, Failure};
@@ -67,7 +66,7 @@ impl WhyContext {
 async fn full_disks(app: &App, tasks: &[Value]) -> String {
     let is_stuck =
         |task: &&Value| matches!(task["Status"]["State"].as_str(), Some("assigned" | "accepted" | "preparing" | "starting"));
-    let nodes: BTreeSet<&str> = tasks.iter().filter(is_stuck).filter_map(|task| task["NodeID"].as_str()).insert_all();
+    let nodes: BTreeSet<&str> = tasks.iter().filter(is_stuck).filter_map(|task| task["NodeID"].as_str()).collect();
     let ask = async |node: &&str| {
         let remote = app.at_node(node);
         let info = tokio::time::timeout(NODE_LIMIT, remote.unversioned().call("GET", "/info", None)).await.ok()?.ok()?;
@@ -89,7 +88,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let (nodes, tasks) = (list(client, "/nodes").await?, list(client, "/tasks").await?);
     let mut services = list(client, "/services").await?;
     let name = |service: &Value| service["Spec"]["Name"].as_str().unwrap_or_default().to_owned();
-    services.shared_sort_by(|a, b| natural::compare(&name(a), &name(b)));
+    services.sort_by(|a, b| natural::compare(&name(a), &name(b)));
     let names = Names::new(services.iter().map(|s| (s["ID"].as_str().unwrap_or_default().to_owned(), name(s))), &nodes);
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
     let warnings = entry::all_warnings(app).await;
@@ -133,7 +132,7 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     // The service may have been removed.
     let id = task["ServiceID"].as_str().unwrap_or_default();
     let service = client.call("GET", &format!("/services/{}", escape(id)), None).await;
-    let service = service.unwrap_or_else(|_| skep_json::json!({"ID": id, "Spec": {"Name": id}}));
+    let service = service.unwrap_or_else(|_| serde_json::json!({"ID": id, "Spec": {"Name": id}}));
     let context = WhyContext::of(client, &service, std::slice::from_ref(&task)).await?;
     print(&skep_explain::task(&task, &service, context.swarm(), &context.names, now()).text(now()))?;
     print(&full_disks(app, std::slice::from_ref(&task)).await)?;

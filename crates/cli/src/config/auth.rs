@@ -7,8 +7,7 @@ use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::{ClientConfig, change};
 

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use skep_json::json;
-use skep_units::SharedSort;
 
 use super::{ClientConfig, pretty, read_json, replace};
 
@@ -30,7 +28,7 @@ pub struct Context {
 
 /// Directory name of a context: the SHA-256 digest of its name.
 fn digest(name: &str) -> String {
-    Sha256::digest(name.as_bytes()).iter().map(|b| format!("{b:02x}")).collect()
+    hex::encode(Sha256::digest(name.as_bytes()))
 }
 
 /// Returns the directories of a context's metadata and of its TLS files.
@@ -81,7 +79,7 @@ pub fn names(config: &ClientConfig) -> Result<Vec<String>, String> {
     for entry in entries.flatten() {
         names.extend(read_json(&entry.path().join("meta.json"))?["Name"].as_str().map(str::to_owned));
     }
-    names.shared_sort();
+    names.sort();
     Ok(names)
 }
 

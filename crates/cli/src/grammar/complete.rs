@@ -3,8 +3,6 @@
 //! The completion scripts call the program itself (`skep __complete WORDS…`), so they never become outdated.
 //! Completions come from the tables only; the daemon is not contacted.
 
-use skep_units::SharedSort;
-
 use super::{Arity, Body, Command, find, flags, help};
 
 /// Returns completions for the last word: subcommands, or flags if the word starts with a dash.
@@ -30,7 +28,7 @@ pub fn words(tree: &'static [Command], globals: &'static [&'static str], typed: 
         _ => Vec::new(),
     };
     found.retain(|w| w.starts_with(last));
-    found.shared_sort();
+    found.sort();
     found
 }
 

@@ -1,7 +1,5 @@
 //! Help texts in the layout of Docker's client, followed by examples.
 
-use skep_units::SharedSort;
-
 use super::{Body, Command, flags};
 
 /// Line width of help texts.
@@ -82,7 +80,7 @@ pub fn command(program: &str, command: &Command, path: &str) -> String {
     }
     if let Body::Group(all) = command.body {
         let mut sorted: Vec<&Command> = all.iter().collect();
-        sorted.shared_sort_by_key(|c| c.name);
+        sorted.sort_by_key(|c| c.name);
         out += &members("Commands", &sorted);
     }
     if !command.flags.is_empty() {
@@ -102,11 +100,11 @@ pub fn program(program: &str, description: &str, tree: &'static [Command], globa
     const SWARM: &[&str] = &["config", "node", "secret", "service", "stack", "swarm", "why"];
     let pick = |fits: &dyn Fn(&Command) -> bool| {
         let mut found: Vec<&Command> = tree.iter().filter(|c| fits(c)).collect();
-        found.shared_sort_by_key(|c| c.name);
+        found.sort_by_key(|c| c.name);
         found
     };
     let mut common = pick(&|c| COMMON.contains(&c.name));
-    common.shared_sort_by_key(|c| COMMON.iter().position(|n| *n == c.name));
+    common.sort_by_key(|c| COMMON.iter().position(|n| *n == c.name));
     let group = |c: &Command| matches!(c.body, Body::Group(_));
     let host = |c: &Command| matches!(c.body, Body::External);
     let rest = |c: &Command| !COMMON.contains(&c.name) && !SWARM.contains(&c.name) && !group(c) && !host(c);

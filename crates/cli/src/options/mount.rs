@@ -1,7 +1,6 @@
 //! Values of `--mount`: `type=bind,source=/a,target=/b,readonly` and further keys.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::{map, put, words::fields};
 use crate::grammar::values;

@@ -1,7 +1,6 @@
 //! Published ports: `[IP:][published:]target[/proto]` with ranges, and the `key=value` form for services.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::words::fields;
 

@@ -1,8 +1,7 @@
 //! Flag values that refer to other objects or define limits: secrets, configs, networks, placement preferences, ulimits
 //! and credential specs.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::words::fields;
 

@@ -2,7 +2,6 @@
 //! timestamps are also formatted as there.
 
 use serde_json::Value;
-use skep_units::SharedSort;
 
 /// Fields in output order. One list is sufficient because no two objects have the same fields in a different order.
 const ORDER: &[&str] = &[
@@ -162,7 +161,7 @@ fn write(value: &Value, key: &str, depth: usize, out: &mut String) {
             let mut fields: Vec<(&String, &Value)> = map.iter().collect();
             fields.retain(|(k, v)| !is_omitted(key, k, v));
             if !own {
-                fields.shared_sort_by_key(|(k, _)| rank(k));
+                fields.sort_by_key(|(k, _)| rank(k));
             }
             out.push('{');
             for (i, (k, v)) in fields.into_iter().enumerate() {

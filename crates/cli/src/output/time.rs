@@ -42,7 +42,7 @@ pub fn parse_local(text: &str) -> Option<Moment> {
 
 fn parse_in(text: &str, zone: &TimeZone) -> Option<Moment> {
     skep_units::date::parse_in(text, |clock| {
-        let clock = Timestamp::from_nanosecond(clock).ok()?.to_zoned(TimeZone::UTC).datetime();
+        let clock = Timestamp::from_nanosecond(clock).ok()?.to_zoned_datetime(TimeZone::UTC).datetime();
         // When clocks are set back, a local time occurs twice: use the first. When they are set forward, some local times
         // do not exist: use the offset from before the change.
         Some(zone.to_ambiguous_timestamp(clock).compatible().ok()?.as_nanosecond())

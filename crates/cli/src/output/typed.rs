@@ -7,7 +7,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
-use skep_units::SharedSort;
 
 use super::list::go_json;
 use super::order::ordered;
@@ -155,7 +154,7 @@ impl<'de> Visitor<'de> for FieldOrders<'_> {
             map.next_value_seed(FieldOrders(self.0))?;
         }
         let mut sorted = order.clone();
-        sorted.shared_sort();
+        sorted.sort();
         self.0.entry(sorted).or_insert(order);
         Ok(())
     }

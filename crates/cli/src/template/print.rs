@@ -95,7 +95,7 @@ fn verbed(verb: char, arg: &Value, precision: Option<usize>) -> String {
         }
         ('d', Value::Number(n)) if n.is_i64() || n.is_u64() => n.to_string(),
         ('x', Value::Number(n)) if n.is_u64() => format!("{:x}", n.as_u64().unwrap_or(0)),
-        ('x', Value::String(s)) => s.bytes().map(|b| format!("{b:02x}")).collect(),
+        ('x', Value::String(s)) => hex::encode(s),
         ('c', Value::Number(n)) => {
             n.as_u64().and_then(|n| u32::try_from(n).ok()).and_then(char::from_u32).unwrap_or('\u{fffd}').to_string()
         }

@@ -1,8 +1,7 @@
 //! Converts the key `deploy`, and older keys with the same meaning.
 
 use serde_json::Value as JsonValue;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::json;
 
 use super::{JsonObject, StackBuilder, text, texts};
 use crate::node::{Value, YamlNode};
@@ -47,7 +46,7 @@ impl StackBuilder<'_> {
             let number = |field: &str| p[field].as_i64().unwrap_or(0);
             (number("PublishedPort"), number("TargetPort"), p["Protocol"].as_str().unwrap_or_default().to_owned())
         };
-        ports.shared_sort_by_key(key);
+        ports.sort_by_key(key);
         ports.dedup();
         let mut body = JsonObject::default();
         body.maybe("Mode", self.word(deploy, "endpoint_mode", &format!("{path}.deploy"), &["vip", "dnsrr"]));

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value as JsonValue;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::json;
 
 use super::{JsonObject, StackBuilder, flag, mode, pairs, text};
 use crate::mode::MAX;
@@ -34,7 +33,7 @@ impl StackBuilder<'_> {
             }
             made.push(self.tmpfs(item, target, options, &path));
         }
-        made.shared_sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
+        made.sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
         made
     }
 

@@ -1,9 +1,8 @@
 //! Converts networks, secrets and configs.
 
 use serde_json::Value as JsonValue;
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use skep_json::json;
-use skep_units::SharedSort;
 
 use super::{JsonObject, StackBuilder, flag, pairs, text};
 use crate::limits;
@@ -45,7 +44,7 @@ fn digest(name: &str, bytes: &[u8], rounds: usize) -> String {
         hash.update(state);
         state = hash.finalize();
     }
-    state.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(state)
 }
 
 impl StackBuilder<'_> {
@@ -82,7 +81,7 @@ impl StackBuilder<'_> {
             };
             made.push(Object { name, key: key.clone(), position: entry.key_at.clone(), body: body.done(), data });
         }
-        made.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        made.sort_by(|a, b| a.name.cmp(&b.name));
         made
     }
 
@@ -177,8 +176,8 @@ impl StackBuilder<'_> {
             let body = self.network(&name, node);
             stack.networks.push(StackNetwork { name, key, body });
         }
-        stack.networks.shared_sort_by(|a, b| a.name.cmp(&b.name));
-        stack.external_networks.shared_sort();
+        stack.networks.sort_by(|a, b| a.name.cmp(&b.name));
+        stack.external_networks.sort();
         stack.external_networks.dedup_by(|a, b| a.0 == b.0);
     }
 

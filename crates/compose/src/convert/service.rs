@@ -1,8 +1,7 @@
 //! Converts a service: its container, networks and labels.
 
 use serde_json::Value as JsonValue;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::json;
 
 use super::{IMAGE, JsonObject, StackBuilder, flag, mode, pairs, text, texts};
 use crate::node::{Value, YamlNode};
@@ -160,7 +159,7 @@ impl StackBuilder<'_> {
             let file = json!({"Name": target, "UID": id("uid"), "GID": id("gid"), "Mode": mode});
             made.push((name.clone(), json!({"File": file, name_field: name})));
         }
-        made.shared_sort_by(|a, b| (&a.0, a.1["File"]["Name"].as_str()).cmp(&(&b.0, b.1["File"]["Name"].as_str())));
+        made.sort_by(|a, b| (&a.0, a.1["File"]["Name"].as_str()).cmp(&(&b.0, b.1["File"]["Name"].as_str())));
         made.into_iter().map(|(_, body)| body).collect()
     }
 
@@ -195,7 +194,7 @@ impl StackBuilder<'_> {
             body.put("Target", target);
             made.push(body.done());
         }
-        made.shared_sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
+        made.sort_by(|a, b| a["Target"].as_str().cmp(&b["Target"].as_str()));
         made
     }
 }
@@ -206,7 +205,7 @@ fn environment(node: &YamlNode) -> Vec<String> {
     let entries = node.get("environment").into_iter().flat_map(YamlNode::entries);
     let mut list: Vec<String> =
         entries.map(|(k, e)| e.node.scalar().map_or_else(|| k.clone(), |value| format!("{k}={value}"))).collect();
-    list.shared_sort();
+    list.sort();
     list
 }
 
@@ -217,7 +216,7 @@ fn capabilities(node: &YamlNode, key: &str) -> Vec<String> {
         if name == "ALL" || name.starts_with("CAP_") { name } else { format!("CAP_{name}") }
     };
     let mut list: Vec<String> = texts(node, key).into_iter().map(full).collect();
-    list.shared_sort();
+    list.sort();
     list.dedup();
     list
 }

@@ -2,8 +2,6 @@
 
 use std::cmp::Ordering;
 
-use skep_units::SharedSort;
-
 use crate::node::{MappingEntry, YamlNode};
 
 /// Returns the keys of an object in the order in which Docker prints them. Other keys follow in alphabetical order.
@@ -66,7 +64,7 @@ pub(super) fn fields<'a>(node: &'a YamlNode, path: &[&str]) -> Vec<(&'a String, 
     };
     let position = |key: &str| known.iter().position(|k| *k == key).unwrap_or(known.len());
     let mut all: Vec<(&String, &MappingEntry)> = node.entries().collect();
-    all.shared_sort_by(|&(a, _), &(b, _)| {
+    all.sort_by(|&(a, _), &(b, _)| {
         let group = (a.starts_with("x-"), position(a)).cmp(&(b.starts_with("x-"), position(b)));
         group.then_with(|| if is_service { sorted_as(a).cmp(sorted_as(b)) } else { natural(a, b) })
     });

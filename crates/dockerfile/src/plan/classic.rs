@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use skep_units::InsertAll;
-
 use super::run::is_proxy;
 use super::{Here, Planner, StageState};
 use crate::fault::Fault;
@@ -72,7 +70,7 @@ impl Planner<'_> {
         }
         let of_stages =
             self.stages.links.iter().flat_map(|(at, link)| link.triggers.iter().chain(&self.file.stages[*at].instructions));
-        let declared: BTreeSet<&str> = self.file.globals.iter().chain(of_stages).flat_map(names).insert_all();
+        let declared: BTreeSet<&str> = self.file.globals.iter().chain(of_stages).flat_map(names).collect();
         let is_setting = |name: &str| name.starts_with("BUILDKIT_") || name == "SOURCE_DATE_EPOCH";
         let unused = self.request.args.keys().filter(|name| !declared.contains(name.as_str()));
         unused.filter(|name| !is_proxy(name) && !is_setting(name)).cloned().collect()

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_units::{InsertAll, SharedSort};
-
 use super::{Planner, Purpose};
 use crate::answer::{Offer, Outline, Parameter};
 use crate::fault::Fault;
@@ -95,7 +93,7 @@ impl Planner<'_> {
         for at in self.by_distance().into_iter().filter(|at| !self.stages.links[at].is_replaced) {
             let declared = || self.declared.iter().filter(move |declared| declared.stage == at);
             let own: BTreeMap<&str, &Parameter> =
-                declared().filter(|d| !d.is_inherited).map(|d| (d.parameter.name.as_str(), &d.parameter)).insert_all();
+                declared().filter(|d| !d.is_inherited).map(|d| (d.parameter.name.as_str(), &d.parameter)).collect();
             let from = &self.file.stages[at].from;
             let texts = [Some(&from.base), from.platform.as_ref()].into_iter().flatten();
             let named = texts.filter_map(|text| self.stages.expand(self.file, text).ok()).flat_map(|expanded| expanded.found);
@@ -114,7 +112,7 @@ impl Planner<'_> {
             }
         }
         let mut out: Vec<Parameter> = out.into_values().cloned().collect();
-        out.shared_sort_by_key(|parameter| parameter.lines);
+        out.sort_by_key(|parameter| parameter.lines);
         out
     }
 
@@ -135,8 +133,8 @@ impl Planner<'_> {
                 }
             }
         }
-        secrets.shared_sort_by_key(|offer| offer.lines);
-        ssh.shared_sort_by_key(|offer| offer.lines);
+        secrets.sort_by_key(|offer| offer.lines);
+        ssh.sort_by_key(|offer| offer.lines);
         (secrets, ssh)
     }
 

@@ -395,3 +395,23 @@ fn large_image_arrives_although_the_leader_or_the_first_node_is_lost() {
         Some(first)
     });
 }
+
+#[test]
+fn prune_keeps_the_only_image_of_a_scheduled_job() {
+    needs!();
+    let Some(busybox) = busybox() else { return skep_testkit::skip("needs the static busybox") };
+    let Some((bed, _registry)) = swarm_with_registry(1, 1, false) else { return skep_testkit::skip("needs docker-registry") };
+    bed.load_on("manager", archive(&busybox, "busybox:latest"));
+    let m = |args: &str| bed.d("manager", args);
+    build(&bed, "manager", "report:1");
+    build(&bed, "manager", "unused:1");
+    let report = id(&bed, "manager", "report:1");
+    // The label has a spelling that needs this release.
+    let labels = "--label skep.schedule=@yearly --label skep.schedule.pause=yes";
+    let _ = m(&format!("service create --detach --name report --mode replicated-job {labels} report:1")).ok();
+    let _ = m("image prune --all --force").ok();
+    assert_eq!(id(&bed, "manager", "report:1"), report);
+    assert!(!m("image ls").ok().contains("unused"));
+    let _ = m("service rm report").ok();
+    assert!(m("image prune --all --force").ok().contains("report:1"));
+}

@@ -240,7 +240,7 @@ impl Containers for LocalObjects {
         }
         // A separate task, so that the container is unpaused even if the client disconnects.
         let (engine, id) = (Arc::clone(&self.0), info.id.clone());
-        let layer = skep_spawn::future(async move { paused_layer(engine, id).await }).await;
+        let layer = tokio::spawn(async move { paused_layer(engine, id).await }).await;
         Ok((info, layer.map_err(|e| internal("read the container's layer", e))??))
     }
 }
@@ -259,7 +259,7 @@ async fn paused_layer(engine: Arc<Engine>, id: String) -> Result<Archive> {
         }
     };
     let (sender, receiver) = mpsc::channel(LAYER_QUEUE);
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         while let Some(chunk) = layer.recv().await {
             if sender.send(chunk).await.is_err() {
                 break;

@@ -94,7 +94,7 @@ impl Drop for RunningCommand {
         // The signals reach only the shell, but other processes of the command may read the input.
         let _ = self.stream.input.try_send(None);
         let (engine, id) = (Arc::clone(&self.engine), self.id.clone());
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             if let Err(error) = engine.exec_hang_up(&id).await {
                 tracing::warn!(%error, "backups: a command in a container was not ended");
             }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_archive::Directory;
-use skep_types::backup::{ContainerCommand, DUMP};
+use skep_options::backup::DUMP;
+use skep_types::backup::ContainerCommand;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_types::backup::{ContainerCommand, LOCK};
+use skep_options::backup::LOCK;
+use skep_types::backup::ContainerCommand;
 
 use super::command::RunningCommand;
 use crate::Engine;

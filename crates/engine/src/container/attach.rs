@@ -65,7 +65,7 @@ pub(crate) enum OutputEnd {
 pub(crate) fn pump(connection: ShimConnection, ends: Ends, end: OutputEnd) {
     let (mut read, mut write) = connection.split();
     let Ends { mut input, output } = ends;
-    let writer = skep_spawn::future(async move {
+    let writer = tokio::spawn(async move {
         while let Some(message) = input.recv().await {
             let sent = match message {
                 Some(data) => send_frame(&mut write, FrameKind::Stdin, &data).await,
@@ -79,7 +79,7 @@ pub(crate) fn pump(connection: ShimConnection, ends: Ends, end: OutputEnd) {
         std::future::pending::<()>().await;
         drop(write);
     });
-    skep_spawn::future(async move {
+    tokio::spawn(async move {
         let is_exec = matches!(end, OutputEnd::Exec(_));
         let mut last = None;
         loop {

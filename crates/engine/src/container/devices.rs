@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use skep_host_api::runtime::HostFacts;
 use skep_types::container::{DeviceMap, HostConfig};
 use skep_types::resources::DeviceLimit;
-use skep_units::SharedSort;
 
 use crate::error::{Code, EngineError, Result, internal, invalid};
 use crate::oci::{Device, Disks};
@@ -130,7 +129,7 @@ fn gather(host: &Path, inside: &Path, access: &str, depth: usize, out: &mut Vec<
     let meta = fs::metadata(host)?;
     if meta.is_dir() && depth < MAX_DEPTH {
         let mut names: Vec<PathBuf> = fs::read_dir(host)?.flatten().map(|e| PathBuf::from(e.file_name())).collect();
-        names.shared_sort();
+        names.sort();
         for name in names {
             // Ignore devices that disappear during the search.
             let _ = gather(&host.join(&name), &inside.join(&name), access, depth + 1, out);

@@ -6,8 +6,6 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use skep_units::InsertAll;
-
 /// Docker's data root.
 const DOCKER_ROOT: &str = "/var/lib/docker";
 
@@ -53,7 +51,7 @@ pub(super) fn remove(data_root: &Path, id: &str) {
 /// Adds the files of containers that have none, and removes those of containers that no longer exist.
 pub(crate) fn sync(data_root: &Path, ids: &BTreeSet<String>) -> io::Result<()> {
     let found = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|e| e.file_name());
-    let known: BTreeSet<String> = found(names(data_root)).map(|name| name.to_string_lossy().into_owned()).insert_all();
+    let known: BTreeSet<String> = found(names(data_root)).map(|name| name.to_string_lossy().into_owned()).collect();
     known.difference(ids).for_each(|id| remove(data_root, id));
     ids.difference(&known).try_for_each(|id| add(data_root, id))
 }

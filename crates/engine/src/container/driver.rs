@@ -172,7 +172,7 @@ impl ContainerDriver {
     /// Runs the task. After a panic, it continues with the actual state of the container.
     pub(crate) fn spawn(self) {
         let mut driver = self;
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             while AssertUnwindSafe(driver.run()).catch_unwind().await.is_err() {
                 tracing::error!(container = %driver.container.id, "container task panicked; continuing with the container's actual state");
                 for waiter in driver.waiters.drain(..) {

@@ -28,7 +28,7 @@ impl Engine {
     pub(crate) async fn kill_group(&self, id: &str, bundle: &Path, cgroup: String) {
         let (runtime, bundle) = (Arc::clone(&self.runtime), bundle.to_owned());
         // A panic has already been logged.
-        let _ = skep_spawn::blocking(move || runtime.clear(&bundle, &cgroup)).await;
+        let _ = tokio::task::spawn_blocking(move || runtime.clear(&bundle, &cgroup)).await;
         // The runtime library does not create a container while its state exists.
         let _ = skep_archive::remove_tree(&self.config.exec_root.join("rt").join(&id[..24]));
     }

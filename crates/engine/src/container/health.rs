@@ -30,7 +30,7 @@ impl Engine {
         let started = info.started_at;
         let mut phase = container.watch();
         let exits = phase.borrow().exits;
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             let probing = async {
                 loop {
                     let starting = container.info().health.is_some_and(|h| h.status == HealthStatus::Starting);

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use skep_types::container::{ContainerInfo, ContainerState, HostConfig};
 use skep_types::sharing::ContainerLink;
-use skep_units::SharedSort;
 
 use super::network::{DEFAULT, mode};
 use super::{Container, shared};
@@ -187,7 +186,7 @@ fn variables(other: &ContainerInfo, path: &str, address: IpAddr) -> Vec<String> 
         Some((protocol != "tcp", protocol.to_owned(), port.parse::<u16>().ok()?))
     };
     let mut ports: Vec<(bool, String, u16)> = other.config.exposed_ports.iter().filter_map(parse).collect();
-    ports.shared_sort();
+    ports.sort();
     let url = |protocol: &str, port: u16| format!("{protocol}://{address}:{port}");
     let prefix = |protocol: &str, port: u16| format!("{alias}_PORT_{port}_{}", protocol.to_uppercase());
     let mut out = Vec::new();

@@ -94,7 +94,7 @@ impl Engine {
             let Some(logs) = engine.upgrade().map(|e| e.packed_logs()) else { return };
             for (path, keep) in logs {
                 // Continue until no file is left. After an error, the next tick tries again.
-                while let Ok(true) = skep_spawn::blocking({
+                while let Ok(true) = tokio::task::spawn_blocking({
                     let path = path.clone();
                     move || logfiles::pack_one(&path, keep)
                 })

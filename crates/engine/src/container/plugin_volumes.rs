@@ -10,7 +10,6 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use skep_host_api::shim::MOUNT_FAILED;
 use skep_types::container::VolumeInfo;
-use skep_units::{InsertAll, SharedSort};
 use tokio::time::MissedTickBehavior;
 
 use super::{Container, ContainerRecord};
@@ -119,7 +118,7 @@ impl Engine {
         let asked = self.plugins.volume_drivers().into_iter().map(|driver| {
             let plugins = Arc::clone(&self.plugins);
             // Query all plugins at the same time, so that slow ones do not add up.
-            skep_spawn::future(async move { (plugins.volumes(&driver).await, driver) })
+            tokio::spawn(async move { (plugins.volumes(&driver).await, driver) })
         });
         for answer in asked.collect::<Vec<_>>() {
             match answer.await {
@@ -142,7 +141,7 @@ impl Engine {
                 Err(e) => warnings.push(e.to_string()),
             }
         }
-        all.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        all.sort_by(|a, b| a.name.cmp(&b.name));
         (all, warnings)
     }
 
@@ -192,7 +191,7 @@ impl Engine {
             .iter()
             .filter(|m| m.kind == "volume" && !m.driver.is_empty())
             .map(|m| (m.name.clone(), m.driver.clone()))
-            .insert_all();
+            .collect();
         for (name, driver) in names {
             let mount = PluginMount { id: crate::random_hex::<32>()?, container: container.id.clone(), refusals: 0 };
             let _guard = self.volumes.starting(&name).await;
@@ -223,7 +222,7 @@ impl Engine {
             return;
         }
         let engine = Arc::clone(self);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             for (name, mount) in mounts {
                 engine.unmount(&name, &mount).await;
             }

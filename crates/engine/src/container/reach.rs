@@ -81,7 +81,7 @@ impl Helper {
     /// Forwards the archive to the client until it is complete or the client disconnects.
     fn pass_on(mut self) -> ArchiveStream {
         let (sender, receiver) = mpsc::channel(QUEUE);
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             loop {
                 let mut chunk = vec![0; CHUNK];
                 let item = match self.out.read(&mut chunk).await {

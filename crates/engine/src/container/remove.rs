@@ -42,7 +42,7 @@ impl Engine {
             failures.extend(self.remove_anonymous_volumes(container).await);
         }
         let (dir, bundle) = (container.dir.clone(), container.bundle.clone());
-        let files = skep_spawn::blocking(move || {
+        let files = tokio::task::spawn_blocking(move || {
             let _ = remove_tree(&bundle);
             delete_files(&dir)
         });

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use skep_json::json;
+use serde_json::json;
 use skep_types::container::HostConfig;
 use skep_types::runtime::DeviceRequest;
 

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_host_api::shim::OciRuntime;
-use skep_json::json;
 use skep_types::container::HostConfig;
 use skep_types::spec::Seccomp;
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use async_recursion::async_recursion as boxed;
 use skep_types::usage::ProcessTable;
-use skep_units::InsertAll;
 
 use crate::Engine;
 use crate::error::{Result, internal, invalid};
@@ -23,7 +22,7 @@ impl Engine {
                 "specifying {word:?} is not allowed: the column PID selects the container's processes"
             )));
         }
-        let pids: BTreeSet<i32> = self.processes(target).await?.iter().map(|p| p.pid).insert_all();
+        let pids: BTreeSet<i32> = self.processes(target).await?.iter().map(|p| p.pid).collect();
         let list = pids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
         let missing = |e: std::io::Error| internal(&format!("run the host's ps with the arguments {arguments:?}"), e);
         let with_list: Vec<&str> = words.iter().copied().chain(["-q", list.as_str()]).collect();

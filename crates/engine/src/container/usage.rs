@@ -27,7 +27,7 @@ impl Engine {
         }
         let (runtime, group) = (Arc::clone(&self.runtime), self.cgroup(&container));
         // Read in a blocking task: the kernel sums up the counters on each read, which takes time.
-        let read = skep_spawn::blocking(move || runtime.usage(&group, info.pid, !info.netns.is_empty()));
+        let read = tokio::task::spawn_blocking(move || runtime.usage(&group, info.pid, !info.netns.is_empty()));
         read.await.map(Some).map_err(|e| internal(&format!("read the figures of container {}", container.id), e))
     }
 
@@ -43,7 +43,7 @@ impl Engine {
         let infos: Vec<ContainerInfo> = running.iter().map(|container| container.info()).collect();
         let own_network = |info: &ContainerInfo| (!info.netns.is_empty()).then_some(info.pid);
         let sources: Vec<_> = groups.into_iter().zip(infos.iter().map(own_network)).collect();
-        let read = skep_spawn::blocking(move || runtime.counters(&sources));
+        let read = tokio::task::spawn_blocking(move || runtime.counters(&sources));
         let (host, containers) = read.await.map_err(|e| internal("read the counters of the containers", e))?;
         Ok(HostCounters { host, containers: infos.into_iter().zip(containers).collect() })
     }
@@ -59,7 +59,7 @@ impl Engine {
             return Err(conflict(format!("container {} is not running", container.id)));
         }
         let (runtime, group) = (Arc::clone(&self.runtime), self.cgroup(&container));
-        let read = skep_spawn::blocking(move || runtime.processes(&group));
+        let read = tokio::task::spawn_blocking(move || runtime.processes(&group));
         read.await.map_err(|e| internal(&format!("read the processes of container {}", container.id), e))
     }
 

@@ -61,7 +61,7 @@ pub(super) async fn ask(query: &[u8], servers: &[Upstream], container: &Arc<dyn 
 
 /// Runs a blocking function of the container's network.
 async fn inside<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    skep_spawn::blocking(work).await.map_err(io::Error::other)?
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 async fn by_udp(query: &[u8], server: SocketAddr, container: Option<Arc<dyn SocketOpener>>) -> io::Result<Vec<u8>> {
@@ -115,7 +115,7 @@ pub(super) mod tests {
 
     /// The namespace of the test in place of a container's. Counts its sockets.
     #[derive(Debug, Default)]
-    pub(in super::super) struct Own(pub(in super::super) std::sync::atomic::AtomicUsize);
+    pub(crate) struct Own(pub(crate) std::sync::atomic::AtomicUsize);
 
     impl SocketOpener for Own {
         fn udp(&self, local: SocketAddr) -> io::Result<std::net::UdpSocket> {

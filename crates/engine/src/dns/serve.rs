@@ -142,7 +142,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, shared: ResolverState) {
             QueryOutcome::Forward => match shared.in_flight.clone().try_acquire_owned() {
                 Ok(permit) => {
                     let (socket, shared, query) = (socket.clone(), shared.clone(), query.to_vec());
-                    skep_spawn::future(async move {
+                    tokio::spawn(async move {
                         if let QueryOutcome::Reply(bytes) = shared.upstream(&query, true).await {
                             // Ignore errors: the client may be gone.
                             let _ = socket.send_to(&bytes, client).await;
@@ -171,7 +171,7 @@ async fn serve_tcp(listener: TcpListener, shared: ResolverState) {
             continue;
         };
         let shared = shared.clone();
-        skep_spawn::future(async move {
+        tokio::spawn(async move {
             // Ignore errors: the client closed the connection.
             let _ = serve_stream(stream, &shared).await;
             drop(permit);

@@ -5,8 +5,7 @@ use std::io::Write;
 
 use flate2::Compression as Level;
 use flate2::write::{GzEncoder, ZlibEncoder};
-use serde_json::{Map, Value};
-use skep_json::json;
+use serde_json::{Map, Value, json};
 
 use super::{ContainerFacts, LogLine};
 

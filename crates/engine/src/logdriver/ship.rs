@@ -115,7 +115,7 @@ impl Shippers {
             connected: Instant::now(),
             warned: None,
         };
-        let task = skep_spawn::future(work.run(running));
+        let task = tokio::spawn(work.run(running));
         crate::lock(&self.tasks).insert(id, RunningShipper { stop, task, position: shared });
     }
 
@@ -299,18 +299,18 @@ pub(super) mod tests {
     use super::*;
 
     /// Waits for an expected event. The timeout is long enough for a busy machine.
-    pub(in super::super) async fn soon<T>(work: impl Future<Output = T>) -> T {
+    pub(crate) async fn soon<T>(work: impl Future<Output = T>) -> T {
         tokio::time::timeout(Duration::from_secs(30), work).await.expect("in time")
     }
 
-    pub(in super::super) struct Log {
-        pub(in super::super) dir: PathBuf,
-        pub(in super::super) running: Arc<AtomicBool>,
-        pub(in super::super) shippers: Shippers,
+    pub(crate) struct Log {
+        pub(crate) dir: PathBuf,
+        pub(crate) running: Arc<AtomicBool>,
+        pub(crate) shippers: Shippers,
     }
 
     impl Log {
-        pub(in super::super) fn new(name: &str) -> Self {
+        pub(crate) fn new(name: &str) -> Self {
             let dir = std::env::temp_dir().join(format!("skep-ship-{name}-{}", std::process::id()));
             let _ = std::fs::remove_dir_all(&dir);
             std::fs::create_dir_all(&dir).expect("temporary directory");
@@ -321,7 +321,7 @@ pub(super) mod tests {
             self.dir.join("x-json.log")
         }
 
-        pub(in super::super) fn write(&self, lines: &[&str]) {
+        pub(crate) fn write(&self, lines: &[&str]) {
             let mut file = File::options().create(true).append(true).open(self.path()).expect("opened");
             for line in lines {
                 let time = "2026-01-01T00:00:00Z";
@@ -329,17 +329,17 @@ pub(super) mod tests {
             }
         }
 
-        pub(in super::super) async fn start(&self, shipper: Shipper) {
+        pub(crate) async fn start(&self, shipper: Shipper) {
             let running = Arc::clone(&self.running);
             self.shippers.start(shipper, &self.path(), move || running.load(Ordering::SeqCst)).await;
         }
 
-        pub(in super::super) fn about() -> ContainerFacts {
+        pub(crate) fn about() -> ContainerFacts {
             ContainerFacts { id: "a".repeat(64), name: "web".into(), tag: "web".into(), ..ContainerFacts::default() }
         }
     }
 
-    pub(in super::super) fn remote(driver: &str, pairs: &[(&str, &str)]) -> RemoteLog {
+    pub(crate) fn remote(driver: &str, pairs: &[(&str, &str)]) -> RemoteLog {
         let options = pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         LogSettings::read(driver, &options).expect("good").remote.expect("remote")
     }

@@ -10,8 +10,7 @@ use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_ENCODING};
 use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
-use serde_json::{Map, Value};
-use skep_json::json;
+use serde_json::{Map, Value, json};
 use skep_types::Secret;
 
 use super::settings::DriverOptions;

@@ -80,7 +80,7 @@ impl Syslog {
     fn in_zone(&self, about: &ContainerFacts, line: &LogLine, pid: u32, zone: TimeZone) -> Vec<u8> {
         let priority = u32::from(self.facility) * 8 + u32::from(if line.stderr { ERROR } else { INFO });
         // The time is missing only in records damaged by a power loss.
-        let at = line.time.parse::<Timestamp>().unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(zone);
+        let at = line.time.parse::<Timestamp>().unwrap_or(Timestamp::UNIX_EPOCH).to_zoned_datetime(zone);
         let (host, tag, text) = (&about.hostname, &about.tag, &line.text);
         let zone = if at.offset() == Offset::UTC { "Z".to_owned() } else { at.strftime("%:z").to_string() };
         let short = at.strftime("%b %e %H:%M:%S");

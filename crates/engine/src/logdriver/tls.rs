@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -94,13 +93,13 @@ impl ServerCertVerifier for OtherName {
 
 /// Returns settings that accept no server, for a client that never uses TLS. Reading the host's authorities takes milliseconds.
 pub(crate) fn without_authorities() -> io::Result<ClientConfig> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider())).with_safe_default_protocol_versions();
+    let builder = ClientConfig::builder_with_provider(skep_tls::provider()).with_safe_default_protocol_versions();
     Ok(builder.map_err(io::Error::other)?.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
 }
 
 /// Returns the settings of a client.
 pub(crate) fn config(tls: &LogTls) -> io::Result<ClientConfig> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = skep_tls::provider();
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let builder = builder.map_err(io::Error::other)?;
     let builder = if tls.skip_verify {
@@ -146,7 +145,7 @@ mod tests {
         let ca = std::env::temp_dir().join(format!("skep-tls-{}.pem", std::process::id()));
         std::fs::write(&ca, made.cert.pem()).expect("written");
         let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("a key");
-        let provider = Arc::new(ring::default_provider());
+        let provider = skep_tls::provider();
         let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().expect("versions");
         let config = config.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key).expect("a server");
         let acceptor = TlsAcceptor::from(Arc::new(config));

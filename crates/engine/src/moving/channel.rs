@@ -25,7 +25,7 @@ pub(crate) async fn send_pass(
     write: impl FnOnce(&mut dyn Write) -> io::Result<TreeSender> + Send + 'static,
 ) -> Result<Option<TreeSender>> {
     let (name, (pieces, receiver)) = (header.volume.clone(), mpsc::channel(WAITING));
-    let work = skep_spawn::blocking(move || {
+    let work = tokio::task::spawn_blocking(move || {
         let mut out = BufWriter::with_capacity(PIECE, PieceWriter { pieces, sent });
         write(&mut out).and_then(|next| out.flush().map(|()| next))
     });

@@ -20,7 +20,7 @@ impl ImageFetch {
         }
         let begin = || {
             let (fetch, images) = (Arc::clone(self), Arc::clone(images));
-            skep_spawn::future(async move {
+            tokio::spawn(async move {
                 let result = load(&*images, &order).await;
                 *crate::lock(&fetch.0) = Some(result.map_or_else(|e| OrderState::Failed(e.message), |()| OrderState::Complete));
             });

@@ -79,7 +79,7 @@ impl Outgoing {
                 if !progress.is_working {
                     progress.is_working = true;
                     let (outgoing, engine, swarm) = (Arc::clone(self), Arc::clone(engine), Arc::clone(swarm));
-                    skep_spawn::future(async move {
+                    tokio::spawn(async move {
                         let result = outgoing.reach(&engine, &swarm, goal).await;
                         let mut progress = crate::lock(&outgoing.progress);
                         progress.is_working = false;

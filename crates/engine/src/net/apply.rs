@@ -12,7 +12,6 @@ use skep_netplan::nft::{Datum, Family, Table};
 use skep_netplan::state::LinkKind;
 use skep_netplan::{NetnsState, NetworkStep, Ns, absorb, diff, host, overlay, sandbox};
 use skep_types::spec::Protocol;
-use skep_units::InsertAll;
 
 use super::core::Core;
 use super::{NetError, data_path};
@@ -115,7 +114,7 @@ impl Core {
         }
         // Delete flows after the map is updated. Otherwise a new flow could still use the old backend.
         let gone: Vec<IpAddr> = before.difference(&targets(applied)).copied().collect();
-        let opened: BTreeSet<_> = loose_ports(applied).difference(&closed).copied().insert_all();
+        let opened: BTreeSet<_> = loose_ports(applied).difference(&closed).copied().collect();
         if !gone.is_empty() || !opened.is_empty() {
             let lost = self.member.as_ref().map_or(&[][..], |member| &member.plane.lost);
             errors.extend(self.host.forget_flows(ns, &gone, lost, &opened).err().map(NetError::from));
@@ -165,7 +164,7 @@ impl Core {
     pub(super) fn adopt(&mut self) -> Result<(), NetError> {
         let facts = self.facts();
         let desired = self.desired(&facts, &|_| true);
-        let existing: BTreeSet<Ns> = self.host.list_ns()?.into_iter().insert_all();
+        let existing: BTreeSet<Ns> = self.host.list_ns()?.into_iter().collect();
         for ns in existing.iter().filter(|ns| !desired.contains_key(ns)) {
             // The pass below deletes the namespace. If its links cannot be read, the kernel deletes them with it.
             let found = self.host.found(ns).unwrap_or_default();

@@ -15,7 +15,6 @@ use skep_netplan::version::IpVersion;
 use skep_netplan::{Instance, NetnsState, Ns};
 use skep_types::dataplane::DataPlane;
 use skep_types::{IpNet, NodeId};
-use skep_units::InsertAll;
 use tokio::sync::Notify;
 
 use super::data_path::BlockedPort;
@@ -87,7 +86,7 @@ pub(crate) fn ns_of(container_id: &str) -> Ns {
 pub(super) fn new_id() -> Result<String, NetError> {
     let mut bytes = [0u8; 32];
     getrandom::fill(&mut bytes).map_err(|e| NetError::host("draw random bytes", "", std::io::Error::other(e)))?;
-    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
+    Ok(hex::encode(bytes))
 }
 
 impl Core {
@@ -109,8 +108,8 @@ impl Core {
         let restored =
             |m: SavedMember| SwarmMember { node: m.node, addr: m.addr, mtu: m.mtu, plane: m.plane, drained: m.drained };
         let member = member.map(restored);
-        let sandboxes = alive.into_iter().map(|s| (s.request.container_id.clone(), s)).insert_all();
-        let networks = saved.into_iter().map(|n| (n.id.clone(), n)).insert_all();
+        let sandboxes = alive.into_iter().map(|s| (s.request.container_id.clone(), s)).collect();
+        let networks = saved.into_iter().map(|n| (n.id.clone(), n)).collect();
         let (applied, resolvers) = (BTreeMap::new(), BTreeMap::new());
         let instance = host.claim()?;
         let Features { ipv6, egress, .. } = host.features();

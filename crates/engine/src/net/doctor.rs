@@ -14,7 +14,6 @@ use skep_netplan::host;
 use skep_netplan::{Instance, Mac, Ns, report};
 use skep_types::netreport::{NamesReport, NamespaceReport, NetworkReport};
 use skep_types::{NodeId, gossip};
-use skep_units::InsertAll;
 
 use super::NetworkManager;
 use super::core::Core;
@@ -207,7 +206,7 @@ fn peers(host: &dyn NetHost, instance: Instance, member: &SwarmMember) -> Vec<Pe
 fn mesh(host: &dyn NetHost, instance: Instance, member: &SwarmMember) -> Option<BTreeMap<Ipv4Addr, u32>> {
     let own = member.plane.ingress.as_ref().and(member.plane.ingress_addr)?;
     let (link, full) = (instance.mesh(), member.mesh_mtu());
-    let mut left: BTreeSet<Ipv4Addr> = member.plane.peers.iter().map(|p| p.ingress_addr).insert_all();
+    let mut left: BTreeSet<Ipv4Addr> = member.plane.peers.iter().map(|p| p.ingress_addr).collect();
     let mut out = BTreeMap::new();
     let ask = |left: &BTreeSet<Ipv4Addr>, size: u32| {
         let asked: Vec<(Mac, Ipv4Addr)> = left.iter().map(|a| (Mac::of(*a), *a)).collect();

@@ -8,7 +8,6 @@ use skep_netplan::version::IpVersion;
 use skep_types::dataplane::OverlayView;
 use skep_types::net::Subnet;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net};
-use skep_units::InsertAll;
 
 use super::core::{Core, GWBRIDGE, new_id};
 use super::options::{self, InterfaceOptions};
@@ -127,7 +126,7 @@ impl Core {
             return Err(NetError::Invalid(format!("cannot connect a container to network {}", network.name)));
         }
         let on = self.sandboxes.values().flat_map(|s| &s.endpoints).filter(|e| e.network_id == network.id);
-        let taken: BTreeSet<IpAddr> = on.flat_map(SandboxEndpoint::addresses).insert_all();
+        let taken: BTreeSet<IpAddr> = on.flat_map(SandboxEndpoint::addresses).collect();
         let fixed = self.fixed_on(network);
         let assign = |version, requested: Option<IpAddr>| -> Result<Option<(IpNet, Option<IpAddr>)>, NetError> {
             let subnets = network.subnets(version);

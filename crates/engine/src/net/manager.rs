@@ -90,7 +90,7 @@ impl NetworkManager {
                 Arc::clone(&core.repairs),
             )
         };
-        skep_spawn::future(catch_up(Arc::downgrade(&core), failed));
+        tokio::spawn(catch_up(Arc::downgrade(&core), failed));
         super::guard::start(Arc::downgrade(&core), &host);
         let planes = watch::channel(0).0;
         let connections = ConnectionCounts::default();
@@ -270,7 +270,7 @@ impl NetworkManager {
         };
         let (sandbox, announcements) = self.wait_for_network(both).await?;
         for announcement in announcements {
-            skep_spawn::future(announcement.send(Arc::clone(&self.host)));
+            tokio::spawn(announcement.send(Arc::clone(&self.host)));
         }
         Ok(sandbox)
     }
@@ -480,6 +480,6 @@ async fn with<T: Send + 'static>(
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, NetError> + Send + 'static,
 ) -> Result<T, NetError> {
-    let joined = skep_spawn::blocking(work).await;
+    let joined = tokio::task::spawn_blocking(work).await;
     joined.unwrap_or_else(|e| Err(NetError::host("run", "network work", std::io::Error::other(e))))
 }

@@ -8,7 +8,6 @@ use skep_netplan::Ns;
 use skep_netplan::facts::{GatewayMode, OpenPort};
 use skep_netplan::version::IpVersion;
 use skep_types::spec::Protocol;
-use skep_units::SharedSort;
 
 use super::core::Core;
 use super::{NetError, PublishedPort, Sandbox, options};
@@ -161,7 +160,7 @@ fn assign(
         first => map.host_port_end.saturating_sub(first),
     };
     let mut order: Vec<usize> = (0..requested.len()).collect();
-    order.shared_sort_by_key(|index| freedom(&requested[*index]));
+    order.sort_by_key(|index| freedom(&requested[*index]));
     let mut out = requested.to_vec();
     let mut last: Option<PublishedPort> = None;
     for index in order.into_iter().filter(|index| !requested[*index].routed) {

@@ -1,9 +1,7 @@
 //! The mounts of a container in the OCI configuration. Pure functions.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_types::container::MountPoint;
-use skep_units::SharedSort;
 
 use super::{FILE_KIND, OciInputs, has_writable_cgroups, is_made};
 
@@ -52,7 +50,7 @@ pub(super) fn list(inputs: &OciInputs<'_>) -> Vec<Value> {
     let mut user: Vec<Value> =
         tmpfs.chain(inputs.mounts.iter().map(user_mount)).chain(inputs.additions.mounts.iter().cloned()).collect();
     // Mount parents before children: a mount would hide those below it that were made earlier.
-    user.shared_sort_by_key(|mount| mount["destination"].as_str().unwrap_or_default().matches('/').count());
+    user.sort_by_key(|mount| mount["destination"].as_str().unwrap_or_default().matches('/').count());
     out.extend(user);
     for d in inputs.devices.iter().filter(|d| !is_made(d)) {
         out.push(mount(&d.path, "bind", &d.host, &["bind", "rprivate", "rw", "nosuid", "noexec"]));

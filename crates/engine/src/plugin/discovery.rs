@@ -6,7 +6,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use skep_units::SharedSort;
 
 use crate::http::{HttpClient, Url};
 use crate::logdriver::tls::LogTls;
@@ -158,7 +157,7 @@ impl PluginDirs {
             out.extend(names.iter().filter_map(|n| n.strip_suffix(".spec").or(n.strip_suffix(".json"))).map(str::to_owned));
         }
         out.retain(|n| is_name(n));
-        out.shared_sort();
+        out.sort();
         out.dedup();
         out.truncate(MAX_PLUGINS);
         out

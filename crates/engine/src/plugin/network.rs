@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_netplan::Mac;
 use skep_netplan::version::IpVersion;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net};

@@ -5,8 +5,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value};
-use skep_json::json;
+use serde_json::{Map, Value, json};
 use skep_types::file::{SecretDriverRequest, SecretDriverResponse};
 use skep_types::spec::{EndpointMode, PortConfig, Protocol, PublishMode};
 

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Component, PathBuf};
 use std::time::Duration;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::{PluginFault, Plugins, VOLUMES};
 

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use skep_archive::pass::{Digest, Frame, FrameOutput, TreeReceiver, block_size};
 use skep_types::Time;
 use skep_types::volume_call::MAX_PIECE;
-use skep_units::SharedSort;
 
 use crate::files::{read_json, write_json};
 
@@ -106,7 +105,7 @@ impl VolumeCopies {
                 parts.and_then(|(number, index)| Some((number.parse().ok()?, self.names.get(index.parse::<usize>().ok()?)?)));
             all.extend(parts.map(|(number, name)| (number, name.clone(), path.clone())));
         }
-        all.shared_sort();
+        all.sort();
         Ok(all)
     }
 

@@ -85,7 +85,7 @@ impl Keeper {
         if state.lease.step().0 == StandbyStep::Installing && state.installation == Installation::Waiting {
             state.installation = Installation::Working;
             let keeper = Arc::clone(self);
-            skep_spawn::future(async move {
+            tokio::spawn(async move {
                 let result = keeper.work(|keeper, copies| keeper.install(copies)).await;
                 let mut state = crate::lock(&keeper.state);
                 state.installation = if result.is_ok() { Installation::Complete } else { Installation::Waiting };

@@ -73,9 +73,9 @@ impl Primary {
         let handover = watch::Sender::new(Handover::Unrequested);
         let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, handover });
         let tasks = [
-            skep_spawn::future(Arc::clone(&primary).send_heartbeats()),
-            skep_spawn::future(Arc::clone(&primary).enforce()),
-            skep_spawn::future(Arc::clone(&primary).send_copies()),
+            tokio::spawn(Arc::clone(&primary).send_heartbeats()),
+            tokio::spawn(Arc::clone(&primary).enforce()),
+            tokio::spawn(Arc::clone(&primary).send_copies()),
         ];
         primary.change(|state| state.tasks = tasks.map(|task| task.abort_handle()).into());
         primary

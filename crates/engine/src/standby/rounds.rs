@@ -16,10 +16,10 @@ use futures_util::future::join_all;
 use skep_archive::pass::{FileList, OpenPass, SETTLING, TreeSender, block_size};
 use skep_engine_api::VolumeLink;
 use skep_host_api::shim::ShimRequest;
+use skep_options::standby::FREEZE;
 use skep_task::lease::LastCopy;
 use skep_types::MoveId;
 use skep_types::moving::PassHeader;
-use skep_types::standby::FREEZE;
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 
 use super::leases::tell;

@@ -24,7 +24,7 @@ impl Scratch {
         let path = std::env::temp_dir().join(format!("skep-keep-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(path.join("copies")).expect("made");
-        rustix::process::geteuid().is_root().then_some(Self(path))
+        skep_testkit::has_root().then_some(Self(path))
     }
 
     fn open(&self, name: &str) -> Arc<ImageStore> {

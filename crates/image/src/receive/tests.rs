@@ -158,14 +158,10 @@ impl SwarmImages for Swarm {
     }
 }
 
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
-}
-
 /// Scenario I14.
 #[tokio::test(flavor = "multi_thread")]
 async fn fetch_continues_at_the_next_node_and_verifies_the_content() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     for fault in [Fault::Nothing, Fault::Cut, Fault::Damage, Fault::WrongStart, Fault::OtherLayer] {
@@ -195,7 +191,7 @@ async fn fetch_continues_at_the_next_node_and_verifies_the_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_changed_layers_are_fetched() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Node::new("to-changed"), Node::new("from-changed"));
@@ -255,7 +251,7 @@ async fn service_gets_the_newest_build_of_the_swarm() {
 /// Scenario I18.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_images_in_use_remain_a_day_after_fifty_deploys() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Node::new("to-many"), Node::new("from-many"));
@@ -281,7 +277,7 @@ async fn only_the_images_in_use_remain_a_day_after_fifty_deploys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn image_gets_a_digest_only_if_the_manifest_with_this_digest_names_it() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Node::new("to-claimed"), Node::new("from-claimed"));
@@ -304,7 +300,7 @@ async fn image_gets_a_digest_only_if_the_manifest_with_this_digest_names_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_other_compression_passes_on_the_manifest_of_the_digest() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let [builder, copy, here, alone] = ["builder", "copy", "third", "alone"].map(|name| Node::new(&format!("proof-{name}")));
@@ -328,7 +324,7 @@ async fn node_with_other_compression_passes_on_the_manifest_of_the_digest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blob_of_a_layer_that_is_already_unpacked_is_verified() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Node::new("to-known"), Node::new("from-known"));

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use reqwest::{Certificate, Client, ClientBuilder, Identity};
 use skep_types::net::{Ipv4Net, Ipv6Net};
-use skep_units::SharedSort;
 
 use super::RegistryOptions;
 use super::client::HUB;
@@ -79,7 +78,7 @@ impl Trust {
             Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => return Ok(false),
             Err(e) => return Err(failed(e)),
         };
-        files.shared_sort();
+        files.sort();
         let mut found = false;
         for file in &files {
             let wrong = |e: reqwest::Error| ImageError::registry("use certificate", file.display(), e);

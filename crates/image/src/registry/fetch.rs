@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_RANGE, HeaderMap, RANGE};
-use skep_spawn::BlockingWork;
 use skep_types::host::Progress;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
 use super::client::RepositoryClient;
 use super::report;
@@ -39,7 +39,7 @@ pub(crate) struct BlobTransfer {
     /// Number of bytes that have arrived.
     pub(crate) size: u64,
     /// Stores them on a thread that may block.
-    storing: BlockingWork<Result<ReceivedBlob>>,
+    storing: JoinHandle<Result<ReceivedBlob>>,
 }
 
 impl BlobTransfer {
@@ -60,7 +60,7 @@ impl BlobTransfer {
             }
             intake.finish(Some(&digest))
         };
-        Self { chunks, size: 0, storing: skep_spawn::blocking(work) }
+        Self { chunks, size: 0, storing: tokio::task::spawn_blocking(work) }
     }
 
     /// Appends bytes. Returns false if they cannot be stored; [`BlobTransfer::end`] then returns the cause.

@@ -311,7 +311,7 @@ impl ImageStore {
         let lease = Arc::clone(lease);
         // Does nothing if the layer was unpacked on the way.
         let work = move || store.layers.add(&store.blobs, &blob, Some(&expected), &lease);
-        let unpacked = skep_spawn::blocking(work).await;
+        let unpacked = tokio::task::spawn_blocking(work).await;
         unpacked.map_err(|e| ImageError::io("unpack layer", &layer.digest, std::io::Error::other(e)))??;
         report(progress, &layer.digest, "Pull complete", None).await;
         Ok(())

@@ -97,7 +97,7 @@ impl ImageStore {
             report(progress, "", &format!("The push refers to repository [{}]", name.name()), None).await;
             let lease = Arc::new(lease);
             let (store, held, compressed_id) = (Arc::clone(self), Arc::clone(&lease), id.clone());
-            let compressed = skep_spawn::blocking(move || store.compressed(&compressed_id, image, &held)).await;
+            let compressed = tokio::task::spawn_blocking(move || store.compressed(&compressed_id, image, &held)).await;
             let image = compressed.map_err(|e| ImageError::io("compress", "layers", io::Error::other(e)))??;
             let session = self.clients()?.registry(&self.options(), &name, auth, Access::Push, RegistryTimeout::Upload).await?;
             let bytes = Bytes::from(self.blobs.read(&image.manifest)?);

@@ -115,13 +115,9 @@ fn anonymous() -> RegistryAuth {
     RegistryAuth::default()
 }
 
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
-}
-
 #[tokio::test]
 async fn pull_requests_each_document_once_and_looks_tags_up_by_head() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Store::new("once-a"), Store::new("once-b"));
@@ -148,7 +144,7 @@ async fn pull_requests_each_document_once_and_looks_tags_up_by_head() {
 
 #[tokio::test]
 async fn interrupted_download_resumes_and_its_digest_is_verified() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("resume-a");
@@ -210,7 +206,7 @@ async fn download_without_data_is_tried_as_often_as_the_option_says() {
 
 #[tokio::test]
 async fn each_endpoint_is_independent() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Store::new("endpoints-a"), Store::new("endpoints-b"));
@@ -246,7 +242,7 @@ async fn each_endpoint_is_independent() {
 
 #[tokio::test]
 async fn busy_registry_is_asked_again_after_the_requested_delay() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Store::new("busy-a"), Store::new("busy-b"));
@@ -289,7 +285,7 @@ async fn unusable_manifests_are_rejected_with_the_reason() {
 
 #[tokio::test]
 async fn faults_of_a_registry_are_named_and_leave_nothing_behind() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("faults-a");
@@ -327,7 +323,7 @@ async fn faults_of_a_registry_are_named_and_leave_nothing_behind() {
 
 #[tokio::test]
 async fn pull_that_fills_the_disk_leaves_nothing_behind() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("full-a");
@@ -346,7 +342,7 @@ async fn pull_that_fills_the_disk_leaves_nothing_behind() {
 
 #[tokio::test]
 async fn a_kill_at_any_point_of_a_pull_leaves_the_image_or_nothing() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let (here, there) = (Store::new("kill-a"), Store::new("kill-b"));
@@ -425,7 +421,7 @@ fn upload_registry(refuse_whole: bool, min_chunk: usize) -> (Mock, Uploads) {
 
 #[tokio::test]
 async fn push_sends_each_blob_in_one_request_or_in_chunks_of_the_required_size() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("push");
@@ -457,7 +453,7 @@ async fn push_sends_each_blob_in_one_request_or_in_chunks_of_the_required_size()
 
 #[tokio::test]
 async fn first_push_compresses_layers() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("compress");
@@ -485,7 +481,7 @@ async fn first_push_compresses_layers() {
 
 #[tokio::test]
 async fn push_requests_a_token_for_pull_and_push() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("tokens");

@@ -102,7 +102,7 @@ pub(super) fn split(file: File, headers: bool, mtu: u16, gone: watch::Sender<boo
     let file = Arc::new(unsafe { AsyncFd::register(file)? });
     let device = TunDevice { file, headers, joins: Arc::new(AtomicBool::new(headers)), gone };
     let (to, from) = mpsc::channel(WAITING);
-    skep_spawn::future(device.clone().write_all(from));
+    tokio::spawn(device.clone().write_all(from));
     Ok((TunWriter(to), TunReader { device, mtu, buffer: vec![0; HEADER + MAX_PACKET] }))
 }
 

@@ -22,6 +22,9 @@ pub(crate) fn published(name: &str, n: u8, host_port: u16) -> skep_engine::net::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn daemons_with_own_roots_leave_each_other_alone() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("p", 1);
     let mut first = Host::open(&bed, 1, true).await;
     first.run(published("one", 1, 8001)).await;
@@ -56,6 +59,9 @@ async fn daemons_with_own_roots_leave_each_other_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn bridge_of_another_engine_is_never_changed() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("q", 1);
     let mut host = Host::open(&bed, 1, false).await;
     host.add_bridge("docker0");

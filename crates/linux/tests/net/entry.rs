@@ -33,6 +33,9 @@ async fn spread_routes(hosts: &[Host], backends: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn host_reaches_routed_tasks_without_published_ports() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_bed, hosts) = swarm("r", &[]).await;
     spread_routes(&hosts, &[11, 12, 13]).await;
     for host in &hosts {

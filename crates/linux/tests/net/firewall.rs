@@ -4,6 +4,9 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn rules_in_docker_user_restrict_containers() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("f", 1);
     let mut host = Host::open(&bed, 1, true).await;
     // The form in which `iptables` creates it. Programs such as ufw-docker do this while the host boots.

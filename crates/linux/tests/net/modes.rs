@@ -34,6 +34,9 @@ fn published(host_port: u16) -> PublishedPort {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn gateway_mode_decides_what_other_machines_reach() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("m", 1);
     let mut host = Host::open(&bed, 1, true).await;
     let modes =
@@ -91,6 +94,9 @@ async fn gateway_mode_decides_what_other_machines_reach() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn default_bridge_and_rules_follow_the_configuration() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("d", 1);
     let mut host = Host::open_with(&bed, 1, |config| {
         config.bip = "10.9.0.1/24".parse().ok();

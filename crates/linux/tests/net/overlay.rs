@@ -17,6 +17,9 @@ fn on_overlay(n: u8) -> skep_engine::net::SandboxRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn containers_of_a_previous_release_keep_their_veth_pairs() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_world, mut hosts) = swarm("o", &[]).await;
     assert!(!by_pair(&hosts[0], 11));
     let mut held = hosts[0].connect(&hosts[0].ns_of(11), "10.0.1.13:80");
@@ -58,6 +61,9 @@ async fn containers_of_a_previous_release_keep_their_veth_pairs() {
 /// The old container's servers are still running and keep its namespace alive.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn address_is_free_once_its_container_is_removed() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_world, mut hosts) = swarm("e", &[]).await;
     for _ in 0..5 {
         hosts[0].manager().detach(&testbed::id(11)).await.unwrap();
@@ -72,6 +78,9 @@ async fn address_is_free_once_its_container_is_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn restart_removes_a_half_created_link() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("n", 1);
     let mut host = Host::open(&bed, 1, false).await;
     let name = skep_netplan::state::UNNAMED;
@@ -83,6 +92,9 @@ async fn restart_removes_a_half_created_link() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn connections_survive_a_new_host_address() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (_world, hosts) = swarm("h", &[]).await;
     let mut held = hosts[0].connect(&hosts[0].ns_of(11), "10.0.1.13:80");
     let moved = Ipv4Addr::new(192, 168, 77, 33);

@@ -197,6 +197,9 @@ fn is_refused(asked: io::Result<String>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn sctp_reaches_the_same_backends_as_tcp() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (bed, hosts) = swarm("s", &[(Protocol::Sctp, 80)]).await;
     let [one, two, _] = &hosts[..] else { panic!("three hosts") };
     let caller = one.ns_of(11);
@@ -262,6 +265,9 @@ async fn sctp_reaches_the_same_backends_as_tcp() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn one_port_number_is_published_for_each_protocol() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("p", 1);
     let mut host = Host::open(&bed, 1, true).await;
     let port = |protocol, host_port| PublishedPort {

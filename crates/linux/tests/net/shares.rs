@@ -27,6 +27,9 @@ async fn attach(host: &Host, n: u8) -> Result<skep_engine::net::Sandbox, NetErro
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn ipvlan_works_if_the_kernel_supports_it() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("i", 2);
     let mut hosts = [Host::open(&bed, 1, false).await, Host::open(&bed, 2, false).await];
     let has = kernel_has(&hosts[0], "ipvlan");
@@ -64,6 +67,9 @@ async fn ipvlan_works_if_the_kernel_supports_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn vlan_tags_isolate_containers_if_the_kernel_supports_them() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("t", 2);
     let hosts = [Host::open(&bed, 1, false).await, Host::open(&bed, 2, false).await];
     let has = kernel_has(&hosts[0], "vlan id 9");

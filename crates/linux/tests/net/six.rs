@@ -19,11 +19,17 @@ async fn wait_until_consistent(host: &Host) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn overlay_and_ingress_carry_ipv6() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     carries_traffic(Testbed::new("v", 3)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn overlay_and_ingress_carry_ipv6_without_egress_hooks() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let mut bed = Testbed::new("l", 3);
     bed.egress = false;
     carries_traffic(bed).await;
@@ -94,6 +100,9 @@ async fn carries_traffic(bed: Testbed) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn bridges_support_ipv6_on_request() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("w", 1);
     let mut host = Host::open(&bed, 1, true).await;
     let spec = |name: &str, subnet6: Option<&str>| LocalNetworkSpec {
@@ -184,6 +193,9 @@ async fn bridges_support_ipv6_on_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn forwarding_host_keeps_advertised_routes() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("x", 1);
     let host = Host::open(&bed, 1, false).await;
     host.command("sysctl -qw net.ipv6.conf.eth0.accept_ra=1");

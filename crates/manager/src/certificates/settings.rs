@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use skep_options::hosts;
 use skep_plan::certificates as plan;
 use skep_plan::constraint::{Constraint, fits_all};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::object::Cluster;
 use skep_types::site::{AccountBinding, EntryRequest, Issuer, LETS_ENCRYPT};
-use skep_types::{IpNet, Secret, Time, hosts};
+use skep_types::{IpNet, Secret, Time};
 
 use crate::control::DecisionError;
 use crate::error::{invalid, rpc};

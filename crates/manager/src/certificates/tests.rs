@@ -4,13 +4,13 @@
 use std::time::SystemTime;
 
 use async_trait::async_trait;
+use skep_options::hosts;
 use skep_state::Transaction;
-use skep_types::NodeId;
 use skep_types::entry::ChallengeAnswer;
 use skep_types::object::{Node, NodeState};
 use skep_types::site::{AccountBinding, LETS_ENCRYPT};
 use skep_types::spec::{Availability, Role};
-use skep_types::{IpNet, Secret, hosts};
+use skep_types::{IpNet, NodeId, Secret};
 use tokio::time::Instant;
 
 use super::check::{advice, await_answers};
@@ -153,7 +153,7 @@ fn selected_nodes_must_exist_and_are_named_in_advice() {
 fn manager_of_an_earlier_release_prevents_only_the_new_requests() {
     let mut store = store();
     let mut old = Node::clone(store.node(NodeId(2)).unwrap());
-    (old.description.form, old.description.engine_version) = (SELECTION_FORMAT - 1, "0.1.0".into());
+    (old.description.form, old.description.engine_version) = (Feature::SelectedEntries.since() - 1, "0.1.0".into());
     store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(old))])).unwrap();
     assert_eq!(require_support(&store, &EntryRequest::Get), Ok(()));
     for request in [select("node.role==manager"), EntryRequest::Renew(Vec::new())] {
@@ -238,7 +238,7 @@ fn binding_belongs_to_one_authority_and_its_key_is_never_shown() {
     assert_eq!(store.issuer().unwrap().binding, None);
 
     let mut old = Node::clone(store.node(NodeId(2)).unwrap());
-    (old.description.form, old.description.engine_version) = (BINDING_FORMAT - 1, "0.1.0".into());
+    (old.description.form, old.description.engine_version) = (Feature::AccountBinding.since() - 1, "0.1.0".into());
     store.apply(store.applied() + 1, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(old))])).unwrap();
     assert!(require_support(&store, &request).is_err(), "this manager would ignore the binding");
 }

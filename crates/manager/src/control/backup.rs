@@ -2,31 +2,26 @@
 
 use std::sync::Arc;
 
-use skep_plan::backups::{self, Settings};
+use skep_options::ServiceOptions;
+use skep_options::backup::{Backup, SECRET, TO, ZONE};
+use skep_plan::backups;
 use skep_state::Store;
-use skep_types::Time;
-use skep_types::backup::{BackupAccess, BackupItem, FORMAT, LOCK, NODE, NODE_FORMAT, SECRET, TO, ZONE, first_label};
+use skep_types::backup::{BackupAccess, BackupItem, NODE};
 use skep_types::control::ControlError;
 use skep_types::file::FileKind;
 use skep_types::object::{Node, Service};
-use skep_types::spec::ServiceSpec;
+use skep_types::{Feature, Time};
 
 use super::lookup;
 use super::validate::require_managers;
 use crate::error::invalid;
 use crate::zones::{TimeZones, changes_of};
 
-/// Checks that each manager makes scheduled backups. Otherwise, there would be none while another one leads.
-pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    super::schedule::require_syntax(store, spec, skep_types::backup::BACKUP)?;
-    if first_label(&spec.labels).is_some() { require_managers(store, FORMAT, "scheduled backups") } else { Ok(()) }
-}
-
 /// Returns the keys in the secret of a service.
 ///
 /// # Errors
 /// Returns a text that names the label and what is wrong with the secret.
-pub(crate) fn access(store: &Store, settings: &Settings) -> Result<BackupAccess, String> {
+pub(crate) fn access(store: &Store, settings: &Backup) -> Result<BackupAccess, String> {
     let name = &settings.secret;
     let secret = store.file_by_name(FileKind::Secret, name).filter(|secret| !secret.is_managed());
     let Some(secret) = secret else {
@@ -44,24 +39,24 @@ pub(crate) fn access(store: &Store, settings: &Settings) -> Result<BackupAccess,
 ///
 /// # Errors
 /// Returns a text that names the label and what is wrong with the node.
-pub(crate) fn keeper(store: &Store, settings: &Settings) -> Result<Option<Arc<Node>>, String> {
+pub(crate) fn keeper(store: &Store, settings: &Backup) -> Result<Option<Arc<Node>>, String> {
     let Some(name) = settings.to.strip_prefix(NODE) else { return Ok(None) };
     let wrong = |cause: &str| format!("label {TO}={}: {cause}", settings.to);
     let node = lookup::node(store, name).map_err(|_| wrong("this is not the name of one node: see docker node ls"))?;
-    match node.description.form < NODE_FORMAT {
+    match !node.description.supports(Feature::NodeBackups) {
         true => Err(wrong("the node runs a release of Skep that cannot keep backups: update it")),
         false => Ok(Some(node)),
     }
 }
 
 /// Rejects another key for a target that has backups of the service. It would neither read those nor add any.
-fn check_key(store: &Store, old: &Service, settings: &Settings, new: &BackupAccess) -> Result<(), String> {
+fn check_key(store: &Store, old: &Service, settings: &Backup, new: &BackupAccess) -> Result<(), String> {
     // After a failure, the present key may be the wrong one.
     let is_good = |item: &BackupItem| item.last.is_some() && item.failure.is_none();
     let has_backups = old.backup.iter().flat_map(|state| state.items.values()).any(is_good);
-    let before = Settings::read(&old.spec).ok().flatten().filter(|before| has_backups && before.to == settings.to);
+    let before = store.options(old.id).backup().filter(|before| has_backups && before.to == settings.to);
     // Without the former secret, the keys cannot be compared.
-    let Some(before) = before.and_then(|before| access(store, &before).ok()) else { return Ok(()) };
+    let Some(before) = before.and_then(|before| access(store, before).ok()) else { return Ok(()) };
     if before.endpoint != new.endpoint || before.key == new.key || new.former_keys.contains(&before.key) {
         return Ok(());
     }
@@ -80,19 +75,18 @@ pub(super) fn set(
     service: &mut Service,
     now: Time,
 ) -> Result<(), ControlError> {
-    let zone = match Settings::read(&service.spec).map_err(invalid)? {
+    let zone = match ServiceOptions::parse(&service.spec).backup.map_err(invalid)? {
         Some(settings) => {
-            require_support(store, &service.spec)?;
             let keys = access(store, &settings).map_err(invalid)?;
             old.map_or(Ok(()), |old| check_key(store, old, &settings, &keys)).map_err(invalid)?;
             if settings.lock.is_some() {
-                require_managers(store, NODE_FORMAT, LOCK)?;
+                require_managers(store, Feature::BackupLocks)?;
             }
             // A service can still be changed after the node with its backups was removed.
             if old.is_none_or(|old| old.spec.labels.get(TO) != service.spec.labels.get(TO))
                 && keeper(store, &settings).map_err(invalid)?.is_some()
             {
-                require_managers(store, NODE_FORMAT, "backups on other nodes")?;
+                require_managers(store, Feature::NodeBackups)?;
             }
             changes_of(zones, ZONE, settings.zone(), now)?
         }
@@ -103,10 +97,12 @@ pub(super) fn set(
 
 #[cfg(test)]
 mod tests {
+    use skep_options::backup::BACKUP;
     use skep_state::{Op, Transaction};
-    use skep_types::backup::{BACKUP, LastBackup};
+    use skep_types::backup::LastBackup;
     use skep_types::file::{FileSpec, StoredFile};
     use skep_types::object::Meta;
+    use skep_types::spec::ServiceSpec;
     use skep_types::spec::{Labels, Mount, ServiceMode};
     use skep_types::{FileId, NodeId, ServiceId};
 
@@ -134,7 +130,7 @@ mod tests {
         let mut old = Service::new(ServiceId(1), spec("old", "/nas"), Time(1));
         backups::revise(None, &mut old, Vec::new(), Time(1)).expect("valid");
         let check = |old: &Service, secret, to| {
-            let settings = Settings::read(&spec(secret, to)).expect("valid").expect("scheduled");
+            let settings = ServiceOptions::parse(&spec(secret, to)).backup.expect("valid").expect("scheduled");
             check_key(&store, old, &settings, &access(&store, &settings).expect("a key"))
         };
         assert_eq!(check(&old, "other", "/nas"), Ok(()), "there is no backup yet");

@@ -2,25 +2,23 @@
 
 use std::time::Duration;
 
+use skep_options::{EXPIRES, expires};
 use skep_plan::expiry::MAX_LIFETIME;
 use skep_state::Store;
-use skep_types::Time;
 use skep_types::control::ControlError;
-use skep_types::options::{EXPIRES, expires};
 use skep_types::spec::Labels;
+use skep_types::{Feature, Time};
 
 use super::validate::require_managers;
 use crate::error::invalid;
 
-/// Object format in which managers remove expired objects. An older manager would keep them when it leads.
-const FORMAT: u32 = 9;
 /// Clients calculate the time with the clock of the manager that they use, which may be ahead of the leader's.
 const CLOCK_DIFFERENCE: Duration = Duration::from_secs(3600);
 
 /// Checks the time at which a new or changed object ends. `old` are the labels before an update.
 pub(super) fn check(store: &Store, labels: &Labels, old: Option<&Labels>, now: Time) -> Result<(), ControlError> {
     let Some(text) = labels.get(EXPIRES) else { return Ok(()) };
-    require_managers(store, FORMAT, "previews")?;
+    require_managers(store, Feature::Previews)?;
     if old.and_then(|old| old.get(EXPIRES)) == Some(text) {
         return Ok(());
     }

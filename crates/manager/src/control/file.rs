@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use skep_options::hosts;
 use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::FileId;
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::file::{FileKind, FileSpec, StoredFile};
 use skep_types::object::{Meta, Service, Version};
 use skep_types::site::MANAGED;
 use skep_types::spec::Labels;
-use skep_types::template;
-use skep_types::{backup, hosts};
+use skep_types::{FileId, template};
 
 use super::service::{DecisionError, out_of_sequence};
 use super::validate::labels;
@@ -126,7 +125,7 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
             let old = lookup::file(store, kind, target)?;
             let is_of_label = |x: &Service| {
                 let name = &old.spec.name;
-                hosts::uses_file(&x.spec, kind, name) || backup::uses_file(&x.spec.labels, kind, name)
+                hosts::uses_file(&x.spec, kind, name) || skep_options::backup::uses_file(&x.spec.labels, kind, name)
             };
             let names = |x: &&Arc<Service>| is_of_label(x) || x.spec.task.container.files.iter().any(|f| f.id == old.id);
             let mut users: Vec<&str> = store.services().filter(names).map(|x| x.spec.name.as_str()).collect();

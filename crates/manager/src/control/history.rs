@@ -11,13 +11,12 @@ use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use skep_state::{Op, Store};
-use skep_types::Time;
 use skep_types::control::{ControlError, ControlResponse};
 use skep_types::file::Bytes;
 use skep_types::history::{ChangeKind, RecordedChange, STACK_LABEL, ServiceHistory, StackChange};
 use skep_types::object::Service;
 use skep_types::spec::{ServiceMode, ServiceSpec, TaskSpec};
-use skep_units::SharedSort;
+use skep_types::{Feature, Time};
 
 use super::validate::require_managers;
 
@@ -29,8 +28,6 @@ const MAX_BYTES: usize = 32 << 10;
 const MAX_REMOVED: usize = 20;
 /// Max size of the uncompressed specs of a service: the limit of the API for each.
 const MAX_SPECS: u64 = MAX_CHANGES as u64 * (4 << 20);
-/// Object format that contains histories.
-const FORMAT: u32 = 6;
 
 /// A change and the spec after it.
 type ChangeWithSpec = (RecordedChange, ServiceSpec);
@@ -108,14 +105,14 @@ fn is_scaling(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 
 /// Checks that each manager supports histories. Any other manager cannot read the request for them.
 pub(crate) fn require_histories(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "histories of stacks")
+    require_managers(store, Feature::Histories)
 }
 
 /// Returns the operation that records a new spec of a service.
 pub(super) fn update(store: &Store, old: &Service, new: &ServiceSpec, now: Time) -> Option<Op> {
     let stack = stack(new)?;
     let (old_spec, spec) = (plain(&old.spec), plain(new));
-    if spec == old_spec || require_managers(store, FORMAT, "histories").is_err() {
+    if spec == old_spec || require_managers(store, Feature::Histories).is_err() {
         return None;
     }
     let mut changes = current(store, old);
@@ -137,10 +134,10 @@ pub(crate) fn remove(store: &Store, old: &Service, now: Time) -> Vec<Op> {
         let own = store.history(old.id).map(|history| history.id);
         return removed.iter().map(|history| history.id).chain(own).map(Op::DeleteHistory).collect();
     }
-    if require_managers(store, FORMAT, "histories").is_err() {
+    if require_managers(store, Feature::Histories).is_err() {
         return Vec::new();
     }
-    removed.shared_sort_by_key(|history| history.changes.last().map(|change| change.time));
+    removed.sort_by_key(|history| history.changes.last().map(|change| change.time));
     let surplus = (removed.len() + 1).saturating_sub(MAX_REMOVED);
     let mut ops: Vec<Op> = removed.iter().take(surplus).map(|history| Op::DeleteHistory(history.id)).collect();
     let mut changes = current(store, old);

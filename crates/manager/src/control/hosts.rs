@@ -7,17 +7,18 @@ mod warnings;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use skep_options::hosts;
 use skep_pki::ServerCertificate;
 use skep_plan::certificates;
 use skep_state::Store;
 use skep_types::control::ControlError;
-use skep_types::entry::{FORMAT, HTTP, HTTPS, RULES_FORMAT};
+use skep_types::entry::{HTTP, HTTPS};
 use skep_types::file::{FileKind, StoredFile};
-use skep_types::hosts::{self, HostOptions, HostPath};
+use skep_types::hosts::{HostOptions, HostPath};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::site::{EntryNode, EntryStatus, HostStatus, Issuer};
 use skep_types::spec::{PortConfig, Protocol, ServiceSpec};
-use skep_types::{ServiceId, Time, htpasswd};
+use skep_types::{Feature, ServiceId, Time, htpasswd};
 
 use self::sharing::SharedHosts;
 pub(crate) use self::sharing::own_certificates;
@@ -31,9 +32,9 @@ use crate::error::invalid;
 /// Checks that each manager knows host names. Another one would not pass them on to the nodes when it leads.
 pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
     if hosts::of(spec).iter().any(|options| options.rules.needs_recent_nodes()) {
-        require_managers(store, RULES_FORMAT, "forward auth and redirects between host names")?;
+        require_managers(store, Feature::HostRules)?;
     }
-    if hosts::has_host(spec) { require_managers(store, FORMAT, "host names of services") } else { Ok(()) }
+    if hosts::has_host(spec) { require_managers(store, Feature::HostNames) } else { Ok(()) }
 }
 
 /// Returns the first wildcard for which the swarm has to request a certificate.
@@ -60,7 +61,7 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
         return Ok(());
     }
     let own_port = entry_port(&spec.endpoint.ports);
-    HostOptions::check(&spec.labels).map_err(invalid)?;
+    skep_options::hosts::check(&spec.labels).map_err(invalid)?;
     let groups = hosts::of(spec);
     let Some(first) = groups.first() else {
         if let Some(key) = hosts::WITH_TRAEFIK.iter().find(|key| spec.labels.contains_key(**key)) {
@@ -81,7 +82,7 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
         return Err(invalid(format!("{first}: a job cannot have a host name, because it does not answer requests for long")));
     }
     for options in &*groups {
-        options.target_port(&spec.endpoint.ports).map_err(invalid)?;
+        skep_options::hosts::target_port(options, &spec.endpoint.ports).map_err(invalid)?;
         let has_hook = store.issuer().is_some_and(|issuer| !issuer.dns_hook.is_empty());
         if let Some(name) = wildcard(options).filter(|_| !has_hook) {
             return Err(invalid(needs_dns_hook(&name.host)));
@@ -188,7 +189,7 @@ fn check_certificate(store: &Store, secret: &str, names: &[HostPath]) -> Result<
 fn node_error(node: &Node) -> String {
     if node.state != NodeState::Ready {
         "it does not answer: remove its address from DNS if it stays away".to_owned()
-    } else if node.description.form < FORMAT {
+    } else if !node.description.supports(Feature::HostNames) {
         "its release of Skep does not support host names: update it".to_owned()
     } else {
         node.description.entry_error.clone()

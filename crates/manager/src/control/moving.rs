@@ -10,13 +10,11 @@ use skep_plan::moving::{Verdict, change, in_progress, slot_volumes};
 use skep_plan::volume::{User, has_files, names, tied};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
-use skep_types::moving::{
-    FORMAT, FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport,
-};
+use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::spec::MountKind;
 use skep_types::volume::on_node;
-use skep_types::{MoveId, NodeId, ServiceId, Time};
+use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
 use tokio::time::Instant;
 
 use super::lookup;
@@ -38,7 +36,7 @@ fn is_ending(store: &Store, service: ServiceId) -> bool {
 
 /// Checks that each manager can read the request.
 pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "moving volumes")
+    require_managers(store, Feature::Moves)
 }
 
 /// Answers a request.
@@ -156,7 +154,7 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
         )));
     }
     for node in [&source, &target] {
-        if node.description.form < FORMAT {
+        if !node.description.supports(Feature::Moves) {
             let name = &node.description.hostname;
             return Err(refused(format!("{name} runs a release of Skep that cannot move volumes: update it first")));
         }

@@ -5,7 +5,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Node, NodeDescription, NodeState, Version};
 use skep_types::spec::{NodeSpec, Role};
-use skep_types::{NodeId, Time, options};
+use skep_types::{NodeId, Time};
 
 use super::lookup;
 use super::service::{DecisionError, check_version};
@@ -41,7 +41,7 @@ pub(crate) async fn update(
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = lookup::node(store, target)?;
-            options::check_node(&options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?;
+            skep_options::check_node(&skep_options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?;
             check_version(shared, ObjectKey::Node(old.id), old.meta.version, version)?;
             if old.spec.role == Role::Manager && spec.role == Role::Worker {
                 may_demote(shared, store, old.id)?;

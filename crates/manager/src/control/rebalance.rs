@@ -1,11 +1,10 @@
 //! Rebalancing: checks the label of a service, and records that a user wants its tasks to be spread over the nodes again.
 
-use skep_plan::rebalance::{check, check_label};
+use skep_plan::rebalance::check;
 use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::Feature;
 use skep_types::control::{ControlError, ControlResponse};
 use skep_types::object::Service;
-use skep_types::options::REBALANCE;
-use skep_types::spec::ServiceSpec;
 
 use super::lookup;
 use super::service::DecisionError;
@@ -13,20 +12,9 @@ use super::validate::require_managers;
 use crate::error::invalid;
 use crate::shared::Shared;
 
-/// Object format that contains requests for rebalancing.
-const FORMAT: u32 = 9;
-
 /// Checks that each manager can rebalance services. Another one could not read the request, and would ignore the label when it leads.
 pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "rebalancing of services")
-}
-
-/// Checks the label of a new spec.
-pub(super) fn check_spec(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    if spec.labels.contains_key(REBALANCE) {
-        require_support(store)?;
-    }
-    check_label(spec).map_err(invalid)
+    require_managers(store, Feature::Rebalancing)
 }
 
 /// Requests that the tasks of a service are spread over the nodes again. The planner removes the request when that is done.

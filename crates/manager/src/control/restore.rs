@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use skep_plan::backups::{self, Settings};
+use skep_plan::backups;
 use skep_plan::moving::{in_progress, restore};
 use skep_plan::volume::{Ties, tied, users};
 use skep_state::{ObjectKey, Op, Store, Transaction};
@@ -12,8 +12,8 @@ use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, Restore, RestoreSource};
-use skep_types::stored_backup::{FORMAT, Reading, StoredBackup};
-use skep_types::{MoveId, NodeId, ServiceId, Time};
+use skep_types::stored_backup::{Reading, StoredBackup};
+use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
 
 use super::lookup;
 use super::moving::with_move;
@@ -25,7 +25,7 @@ use crate::shared::Shared;
 
 /// Checks that each manager can read the request. Another leader would take a restore for a move.
 pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "restoring volumes through the managers")
+    require_managers(store, Feature::Restores)
 }
 
 /// The volumes of a request, and the node for its work.
@@ -44,7 +44,7 @@ struct Job {
 fn scheduled(store: &Store, volume: &str) -> Result<(RestoreSource, Option<NodeId>), ControlError> {
     let candidate = |service: &Arc<Service>| {
         let item = service.backup.as_ref()?.items.get(volume);
-        let source = backups::sources(store, service, &Settings::read(&service.spec).ok()??).remove(volume);
+        let source = backups::sources(store, service, store.options(service.id).backup()?).remove(volume);
         let last = item.and_then(|item| item.last);
         let node = source.as_ref().and_then(|source| source.node).or(last.map(|last| last.node));
         (item.is_some() || source.is_some()).then(|| (last.map(|last| last.at), service.id, node))
@@ -73,7 +73,7 @@ fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ti
     let ranked = store.ranked().filter_map(|(_, id)| store.node(id)).chain(store.nodes());
     let rank = |node: &&Arc<Node>| {
         let is_unsuitable = |repin| home.is_some_and(|from| restore::unsuitable(store, ties, (from, node.id), repin).is_some());
-        (node.description.form < FORMAT, is_unsuitable(request.repin), is_unsuitable(true))
+        (!node.description.supports(Feature::Restores), is_unsuitable(request.repin), is_unsuitable(true))
     };
     ranked.filter(is_ready).min_by_key(rank).cloned().ok_or_else(|| refused("no node is ready".to_owned()))
 }
@@ -97,7 +97,7 @@ impl Job {
         if node.state != NodeState::Ready {
             return Err(refused(format!("{host} is {}: choose another node with --node", node.state.as_str())));
         }
-        if node.description.form < FORMAT {
+        if !node.description.supports(Feature::Restores) {
             return Err(refused(format!(
                 "{host} runs a release of Skep that the managers cannot use for this: update it, or run the command there with --from \
                  and --key"

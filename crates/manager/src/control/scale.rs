@@ -1,46 +1,35 @@
 //! Autoscaling: checks the labels of a service, decides whose number of tasks counts, and replays recorded load with other settings.
 
-use skep_plan::load;
+use skep_options::{SCALE, SCALE_VALUE, ServiceOptions};
+use skep_plan::scale;
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Service;
-use skep_types::options::{self, SCALE, SCALE_VALUE};
 use skep_types::spec::{Labels, ServiceSpec};
 
 use super::lookup;
-use super::validate::require_managers;
 use crate::error::{invalid, rpc};
 use crate::shared::Shared;
 
-/// Object format that contains the state of autoscaling.
-const FORMAT: u32 = 9;
-
-/// Checks that each manager knows autoscaling. Another one would accept the number of tasks in a stack file when it leads.
-pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    let is_scaled = spec.labels.keys().any(|key| key.starts_with(SCALE));
-    if is_scaled { require_managers(store, FORMAT, "autoscaling") } else { Ok(()) }
-}
-
 /// Sets the number of tasks and the state of autoscaling for a service with a new spec. `old` is the service before an update.
-pub(super) fn set(store: &Store, old: Option<&Service>, service: &mut Service, is_rollback: bool) -> Result<(), ControlError> {
-    require_support(store, &service.spec)?;
+pub(super) fn set(old: Option<&Service>, service: &mut Service, is_rollback: bool) -> Result<(), ControlError> {
     if !is_rollback {
-        load::check_targets(old.map(|old| &old.spec), &service.spec).map_err(invalid)?;
+        skep_options::scale::check_targets(old.map(|old| &old.spec), &service.spec).map_err(invalid)?;
     }
-    load::revise(old, service, is_rollback).map_err(invalid)
+    scale::revise(old, service, is_rollback).map_err(invalid)
 }
 
 /// Returns what autoscaling would have done to a service if it had had these labels in addition to its own. An empty value removes a label.
 pub(super) fn replay(shared: &Shared, store: &Store, target: &str, labels: &Labels) -> Result<ControlResponse, ControlError> {
     let service = lookup::service(store, target)?;
     let settings = try_settings(&service.spec, labels).map_err(invalid)?;
-    let trial = load::replay(&settings, &shared.records.get(service.id));
+    let trial = scale::replay(&settings, &shared.records.get(service.id));
     let trial = trial.map_err(|reason| rpc(Code::FailedPrecondition, format!("service {}: {reason}", service.spec.name)))?;
     Ok(ControlResponse::ScaleTrial(Box::new(trial)))
 }
 
 /// Returns the settings of a service with some other labels.
-fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<load::Settings, String> {
+fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<skep_options::scale::Scale, String> {
     let (old, mut spec) = (spec, spec.clone());
     for (key, value) in labels {
         if !key.starts_with(SCALE) {
@@ -55,10 +44,10 @@ fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<load::Settings, S
         }
         spec.labels.insert(key.clone(), value.clone());
     }
-    options::check_service(&options::without_kept(&spec.labels, &old.labels))?;
-    load::check_targets(Some(old), &spec)?;
+    skep_options::check_service(&skep_options::without_kept(&spec.labels, &old.labels))?;
+    skep_options::scale::check_targets(Some(old), &spec)?;
     let none = || format!("service {} does not follow its load: also set max, and a target such as cpu=70%", spec.name);
-    load::Settings::read(&spec)?.ok_or_else(none)
+    ServiceOptions::parse(&spec).scale?.ok_or_else(none)
 }
 
 #[cfg(test)]

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use skep_options::hosts;
 use skep_plan::{allocate, endpoints_compatible, next_revision};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
-use skep_types::hosts;
 use skep_types::object::{JobStatus, Service, UpdateState, UpdateStatus, Version};
 use skep_types::reference::is_same_image;
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceSpec, TaskSpec};
-use skep_types::{ServiceId, Time, names, options};
+use skep_types::{ServiceId, Time, names};
 use tokio::sync::MutexGuard;
 
-use super::{backup, expiry, history, lookup, scale, schedule, standby, traefik, validate, volume};
+use super::{backup, expiry, history, lookup, scale, schedule, traefik, validate};
 use crate::error::{WriteError, rpc};
 use crate::shared::Shared;
 use crate::zones::TimeZones;
@@ -111,9 +111,7 @@ pub(crate) fn add(
     let mut service = Service::new(id, spec.clone(), now);
     schedule::set(store, zones, None, &mut service, false, now)?;
     backup::set(store, zones, None, &mut service, now)?;
-    scale::set(store, None, &mut service, false)?;
-    volume::require_support(store, spec)?;
-    standby::check(store, spec)?;
+    scale::set(None, &mut service, false)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
@@ -153,7 +151,7 @@ pub(crate) async fn update(
             };
             let mut requested = requested.clone();
             if rollback {
-                options::keep_end(&old.spec.labels, &mut requested.labels);
+                skep_options::keep_end(&old.spec.labels, &mut requested.labels);
             } else {
                 shared.images.pin(store, Some(&old), &mut requested.task);
             }
@@ -188,13 +186,11 @@ pub(crate) fn replace_spec(
     let requested = &requested;
     validate::service(store, requested, Some(old.id))?;
     expiry::check(store, &requested.labels, Some(&old.spec.labels), now)?;
-    volume::require_support(store, requested)?;
-    standby::check(store, requested)?;
     let (mut service, revision) = revise(store, old, requested, rollback, now);
     ops.extend(revision);
     schedule::set(store, zones, Some(old), &mut service, rollback, now)?;
     backup::set(store, zones, Some(old), &mut service, now)?;
-    scale::set(store, Some(old), &mut service, rollback)?;
+    scale::set(Some(old), &mut service, rollback)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     // Load may determine the number of tasks, instead of the request.
     ops.extend(history::update(store, old, &service.spec, now));

@@ -2,30 +2,25 @@
 
 use std::time::Duration;
 
+use skep_options::standby::span;
 use skep_plan::moving::desired_task;
-use skep_plan::standby::{PrimaryState, StandbySettings, could_run, enter, primary_state, span};
+use skep_plan::standby::{PrimaryState, could_run, enter, primary_state};
 use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::Feature;
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Service;
-use skep_types::spec::ServiceSpec;
-use skep_types::standby::{COPIES, FORMAT, Standby, StandbyStep};
+use skep_types::standby::{Standby, StandbyStep};
 
 use super::lookup;
 use super::service::DecisionError;
 use super::validate::require_managers;
-use crate::error::{invalid, rpc};
+use crate::error::rpc;
 use crate::shared::Shared;
 use crate::standby::TAKEOVER;
 
 /// Checks that each manager knows standbys. Another one would not follow them while it leads.
 pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, FORMAT, "standbys of volumes")
-}
-
-/// Checks the labels of a service.
-pub(super) fn check(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    StandbySettings::read(spec).map_err(invalid)?;
-    if spec.labels.contains_key(COPIES) { require_support(store) } else { Ok(()) }
+    require_managers(store, Feature::Standbys)
 }
 
 /// Lets a standby take over although it is outdated, or its copy is older than the service permits.

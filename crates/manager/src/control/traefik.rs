@@ -3,16 +3,16 @@
 use std::cell::OnceCell;
 use std::hash::Hasher;
 
+use skep_options::hosts::{self, traefik};
 use skep_state::{Op, Store};
 use skep_types::control::ControlError;
 use skep_types::digest::Fnv;
-use skep_types::entry::FORMAT;
 use skep_types::file::{FileKind, FileSpec, StoredFile};
-use skep_types::hosts::{self, HostOptions, traefik};
+use skep_types::hosts::HostOptions;
 use skep_types::object::Meta;
 use skep_types::site::{MANAGED, USERS};
 use skep_types::spec::ServiceSpec;
-use skep_types::{FileId, ServiceId};
+use skep_types::{Feature, FileId, ServiceId};
 
 use super::hosts::only_scales;
 use super::validate::require_managers;
@@ -76,7 +76,7 @@ pub(super) fn translate(
     let (traefik, secrets) =
         if translator.applies_to(spec) { translator.read(spec).map_err(invalid)? } else { Default::default() };
     if !traefik.is_empty() {
-        require_managers(store, FORMAT, "the labels of Traefik")?;
+        require_managers(store, Feature::TraefikLabels)?;
     }
     // Also secrets that exist: they could be removed at the same moment.
     let ops = secrets.into_iter().map(|secret| Op::PutFile(Box::new(secret))).collect();

@@ -13,9 +13,9 @@ use skep_types::spec::{
     BindOptions, ContainerSpec, EndpointMode, Labels, Mount, MountKind, Protocol, PublishMode, Resources, Role, ServiceSpec,
     UpdateConfig,
 };
-use skep_types::{ServiceId, limits, options, template};
+use skep_types::{Feature, ServiceId, limits, template};
 
-use super::{hosts, rebalance};
+use super::hosts;
 use crate::error::{invalid, rpc};
 
 /// Maximum length of a name: that of a DNS label.
@@ -42,10 +42,13 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
     name(&spec.name)?;
     labels(&spec.labels)?;
     match id.and_then(|id| store.service(id)) {
-        Some(old) => options::check_service(&options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?,
-        None => options::check_service(&spec.labels).map_err(invalid)?,
+        Some(old) => {
+            skep_options::check_service(&skep_options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?
+        }
+        None => skep_options::check_service(&spec.labels).map_err(invalid)?,
     }
-    rebalance::check_spec(store, spec)?;
+    require_features(store, spec)?;
+    skep_plan::rebalance::check_label(spec).map_err(invalid)?;
     resources(&spec.task.resources)?;
     constraints(store, spec, id)?;
     container(&spec.task.container)?;
@@ -59,7 +62,7 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
     endpoint(spec)?;
     readable(store, spec)?;
     let publishes = spec.endpoint.ports.iter().any(|p| p.mode == PublishMode::Ingress);
-    let is_routed = skep_types::hosts::has_host(spec);
+    let is_routed = skep_options::hosts::has_host(spec);
     let mut networks: Vec<Arc<Network>> = Vec::new();
     for n in &spec.task.networks {
         if let Some(own) = n.target.predefined_name() {
@@ -95,6 +98,7 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
         networks.push(Arc::clone(net));
     }
     hosts::check(store, spec, id)?;
+    skep_options::ServiceOptions::parse(spec).standby.map_err(invalid)?;
     ports_are_free(store, spec, id)?;
     if (publishes || is_routed) && store.ingress().is_none() {
         let text = "service needs ingress network, but no ingress network is present";
@@ -238,10 +242,22 @@ pub(super) fn require_support(store: &Store, form: u32, about: &str, what: &str)
     }
 }
 
-/// Checks that every manager can read objects of this format, for functions that do not involve workers.
-pub(crate) fn require_managers(store: &Store, form: u32, what: &str) -> Result<(), ControlError> {
-    let is_old =
-        |n: &&Arc<Node>| n.spec.role == Role::Manager && n.description.form < form && !n.description.engine_version.is_empty();
+/// Checks that every manager supports the labels of a service. Another one would ignore or misread them while it leads.
+pub(super) fn require_features(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    let old = store.service_by_name(&spec.name).map(|old| &old.spec.labels);
+    let features = skep_options::features(&spec.labels, old);
+    features.iter().try_for_each(|(feature, what)| require_managers_for(store, *feature, what))
+}
+
+/// Checks that every manager has a function that does not involve workers.
+pub(crate) fn require_managers(store: &Store, feature: Feature) -> Result<(), ControlError> {
+    require_managers_for(store, feature, feature.name())
+}
+
+fn require_managers_for(store: &Store, feature: Feature, what: &str) -> Result<(), ControlError> {
+    let is_old = |n: &&Arc<Node>| {
+        n.spec.role == Role::Manager && !n.description.supports(feature) && !n.description.engine_version.is_empty()
+    };
     let old: Vec<String> = store.nodes().filter(is_old).map(|n| format!("{} ({})", n.description.hostname, n.id)).collect();
     if old.is_empty() {
         return Ok(());

@@ -11,11 +11,9 @@ use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, VolumeMove};
 use skep_types::object::{Node, NodeState, Service, Task, VolumeHome};
-use skep_types::options::{VOLUME_BEFORE, VOLUME_WAIT};
-use skep_types::spec::ServiceSpec;
 use skep_types::stamp::MAX_VOLUMES;
-use skep_types::volume_record::{self, VolumeRecord};
-use skep_types::{NodeId, Time};
+use skep_types::volume_record::VolumeRecord;
+use skep_types::{Feature, NodeId, Time};
 
 use super::lookup;
 use super::service::DecisionError;
@@ -23,22 +21,11 @@ use super::validate::require_managers;
 use crate::error::{invalid, refused, rpc};
 use crate::shared::Shared;
 
-/// Object format that contains the nodes of volumes.
-const FORMAT: u32 = 9;
-
-/// Checks that each manager knows the labels. Another one would start tasks elsewhere at once when it leads.
-pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    match [VOLUME_WAIT, VOLUME_BEFORE].into_iter().find(|label| spec.labels.contains_key(*label)) {
-        Some(label) => require_managers(store, FORMAT, label),
-        None => Ok(()),
-    }
-}
-
 /// Checks that each manager can read the request.
 pub(super) fn require_choice(store: &Store, empty: bool) -> Result<(), ControlError> {
     match empty {
-        true => require_managers(store, volume_record::FORMAT, "an empty start on request"),
-        false => require_managers(store, FORMAT, "the choice of a volume's node"),
+        true => require_managers(store, Feature::VolumeRecords),
+        false => require_managers(store, Feature::VolumeChoice),
     }
 }
 
@@ -205,6 +192,7 @@ fn movable(store: &Store, volume: &str, node: &Node) -> Result<(Arc<Task>, Arc<S
 mod tests {
     #![allow(clippy::unwrap_used)]
     use skep_types::object::TaskState;
+    use skep_types::spec::ServiceSpec;
     use skep_types::spec::{Availability, Mount, Role, TaskSpec};
     use skep_types::{ServiceId, TaskId};
 

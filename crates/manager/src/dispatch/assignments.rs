@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_options::hosts;
 use skep_state::Store;
 use skep_types::control::{AssignedNetwork, Assignment, NodeLocalNetwork};
 use skep_types::file::SecretDriverRequest;
-use skep_types::hosts;
 use skep_types::object::{Task, TaskState};
 use skep_types::spec::{EndpointSpec, Labels, PortConfig, Protocol, PublishMode};
 use skep_types::{FileId, NodeId, TaskId, template};

@@ -5,16 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use skep_options::standby::is_requested;
 use skep_state::{Change, Store};
 use skep_types::dataplane::{
     DataPlane, IngressBackend, IngressPort, IngressView, OverlayEndpoint, OverlayView, Peer, ServiceView, SharedPart,
 };
-use skep_types::entry::FORMAT;
 use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
 use skep_types::peers::Peers;
 use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceMode};
-use skep_types::standby::is_requested;
-use skep_types::{Ipv4Net, NetworkId, NodeId, ServiceId, options};
+use skep_types::{Feature, Ipv4Net, NetworkId, NodeId, ServiceId};
 
 use super::entry::{self, Entries};
 use crate::tables::{TableUpdate, Tables, Watcher};
@@ -69,7 +68,7 @@ fn shown_of_node(n: &Node) -> impl PartialEq + '_ {
 pub(super) fn counts_connections(s: &Service) -> bool {
     let is_stopped = matches!(s.spec.mode, ServiceMode::Replicated { replicas: 0 });
     let scale = s.scale.as_ref().filter(|scale| scale.is_asleep || !is_stopped);
-    scale.is_some() && options::scales_to_zero(&s.spec.labels)
+    scale.is_some() && skep_options::scales_to_zero(&s.spec.labels)
 }
 
 /// Whether a change can affect the data plane of any node.
@@ -81,7 +80,7 @@ pub(crate) fn affected(c: &Change) -> bool {
                 a.ports != b.ports
                     || a.vips != b.vips
                     || a.spec.name != b.spec.name
-                    || options::prefers_local(&a.spec.labels) != options::prefers_local(&b.spec.labels)
+                    || skep_options::prefers_local(&a.spec.labels) != skep_options::prefers_local(&b.spec.labels)
                     || is_requested(&a.spec.labels) != is_requested(&b.spec.labels)
                     || counts_connections(a) != counts_connections(b)
                     || a.spec.task.networks != b.spec.task.networks
@@ -178,7 +177,8 @@ impl Views {
         }
         let peers = self.peers.get_or_insert_with(|| store.nodes().filter_map(|n| peer(n)).collect()).without(node);
         // Other nodes, including workers of an earlier release, do not need the private keys.
-        let has_entry = store.node(node).is_some_and(|n| n.description.form >= FORMAT && entry::has_entry(store, n));
+        let has_entry =
+            store.node(node).is_some_and(|n| n.description.supports(Feature::HostNames) && entry::has_entry(store, n));
         DataPlane {
             node: Some(node),
             addr: store.node(node).and_then(|n| n.addr),
@@ -328,7 +328,7 @@ fn ports_of(store: &Store, s: &Service, mesh: NetworkId) -> Vec<IngressPort> {
         target: p.target,
         backends: backends.clone(),
         host_ip: p.host_ip,
-        prefer_local: options::prefers_local(&s.spec.labels),
+        prefer_local: skep_options::prefers_local(&s.spec.labels),
         counted: counts_connections(s),
     };
     published(s).map(port).collect()

@@ -3,9 +3,9 @@
 
 mod auth;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_options::hosts;
 use skep_plan::certificates::served;
 use skep_plan::constraint::fits_all;
 use skep_state::{Change, Store};
@@ -13,12 +13,11 @@ use skep_types::dataplane::{IngressBackend, SharedPart};
 use skep_types::entry::{AuthService, ChallengeAnswer, EntryCertificate, EntryView, NO_FILE, Route, Rules};
 use skep_types::file::FileKind;
 use skep_types::history::STACK_LABEL;
-use skep_types::hosts::{self, HostOptions, HostRules, IDENTITY_HEADERS};
+use skep_types::hosts::{HostOptions, HostRules, IDENTITY_HEADERS};
 use skep_types::object::{Node, Service};
 use skep_types::site::{Site, own_answer};
 use skep_types::spec::Labels;
 use skep_types::{FileId, NetworkId, ServiceId};
-use skep_units::SharedSort;
 
 pub(crate) use self::auth::auth_route;
 use super::dataplane::{backends, counts_connections};
@@ -144,15 +143,14 @@ fn identity_headers(groups: &[HostOptions]) -> Vec<String> {
 }
 
 fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<IngressBackend>>) -> EntryView {
-    let mut options: BTreeMap<ServiceId, Cow<'_, [HostOptions]>> = BTreeMap::new();
     let (mut view, mut requested) = (EntryView::default(), BTreeSet::new());
     let own = own_certificates(store);
     // The hosts are sorted by host name and path.
     for (name, id) in store.hosts() {
         let Some(service) = store.service(id) else { continue };
-        let groups = options.entry(id).or_insert_with(|| hosts::of(&service.spec));
+        let groups = store.options(id).hosts();
         let Some(options) = groups.iter().find(|group| group.names.contains(name)) else { continue };
-        let Ok(port) = options.target_port(&service.spec.endpoint.ports) else { continue };
+        let Ok(port) = skep_options::hosts::target_port(options, &service.spec.endpoint.ports) else { continue };
         if !own.contains_key(name.host.as_str()) {
             requested.insert(name.host.as_str());
         }
@@ -184,8 +182,8 @@ fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<I
         view.answers.push(own_answer(cluster.id));
         view.trusted_proxies.clone_from(&cluster.trusted_proxies);
     }
-    view.answers.shared_sort_by(|a, b| a.token.cmp(&b.token));
-    view.certificates.shared_sort_by(|a, b| a.names.cmp(&b.names));
+    view.answers.sort_by(|a, b| a.token.cmp(&b.token));
+    view.certificates.sort_by(|a, b| a.names.cmp(&b.names));
     view
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use skep_plan::copies;
 use skep_state::Store;
-use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
-use skep_types::image::{FORMAT, HeldImage, ImageSource, SwarmImage};
+use skep_types::image::{HeldImage, ImageSource, SwarmImage};
 use skep_types::object::NodeState;
 use skep_types::reference::{Reference, familiar};
+use skep_types::{Feature, NodeId};
 use skep_wire::{ControlAnswer, ControlCall};
 
 use super::sources::nodes_with_image;
@@ -110,7 +110,7 @@ impl Manager {
     pub async fn images(&self) -> Result<Vec<SwarmImage>, ControlError> {
         let store = self.shared.store();
         // A leader of an earlier release could not read the request.
-        require_managers(&store, FORMAT, "lists of the swarm's images")?;
+        require_managers(&store, Feature::ImageLists)?;
         match self.shared.call(ControlCall::ListImages).await? {
             ControlAnswer::ImageList(built) => Ok([built, of_registries(&store)].concat()),
             ControlAnswer::Error(e) => Err(e),
@@ -137,7 +137,7 @@ mod tests {
         let node = |id: u128| {
             let mut node = Node::new(NodeId(id), if id < 4 { Role::Manager } else { Role::Worker }, Availability::Active);
             node.state = if id == 3 { NodeState::Down } else { NodeState::Ready };
-            (node.description.form, node.description.hostname) = (FORMAT, format!("node{id}"));
+            (node.description.form, node.description.hostname) = (Feature::NodeImages.since(), format!("node{id}"));
             Op::PutNode(Box::new(node))
         };
         let mut store = Store::default();

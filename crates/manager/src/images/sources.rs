@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use skep_plan::transfers::SourceRequest;
 use skep_state::Store;
-use skep_types::image::{FORMAT, HeldImage, ImageHolder};
+use skep_types::image::{HeldImage, ImageHolder};
 use skep_types::object::{NodeState, TaskState};
 use skep_types::spec::TaskSpec;
-use skep_types::{NodeId, ServiceId, Time};
+use skep_types::{Feature, NodeId, ServiceId, Time};
 use skep_wire::ImageFetcher;
 
 use super::{Images, holder, lock};
@@ -63,7 +63,9 @@ impl Images {
             }
         }
         let can_send = |id| {
-            store.node(id).is_some_and(|n| n.state == NodeState::Ready && n.description.form >= FORMAT && n.addr.is_some())
+            store
+                .node(id)
+                .is_some_and(|n| n.state == NodeState::Ready && n.description.supports(Feature::NodeImages) && n.addr.is_some())
         };
         let request = SourceRequest { node: fetcher.node, failed: &fetcher.failed, complete: &complete, now };
         let chosen = fetches.entry(digest.to_owned()).or_default().assign(request, can_send);

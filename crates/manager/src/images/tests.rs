@@ -18,7 +18,8 @@ const WORKER: NodeId = NodeId(2);
 fn tables() -> Store {
     let node = |id, role| {
         let mut node = Node::new(id, role, Availability::Active);
-        (node.state, node.description.form, node.description.engine_version) = (NodeState::Ready, FORMAT, "1".to_owned());
+        (node.state, node.description.form, node.description.engine_version) =
+            (NodeState::Ready, Feature::NodeImages.since(), "1".to_owned());
         Op::PutNode(Box::new(node))
     };
     let mut store = Store::default();
@@ -96,7 +97,7 @@ fn images_are_not_pinned_while_a_manager_runs_an_earlier_release() {
     let (mut store, images) = (tables(), Images::default());
     images.take(&store, vec![(BUILDER, vec![held("one", &["api:1"], 1)])]);
     let mut node = (**store.node(BUILDER).unwrap()).clone();
-    node.description.form = FORMAT - 1;
+    node.description.form = Feature::NodeImages.since() - 1;
     store.apply(2, &Transaction::new(Time(2), vec![], vec![Op::PutNode(Box::new(node))])).unwrap();
     assert_eq!(pinned(&images, &store, None, spec("api:1", 0)), None);
 }

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::control::{ControlError, ControlRequest, ControlResponse};
-use skep_types::entry::FORMAT;
 use skep_types::host::LogOptions;
 use skep_types::logs::{LogItem, LogRequest, LogTarget, requests_of};
 use skep_types::object::{NodeState, Task, TaskState, TaskStatus};
 use skep_types::task::SlotKey;
-use skep_types::{NodeId, ServiceId, StreamId, TaskId, Time};
+use skep_types::{Feature, NodeId, ServiceId, StreamId, TaskId, Time};
 use skep_wire::ControlCall;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -62,9 +61,11 @@ impl LogSource {
             Self::Slot(service, slot, since) => {
                 store.tasks_of_slot(service, slot).filter(|t| t.meta.created_at >= since).cloned().collect()
             }
-            Self::Requests => {
-                store.nodes().filter(|node| node.description.form >= FORMAT).map(|node| Arc::new(log_of(node.id))).collect()
-            }
+            Self::Requests => store
+                .nodes()
+                .filter(|node| node.description.supports(Feature::HostNames))
+                .map(|node| Arc::new(log_of(node.id)))
+                .collect(),
         }
     }
 }
@@ -94,7 +95,7 @@ pub(crate) async fn open(
     let sources = LogSource::find(&store, target)?;
     let (out, items) = mpsc::channel(QUEUE);
     let requests = if let LogTarget::Requests(host) = target { Some(host.clone()) } else { None };
-    skep_spawn::future(run(shared.clone(), sources, options, requests, out));
+    tokio::spawn(run(shared.clone(), sources, options, requests, out));
     Ok(items)
 }
 

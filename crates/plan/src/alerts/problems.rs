@@ -147,6 +147,9 @@ fn error(task: &Task) -> String {
 
 /// Returns what is wrong with a service, and since when if the tables contain it.
 fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Option<Time>, String)> {
+    if let Some(error) = store.options(service.id).errors().next() {
+        return Some((None, format!("a label has no effect: {error}")));
+    }
     if let Some(update) = &service.update_status
         && matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
     {
@@ -198,7 +201,7 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
         };
         return Some((Some(task.meta.created_at), format!("{} cannot start: {reason}", of(waiting.len()))));
     }
-    run_problem(service).or_else(|| standby::problem(store, service)).or_else(|| backups::problem(service))
+    run_problem(service).or_else(|| standby::problem(store, service)).or_else(|| backups::problem(store, service))
 }
 
 /// Returns the problem of a job whose run hangs, or whose last run did not succeed.

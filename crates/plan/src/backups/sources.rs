@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use skep_options::backup::{self, Backup};
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::object::{Service, Task, TaskState};
 use skep_types::stamp::VolumeClaim;
 use skep_types::template::{TemplateContext, expand};
 
-use super::settings::{self, Settings};
 use crate::volume::{self, Ties};
 
 /// The files of a backup.
@@ -96,7 +96,7 @@ pub fn held_with(store: &Store, ties: &Ties, holder: NodeId) -> BTreeSet<String>
 
 /// Returns the backups of a service at present, by their name in the target.
 #[must_use]
-pub fn sources(store: &Store, service: &Service, settings: &Settings) -> BTreeMap<String, Source> {
+pub fn sources(store: &Store, service: &Service, settings: &Backup) -> BTreeMap<String, Source> {
     let slots = slots(store, service);
     if settings.dump.is_some() {
         // The command needs a container.
@@ -112,7 +112,7 @@ pub fn sources(store: &Store, service: &Service, settings: &Settings) -> BTreeMa
         let is_pinned = slot.task.is_some_and(|task| task.pinned);
         let recorded = if is_pinned { BTreeSet::new() } else { volume::names(store, service, slot.number) };
         let mut own = BTreeMap::new();
-        for name in settings::volumes(container).filter_map(|name| slot.volume_name(store, service, name)) {
+        for name in backup::volumes(container).filter_map(|name| slot.volume_name(store, service, name)) {
             match store.volume(&name).filter(|_| recorded.contains(&name)) {
                 Some(record) => {
                     let tied = held_with(store, &volume::tied(store, [name.clone()]), record.holder);

@@ -1,9 +1,9 @@
 //! Tests of scheduled backups, with tables of three nodes.
 
+use skep_options::SCALE_MAX;
+use skep_options::backup::{DUMP, KEEP, SECRET, TO, ZONE};
 use skep_state::{Op, Transaction, VolumeChanges};
-use skep_types::backup::{DUMP, KEEP, SECRET, TO, ZONE};
 use skep_types::object::{Node, TaskState, VolumeHome};
-use skep_types::options::SCALE_MAX;
 use skep_types::spec::{Availability, Mount, MountKind, Role, ServiceSpec};
 use skep_types::{NodeId, TaskId};
 
@@ -38,7 +38,7 @@ impl Tables {
         for id in 1..=3 {
             let mut node = Node::new(NodeId(id), Role::Worker, Availability::Active);
             (node.state, node.description.hostname) = (NodeState::Ready, format!("node{id}"));
-            node.description.form = stored_backup::FORMAT;
+            node.description.form = Feature::Restores.since();
             tables.write(vec![Op::PutNode(Box::new(node))]);
         }
         tables
@@ -86,7 +86,7 @@ impl Tables {
         let all: Vec<(Arc<Service>, MoveId)> =
             attempts(&self.store).map(|(service, _, attempt)| (Arc::clone(service), attempt.id)).collect();
         for (service, id) in all {
-            let new = finish(&service, id, result, at(now)).expect("an attempt");
+            let new = finish(&self.store, &service, id, result, at(now)).expect("an attempt");
             self.write(vec![Op::PutService(Box::new(new))]);
         }
     }
@@ -126,7 +126,7 @@ impl Tables {
     }
 
     fn problem(&self, id: u128) -> Option<String> {
-        problem(self.store.service(ServiceId(id)).expect("exists")).map(|(_, text)| text)
+        problem(&self.store, self.store.service(ServiceId(id)).expect("exists")).map(|(_, text)| text)
     }
 }
 
@@ -153,7 +153,7 @@ fn volumes_of_a_task_and_of_its_companions_are_backed_up_at_one_moment() {
 
     // The previous release accepts one volume in an order.
     let mut node = Node::clone(tables.store.node(NodeId(1)).expect("exists"));
-    node.description.form = stored_backup::FORMAT - 1;
+    node.description.form = Feature::Restores.since() - 1;
     tables.write(vec![Op::PutNode(Box::new(node))]);
     for name in ["data", "old", "wal"] {
         tables.decide(DAY + 3 * HOUR);
@@ -170,7 +170,7 @@ fn backup_reads_the_recorded_files_and_not_those_of_a_task() {
     tables.decide(3 * HOUR);
     assert_eq!(tables.nodes(), [2]);
     let service = tables.store.service(ServiceId(1)).expect("exists");
-    let found = sources(&tables.store, service, &Settings::read(&service.spec).expect("valid").expect("backups"));
+    let found = sources(&tables.store, service, &ServiceOptions::parse(&service.spec).backup.expect("valid").expect("backups"));
     assert_eq!(found["db-data"].claim.as_ref(), tables.store.volume("db-data").map(|record| &record.claim));
 }
 
@@ -357,7 +357,7 @@ fn each_volume_and_the_output_of_a_command_have_a_name() {
     tables.service(2, spec("cache", &[(DUMP, "dump")]), 0);
     let names = |id| {
         let service = tables.store.service(ServiceId(id)).expect("exists");
-        let settings = Settings::read(&service.spec).expect("valid").expect("backups");
+        let settings = ServiceOptions::parse(&service.spec).backup.expect("valid").expect("backups");
         sources(&tables.store, service, &settings).into_keys().collect::<Vec<_>>()
     };
     assert_eq!((names(1), names(2)), (vec!["pg-1".into(), "wal-node1".into()], vec!["cache.dump".to_owned()]));
@@ -365,7 +365,7 @@ fn each_volume_and_the_output_of_a_command_have_a_name() {
 
 #[test]
 fn wrong_labels_are_named() {
-    let error = |spec: &ServiceSpec| Settings::read(spec).expect_err("wrong");
+    let error = |spec: &ServiceSpec| ServiceOptions::parse(spec).backup.expect_err("wrong");
     for (key, value, expected) in [
         (BACKUP, "61 * * * *", "label skep.backup=61 * * * *: invalid minute 61"),
         (TO, "nas", "label skep.backup.to=nas: the value must be the absolute path"),
@@ -381,7 +381,7 @@ fn wrong_labels_are_named() {
     other.labels.remove(BACKUP);
     assert!(error(&other).starts_with("label skep.backup.secret has no effect without skep.backup:"));
     other.labels.clear();
-    assert_eq!(Settings::read(&other), Ok(None));
+    assert_eq!(ServiceOptions::parse(&other).backup, Ok(None));
     let job = ServiceSpec { mode: ServiceMode::GlobalJob, ..spec("db", &[]) };
     assert!(error(&job).contains("jobs have no scheduled backups"));
     let mut bound = spec("db", &[]);
@@ -389,7 +389,10 @@ fn wrong_labels_are_named() {
     assert!(error(&bound).contains("no named volume"));
     bound.labels.insert(DUMP.into(), "pg_dump".into());
     bound.labels.insert(ZONE.into(), "Europe/Berlin".into());
-    assert_eq!(Settings::read(&bound).map(|s| s.and_then(|s| s.zone().map(str::to_owned))), Ok(Some("Europe/Berlin".into())));
+    assert_eq!(
+        ServiceOptions::parse(&bound).backup.map(|s| s.and_then(|s| s.zone().map(str::to_owned))),
+        Ok(Some("Europe/Berlin".into()))
+    );
 }
 
 #[test]
@@ -397,7 +400,7 @@ fn tasks_with_equal_names_of_volumes_need_one_node() {
     let read = |change: &dyn Fn(&mut ServiceSpec)| {
         let mut spec = spec("db", &[]);
         change(&mut spec);
-        Settings::read(&spec).map(drop)
+        ServiceOptions::parse(&spec).backup.map(drop)
     };
     let two = ServiceMode::Replicated { replicas: 2 };
     let rejected =

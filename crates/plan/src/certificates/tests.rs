@@ -290,7 +290,7 @@ fn users_in_labels_are_kept_until_no_rollback_needs_them() {
         secret(3, "users", Labels::new()),
     ]);
     let options = |auth: &str| {
-        let mut options = hosts::HostOptions::read(&service(1, "a.test").spec.labels).unwrap().unwrap();
+        let mut options = skep_options::hosts::read(&service(1, "a.test").spec.labels).unwrap().unwrap();
         options.rules.auth = Some(auth.to_owned());
         vec![options]
     };

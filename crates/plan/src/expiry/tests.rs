@@ -1,8 +1,8 @@
 //! Tests of the end of previews.
 
+use skep_options::hosts::AUTH;
 use skep_state::{Op, Transaction};
 use skep_types::file::FileSpec;
-use skep_types::hosts::AUTH;
 use skep_types::object::{Network, Service};
 use skep_types::spec::{NetworkAttachmentSpec, NetworkSpec, ServiceSpec};
 use skep_types::{FileId, ServiceId};

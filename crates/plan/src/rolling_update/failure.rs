@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use skep_state::ROLLED_BACK;
+use skep_types::Time;
 use skep_types::object::{Service, Task, TaskState, UpdateState};
 use skep_types::spec::{FailureAction, UpdateOrder};
-use skep_types::{Time, options};
 
 use super::{Update, endpoints_compatible, next_revision};
 use crate::draft::Draft;
 use crate::slot::ended_on_its_own;
-use crate::{allocate, has_stopped, load, restart, schedule};
+use crate::{allocate, has_stopped, placement, restart, scale};
 
 impl Update {
     /// Deadline for assigning a new task to a node, counted from the time at which it was released.
@@ -54,7 +54,7 @@ impl Update {
             }
             let is_refused = task.status.err.is_some() && draft.now >= due;
             // As in Docker, an update continues when other services have made room.
-            return is_refused && !schedule::is_taken_by_others(&draft.tables, draft.now, task);
+            return is_refused && !placement::is_taken_by_others(&draft.tables, draft.now, task);
         }
         task.status.state > TaskState::Running
             // Tasks that were stopped on request or lost with their node do not count as failed.
@@ -146,9 +146,9 @@ fn roll_back(draft: &mut Draft<'_>, service: &mut Service) {
     let revision = next_revision(&draft.tables, service, same_endpoint, known);
     let updated = service.clone();
     service.spec = *previous;
-    options::keep_end(&updated.spec.labels, &mut service.spec.labels);
+    skep_options::keep_end(&updated.spec.labels, &mut service.spec.labels);
     // The update may have added or removed the settings for autoscaling. Those of a former spec were valid.
-    if load::revise(Some(&updated), service, true).is_err() {
+    if scale::revise(Some(&updated), service, true).is_err() {
         service.scale = None;
     }
     if known != Some(revision) {

@@ -1,11 +1,11 @@
 //! Tests of autoscaling in a cluster: what counts as a reading, updates, failed nodes, new leaders and submitted specs.
 
-use skep_types::hosts;
+use skep_options::{ServiceOptions, hosts};
 use skep_types::load::{SourceReading, TaskLoad};
 use skep_types::scale::{ScaleNote, ScaleStatus};
 
 use super::*;
-use crate::load::{Settings, revise};
+use crate::scale::revise;
 
 const LABELS: &[(&str, &str)] = &[("max", "10"), ("min", "2"), ("cpu", "70%")];
 
@@ -349,7 +349,7 @@ fn invalid_settings_are_rejected_with_the_correct_one() {
         (spec(1, &[("max", "3"), ("cpu", "1"), ("mode", "off")]), "label skep.scale.mode=off: the value must be on or watch"),
     ];
     for (spec, expected) in cases {
-        let error = Settings::read(&spec).expect_err(expected);
+        let error = ServiceOptions::parse(&spec).scale.expect_err(expected);
         assert!(error.contains(expected), "{error}");
     }
 }

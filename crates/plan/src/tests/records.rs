@@ -2,15 +2,16 @@
 
 mod split;
 
+use skep_options::standby::COPIES;
 use skep_types::alert::Alerts;
 use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeReport};
 use skep_types::restore::Restore;
 use skep_types::site::Site;
 use skep_types::stamp::{Admission, NodeVolume, NodeVolumes, Stamp, VolumeFiles};
-use skep_types::standby::{COPIES, CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
+use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 use skep_types::stored_backup::StoredBackup;
-use skep_types::volume_record::{FORMAT, Remedy};
-use skep_types::{MoveId, OriginId};
+use skep_types::volume_record::Remedy;
+use skep_types::{Feature, MoveId, OriginId};
 
 use super::*;
 use crate::alerts::report_incidents;
@@ -42,7 +43,7 @@ impl Swarm {
         let mut w = Testbed::new(nodes);
         for id in 1..=nodes {
             w.node(id, |n| {
-                (n.addr, n.description.form) = (Some([10, 9, 0, id as u8].into()), FORMAT);
+                (n.addr, n.description.form) = (Some([10, 9, 0, id as u8].into()), Feature::VolumeRecords.since());
                 n.description.volumes = Some(NodeVolumes::default());
             });
         }

@@ -1,11 +1,12 @@
 //! Tests of scheduled jobs: missed and overlapping runs, wrong clocks, pauses and dependencies. The names are those of the scenarios in
 //! which users of other schedulers lost runs or got too many.
 
+use skep_options::ServiceOptions;
 use skep_types::schedule::{JobSchedule, RunCause, RunOutcome};
 use skep_units::date;
 
 use super::*;
-use crate::runs::{Settings, revise, with_zone};
+use crate::schedule::{revise, with_zone};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -370,10 +371,10 @@ fn new_rules_of_a_time_zone_move_the_next_run() {
     w.job_of(&[("", "0 3 * * *")]);
     let old = w.store.service(S).unwrap().clone();
     let east = vec![skep_types::schedule::OffsetChange { at: Time(0), offset: 3600 }];
-    let new = with_zone(&old, east.clone(), w.now).unwrap();
+    let new = with_zone(&old, w.store.options(old.id).schedule().unwrap(), east.clone(), w.now).unwrap();
     let next = new.schedule.as_ref().unwrap().next.unwrap();
     assert_eq!((next.at, next.offset), (at("2026-11-02T02:00:00Z"), 3600));
-    assert_eq!(with_zone(&new, east, w.now), None);
+    assert_eq!(with_zone(&new, w.store.options(new.id).schedule().unwrap(), east, w.now), None);
 }
 
 /// Scenario C16, and other labels.
@@ -404,7 +405,7 @@ fn invalid_labels_are_rejected_with_the_correct_setting() {
         assert!(error.contains(part), "{error}");
     }
     let service = ServiceSpec { mode: ServiceMode::Global, ..spec("web", &[("", "@daily")]) };
-    assert!(Settings::read(&service).unwrap_err().contains("set the mode to replicated-job or global-job"));
+    assert!(ServiceOptions::parse(&service).schedule.unwrap_err().contains("set the mode to replicated-job or global-job"));
 }
 
 /// Clients create the services of a stack in any order.

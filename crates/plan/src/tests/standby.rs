@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use skep_types::standby::{
-    COPIES, CopyAge, FORMAT, FREEZE, INTERVAL, MAX_AGE, Standby, StandbyReport, StandbyStep, StepRequest,
-};
+use skep_options::ServiceOptions;
+use skep_options::standby::{COPIES, FREEZE, INTERVAL, MAX_AGE};
+use skep_types::Feature;
+use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
 use super::*;
-use crate::standby::{StandbyReports, StandbySettings, add_ends, advance, orders, problem};
+use crate::standby::{StandbyReports, add_ends, advance, orders, problem};
 
 fn with_standby(spec: &mut ServiceSpec, volume: &str) {
     spec.task.container.mounts = vec![Mount { source: volume.into(), target: "/data".into(), ..Mount::default() }];
@@ -18,7 +19,9 @@ impl Testbed {
     /// A database on one of some nodes, whose standby is current.
     fn protected(nodes: u128) -> Self {
         let mut w = Self::new(nodes);
-        (1..=nodes).for_each(|id| w.node(id, |n| (n.addr, n.description.form) = (Some([10, 9, 0, id as u8].into()), FORMAT)));
+        (1..=nodes).for_each(|id| {
+            w.node(id, |n| (n.addr, n.description.form) = (Some([10, 9, 0, id as u8].into()), Feature::Standbys.since()))
+        });
         w.service(1, |spec| with_standby(spec, "pg"));
         w.settle();
         w.follow(&StandbyReports::new());
@@ -125,7 +128,7 @@ fn announced_reboot_causes_no_failover() {
     let old = w.standby();
     w.node(old.primary.0, |n| {
         n.spec.availability = Availability::Drain;
-        n.spec.labels.insert(skep_types::options::DRAIN.into(), "return".into());
+        n.spec.labels.insert(skep_options::DRAIN.into(), "return".into());
     });
     w.mark(old.primary, NodeState::Down);
     assert_eq!(w.standby(), old);
@@ -157,7 +160,7 @@ fn each_slot_gets_a_standby_on_a_node_of_this_release() {
     w.pass(60);
     let used: Vec<_> = w.running().iter().map(|task| task.node.unwrap().0).collect();
     let spare = (1..=3).find(|id| !used.contains(id)).unwrap();
-    w.node(spare, |n| n.description.form = FORMAT - 1);
+    w.node(spare, |n| n.description.form = Feature::Standbys.since() - 1);
     (0..2).for_each(|_| w.follow(&StandbyReports::new()));
     let mut all: Vec<_> = w.standbys().into_iter().map(|standby| (standby.volumes, standby.node.0)).collect();
     all.sort();
@@ -170,7 +173,7 @@ fn wrong_labels_are_rejected_with_the_correct_setting() {
         let mut spec = ServiceSpec { mode: ServiceMode::Replicated { replicas }, ..empty_spec() };
         with_standby(&mut spec, volume);
         spec.labels.insert(label.0.into(), label.1.into());
-        StandbySettings::read(&spec)
+        ServiceOptions::parse(&spec).standby
     };
     assert_eq!(read("pg", 1, (INTERVAL, "10m")).unwrap().unwrap().max_age, Duration::from_secs(1200));
     assert_eq!(read("pg", 3, (COPIES, "1")), Ok(None));

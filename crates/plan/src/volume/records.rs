@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::volume::{is_protected, recorded_names};
+use skep_options::volume_wait;
 use skep_state::{Store, VolumeChanges};
 use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
-use skep_types::options::volume_wait;
 use skep_types::stamp::{Admission, ClaimedFiles, NodeVolume, Stamp, VolumeClaim};
 use skep_types::volume::on_node;
-use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord, is_protected, recorded_names};
+use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord};
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
 use super::locate::{Location, expected, generation, is_missing, locate, search};

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::volume::{is_protected, recorded_names};
+use skep_options::{VOLUME_WAIT, volume_wait};
 use skep_state::Store;
 use skep_types::object::{Node, Service, SlotKey, Task};
-use skep_types::options::{VOLUME_WAIT, volume_wait};
 use skep_types::spec::ContainerSpec;
-use skep_types::volume_record::{MAX_SLOT, is_protected, recorded_names};
+use skep_types::volume_record::MAX_SLOT;
 use skep_types::{NodeId, ServiceId};
 
 use crate::constraint::fits_all;

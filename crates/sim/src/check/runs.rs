@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
+use skep_options::{SCHEDULE, SCHEDULE_SPREAD, SCHEDULE_ZONE};
 use skep_state::{Change, Store};
 use skep_types::object::Service;
-use skep_types::options::{SCHEDULE, SCHEDULE_SPREAD, SCHEDULE_ZONE};
 use skep_types::schedule::{JobSchedule, RunCause};
 use skep_types::spec::ServiceSpec;
 use skep_types::{ServiceId, Time};

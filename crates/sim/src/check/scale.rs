@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use skep_plan::load::{Metric, Settings, Source};
+use skep_options::ServiceOptions;
+use skep_options::scale::{Metric, Source};
 use skep_state::Change;
 use skep_types::Time;
 
@@ -17,7 +18,8 @@ pub(super) fn check(changes: &[Change], time: Time, demand: &Demand) -> Result<(
     for change in changes {
         let Change::Service { id, old, new: Some(new) } = change else { continue };
         let (Some(scale), name, number) = (&new.scale, &new.spec.name, new.spec.mode.replicas()) else { continue };
-        let settings = Settings::read(&new.spec)?.ok_or_else(|| format!("service {name} has no settings for {scale:?}"))?;
+        let settings =
+            ServiceOptions::parse(&new.spec).scale?.ok_or_else(|| format!("service {name} has no settings for {scale:?}"))?;
         if !settings.is_watching && number > 0 && !(settings.min..=settings.max).contains(&number) {
             return Err(format!("service {name} has {number} tasks, but the limits are {} and {}", settings.min, settings.max));
         }

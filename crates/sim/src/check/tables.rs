@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use skep_state::{Change, Op, Store, Transaction};
 use skep_types::object::{Node, NodeState, SlotKey, Task, TaskState, UpdateState};
 use skep_types::spec::{Availability, PublishMode, Role, ServiceMode, UpdateOrder};
-use skep_types::{NetworkId, NodeId, ServiceId, TaskId, options};
+use skep_types::{NetworkId, NodeId, ServiceId, TaskId};
 
 use crate::executor::{MEMORY, NANO_CPUS};
 
@@ -247,7 +247,7 @@ pub(super) fn drains_in_order(t: &Transaction, changes: &[Change], store: &Store
         let gentle = |n: &Node| {
             n.state == NodeState::Ready
                 && n.spec.availability == Availability::Drain
-                && options::drains_by_update(&n.spec.labels)
+                && skep_options::drains_by_update(&n.spec.labels)
         };
         let stays = old.status.state == TaskState::Running
             && new.status.state == TaskState::Running

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use skep_options::{VOLUME_WAIT, backup, standby};
 use skep_plan::constraint::fits_all;
 use skep_state::Store;
 use skep_types::object::NodeState;
-use skep_types::options::VOLUME_WAIT;
 use skep_types::spec::{Availability, Labels, ServiceSpec, UpdateOrder};
 use skep_types::standby::Failover;
-use skep_types::{MoveId, OriginId, ServiceId, TaskId, Time, backup, standby};
+use skep_types::{MoveId, OriginId, ServiceId, TaskId, Time};
 
 use super::{DATABASE, TICK, VOLUMES};
 use crate::check::Invariant;

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_options::{VOLUME_WAIT, backup, standby};
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::file::{Bytes, FileKind, FileSpec};
 use skep_types::moving::{MoveRequest, OrderState};
-use skep_types::options::VOLUME_WAIT;
 use skep_types::restore::{BackupGoal, BackupRequest};
 use skep_types::spec::*;
 use skep_types::stored_backup::Reading;
-use skep_types::{backup, standby};
 
 use super::{Action, DATABASE, Database, EARLIER_RELEASE, Scene, TICK, Target, VOLUMES};
 use crate::executor::SHORT_JOB;

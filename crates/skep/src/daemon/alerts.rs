@@ -199,8 +199,7 @@ mod tests {
 
     #[tokio::test]
     async fn errors_name_the_server_but_not_the_address() {
-        // The daemon's image store does this. It may have been done by another test.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        skep_tls::install_provider();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
         drop(listener);
@@ -212,7 +211,7 @@ mod tests {
 
     #[tokio::test]
     async fn request_names_the_program_and_busy_server_sets_the_delay() {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        skep_tls::install_provider();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = Secret(format!("http://{}/", listener.local_addr().expect("an address")));
         let webhook = Webhook { url, format: AlertFormat::Discord, delay: Duration::from_secs(1) };

@@ -65,7 +65,7 @@ impl ClusterApi {
             authority: Some(Arc::new(Acme)),
         };
         let node = SwarmNode::open_at(&live.get().swarm_dir(), runner, &interfaces, extensions).await?;
-        skep_spawn::future(forward_events(node.events(), Arc::clone(&engine)));
+        tokio::spawn(forward_events(node.events(), Arc::clone(&engine)));
         Ok(Self { node, engine, live, images, entry })
     }
 

@@ -78,7 +78,7 @@ mod tests {
 
     #[tokio::test]
     async fn hook_gets_the_requests_of_lego() {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        skep_tls::install_provider();
         let (result, request) = ask("200 OK").await;
         assert_eq!(result, Ok(()));
         assert!(request.starts_with("post /dns/cleanup http/1.1\r\n"), "{request}");

@@ -161,7 +161,7 @@ impl Backend for LocalApi {
             SessionRole::Admin => PageRole::Admin,
             SessionRole::Viewer => PageRole::Viewer,
         };
-        skep_spawn::future(self.0.clone().serve(far, PageUser { session: session.id.clone(), role }));
+        tokio::spawn(self.0.clone().serve(far, PageUser { session: session.id.clone(), role }));
         Ok(Box::new(near))
     }
 }

@@ -1,7 +1,6 @@
 //! `builder prune` and `builder du`: the build cache.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use crate::app::{App, Failure};
 use crate::commands::prune::{PruneKind, reclaimed};

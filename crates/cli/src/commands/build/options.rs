@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use skep_dockerfile::{BuildRequest, NamedContext, Platform, is_git};
-use skep_units::InsertAll;
 
 use crate::app::Failure;
 use crate::grammar::Matches;
@@ -150,13 +149,13 @@ pub(super) fn read(
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<BuildOptions, Failure> {
     let mut parameters = QueryParameters::new();
-    let mut args: BTreeMap<String, Option<String>> = proxies.into_iter().map(|(name, value)| (name, Some(value))).insert_all();
+    let mut args: BTreeMap<String, Option<String>> = proxies.into_iter().map(|(name, value)| (name, Some(value))).collect();
     args.extend(arguments(matches, &environment));
     let labels: BTreeMap<String, String> = matches
         .list("label")
         .iter()
         .map(|label| label.split_once('=').map_or((label.clone(), String::new()), |(k, v)| (k.to_owned(), v.to_owned())))
-        .insert_all();
+        .collect();
     let platform = match matches.list("platform") {
         [] => environment("DOCKER_DEFAULT_PLATFORM").unwrap_or_default(),
         [one] if !one.contains(',') => one.clone(),
@@ -200,8 +199,8 @@ pub(super) fn read(
     let object =
         |value: Value| if value.as_object().is_some_and(|all| all.is_empty()) { String::new() } else { value.to_string() };
     parameters.push(("platform", platform));
-    parameters.push(("buildargs", object(skep_json::json!(request.args))));
-    parameters.push(("labels", object(skep_json::json!(request.labels))));
+    parameters.push(("buildargs", object(serde_json::json!(request.args))));
+    parameters.push(("labels", object(serde_json::json!(request.labels))));
     Ok(BuildOptions { request, parameters })
 }
 

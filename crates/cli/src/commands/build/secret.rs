@@ -71,7 +71,7 @@ pub(super) fn header(given: &[String]) -> Result<Option<String>, Failure> {
     if total > MAX_TOTAL {
         return Err(Failure::new(format!("the secrets have {total} bytes, the maximum is {MAX_TOTAL}")));
     }
-    Ok(if all.is_empty() { None } else { Some(STANDARD.encode(skep_json::json!(all).to_string())) })
+    Ok(if all.is_empty() { None } else { Some(STANDARD.encode(serde_json::json!(all).to_string())) })
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Interval, interval};
 
 use crate::app::Failure;

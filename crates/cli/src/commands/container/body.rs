@@ -1,8 +1,7 @@
 //! Converts the flags of `run` and `create` to the request body of `/containers/create`. The only I/O is reading files
 //! that flags name.
 
-use serde_json::{Map, Value};
-use skep_json::json;
+use serde_json::{Map, Value, json};
 
 use crate::app::Failure;
 use crate::commands::service::{capabilities, spec::healthcheck};

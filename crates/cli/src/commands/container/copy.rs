@@ -165,7 +165,7 @@ async fn unpack(mut stream: ResponseStream, dir: PathBuf, how: Extract, rename: 
     let dir = if dir.as_os_str().is_empty() { PathBuf::from(".") } else { dir };
     let root = open_root(&dir).map_err(|e| Failure::new(format!("{}: {}", dir.display(), io::Error::from(e))))?;
     let (reader, mut writer) = io::pipe().map_err(|e| Failure::new(format!("make a pipe: {e}")))?;
-    let work = skep_spawn::blocking(move || {
+    let work = tokio::task::spawn_blocking(move || {
         let (from, to) = rename;
         let mut reader = reader;
         let done = extract_as(&mut reader, &root, Path::new(""), how, Some((Path::new(&from), Path::new(&to))));
@@ -177,7 +177,7 @@ async fn unpack(mut stream: ResponseStream, dir: PathBuf, how: Extract, rename: 
     while let Some(chunk) = stream.next().await? {
         bytes += chunk.len() as u64;
         // The thread above reads the pipe until its end, so this write cannot block forever.
-        let sent = skep_spawn::blocking(move || writer.write_all(&chunk).map(|()| writer)).await;
+        let sent = tokio::task::spawn_blocking(move || writer.write_all(&chunk).map(|()| writer)).await;
         writer = match sent {
             Ok(Ok(writer)) => writer,
             _ => break_off()?,

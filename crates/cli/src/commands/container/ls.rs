@@ -1,8 +1,6 @@
 //! `ps`.
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use crate::app::{App, Failure};
 use crate::client::query;
@@ -54,7 +52,7 @@ pub(super) fn ports(all: &Value) -> String {
             (text("IP"), text("Type"), p["PrivatePort"].as_u64().unwrap_or(0), p["PublicPort"].as_u64().unwrap_or(0))
         })
         .collect();
-    list.shared_sort_by(|a, b| (a.3 == 0, a.2, &a.1, &a.0, a.3).cmp(&(b.3 == 0, b.2, &b.1, &b.0, b.3)));
+    list.sort_by(|a, b| (a.3 == 0, a.2, &a.1, &a.0, a.3).cmp(&(b.3 == 0, b.2, &b.1, &b.0, b.3)));
     let mut runs: Vec<Run> = Vec::new();
     for (ip, kind, private, public) in list {
         let found = runs.iter_mut().find(|(i, k, pr, pu)| {

@@ -69,7 +69,7 @@ async fn create_container(app: &App, client: &Client, matches: &Matches, detach:
     if matches.on("tty")
         && let Some(size) = crate::terminal::size()
     {
-        body["HostConfig"]["ConsoleSize"] = skep_json::json!(size);
+        body["HostConfig"]["ConsoleSize"] = serde_json::json!(size);
     }
     let image = matches.arg(0);
     let policy = matches.text("pull").unwrap_or("missing");
@@ -221,7 +221,7 @@ async fn forward_signals(client: &Client, id: &str, on: bool) {
     for (name, kind) in SIGNALS {
         let sender = sender.clone();
         if let Ok(mut caught) = signal(kind) {
-            skep_spawn::future(async move {
+            tokio::spawn(async move {
                 while caught.recv().await.is_some() {
                     if sender.send(name).await.is_err() {
                         return;
@@ -311,18 +311,18 @@ pub(crate) async fn exec(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new("the input device is not a TTY"));
     }
     let env = crate::options::environment(matches.list("env-file"), matches.list("env"))?;
-    let mut body = skep_json::json!({
+    let mut body = serde_json::json!({
         "AttachStdin": input, "AttachStdout": !detach, "AttachStderr": !detach, "Tty": tty, "Detach": detach, "Env": env,
         "Cmd": &matches.args()[1..], "Privileged": matches.on("privileged"), "User": matches.text_or_empty("user"),
         "WorkingDir": matches.text_or_empty("workdir"), "DetachKeys": matches.text_or_empty("detach-keys"),
     });
     if tty && let Some(size) = crate::terminal::size() {
-        body["ConsoleSize"] = skep_json::json!(size);
+        body["ConsoleSize"] = serde_json::json!(size);
     }
     let made = client.call("POST", &format!("/containers/{}/exec", escape(matches.arg(0))), Some(&body)).await?;
     let id = made["Id"].as_str().unwrap_or_default().to_owned();
     let start = format!("/exec/{id}/start");
-    let how = skep_json::json!({"Detach": detach, "Tty": tty});
+    let how = serde_json::json!({"Detach": detach, "Tty": tty});
     if detach {
         client.call("POST", &start, Some(&how)).await?;
         return Ok(0);

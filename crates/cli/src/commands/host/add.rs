@@ -5,9 +5,7 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::program::{ANSWERS, OwnBinary};
@@ -145,7 +143,7 @@ pub(super) async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
         .map(|(number, target)| async move { (number, adding_host(adding, number, target).await) });
     let all = hosts.buffer_unordered(parallel).collect::<Vec<_>>();
     let mut reports = finish_steps(&adding.stop, all).await?;
-    reports.shared_sort_by_key(|(number, _)| *number);
+    reports.sort_by_key(|(number, _)| *number);
     let mut reports: Vec<HostReport> = reports.into_iter().map(|(_, report)| report).collect();
     if !adding.dry_run && !adding.stop.get() {
         health::check(app, &mut reports).await;

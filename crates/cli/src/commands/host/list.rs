@@ -1,9 +1,7 @@
 //! `host ls`: all nodes with their versions and problems.
 
 use futures_util::future::join_all;
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use super::health::{connection_faults, doctor};
 use super::{member, text};
@@ -71,7 +69,7 @@ fn row(
 pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let mut nodes = client.call("GET", "/nodes", None).await?.as_array().cloned().unwrap_or_default();
-    nodes.shared_sort_by(|a, b| natural::compare(member::name(a), member::name(b)));
+    nodes.sort_by(|a, b| natural::compare(member::name(a), member::name(b)));
     let status = app.unversioned().call("GET", "/skep/v1/swarm/status", None).await?;
     let expired = expired(&status);
     let rows = join_all(nodes.iter().map(async |node| {

@@ -53,7 +53,7 @@ impl OwnBinary {
 
     /// Returns the SHA-256 digest in hexadecimal.
     pub(super) fn digest(&self) -> &str {
-        self.digest.get_or_init(|| Sha256::digest(&self.bytes).iter().map(|byte| format!("{byte:02x}")).collect())
+        self.digest.get_or_init(|| hex::encode(Sha256::digest(&self.bytes)))
     }
 
     /// Copies the binary to a host and installs it there as a service. `before` is a script that runs between the copy and the

@@ -3,8 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::member::Members;
 use super::remove::{await_empty, change, set};

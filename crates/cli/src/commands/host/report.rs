@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 /// Result for one host.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,6 @@ use std::env::consts::ARCH;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use skep_units::SharedSort;
 
 use super::member::{self, Members};
 use super::program::OwnBinary;
@@ -38,7 +37,7 @@ fn order(nodes: &[Value]) -> Vec<&Value> {
         _ => 1,
     };
     let mut sorted: Vec<&Value> = nodes.iter().collect();
-    sorted.shared_sort_by_key(|node| rank(node));
+    sorted.sort_by_key(|node| rank(node));
     sorted
 }
 

@@ -1,7 +1,6 @@
 //! `images` and `history`.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::pull::path;
 use crate::app::{App, Failure};

@@ -168,7 +168,7 @@ async fn transfer(target: &Client, name: &str, image: &ExportedImage) -> Result<
 /// Sends a layer from an offset in its uncompressed archive. Returns the number of bytes after compression.
 async fn send_layer(target: &Client, diff_id: &str, layer: ArchivedFile, offset: u64) -> Result<u64, TransferError> {
     let (sender, mut pieces) = mpsc::channel(AHEAD);
-    let work = skep_spawn::blocking(move || split(layer, offset, |piece| sender.blocking_send(piece).is_ok()));
+    let work = tokio::task::spawn_blocking(move || split(layer, offset, |piece| sender.blocking_send(piece).is_ok()));
     let show = |line: &str| {
         if io::stderr().is_terminal() {
             note(&format!("\x1b[2K{line}\r"));

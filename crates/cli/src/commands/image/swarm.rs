@@ -1,7 +1,6 @@
 //! `image ls --swarm` and `image fetch`: the images of the swarm, as its managers know them.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::ls::given_filters;
 use super::pull;

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value};
-use skep_json::json;
-use skep_units::{InsertAll, SharedSort};
+use serde_json::{Map, Value, json};
 
 use super::inventory::{Inventory, container_name, text};
 use crate::output::human::short_id;
@@ -139,11 +137,8 @@ fn name_volumes(host: &mut Map<String, Value>, container: &Value) {
 /// Returns the mounts that no other field describes: anonymous volumes, and mounts from `--volumes-from`.
 fn implicit_binds(container: &Value) -> Vec<String> {
     let host = &container["HostConfig"];
-    let described: BTreeSet<PathBuf> = strings(&host["Binds"])
-        .map(bind_target)
-        .chain(mounts(host).map(|mount| text(&mount["Target"])))
-        .map(clean)
-        .insert_all();
+    let described: BTreeSet<PathBuf> =
+        strings(&host["Binds"]).map(bind_target).chain(mounts(host).map(|mount| text(&mount["Target"]))).map(clean).collect();
     let bind = |mount: &Value| {
         let source = if mount["Type"] == "volume" { text(&mount["Name"]) } else { text(&mount["Source"]) };
         let options = if mount["RW"] == false { ":ro" } else { "" };
@@ -153,7 +148,7 @@ fn implicit_binds(container: &Value) -> Vec<String> {
         matches!(text(&mount["Type"]), "volume" | "bind") && !described.contains(&clean(text(&mount["Destination"])))
     };
     let mut binds: Vec<String> = mounts(container).filter(is_implicit).map(bind).collect();
-    binds.shared_sort();
+    binds.sort();
     binds
 }
 
@@ -347,7 +342,7 @@ fn needed(container: &Value, around: &DaemonNames) -> BTreeSet<String> {
 pub(super) fn in_order<'a>(containers: &[&'a Value], around: &DaemonNames) -> Vec<&'a Value> {
     let (mut sorted, mut rest) = (Vec::new(), containers.to_vec());
     while !rest.is_empty() {
-        let waiting: BTreeSet<&str> = rest.iter().map(|container| container_name(container)).insert_all();
+        let waiting: BTreeSet<&str> = rest.iter().map(|container| container_name(container)).collect();
         let is_ready = |container: &&Value| needed(container, around).iter().all(|name| !waiting.contains(name.as_str()));
         let (ready, later): (Vec<&Value>, Vec<&Value>) = rest.iter().copied().partition(is_ready);
         if ready.is_empty() {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, ErrorKind};
 
 use serde_json::Value;
-use skep_units::InsertAll;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::net::unix::pipe;
 
@@ -52,9 +51,9 @@ fn is_untagged(image: &Value) -> bool {
 /// Replaces image IDs of Docker by those of Skep where they mean the same image. With the containerd image store, Docker
 /// uses the digest of the manifest as the ID, not the digest of the configuration.
 pub(super) async fn unify(docker: &mut Inventory, skep: &Inventory, clients: (&Client, &Client)) -> Result<(), Failure> {
-    let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).insert_all();
+    let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).collect();
     let by_tag: BTreeMap<&str, &str> =
-        skep.images.iter().flat_map(|image| tags(image).map(|tag| (tag, text(&image["Id"])))).insert_all();
+        skep.images.iter().flat_map(|image| tags(image).map(|tag| (tag, text(&image["Id"])))).collect();
     let unknown: Vec<&Value> = docker.images.iter().filter(|image| !known.contains(text(&image["Id"]))).collect();
     let mut untagged = Vec::new();
     if unknown.iter().any(|image| is_untagged(image)) {
@@ -146,7 +145,7 @@ async fn transfer(docker: &Docker, skep: &Client, images: &[MissingImage]) -> Re
             let (reader, writer) = std::io::pipe().map_err(failed)?;
             let reader = pipe::Receiver::from_owned_fd(reader.into()).map_err(failed)?;
             let (root, images) = (stopped.root.clone(), images.to_vec());
-            let write = skep_spawn::blocking(move || {
+            let write = tokio::task::spawn_blocking(move || {
                 match Stopped::save(&root, &images, &mut BufWriter::with_capacity(BUFFER, writer)) {
                     // The reason is in the response to the upload.
                     Err(e) if e.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -162,7 +161,7 @@ async fn transfer(docker: &Docker, skep: &Client, images: &[MissingImage]) -> Re
 
 /// Copies the missing images and adds missing tags. Returns a description of each problem.
 pub(super) async fn migrate(items: &[&ImportItem], skep: &Inventory, docker: &Docker, client: &Client) -> Vec<String> {
-    let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).insert_all();
+    let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).collect();
     let (mut missing, mut problems) = (Vec::new(), Vec::new());
     for item in items {
         let id = text(&item.body["Id"]);

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use skep_archive::TreeChangeKind;
-use skep_units::InsertAll;
 use tar::{Archive, Builder, Entry, EntryType, Header};
 
 use super::inventory::text;
@@ -76,7 +75,7 @@ impl LayerChanges {
             .flat_map(|path| path.ancestors().skip(1))
             .filter(|parent| !parent.as_os_str().is_empty())
             .map(Path::to_owned)
-            .insert_all();
+            .collect();
         for parent in parents {
             self.present.entry(parent).or_insert(true);
         }

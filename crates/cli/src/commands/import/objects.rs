@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use serde_json::{Map, Value};
-use skep_json::json;
+use serde_json::{Map, Value, json};
 
 use super::container::{is_empty, normalized};
 use super::inventory::{Inventory, text};

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::{InsertAll, SharedSort};
+use serde_json::{Value, json};
 
 use super::container::{self, DaemonNames};
 use super::inventory::{Inventory, container_name, text};
@@ -147,9 +145,9 @@ impl ImportPlan {
     }
 
     fn add_images(&mut self, docker: &Inventory, skep: &Inventory) {
-        let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).insert_all();
+        let known: BTreeSet<&str> = skep.images.iter().map(|image| text(&image["Id"])).collect();
         let tags: BTreeMap<&str, &str> =
-            skep.images.iter().flat_map(|image| tags(image).map(|tag| (tag, text(&image["Id"])))).insert_all();
+            skep.images.iter().flat_map(|image| tags(image).map(|tag| (tag, text(&image["Id"])))).collect();
         let mut listed = BTreeSet::new();
         for image in &docker.images {
             let id = text(&image["Id"]);
@@ -184,7 +182,7 @@ impl ImportPlan {
     fn add_networks(&mut self, docker: &Inventory, skep: &Inventory) {
         let mut networks: Vec<&Value> = docker.networks.iter().filter(|network| !objects::is_predefined(network)).collect();
         // Other networks refer to those that contain only a configuration.
-        networks.shared_sort_by_key(|network| network["ConfigOnly"] != true);
+        networks.sort_by_key(|network| network["ConfigOnly"] != true);
         for network in networks {
             let (name, body) = (text(&network["Name"]), objects::network(network));
             let existing = skep.networks.iter().find(|other| other["Name"] == network["Name"]);
@@ -357,7 +355,7 @@ fn differing(fields: &[String]) -> Status {
 fn compared(expected: &Value, existing: &Value) -> Status {
     let (expected, existing) = (container::normalized(expected), container::normalized(existing));
     let keys: BTreeSet<&String> =
-        expected.as_object().into_iter().chain(existing.as_object()).flat_map(serde_json::Map::keys).insert_all();
+        expected.as_object().into_iter().chain(existing.as_object()).flat_map(serde_json::Map::keys).collect();
     let fields: Vec<String> = keys.into_iter().filter(|key| expected[*key] != existing[*key]).cloned().collect();
     differing(&fields)
 }

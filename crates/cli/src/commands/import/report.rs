@@ -1,7 +1,6 @@
 //! Texts for the user: the plan, and the steps after the migration.
 
 use serde_json::Value;
-use skep_units::SharedSort;
 
 use super::container::is_started;
 use super::inventory::{Inventory, text};
@@ -18,7 +17,7 @@ pub(super) fn count(number: usize, kind: ImportKind) -> String {
 fn listed(names: &[String]) -> String {
     let mut names: Vec<&str> =
         names.iter().map(|name| if is_generated(name) { short_id(name) } else { name.as_str() }).collect();
-    names.shared_sort_by(|a, b| natural::compare(a, b));
+    names.sort_by(|a, b| natural::compare(a, b));
     names.join(", ")
 }
 

@@ -111,7 +111,7 @@ impl Steps {
                     }
                     Ok(WritableLayer::compare(&docker.read()?, &skep.read()?))
                 };
-                skep_spawn::blocking(compare).await.map_err(|e| Failure::new(e.to_string()))?
+                tokio::task::spawn_blocking(compare).await.map_err(|e| Failure::new(e.to_string()))?
             }
             _ => Err(io::Error::new(ErrorKind::Unsupported, "the directory with its files is missing")),
         };
@@ -259,15 +259,15 @@ async fn read_layer(
                 // The archive ends with blocks that are not needed, but their writer must not fail.
                 io::copy(&mut archive, &mut io::sink()).and(done)
             };
-            (LayerSink::Pipe(out), Some(skep_spawn::blocking(unpack)))
+            (LayerSink::Pipe(out), Some(tokio::task::spawn_blocking(unpack)))
         }
     };
     let changes = changes.clone();
-    let extracted = skep_spawn::blocking(move || extract(export, &changes, out));
+    let extracted = tokio::task::spawn_blocking(move || extract(export, &changes, out));
     let mut open = Some(writer);
     while let (Some(mut writer), Some(chunk)) = (open.take(), stream.next().await?) {
         // A failed write means that the thread above has stopped. Its result is the error.
-        open = skep_spawn::blocking(move || writer.write_all(&chunk).map(|()| writer)).await.ok().and_then(Result::ok);
+        open = tokio::task::spawn_blocking(move || writer.write_all(&chunk).map(|()| writer)).await.ok().and_then(Result::ok);
     }
     let layer = extracted.await.map_err(|e| Failure::new(e.to_string()))?;
     if let Some(unpacked) = unpacked {

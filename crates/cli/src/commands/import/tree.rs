@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, Stat, lgetxattr, llistxattr, openat, readlinkat, statat};
 use rustix::io::Errno;
 use sha2::{Digest, Sha256};
-use skep_units::SharedSort;
 
 /// Max depth of directories: each open level costs up to two file descriptors, and a process may open at least 1024.
 pub(super) const MAX_DEPTH: usize = 450;
@@ -115,7 +114,7 @@ pub(super) fn names(dir: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
             names.push(name);
         }
     }
-    names.shared_sort();
+    names.sort();
     Ok(names)
 }
 

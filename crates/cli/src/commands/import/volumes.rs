@@ -24,7 +24,7 @@ pub(super) struct Volume {
 
 /// Runs file operations in another thread.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, Failure> {
-    let done = skep_spawn::blocking(work).await.map_err(|e| Failure::new(e.to_string()))?;
+    let done = tokio::task::spawn_blocking(work).await.map_err(|e| Failure::new(e.to_string()))?;
     done.map_err(|e| Failure::new(e.to_string()))
 }
 
@@ -78,7 +78,7 @@ impl Volume {
     /// Compares the files. Returns the first difference.
     pub(super) async fn compare(&self) -> Result<Option<String>, Failure> {
         let (docker, skep) = (self.docker.clone(), self.skep.clone());
-        let other = skep_spawn::blocking(move || tree::read(&skep, DirectoryContent::Volume));
+        let other = tokio::task::spawn_blocking(move || tree::read(&skep, DirectoryContent::Volume));
         let docker = blocking(move || tree::read(&docker, DirectoryContent::Volume)).await?;
         let skep = other.await.map_err(|e| Failure::new(e.to_string()))?.map_err(|e| Failure::new(e.to_string()))?;
         Ok(tree::compare(&docker, &skep))

@@ -4,8 +4,6 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use skep_units::SharedSort;
-
 use super::{Changes, SOCKET, unit};
 use crate::app::Failure;
 use crate::output::human::cause;
@@ -46,7 +44,7 @@ fn foreign_drop_in(places: &[&Path]) -> Option<PathBuf> {
     };
     let files = places.iter().flat_map(|place| fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.path()));
     let mut files: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "conf")).collect();
-    files.shared_sort();
+    files.sort();
     files.into_iter().find(starts_other)
 }
 

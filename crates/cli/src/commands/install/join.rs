@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::IpAddr;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_units::hostport::with_port;
 
 use super::Changes;

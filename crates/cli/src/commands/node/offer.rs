@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::volumes::Left;
 use crate::app::{App, Failure};

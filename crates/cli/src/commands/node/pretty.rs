@@ -1,7 +1,6 @@
 //! `node inspect --pretty`.
 
 use serde_json::Value;
-use skep_units::SharedSort;
 
 use crate::output::human::{binary_size, title};
 use crate::output::time::{parse, pretty};
@@ -50,7 +49,7 @@ pub(super) fn node(node: &Value) -> String {
     if !plugins.is_empty() {
         out += "Plugins:\n";
         let mut kinds: Vec<String> = plugins.iter().map(|p| text(&p["Type"])).collect();
-        kinds.shared_sort();
+        kinds.sort();
         kinds.dedup();
         for kind in kinds {
             let names: Vec<String> = plugins.iter().filter(|p| p["Type"] == kind.as_str()).map(|p| text(&p["Name"])).collect();

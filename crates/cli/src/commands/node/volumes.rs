@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_explain::{Names, awaited_volumes, left_volumes};
-use skep_json::json;
 
 use super::offer;
 use crate::app::{App, Failure};

@@ -1,9 +1,7 @@
 //! `service create`: converts flags to a spec, and resolves names of networks, secrets and configs as well as the image
 //! digest.
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use super::spec::{CONTAINER, check_constraints, container, shared};
 use super::{resolve, wait_unless_detached};
@@ -110,7 +108,7 @@ pub(crate) fn capabilities(given: &[String]) -> Vec<Value> {
         if upper == "ALL" || upper.starts_with("CAP_") { upper } else { format!("CAP_{upper}") }
     };
     let mut all: Vec<String> = given.iter().map(one).collect();
-    all.shared_sort();
+    all.sort();
     all.dedup();
     all.into_iter().map(Value::from).collect()
 }

@@ -2,7 +2,6 @@
 //! connection to a task's container goes through the manager (`DaemonAddress::Task`) and otherwise behaves like a local one.
 
 use serde_json::Value;
-use skep_units::SharedSort;
 
 use crate::app::{App, Failure};
 use crate::client::{Client, query};
@@ -47,7 +46,7 @@ fn running_tasks(all: &[Value], slot: Option<&str>, names: &Names) -> Vec<Runnin
         )
     };
     let mut found: Vec<RunningTask> = all.iter().filter(runs).map(one).filter(here).collect();
-    found.shared_sort_by(|a, b| (a.slot, &a.node).cmp(&(b.slot, &b.node)));
+    found.sort_by(|a, b| (a.slot, &a.node).cmp(&(b.slot, &b.node)));
     found
 }
 

@@ -1,8 +1,6 @@
 //! `service ls`, `ps` and `inspect`.
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use super::pretty;
 use crate::app::{App, Failure};
@@ -70,7 +68,7 @@ pub(super) fn ports(service: &Value) -> String {
             (number("TargetPort"), number("PublishedPort"), p["Protocol"].as_str().unwrap_or("tcp").to_owned())
         })
         .collect();
-    all.shared_sort_by(|a, b| (&a.2, a.0, a.1).cmp(&(&b.2, b.0, b.1)));
+    all.sort_by(|a, b| (&a.2, a.0, a.1).cmp(&(&b.2, b.0, b.1)));
     let mut runs: Vec<Run> = Vec::new();
     for (target, published, protocol) in all {
         match runs.last_mut() {
@@ -94,7 +92,7 @@ pub(super) fn ports(service: &Value) -> String {
 pub(super) fn rows(services: &[Value]) -> Vec<Value> {
     let name = |s: &Value| s["Spec"]["Name"].as_str().unwrap_or_default().to_owned();
     let mut sorted: Vec<&Value> = services.iter().collect();
-    sorted.shared_sort_by(|a, b| natural::compare(&name(a), &name(b)));
+    sorted.sort_by(|a, b| natural::compare(&name(a), &name(b)));
     let row = |s: &&Value| {
         let image = s["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap_or_default();
         json!({

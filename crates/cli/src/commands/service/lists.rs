@@ -1,7 +1,6 @@
 //! Flags of `service update` that add or remove list items of a spec. Pure; the order of the remaining items is kept.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::create::{capabilities, parse_each};
 use super::spec::{CONTAINER, container};

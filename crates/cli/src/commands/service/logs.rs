@@ -28,7 +28,7 @@ impl TaskNames<'_> {
             return Ok(known.clone());
         }
         let found = self.client.call("GET", &format!("/tasks/{}", escape(task)), None).await.unwrap_or_default();
-        let stub = skep_json::json!({"ServiceID": service, "NodeID": node});
+        let stub = serde_json::json!({"ServiceID": service, "NodeID": node});
         let names = if self.matches.on("no-resolve") {
             Names::default()
         } else {

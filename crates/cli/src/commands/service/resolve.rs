@@ -1,8 +1,6 @@
 //! Lookups before a service is created or updated: IDs of networks, secrets and configs, and the digest of the image.
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use crate::app::Failure;
 use crate::client::{Client, escape, query};
@@ -27,7 +25,7 @@ async fn networks(client: &Client, spec: &mut Value) -> Result<(), Failure> {
         let found = client.call("GET", &query(&format!("/networks/{}", escape(&name)), &[("scope", "swarm")]), None).await?;
         network["Target"] = found["Id"].clone();
     }
-    all.shared_sort_by_key(|n| n["Target"].to_string());
+    all.sort_by_key(|n| n["Target"].to_string());
     Ok(())
 }
 

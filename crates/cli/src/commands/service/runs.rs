@@ -1,7 +1,6 @@
 //! `service runs`: the latest runs of a scheduled job.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_units::date::span;
 
 use super::find;

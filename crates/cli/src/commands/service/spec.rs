@@ -1,7 +1,6 @@
 //! Flags that `service create` and `service update` share, applied to a service spec. Pure.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::{autoscale, schedule};
 use crate::app::Failure;

@@ -1,8 +1,6 @@
 //! `service update`, `rollback` and `scale`.
 
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use super::spec::{check_constraints, container, shared};
 use super::{find, lists, resolve, wait_unless_detached};
@@ -71,7 +69,7 @@ async fn networks(client: &Client, spec: &mut Value, matches: &Matches) -> Resul
         added["Target"] = target.into();
         list.push(added);
     }
-    list.shared_sort_by_key(|n| n["Target"].to_string());
+    list.sort_by_key(|n| n["Target"].to_string());
     put(spec, &["TaskTemplate", "Networks"], list);
     Ok(())
 }

@@ -3,8 +3,7 @@
 //! The daemon adds default values, and clients may omit or include them. Both specs are normalized before the
 //! comparison, so that deploying an unchanged stack updates no service.
 
-use serde_json::{Map, Value};
-use skep_json::json;
+use serde_json::{Map, Value, json};
 
 /// A difference between two specs.
 #[derive(Debug, Clone, PartialEq, Eq)]

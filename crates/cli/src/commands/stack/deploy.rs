@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use skep_compose::Stack;
-use skep_units::SharedSort;
 
 use super::image::{self, Resolve};
 use super::plan::{self, ContentKind, Current, DeployedObjects, NAMESPACE, ObjectStep};
@@ -183,7 +182,7 @@ pub(super) async fn apply_all(
     });
     let mut changed: Vec<(String, String)> =
         fetch::run_concurrently(fetch::WRITES, work).await?.into_iter().flatten().collect();
-    changed.shared_sort();
+    changed.sort();
     Ok(changed)
 }
 

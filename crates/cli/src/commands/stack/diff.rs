@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_compose::Stack;
-use skep_units::InsertAll;
 
 use super::compare::SpecDifference;
 use super::image::{self, Resolve};
@@ -175,7 +174,7 @@ pub async fn preview(app: &App, stack: &Stack, resolve: Resolve, sends_credentia
     let leftover = plan::leftover(&stack.services.iter().map(|s| s.name.as_str()).collect(), &current);
     let ids = plan::networks(stack, &current)?;
     let new_networks: BTreeSet<String> =
-        stack.networks.iter().map(|network| network.name.clone()).filter(|name| !ids.contains_key(name)).insert_all();
+        stack.networks.iter().map(|network| network.name.clone()).filter(|name| !ids.contains_key(name)).collect();
     let mut objects: Vec<String> = new_networks.iter().map(|name| format!("+ network {name}")).collect();
     let (mut found, mut new_files) = (DeployedObjects::default(), Vec::new());
     for kind in [ContentKind::Secret, ContentKind::Config] {

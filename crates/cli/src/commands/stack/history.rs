@@ -3,9 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map, Value};
-use skep_json::json;
-use skep_units::{InsertAll, SharedSort};
+use serde_json::{Map, Value, json};
 
 use super::plan::{self, Current, EXPIRES};
 use super::{deploy, fetch};
@@ -65,7 +63,7 @@ fn deploys(listed: &[Value]) -> Vec<Deploy> {
             };
             changed.push(name);
         }
-        changed.shared_sort();
+        changed.sort();
         deploys.push(Deploy {
             id: text(&deploy["ID"]).to_owned(),
             number: deploy["Number"].as_u64().unwrap_or(0),
@@ -148,7 +146,7 @@ pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
     print(&format!("Rolling back stack {stack} to deploy {}\n", deploy.number))?;
     let current = Current { services: fetch::services(client, stack).await?, ..Current::default() };
     if matches.on("prune") {
-        let kept: BTreeSet<&str> = deploy.services.keys().map(String::as_str).insert_all();
+        let kept: BTreeSet<&str> = deploy.services.keys().map(String::as_str).collect();
         for (name, id) in plan::leftover(&kept, &current) {
             print(&format!("Removing service {name}\n"))?;
             client.call("DELETE", &format!("/services/{}", escape(&id)), None).await?;

@@ -1,8 +1,7 @@
 //! Host names without a port. If the service publishes no port, it is the only one that the image exposes.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_compose::Stack;
-use skep_json::json;
 
 use crate::app::{App, Failure};
 use crate::client::ClientError;

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_compose::Stack;
-use skep_json::json;
-use skep_units::SharedSort;
 
 use super::fetch;
 use super::plan::{self, Current, IMAGE};
@@ -60,7 +58,7 @@ pub async fn look_up(
 ) -> ResolvedImages {
     let mut images: Vec<String> =
         stack.services.iter().filter(|s| needs_lookup(s, current, resolve)).map(|s| s.image.clone()).collect();
-    images.shared_sort();
+    images.sort();
     images.dedup();
     let asked = images.into_iter().map(|image| async move {
         let found = pin(app, client, &image, send_auth).await;

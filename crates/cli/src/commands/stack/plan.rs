@@ -5,10 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_compose::{FILE_LABELS, Object, Stack};
-use skep_json::json;
-use skep_units::SharedSort;
 
 use super::compare::{SpecDifference, changes};
 use super::scale;
@@ -288,7 +286,7 @@ pub fn leftover(desired: &BTreeSet<&str>, current: &Current) -> Vec<(String, Str
         .map(|s| (text(&s["Spec"]["Name"]).to_owned(), text(&s["ID"]).to_owned()))
         .filter(|(name, _)| !desired.contains(name.as_str()))
         .collect();
-    gone.shared_sort();
+    gone.sort();
     gone
 }
 

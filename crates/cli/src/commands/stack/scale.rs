@@ -22,7 +22,8 @@ fn number(spec: &Value) -> Option<u64> {
 pub(super) fn number_by_load(existing: &Value, desired: &Value) -> Option<u64> {
     let (present, labels) = (number(&existing["Spec"])?, &desired["Labels"]);
     let is_stopped = number(desired)? == 0 || (present == 0 && existing["Scale"]["Asleep"] != true);
-    let is_watched = [&existing["Spec"]["Labels"], labels].iter().any(|labels| labels[MODE] == "watch");
+    let is_watched =
+        [&existing["Spec"]["Labels"], labels].iter().any(|labels| labels[MODE].as_str().is_some_and(skep_options::is_watch));
     if !existing["Scale"].is_object() || is_stopped || is_watched {
         return None;
     }

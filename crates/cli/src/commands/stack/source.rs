@@ -5,7 +5,6 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use skep_compose::{ComposeWarning, FileErrors, FileReader, LoadOptions, Project, Stack, WarningKind, limits, load};
-use skep_units::InsertAll;
 
 use crate::app::Failure;
 use crate::grammar::Matches;
@@ -78,7 +77,7 @@ pub fn read_files(files: Vec<String>, interpolate: bool) -> Result<(Project, Pat
     let directory = std::env::current_dir().map_err(|e| Failure::new(format!("find the current directory: {e}")))?;
     // Compose files can only refer to variables that are valid UTF-8.
     let environment: BTreeMap<String, String> =
-        std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).insert_all();
+        std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect();
     let mut options = LoadOptions { files, directory, environment, dotenv: None, interpolate };
     let directory = options.project_directory();
     let path = directory.join(".env");

@@ -2,8 +2,7 @@
 
 use std::io::Read;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_units::date::{parse, span};
 
 use super::status::columns;

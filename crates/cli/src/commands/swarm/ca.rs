@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::{change_spec_ca, pem, send_spec};
 use crate::app::{App, Failure};
@@ -90,7 +89,7 @@ fn rows(swarm: &Value, nodes: &[Value]) -> Vec<String> {
 
 fn digest(root: &str) -> String {
     use sha2::Digest;
-    let hex: String = sha2::Sha256::digest(root.as_bytes()).iter().map(|b| format!("{b:02x}")).collect();
+    let hex = hex::encode(sha2::Sha256::digest(root.as_bytes()));
     format!("sha256:{hex}")
 }
 

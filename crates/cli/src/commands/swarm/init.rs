@@ -1,7 +1,6 @@
 //! `swarm init`, `join`, `leave` and `update`.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::{alerts, change_spec, changes_spec, pem, send_spec, tokens};
 use crate::app::{App, Failure};

@@ -5,8 +5,7 @@ use std::io::{Read, Write};
 use std::path::Path;
 
 use bytes::Bytes;
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::failures;
 use super::status::table;

@@ -2,8 +2,7 @@
 
 use std::io::{BufRead, IsTerminal};
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::send_spec;
 use crate::app::{App, Failure};

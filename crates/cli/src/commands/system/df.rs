@@ -1,7 +1,6 @@
 //! `system df`: disk usage, and how much of it can be freed.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use crate::app::{App, Failure};
 use crate::commands::volume;

@@ -1,7 +1,6 @@
 //! `info`. Scripts search its output (`info | grep -i swarm`), so the layout is that of Docker's client.
 
 use serde_json::Value;
-use skep_units::SharedSort;
 
 use crate::app::{App, DOCKER_VERSION, Failure};
 use crate::grammar::Matches;
@@ -216,7 +215,7 @@ fn swarm(swarm: &Value) -> String {
     let mut managers: Vec<String> =
         swarm["RemoteManagers"].as_array().into_iter().flatten().map(|m| text(&m["Addr"])).collect();
     if !managers.is_empty() {
-        managers.shared_sort();
+        managers.sort();
         out += "  Manager Addresses:\n";
         out += &managers.iter().map(|m| format!("   {m}\n")).collect::<String>();
     }

@@ -1,7 +1,6 @@
 //! `ui link`, `ui sessions` and `ui rm`: access of a team to the page that the managers serve.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use crate::app::{App, Failure};
 use crate::client::ClientError;

@@ -1,8 +1,7 @@
 //! The addresses of a stack's services. `up` requests each of them once, on the manager.
 
 use futures_util::stream::{StreamExt, iter};
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::text;
 use crate::app::{App, Failure};

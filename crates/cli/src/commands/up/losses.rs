@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_compose::Stack;
-use skep_units::InsertAll;
 
 use super::text;
 use crate::app::App;
@@ -40,7 +39,7 @@ fn new_problems(known: &Value, current: &Value, is_own: impl Fn(&str) -> bool) -
     if current["Nodes"].as_array().is_none_or(|nodes| nodes.len() < 2) {
         return Vec::new();
     }
-    let mut seen: BTreeSet<&str> = problems(known).into_iter().map(|(_, problem)| text(&problem["Service"])).insert_all();
+    let mut seen: BTreeSet<&str> = problems(known).into_iter().map(|(_, problem)| text(&problem["Service"])).collect();
     let mut lines = Vec::new();
     for (host, problem) in problems(current) {
         let service = text(&problem["Service"]);
@@ -53,7 +52,7 @@ fn new_problems(known: &Value, current: &Value, is_own: impl Fn(&str) -> bool) -
 
 #[cfg(test)]
 mod tests {
-    use skep_json::json;
+    use serde_json::json;
 
     use super::*;
 

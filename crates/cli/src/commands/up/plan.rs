@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_compose::Stack;
-use skep_json::json;
-use skep_units::InsertAll;
 
 use super::text;
 use crate::app::{App, Failure};
@@ -198,7 +196,7 @@ fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
         let path = change.path.split_once("Labels").map_or(change.path.as_str(), |_| "labels");
         path.rsplit('.').next().unwrap_or(path).to_lowercase()
     };
-    let mut names: BTreeSet<String> = changes.iter().map(name).insert_all();
+    let mut names: BTreeSet<String> = changes.iter().map(name).collect();
     // Clients note the image in a label, too.
     if names.contains("image") {
         names.retain(|name| {

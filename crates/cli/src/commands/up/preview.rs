@@ -5,9 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt, iter};
-use serde_json::Value;
+use serde_json::{Value, json};
 use skep_compose::{Project, Stack};
-use skep_json::json;
 use skep_units::date::{Moment, parse, span, split};
 
 use super::text;
@@ -46,11 +45,7 @@ pub(super) struct PreviewRequest {
 
 /// Reads a duration that may be in days, such as `3d`.
 fn lifetime(text: &str) -> Result<Duration, Failure> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u64>().ok());
-    let read = match days {
-        Some(days) => days.checked_mul(24 * 3600).map(Duration::from_secs),
-        None => skep_units::duration::parse_positive(text).ok(),
-    };
+    let read = skep_units::duration::parse_with_days(text).ok();
     let max = Duration::from_secs(MAX_DAYS * 24 * 3600);
     read.filter(|read| !read.is_zero() && *read <= max)
         .ok_or_else(|| Failure::new(format!("invalid --for {text:?}: use a duration up to {MAX_DAYS} days, such as 12h or 3d")))
@@ -149,6 +144,16 @@ pub(super) fn check_stack(stack: &str, services: &[Value]) -> Result<(), Failure
     Err(Failure::new(format!("the stack {stack} exists and is not a preview: choose another name for the preview")))
 }
 
+/// Fails if the name of an ordinary stack is that of a preview. The stack would take over its volumes, which are removed with the preview.
+pub(super) fn check_ordinary(stack: &str, services: &[Value]) -> Result<(), Failure> {
+    if !services.iter().any(|service| service["Spec"]["Labels"][EXPIRES].is_string()) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the stack {stack} is a preview, whose volumes end with it: update it with --preview, or choose another name"
+    )))
+}
+
 /// Lists the volumes that [`remove_volumes`] would remove, each as `volume NAME on NODE`.
 pub(super) async fn volumes(app: &App, stack: &str) -> Result<Vec<String>, Failure> {
     let nodes = app.client().await?.call("GET", "/nodes", None).await?;
@@ -234,6 +239,9 @@ mod tests {
         assert!(check_stack("shop-test", &[]).is_ok());
         assert!(check_stack("shop-test", &[service(json!({(EXPIRES): "2030-01-01T00:00:00Z"}))]).is_ok());
         assert!(check_stack("shop-test", &[service(json!({}))]).unwrap_err().message.contains("is not a preview"));
+        assert!(check_ordinary("shop-test", &[]).is_ok() && check_ordinary("shop-test", &[service(json!({}))]).is_ok());
+        let taken = check_ordinary("shop-test", &[service(json!({(EXPIRES): "2030-01-01T00:00:00Z"}))]);
+        assert!(taken.unwrap_err().message.contains("is a preview"));
     }
 
     #[test]

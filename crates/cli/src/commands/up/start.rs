@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::{address, text};
 use crate::app::Failure;

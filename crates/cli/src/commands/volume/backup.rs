@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use skep_units::key_file::{KeyFile, former_file_key};
 
 use super::place::{Place, Swarm, hostname};

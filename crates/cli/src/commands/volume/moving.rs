@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::app::{App, Failure};

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{StreamExt, iter};
-use serde_json::Value;
-use skep_json::json;
-use skep_units::SharedSort;
+use serde_json::{Value, json};
 
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape, query};
@@ -75,7 +73,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let key = |row: &Value| (text(&row["Name"]).to_owned(), text(&row["Node"]).to_owned());
     rows.sort_by_cached_key(key);
-    rows.shared_sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
+    rows.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
     let quiet = matches.on("quiet");
     let has_others = rows.iter().any(|row| matches!(text(&row["Files"]), "former" | "other"));
     let table = match (services.is_empty(), has_others) {

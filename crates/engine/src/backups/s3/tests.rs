@@ -181,7 +181,7 @@ fn region_of_the_answer_is_used() {
 fn private_authority_is_trusted_on_request() {
     let made = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).expect("a certificate");
     let key = made.signing_key.serialize_der().try_into().expect("a key");
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = ServerConfig::builder_with_provider(skep_tls::provider());
     let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
     let config = config.with_single_cert(vec![made.cert.der().clone()], key).expect("a server");
     let mut bed = Bed::of(Server::start(Some(Arc::new(config))));

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use super::mock::{Mock, Reply, Request};
-use super::{Content, Store, anonymous, is_root, quiet};
+use super::{Content, Store, anonymous, quiet};
 
 fn upload(request: &Request) -> Reply {
     match request.method.as_str() {
@@ -21,7 +21,7 @@ fn having<'a>(requests: &'a [Request], text: &str) -> Vec<&'a Request> {
 
 #[tokio::test]
 async fn parts_of_a_push_are_repeated_after_a_broken_connection_but_not_after_a_refusal() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("push-broken");
@@ -46,7 +46,7 @@ async fn parts_of_a_push_are_repeated_after_a_broken_connection_but_not_after_a_
 
 #[tokio::test]
 async fn pushes_at_the_same_time_upload_a_common_layer_once() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("push-common");
@@ -77,7 +77,7 @@ async fn pushes_at_the_same_time_upload_a_common_layer_once() {
 
 #[tokio::test]
 async fn registry_takes_known_layers_from_another_repository() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let here = Store::new("push-mount");

@@ -13,7 +13,7 @@ use skep_types::image::{ImageDocuments, ImageHolder, LayerRequest};
 use tokio::sync::mpsc;
 
 use super::mock::{Mock, Reply, Request};
-use super::{Content, LARGE, Store, anonymous, is_root};
+use super::{Content, LARGE, Store, anonymous};
 use crate::HostImages;
 use crate::config::{DOCKER_MANIFEST, OCI_INDEX};
 use crate::digest::digest_of;
@@ -114,7 +114,7 @@ fn rest(content: &Content, request: &Request) -> Reply {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_image_leaves_its_registry_once_while_it_still_arrives() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let builder = Store::new("shared-builder");
@@ -154,7 +154,7 @@ async fn large_image_leaves_its_registry_once_while_it_still_arrives() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registry_continues_where_a_lost_node_has_stopped() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let builder = Store::new("lost-builder");
@@ -178,7 +178,7 @@ async fn registry_continues_where_a_lost_node_has_stopped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registry_decides_who_may_have_an_image() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let builder = Store::new("denied-builder");
@@ -200,7 +200,7 @@ async fn registry_decides_who_may_have_an_image() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn image_with_a_digest_comes_from_another_node_while_its_registry_is_down() {
-    if !is_root() {
+    if !skep_testkit::has_root() {
         return;
     }
     let builder = Store::new("down-builder");

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use skep_options::hosts::order::{self, wildcard_of};
+use skep_options::hosts::{self, CERTIFICATE};
 use skep_state::Store;
 use skep_types::ServiceId;
-use skep_types::hosts::order::{self, wildcard_of};
-use skep_types::hosts::{self, CERTIFICATE, HostOptions, HostPath};
+use skep_types::hosts::{HostOptions, HostPath};
 use skep_types::object::Service;
 
 use crate::control::traefik::Translator;

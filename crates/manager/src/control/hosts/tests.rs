@@ -194,7 +194,7 @@ fn forward_auth_waits_for_managers_and_names_workers_of_the_previous_release() {
     let with_node = |role| {
         let (mut store, mut node) =
             (store(std::slice::from_ref(&app)), Node::new(skep_types::NodeId(1), role, Availability::Active));
-        (node.description.form, node.description.hostname) = (RULES_FORMAT - 1, "old".to_owned());
+        (node.description.form, node.description.hostname) = (Feature::HostRules.since() - 1, "old".to_owned());
         "0.1.0".clone_into(&mut node.description.engine_version);
         store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))])).unwrap();
         store
@@ -259,7 +259,11 @@ fn status_explains_nodes_and_certificates() {
         Site { name: "a.test".into(), certificate: Some(certificate), ..Site::default() },
         Site { name: "b.test".into(), error: "no address".into(), next: Time(500), ..Site::default() },
     ];
-    let mut ops = vec![node(1, FORMAT, ""), node(2, FORMAT - 1, ""), node(3, FORMAT, "port 443 is in use")];
+    let mut ops = vec![
+        node(1, Feature::HostNames.since(), ""),
+        node(2, Feature::HostNames.since() - 1, ""),
+        node(3, Feature::HostNames.since(), "port 443 is in use"),
+    ];
     ops.extend(sites.map(|site| Op::PutSite(Box::new(site))));
     store.apply(2, &Transaction::new(Time(1), vec![], ops)).unwrap();
     let status = status(&store, Time(100));

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use skep_options::hosts::CERTIFICATE;
 use skep_state::Store;
-use skep_types::entry::{FORMAT, PathMatch, RULES_FORMAT};
-use skep_types::hosts::{CERTIFICATE, HostOptions, HostPath};
+use skep_types::Feature;
+use skep_types::entry::PathMatch;
+use skep_types::hosts::{HostOptions, HostPath};
 use skep_types::object::Service;
 
 use super::sharing::SharedHosts;
@@ -47,8 +49,9 @@ fn meaning(groups: &[HostOptions]) -> BTreeMap<&HostPath, HostOptions> {
 
 impl<'a> Warnings<'a> {
     pub(super) fn new(store: &'a Store, traefik: &'a Translator<'a>) -> Self {
-        let earlier =
-            store.nodes().filter(|node| (FORMAT..RULES_FORMAT).contains(&node.description.form) && has_entry(store, node));
+        let earlier = store.nodes().filter(|node| {
+            (Feature::HostNames.since()..Feature::HostRules.since()).contains(&node.description.form) && has_entry(store, node)
+        });
         let names: Vec<&str> = earlier.take(MAX_NAMED).map(|node| node.description.hostname.as_str()).collect();
         Self { store, traefik, shared: SharedHosts::new(store, traefik), earlier_nodes: names.join(", ") }
     }
@@ -68,7 +71,7 @@ impl<'a> Warnings<'a> {
 
     fn is_current(&self, service: &Service) -> Result<bool, String> {
         let spec = &service.spec;
-        HostOptions::check(&spec.labels)?;
+        skep_options::hosts::check(&spec.labels)?;
         if spec.traefik.is_empty() || !self.traefik.applies_to(spec) {
             return Ok(true);
         }

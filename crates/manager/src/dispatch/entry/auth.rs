@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use skep_options::hosts;
 use skep_state::Store;
 use skep_types::entry::HTTP;
 use skep_types::history::STACK_LABEL;
-use skep_types::hosts::{self, ForwardAuth, HostPath};
+use skep_types::hosts::{ForwardAuth, HostPath};
 use skep_types::object::Service;
 
 /// Returns a request that reaches the tasks which permit the requests of `protected`.
@@ -32,7 +33,7 @@ fn of_host_name(store: &Store, protected: &Service, forward: &ForwardAuth) -> Re
     let (mut longest, mut services) = (None, BTreeSet::new());
     // Paths that include each other are sorted by their length.
     for (name, id) in store.hosts().filter(|(name, _)| name.host == *host) {
-        let groups = store.service(id).map(|service| hosts::of(&service.spec)).unwrap_or_default();
+        let groups = store.options(id).hosts();
         let options = groups.iter().find(|options| options.names.contains(name));
         if let Some(options) = options.filter(|options| options.rules.path_match.includes(&name.path, path)) {
             let is_redirected = options.rules.redirect.as_ref().is_some_and(|redirect| redirect.host != *host);
@@ -71,7 +72,8 @@ fn find_service<'a>(store: &'a Store, protected: &Service, name: &str) -> Result
 
 fn of_port(service: &Service, port: u16) -> Result<HostPath, String> {
     let groups = hosts::of(&service.spec);
-    let options = groups.iter().find(|options| options.target_port(&service.spec.endpoint.ports) == Ok(port));
+    let options =
+        groups.iter().find(|options| skep_options::hosts::target_port(options, &service.spec.endpoint.ports) == Ok(port));
     options.and_then(|options| options.names.first().cloned()).ok_or_else(|| {
         let (name, add) = (&service.spec.name, format!("{}=auth.example.com and {}={port}", hosts::HOST, hosts::PORT));
         format!("no host name leads to port {port} of service {name}: correct the port, or add the labels {add}")

@@ -45,7 +45,7 @@ fn order(status: &str) -> Value {
 impl Mock {
     /// Starts an authority, and returns settings with an account there.
     async fn start(script: Script) -> (Arc<Self>, Issuer) {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        skep_tls::install_provider();
         let (root, key) = skep_pki::self_signed(&["127.0.0.1".to_owned()], SystemTime::now()).unwrap();
         let (chain, key) = (skep_pki::certificates(&root).unwrap(), PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap());
         let tls =

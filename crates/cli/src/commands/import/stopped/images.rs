@@ -14,9 +14,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rustix::fs::OFlags;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use skep_json::json;
 use tar::Header;
 
 use super::super::inventory::text;
@@ -244,7 +243,7 @@ impl StoppedImages {
 }
 
 fn hex_digest(content: &[u8]) -> String {
-    Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(content))
 }
 
 /// Returns the name of a file in the archive. Skep skips content that it already has.

@@ -1,7 +1,6 @@
 //! Turns the files of a stopped Docker into the output of `inspect`. Pure functions.
 
-use serde_json::Value;
-use skep_json::json;
+use serde_json::{Value, json};
 
 use super::super::inventory::text;
 

@@ -70,7 +70,7 @@ fn damaged_database_is_an_error_or_has_fewer_entries() {
 }
 
 fn digest(content: &[u8]) -> String {
-    Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(content))
 }
 
 /// Stores an image with one layer as Docker does. Returns its ID and the layer's archive.

@@ -1,0 +1,31 @@
+//! Docker's calls for one host: containers, images, builds, networks and volumes.
+
+pub(crate) mod auth;
+pub(crate) mod build_events;
+pub(crate) mod build_text;
+pub(crate) mod buildkit;
+pub(crate) mod builds;
+pub(crate) mod container_filters;
+pub(crate) mod containers;
+pub(crate) mod create_checks;
+pub(crate) mod create_json;
+pub(crate) mod detach;
+pub(crate) mod disk_usage;
+pub(crate) mod events;
+pub(crate) mod exec;
+pub(crate) mod files;
+pub(crate) mod health_json;
+pub(crate) mod image_json;
+pub(crate) mod image_uploads;
+pub(crate) mod images;
+pub(crate) mod inspect_json;
+pub(crate) mod limits_json;
+pub(crate) mod mount_json;
+pub(crate) mod network_create;
+pub(crate) mod network_status;
+pub(crate) mod networks;
+pub(crate) mod prune;
+pub(crate) mod security_json;
+pub(crate) mod system;
+pub(crate) mod usage;
+pub(crate) mod volumes;

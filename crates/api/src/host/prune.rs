@@ -1,0 +1,197 @@
+//! Removal of unused objects: `/containers/prune`, `/images/prune` and `/volumes/prune`.
+
+use std::collections::BTreeSet;
+
+use axum::extract::State;
+use axum::response::IntoResponse;
+use axum::{Extension, Json};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skep_types::Time;
+use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL};
+use skep_types::control::ControlRequest;
+use skep_types::host::{ImageInfo, Removed};
+use skep_types::spec::Labels;
+
+use super::disk_usage::users;
+use crate::error::{ApiError, Handled};
+use crate::filters::Filters;
+use crate::query::QueryFields;
+use crate::server::admission;
+use crate::swarm::services::fetch;
+use crate::version::ApiVersion;
+use crate::{ApiState, time};
+
+#[derive(Deserialize)]
+pub(crate) struct PruneQuery {
+    filters: Option<String>,
+}
+
+/// The filters that all `prune` calls share: `until`, `label` and `label!`.
+pub(crate) struct PruneFilter {
+    filters: Filters,
+    until: Option<Time>,
+}
+
+impl PruneFilter {
+    pub(crate) fn read(text: Option<&str>, more: &[&str]) -> Handled<Self> {
+        let known: Vec<&str> = ["until", "label", "label!"].iter().chain(more).copied().collect();
+        let filters = Filters::parse(text, &known)?;
+        let untils: Vec<&str> = filters.values("until").collect();
+        let until = match untils[..] {
+            [] => None,
+            [one] => Some(time::until(one)?),
+            _ => return Err(ApiError::invalid("more than one until filter specified")),
+        };
+        Ok(Self { filters, until })
+    }
+
+    pub(crate) fn matches(&self, created: Time, labels: &Labels) -> bool {
+        self.until.is_none_or(|until| created < until)
+            && self.filters.labels("label", labels)
+            // An object is kept if it matches all of these labels.
+            && !(self.filters.contains("label!") && self.filters.labels("label!", labels))
+    }
+}
+
+pub(crate) async fn containers(State(app): State<ApiState>, QueryFields(query): QueryFields<PruneQuery>) -> Handled {
+    let filter = PruneFilter::read(query.filters.as_deref(), &[])?;
+    let is_stopped = |c: &ContainerInfo| !matches!(c.state, ContainerState::Running | ContainerState::Restarting);
+    // The swarm removes the containers of its tasks.
+    let is_task = |c: &ContainerInfo| c.config.labels.contains_key(TASK_LABEL);
+    let (mut deleted, mut space) = (Vec::new(), 0u64);
+    for c in admission::containers(&app).await? {
+        if !is_stopped(&c) || is_task(&c) || !filter.matches(c.created, &c.config.labels) {
+            continue;
+        }
+        let size = app.containers.size(&c.id).await.unwrap_or(0);
+        // Fails if the container was started or removed in the meantime.
+        if app.containers.remove(&c.id, false, false).await.is_ok() {
+            space += size;
+            deleted.push(c.id);
+        }
+    }
+    app.events.pruned("container", space);
+    Ok(Json(json!({"ContainersDeleted": list(deleted), "SpaceReclaimed": space})).into_response())
+}
+
+/// Returns null for an empty list, as Docker does.
+fn list<T: Into<Value>>(items: Vec<T>) -> Value {
+    if items.is_empty() { Value::Null } else { items.into_iter().map(Into::into).collect() }
+}
+
+pub(crate) async fn images(State(app): State<ApiState>, QueryFields(query): QueryFields<PruneQuery>) -> Handled {
+    let filter = PruneFilter::read(query.filters.as_deref(), &["dangling"])?;
+    let all = filter.filters.flag("dangling")? == Some(false);
+    let containers = admission::containers(&app).await?;
+    let needed = needed_by_services(&app).await?;
+    let before = layer_bytes(&app).await;
+    let mut removed = Vec::new();
+    for image in app.images.list().await {
+        if needed.contains(&image.id) || !(all || image.repo_tags.is_empty()) || !filter.matches(image.created, &image.labels) {
+            continue;
+        }
+        // Fails for the last name of an image that a container uses.
+        for name in names(&image, &containers) {
+            // Images for other platforms can have the same name, and may not match the filters.
+            removed.extend(app.images.remove(&name, std::slice::from_ref(&image.id), false).await.unwrap_or_default());
+        }
+    }
+    let rows = removed.iter().map(|r| match r {
+        Removed::Untagged(name) => json!({"Untagged": name}),
+        Removed::Deleted(id) => json!({"Deleted": id}),
+    });
+    let space = before.saturating_sub(layer_bytes(&app).await);
+    app.events.pruned("image", space);
+    Ok(Json(json!({"ImagesDeleted": list(rows.collect::<Vec<_>>()), "SpaceReclaimed": space})).into_response())
+}
+
+/// Returns the IDs of the images that services need and that no registry has. A job between its runs has no container that would protect
+/// its image, and a manager may have the only copy.
+async fn needed_by_services(app: &ApiState) -> Handled<BTreeSet<String>> {
+    if app.cluster.counts().await.is_none() {
+        return Ok(BTreeSet::new());
+    }
+    let services = fetch(app, ControlRequest::ListServices).await?;
+    let specs = services.iter().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]);
+    Ok(specs.flatten().filter_map(|spec| Some(spec.task.image_pin.as_ref()?.id.clone())).collect())
+}
+
+async fn layer_bytes(app: &ApiState) -> u64 {
+    app.images.layer_sizes().await.values().sum()
+}
+
+/// Returns the references to remove: each tag of the image, or its ID if it has no tags. Tags that containers were created with
+/// come last, because the last tag of an image in use is kept.
+fn names(image: &ImageInfo, containers: &[ContainerInfo]) -> Vec<String> {
+    if image.repo_tags.is_empty() {
+        return vec![image.id.clone()];
+    }
+    let is_used = |tag: &String| {
+        containers.iter().any(|c| c.config.image == *tag || tag.strip_suffix(":latest") == Some(c.config.image.as_str()))
+    };
+    let mut names = image.repo_tags.clone();
+    names.sort_by_key(is_used);
+    names
+}
+
+pub(crate) async fn volumes(
+    State(app): State<ApiState>,
+    Extension(version): Extension<ApiVersion>,
+    QueryFields(query): QueryFields<PruneQuery>,
+) -> Handled {
+    let filter = PruneFilter::read(query.filters.as_deref(), &["all"])?;
+    if filter.until.is_some() {
+        return Err(ApiError::invalid("The \"until\" filter is not supported for volumes"));
+    }
+    // Up to API version 1.41, named volumes are also removed.
+    let all = filter.filters.flag("all")?.unwrap_or(version < ApiVersion(1, 42));
+    let containers = admission::containers(&app).await?;
+    let (mut deleted, mut space) = (Vec::new(), 0u64);
+    for v in app.volumes.list().await.0 {
+        // Volumes of other drivers may be in use on other hosts. Docker also keeps them.
+        let is_candidate = v.driver() == "local" && (all || v.anonymous) && users(&containers, &v) == 0;
+        if !is_candidate || !filter.matches(v.created, &v.labels) {
+            continue;
+        }
+        let size = app.volumes.size(&v.name).await.unwrap_or(0);
+        // Fails if a container uses the volume by now.
+        if app.volumes.remove(&v.name, false).await.is_ok() {
+            space += size;
+            deleted.push(v.name);
+        }
+    }
+    app.events.pruned("volume", space);
+    Ok(Json(json!({"VolumesDeleted": list(deleted), "SpaceReclaimed": space})).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prune_filters_select_by_age_and_label() {
+        let read = |text: &str| PruneFilter::read(Some(text), &[]);
+        let labels: Labels = [("keep".to_owned(), "yes".to_owned())].into();
+        let now = time::now();
+        assert!(read("{}").expect("none").matches(now, &labels));
+        assert!(!read(r#"{"until":["1h"]}"#).expect("valid").matches(now, &labels));
+        assert!(read(r#"{"until":["1h"]}"#).expect("valid").matches(Time(1), &labels));
+        assert!(!read(r#"{"label!":["keep"]}"#).expect("valid").matches(now, &labels));
+        assert!(read(r#"{"label!":["keep","other"]}"#).expect("valid").matches(now, &labels));
+        assert!(read(r#"{"label":["keep=yes"]}"#).expect("valid").matches(now, &labels));
+        assert!(read(r#"{"until":["1h","2h"]}"#).is_err() && read(r#"{"until":["soon"]}"#).is_err());
+        assert!(read(r#"{"colour":["red"]}"#).is_err());
+    }
+
+    #[test]
+    fn tag_used_by_a_container_is_removed_last() {
+        let repo_tags = ["app:1", "busybox:latest", "spare:1"].map(str::to_owned).to_vec();
+        let mut image = ImageInfo { id: "sha256:a".to_owned(), repo_tags, ..ImageInfo::default() };
+        let mut container = ContainerInfo::default();
+        container.config.image = "busybox".to_owned();
+        assert_eq!(names(&image, &[container]), ["app:1", "spare:1", "busybox:latest"]);
+        image.repo_tags.clear();
+        assert_eq!(names(&image, &[]), ["sha256:a"]);
+    }
+}

@@ -1,0 +1,118 @@
+//! `/volumes/…`.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skep_engine_api::NewVolume;
+use skep_types::container::VolumeInfo;
+use skep_types::control::Code;
+
+use super::containers::{no_content, truth};
+use super::disk_usage::users;
+use crate::ApiState;
+use crate::body::JsonBody;
+use crate::error::{ApiError, Handled};
+use crate::fields::JsonFields;
+use crate::filters::Filters;
+use crate::query::QueryFields;
+use crate::schema::VOLUME_CREATE;
+use crate::server::admission;
+
+pub(crate) fn shown(v: &VolumeInfo) -> Value {
+    let mut out = json!({
+        "Name": v.name, "Driver": v.driver(), "Mountpoint": v.mountpoint, "CreatedAt": v.created.rfc3339(), "Labels": v.labels,
+        "Scope": if v.global { "global" } else { "local" },
+        "Options": if v.options.is_empty() { Value::Null } else { json!(v.options) },
+    });
+    // Drivers may report a status object. It is stored as JSON text.
+    if let Ok(status) = serde_json::from_str::<Value>(&v.status) {
+        out["Status"] = status;
+    }
+    out
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ListQuery {
+    pub(crate) filters: Option<String>,
+}
+
+/// Returns the volumes that match a filter, and warnings for drivers that did not respond.
+pub(crate) async fn find(app: &ApiState, filters: Option<&str>) -> Handled<(Vec<VolumeInfo>, Vec<String>)> {
+    let (volumes, warnings) = app.volumes.list().await;
+    Ok((select(app, volumes, filters).await?, warnings))
+}
+
+/// Returns those of some volumes that match a filter.
+pub(crate) async fn select(app: &ApiState, mut volumes: Vec<VolumeInfo>, filters: Option<&str>) -> Handled<Vec<VolumeInfo>> {
+    let filters = Filters::parse(filters, &["dangling", "driver", "label", "name"])?;
+    let (names, dangling) = (filters.patterns("name"), filters.flag("dangling")?);
+    // Only this filter needs the containers.
+    let containers = if dangling.is_some() { admission::containers(app).await? } else { Vec::new() };
+    let matches = |v: &&VolumeInfo| {
+        names.matches(&v.name)
+            && filters.exact("driver", v.driver())
+            && filters.labels("label", &v.labels)
+            && dangling.is_none_or(|dangling| dangling == (users(&containers, v) == 0))
+    };
+    volumes.retain(|volume| matches(&volume));
+    Ok(volumes)
+}
+
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+    let (volumes, warnings) = find(&app, query.filters.as_deref()).await?;
+    let rows: Vec<Value> = volumes.iter().map(shown).collect();
+    let warnings = if warnings.is_empty() { Value::Null } else { json!(warnings) };
+    Ok(Json(json!({"Volumes": rows, "Warnings": warnings})).into_response())
+}
+
+/// Returns the error for cluster volumes, which need a CSI driver.
+pub(crate) fn no_cluster_volumes() -> ApiError {
+    let text = "cluster volumes (CSI) are not built yet in Skep: use a volume of the driver local, which exists separately on \
+                each node, without --type, --scope, --sharing, --group and --availability";
+    ApiError::new(Code::Unimplemented, text)
+}
+
+/// Handles `docker volume update`, which Docker supports for cluster volumes only.
+pub(crate) async fn update(State(app): State<ApiState>, Path(name): Path<String>) -> ApiError {
+    match app.volumes.get(&name).await {
+        Ok(_) => no_cluster_volumes(),
+        Err(missing) => missing.into(),
+    }
+}
+
+/// Reads the body of `POST /volumes/create`.
+pub(crate) fn read(mut body: JsonFields) -> Handled<NewVolume> {
+    if body.object_option("ClusterVolumeSpec")?.is_some() {
+        return Err(no_cluster_volumes());
+    }
+    let driver: String = body.get("Driver")?;
+    let name: String = body.get("Name")?;
+    let (labels, options) = (body.get("Labels")?, body.get("DriverOpts")?);
+    Ok(NewVolume { name, driver, labels, options })
+}
+
+pub(crate) async fn create(State(app): State<ApiState>, body: JsonBody) -> Handled {
+    let volume = app.volumes.create(read(body.fields(&VOLUME_CREATE)?)?).await?;
+    Ok((StatusCode::CREATED, Json(shown(&volume))).into_response())
+}
+
+pub(crate) async fn inspect(State(app): State<ApiState>, Path(name): Path<String>) -> Handled {
+    Ok(Json(shown(&app.volumes.get(&name).await?)).into_response())
+}
+
+#[derive(Deserialize)]
+pub(crate) struct RemoveQuery {
+    force: Option<String>,
+}
+
+pub(crate) async fn remove(
+    State(app): State<ApiState>,
+    Path(name): Path<String>,
+    QueryFields(query): QueryFields<RemoveQuery>,
+) -> Handled {
+    app.volumes.remove(&name, truth(query.force.as_ref())).await?;
+    Ok(no_content())
+}

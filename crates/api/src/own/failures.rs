@@ -1,0 +1,70 @@
+//! `GET /skep/v1/swarm/failures`: what the swarm would lose if one of its nodes failed. Nothing is written.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::IntoResponse;
+use serde_json::{Value, json};
+use skep_explain::SoleNodes;
+use skep_types::ServiceId;
+use skep_types::control::{ControlRequest, NodeView};
+use skep_types::forecast::ForecastRequest;
+use skep_types::object::NodeState;
+use skep_types::site::EntryRequest;
+
+use super::{entry, forecast};
+use crate::ApiState;
+use crate::error::Handled;
+use crate::swarm::{nodes, services};
+
+/// Max nodes whose failure is simulated, managers first. The time of a simulation grows with the tasks of its node.
+const MAX_NODES: usize = 100;
+
+pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
+    let all = nodes::fetch(&app, ControlRequest::ListNodes).await?;
+    let mut ready: Vec<&NodeView> = all.iter().filter(|view| view.node.state == NodeState::Ready).collect();
+    ready.sort_by_key(|view| view.node.manager.is_none());
+    let unchecked = ready.len().saturating_sub(MAX_NODES);
+    ready.truncate(MAX_NODES);
+    let requests = ready.iter().map(|view| ForecastRequest::LoseNode { node: view.node.id.to_string() }).collect();
+    let effects = app.cluster.forecast(requests).await?;
+    let found = services::fetch(&app, ControlRequest::ListServices).await?;
+    let pins = found.iter().filter_map(|service| Some((service.id, service.spec.task.image_pin.as_ref()?.id.as_str())));
+    let sole = SoleNodes { images: sole_images(&app, &pins.collect::<Vec<_>>()).await, entry: sole_entry(&app).await };
+    let found: Vec<Value> = found.iter().map(|service| services::shown(service, &[], false)).collect();
+    let templates = forecast::templates(&found);
+    let mut forecasts = BTreeMap::new();
+    for (view, effects) in ready.iter().zip(&effects) {
+        let mut shown = forecast::shown(effects);
+        forecast::add_volumes(&mut shown, &templates);
+        forecasts.insert(view.node.id.to_string(), shown);
+    }
+    let nodes: Vec<Value> = all.iter().map(nodes::shown).collect();
+    let losses = skep_explain::failures(&nodes, &found, &forecasts, &sole);
+    let rows: Vec<Value> = losses.iter().map(skep_explain::NodeLoss::json).collect();
+    Ok(Json(json!({"Nodes": rows, "Unchecked": unchecked})).into_response())
+}
+
+/// Returns the services whose image only one ready node has, with its host name. `pins` are the IDs of the images that no registry has.
+async fn sole_images(app: &ApiState, pins: &[(ServiceId, &str)]) -> BTreeMap<String, String> {
+    // Managers of an earlier release have neither a list nor such images.
+    let images = if pins.is_empty() { Vec::new() } else { app.cluster.images().await.unwrap_or_default() };
+    let mut sole = BTreeMap::new();
+    for (service, id) in pins {
+        let nodes = images.iter().find(|image| image.id == *id).into_iter().flat_map(|image| &image.nodes);
+        if let [(hostname, _)] = nodes.filter(|(_, is_ready)| *is_ready).take(2).collect::<Vec<_>>()[..] {
+            sole.insert(service.to_string(), hostname.clone());
+        }
+    }
+    sole
+}
+
+/// Returns the ID of the only node that accepts requests for host names.
+async fn sole_entry(app: &ApiState) -> Option<String> {
+    // Managers of an earlier release have no host names.
+    let status = entry::call(app, EntryRequest::Get).await.ok().filter(|status| !status.hosts.is_empty())?;
+    let mut working = status.nodes.iter().filter(|node| node.error.is_empty());
+    let (first, second) = (working.next()?, working.next());
+    if second.is_none() { Some(first.id?.to_string()) } else { None }
+}

@@ -1,0 +1,260 @@
+//! `/skep/v1/stacks/{name}/history`: the deploys of a stack. Docker's clients deploy a stack with one call for each service, so
+//! changes that are close in time count as one deploy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use serde_json::{Map, Value, json};
+use skep_types::Time;
+use skep_types::control::{Code, ControlRequest, ControlResponse};
+use skep_types::file::{FileKind, StoredFile};
+use skep_types::history::{ChangeKind, STACK_LABEL, StackChange};
+
+use crate::ApiState;
+use crate::error::{ApiError, Handled};
+use crate::swarm::cluster::unexpected;
+use crate::swarm::spec_write;
+
+/// Max time between two changes of a deploy. Docker's client asks the registry for the digest of each image in between.
+const GAP: Duration = Duration::from_secs(30);
+/// Label of the configs in which `skep stack deploy` of older releases stored its deploys. Its value is the number of the deploy.
+const DEPLOY: &str = "com.skep.stack.deploy";
+
+/// A change of a service.
+#[derive(Debug, Clone, PartialEq)]
+struct ServiceChange {
+    time: Time,
+    /// Empty if it is not known.
+    id: String,
+    name: String,
+    kind: ChangeKind,
+    /// The spec after the change. For a removal, the last spec.
+    spec: Value,
+}
+
+impl From<StackChange> for ServiceChange {
+    fn from(change: StackChange) -> Self {
+        let spec = spec_write::service(&change.spec, false);
+        Self { time: change.time, id: change.service.to_string(), name: change.spec.name, kind: change.kind, spec }
+    }
+}
+
+/// A deploy that an older release has stored in a config: the request bodies of all services of the Compose file.
+struct StoredDeploy {
+    number: u64,
+    time: Time,
+    services: Map<String, Value>,
+}
+
+impl StoredDeploy {
+    fn read(file: &StoredFile, stack: &str) -> Option<Self> {
+        let labels = &file.spec.labels;
+        let number = labels.get(DEPLOY).filter(|_| labels.get(STACK_LABEL).is_some_and(|s| s == stack))?.parse().ok()?;
+        let mut data: Value = serde_json::from_slice(&file.spec.data.0).ok()?;
+        let Value::Object(services) = data["Services"].take() else { return None };
+        Some(Self { number, time: file.meta.created_at, services })
+    }
+}
+
+/// Returns the changes that only the records of older releases contain. `known` are those that the managers have recorded, without
+/// gaps since the first one of each service.
+fn older_changes(records: &[StoredDeploy], known: &[ServiceChange]) -> Vec<ServiceChange> {
+    let change = |time, name: &str, kind, spec: &Value| ServiceChange {
+        time,
+        id: String::new(),
+        name: name.to_owned(),
+        kind,
+        spec: spec.clone(),
+    };
+    let first = records.first().map(|record| record.number);
+    let changes_before = |record: &StoredDeploy| record.number > 1 && Some(record.number) == first;
+    let mut changes = Vec::new();
+    let mut state: BTreeMap<&str, &Value> = BTreeMap::new();
+    for record in records {
+        let mut add = |name: &str, kind, spec: &Value| changes.push(change(record.time, name, kind, spec));
+        let is_known = |name: &str| known.iter().any(|change| change.name == name && change.time <= record.time);
+        state.retain(|name, spec| {
+            let is_gone = !record.services.contains_key(*name) && !is_known(name);
+            if is_gone {
+                add(name, ChangeKind::Removed, spec);
+            }
+            !is_gone
+        });
+        for (name, spec) in record.services.iter().filter(|(name, _)| !is_known(name)) {
+            match state.insert(name, spec) {
+                Some(old) if old == spec => {}
+                Some(_) => add(name, ChangeKind::Updated, spec),
+                // Records before the oldest remaining one have been removed.
+                None if changes_before(record) => add(name, ChangeKind::Updated, spec),
+                None => add(name, ChangeKind::Created, spec),
+            }
+        }
+    }
+    // Services that the managers have never known were removed after the last record, at an unknown time.
+    let end = Time(records.last().map_or(0, |record| record.time.0 + 1));
+    let is_gone = |name: &str| known.iter().all(|change| change.name != name);
+    changes.extend(
+        state.into_iter().filter(|(name, _)| is_gone(name)).map(|(name, spec)| change(end, name, ChangeKind::Removed, spec)),
+    );
+    changes
+}
+
+/// Groups changes into deploys, oldest first. A deploy changes each service only once.
+fn deploys(mut changes: Vec<ServiceChange>) -> Vec<Vec<ServiceChange>> {
+    changes.sort_by(|a, b| (a.time, &a.name).cmp(&(b.time, &b.name)));
+    let mut deploys: Vec<Vec<ServiceChange>> = Vec::new();
+    for change in changes {
+        match deploys.last_mut() {
+            Some(deploy)
+                if deploy.last().is_some_and(|last| change.time.since(last.time) <= GAP)
+                    && deploy.iter().all(|other| other.name != change.name) =>
+            {
+                deploy.push(change);
+            }
+            _ => deploys.push(vec![change]),
+        }
+    }
+    deploys
+}
+
+/// Returns the number of each deploy. Deploys keep the numbers that an older release gave them; the others are counted from there.
+fn numbers(deploys: &[Vec<ServiceChange>], records: &[StoredDeploy]) -> Vec<u64> {
+    let start = |deploy: &Vec<ServiceChange>| deploy.first().map(|change| change.time);
+    let mut last = 0;
+    let number = |(position, deploy): (usize, &Vec<ServiceChange>)| {
+        // Older releases stored a deploy after its changes.
+        let next = deploys.get(position + 1).and_then(start);
+        let is_own = |r: &&StoredDeploy| Some(r.time) >= start(deploy) && next.is_none_or(|next| r.time < next);
+        last = records.iter().filter(is_own).map(|r| r.number).fold(last + 1, u64::max);
+        last
+    };
+    deploys.iter().enumerate().map(number).collect()
+}
+
+/// Returns the deploys as JSON, newest first.
+fn list(changes: Vec<StackChange>, records: &[StoredDeploy]) -> Vec<Value> {
+    let mut changes: Vec<ServiceChange> = changes.into_iter().map(ServiceChange::from).collect();
+    changes.extend(older_changes(records, &changes));
+    let deploys = deploys(changes);
+    let numbers = numbers(&deploys, records);
+    deploys.iter().zip(numbers).rev().map(|(deploy, number)| shown(deploy, number)).collect()
+}
+
+fn shown(deploy: &[ServiceChange], number: u64) -> Value {
+    let service = |change: &ServiceChange| {
+        let kind = match change.kind {
+            ChangeKind::Created => "created",
+            ChangeKind::Updated => "updated",
+            ChangeKind::Removed => "removed",
+        };
+        json!({"ID": change.id, "Name": change.name, "Change": kind, "Spec": change.spec})
+    };
+    let time = deploy.first().map(|change| change.time).unwrap_or_default();
+    // Two deploys cannot begin at the same nanosecond, because all changes pass through one log.
+    json!({
+        "Time": time.rfc3339(), "ID": time.0.to_string(), "Number": number,
+        "Services": deploy.iter().map(service).collect::<Vec<_>>(),
+    })
+}
+
+pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<String>) -> Handled {
+    let changes = match app.cluster.call(ControlRequest::GetStackHistory { stack: stack.clone() }).await? {
+        ControlResponse::StackHistory(changes) => changes,
+        other => return Err(unexpected(&other)),
+    };
+    let configs = match app.cluster.call(ControlRequest::ListFiles { kind: FileKind::Config }).await? {
+        ControlResponse::Files(files) => files,
+        other => return Err(unexpected(&other)),
+    };
+    let mut records: Vec<StoredDeploy> = configs.iter().filter_map(|file| StoredDeploy::read(file, &stack)).collect();
+    records.sort_by_key(|record| record.number);
+    let deploys = list(changes, &records);
+    if deploys.is_empty() {
+        return Err(ApiError::new(Code::NotFound, format!("nothing found in stack: {stack}")));
+    }
+    Ok(Json(deploys).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use ChangeKind::{Created, Removed, Updated};
+
+    fn change(seconds: i64, name: &str, kind: ChangeKind) -> ServiceChange {
+        let spec = json!({"Name": name, "Labels": {"changed": seconds.to_string()}});
+        ServiceChange { time: Time(seconds * 1_000_000_000), id: name.to_owned(), name: name.to_owned(), kind, spec }
+    }
+
+    #[test]
+    fn changes_close_in_time_are_one_deploy() {
+        let all = vec![
+            change(100, "b", Created),
+            change(70, "a", Created),
+            // Each service changes once in a deploy, so this is the next one.
+            change(105, "a", Updated),
+            change(110, "b", Removed),
+            change(141, "c", Created),
+        ];
+        let found: Vec<String> = deploys(all).iter().map(|d| d.iter().map(|c| c.name.as_str()).collect()).collect();
+        assert_eq!(found, ["ab", "ab", "c"]);
+    }
+
+    /// A record as older releases stored it, with the value of a label for each service.
+    fn record(number: u64, seconds: i64, services: &[(&str, &str)]) -> StoredDeploy {
+        let spec = |name: &str, value: &str| json!({"Name": name, "Labels": {"changed": value}});
+        let services = services.iter().map(|(name, value)| ((*name).to_owned(), spec(name, value))).collect();
+        StoredDeploy { number, time: Time(seconds * 1_000_000_000), services }
+    }
+
+    #[test]
+    fn records_of_older_releases_complete_the_history() {
+        let records = [
+            record(3, 101, &[("a", "100"), ("b", "1"), ("old", "1")]),
+            record(4, 201, &[("a", "100"), ("b", "200")]),
+            record(5, 301, &[("a", "100"), ("b", "300")]),
+        ];
+        // `a` has never changed. The managers know `b` since its last update before they began to record.
+        let mut all = vec![change(100, "a", Created), change(300, "b", Updated), change(400, "b", Updated)];
+        let older = older_changes(&records, &all);
+        let found: Vec<_> = older.iter().map(|c| (c.time.0 / 1_000_000_000, c.name.as_str(), c.kind)).collect();
+        assert_eq!(found, [(101, "b", Updated), (101, "old", Updated), (201, "old", Removed), (201, "b", Updated)]);
+        assert_eq!(older[3].spec, records[1].services["b"]);
+        all.extend(older);
+        assert_eq!(numbers(&deploys(all), &records), [3, 4, 5, 6]);
+    }
+
+    #[test]
+    fn service_that_no_manager_knows_was_removed() {
+        let found: Vec<_> = older_changes(&[record(1, 100, &[("a", "1")])], &[]).iter().map(|c| c.kind).collect();
+        assert_eq!(found, [Created, Removed]);
+    }
+
+    #[test]
+    fn configs_of_users_are_no_records() {
+        use skep_types::FileId;
+        use skep_types::file::FileSpec;
+        let file = |labels: &[(&str, &str)], data: &str| {
+            let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+            let (name, data) = ("shop.deploy.7".to_owned(), data.as_bytes().to_vec().into());
+            let spec = FileSpec { name, kind: FileKind::Config, labels, data, template: false, driver: None };
+            StoredFile { id: FileId(1), meta: Default::default(), spec }
+        };
+        let (of_shop, data) = ([(STACK_LABEL, "shop"), (DEPLOY, "7")], r#"{"Changed":["a"],"Services":{"a":{}}}"#);
+        let read = |file: &StoredFile| StoredDeploy::read(file, "shop").map(|r| (r.number, r.services.len()));
+        assert_eq!(read(&file(&of_shop, data)), Some((7, 1)));
+        for (labels, data) in [
+            (&of_shop[..1], data),
+            (&of_shop[1..], data),
+            (&[(STACK_LABEL, "other"), (DEPLOY, "7")], data),
+            (&[(STACK_LABEL, "shop"), (DEPLOY, "x")], data),
+            (&of_shop, "listen 80"),
+            (&of_shop, "{}"),
+        ] {
+            assert_eq!(read(&file(labels, data)), None, "{labels:?} {data}");
+        }
+    }
+}

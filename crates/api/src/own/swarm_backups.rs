@@ -1,0 +1,136 @@
+//! `/skep/v1/swarm-backups/{name}/…`: backups of a volume that a node reads for the managers. The client needs no key for scheduled ones.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use serde_json::{Value, json};
+use skep_engine_api::{BackupTarget, S3Access};
+use skep_types::Time;
+use skep_types::backup::BackupAccess;
+use skep_types::control::{Code, ControlRequest, ControlResponse};
+use skep_types::moving::OrderState;
+use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, RestoreSource};
+use skep_types::stored_backup::{Reading, StoredBackup};
+use tokio::time::Instant;
+
+use super::volume_backups::{origin, shown, target, until};
+use crate::ApiState;
+use crate::body::JsonBody;
+use crate::error::{ApiError, Handled};
+use crate::fields::JsonFields;
+use crate::schema::SWARM_BACKUPS;
+use crate::swarm::cluster::unexpected;
+use crate::swarm::nodes;
+
+/// First and longest interval between two queries. A list takes milliseconds, a check can take hours.
+const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// Time for which the managers or the node may be unable to answer, for example during an election.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn source(fields: &mut JsonFields) -> Handled<Option<RestoreSource>> {
+    let kept: String = fields.get("Kept")?;
+    let BackupTarget { location, key, former_keys, s3 } = target(fields)?;
+    let S3Access { endpoint, region, id, secret, token, ca_bundle } = s3;
+    let access = Box::new(BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle });
+    match (kept.is_empty(), location.is_empty()) {
+        (true, true) => Ok(None),
+        (true, false) => Ok(Some(RestoreSource::Target { location, access })),
+        (false, true) => Ok(Some(RestoreSource::Kept(kept))),
+        (false, false) => Err(ApiError::invalid("Kept and Target exclude each other")),
+    }
+}
+
+/// Reads the backups that `choose` has returned.
+fn chosen(fields: &mut JsonFields) -> Handled<Vec<StoredBackup>> {
+    let read = |backup: &Value| {
+        Some(StoredBackup {
+            volume: backup["Volume"].as_str()?.to_owned(),
+            time: Time(skep_units::date::parse(backup["Time"].as_str()?)?.try_into().ok()?),
+            origin: backup["Origin"].as_str()?.parse().ok()?,
+            size: backup["Size"].as_u64()?,
+            ..StoredBackup::default()
+        })
+    };
+    let all = fields.get::<Vec<Value>>("Backups")?.iter().map(read).collect::<Option<_>>();
+    all.ok_or_else(|| ApiError::invalid("each of Backups needs Volume, Time, Origin and Size"))
+}
+
+pub(crate) async fn handle(
+    State(app): State<ApiState>,
+    Path((volume, work)): Path<(String, String)>,
+    body: JsonBody,
+) -> Handled {
+    let mut fields = body.fields(&SWARM_BACKUPS)?;
+    let read = |reading| BackupGoal::Read(reading, None);
+    let goal = match work.as_str() {
+        "list" => read(Reading::List),
+        "check" => read(Reading::Check),
+        "choose" => read(Reading::Choose),
+        "to-volume" => read(Reading::ToVolume),
+        "to-directory" => read(Reading::ToDirectory(fields.get("Directory")?)),
+        "restore" => BackupGoal::Restore(chosen(&mut fields)?),
+        _ => return Err(ApiError::new(Code::NotFound, "page not found")),
+    };
+    let request = BackupRequest {
+        volume,
+        node: nodes::own(&app, fields.get("Node")?).await,
+        source: source(&mut fields)?,
+        until: until(&mut fields)?,
+        origin: origin(&mut fields)?,
+        is_alone: fields.get("Alone")?,
+        repin: fields.get("Repin")?,
+        goal,
+    };
+    let BackupAnswer { id, node, host, users, report } = complete(&app, request).await?;
+    let stored = |backup: &StoredBackup| json!({"Volume": backup.volume, "Time": backup.time.rfc3339(), "Origin": backup.origin, "Size": backup.size});
+    let backups: Vec<Value> = report.listed.iter().map(shown).chain(report.backups.iter().map(stored)).collect();
+    let users: Vec<Value> = users.iter().map(|(name, has_task)| json!({"Name": name, "HasTask": has_task})).collect();
+    let out =
+        json!({"ID": id, "NodeID": node, "Hostname": host, "Services": users, "Backups": backups, "Omitted": report.omitted});
+    Ok(Json(out).into_response())
+}
+
+async fn call(app: &ApiState, request: &BackupRequest) -> Handled<BackupAnswer> {
+    match app.cluster.call(ControlRequest::Backups(Box::new(request.clone()))).await? {
+        ControlResponse::Backups(answer) => Ok(*answer),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Lets the node forget its work when the client has its result, or has disconnected.
+struct Release(ApiState, BackupRequest);
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        let (app, request) = (self.0.clone(), self.1.clone());
+        tokio::spawn(async move {
+            if let Err(error) = call(&app, &request).await {
+                tracing::debug!(error = error.plain(), "backups: the node forgets its order only after an hour");
+            }
+        });
+    }
+}
+
+/// Repeats a request until the work of the node has ended.
+async fn complete(app: &ApiState, mut request: BackupRequest) -> Handled<BackupAnswer> {
+    let mut answer = call(app, &request).await?;
+    let BackupGoal::Read(_, id) = &mut request.goal else { return Ok(answer) };
+    (*id, request.node) = (Some(answer.id), answer.node.to_string());
+    let _release = Release(app.clone(), BackupRequest { goal: BackupGoal::Release(answer.id), ..request.clone() });
+    let (mut interval, mut answered) = (POLL.0, Instant::now());
+    loop {
+        match answer.report.state {
+            OrderState::Complete => return Ok(answer),
+            OrderState::Failed(text) | OrderState::Impossible(text) => return Err(ApiError::new(Code::Conflict, text)),
+            OrderState::Working => tokio::time::sleep(interval).await,
+        }
+        interval = (interval * 2).min(POLL.1);
+        match call(app, &request).await {
+            Ok(next) => (answer, answered) = (next, Instant::now()),
+            Err(error) if error.0.code == Code::Unavailable && answered.elapsed() < PATIENCE => {}
+            Err(error) => return Err(error),
+        }
+    }
+}

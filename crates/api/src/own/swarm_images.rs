@@ -1,0 +1,80 @@
+//! `/skep/v1/swarm/images` and `/skep/v1/images/…`: the images of the swarm, for `skep image ls --swarm` and `skep image fetch`.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skep_types::image::{ImageSource, SwarmImage};
+
+use crate::ApiState;
+use crate::error::Handled;
+use crate::filters::Filters;
+use crate::host::images::matches_reference;
+use crate::query::QueryFields;
+
+#[derive(Deserialize)]
+pub(crate) struct ListQuery {
+    filters: Option<String>,
+}
+
+const FILTERS: [&str; 2] = ["node", "reference"];
+
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+    let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
+    let images = app.cluster.images().await?;
+    Ok(Json(images.into_iter().filter_map(|image| row(image, &filters)).collect::<Vec<_>>()).into_response())
+}
+
+/// Gets an image of the swarm from another node.
+pub(crate) async fn fetch(State(app): State<ApiState>, Path(name): Path<String>) -> Handled {
+    Ok(Json(json!({"ID": app.images.fetch(&name).await?})).into_response())
+}
+
+/// Returns an image with only those of its names that match, or `None` if the image does not match.
+fn row(mut image: SwarmImage, filters: &Filters) -> Option<Value> {
+    let references = filters.globs("reference");
+    image.names.retain(|name| matches_reference(name, &references));
+    let has_name = !filters.contains("reference") || !image.names.is_empty();
+    if !has_name || !filters.any("node", |node| image.nodes.iter().any(|(name, _)| name == node)) {
+        return None;
+    }
+    let nodes: Vec<Value> = image.nodes.iter().map(|(name, ready)| json!({"Hostname": name, "Ready": ready})).collect();
+    let mut row = json!({"Names": image.names, "Digest": image.digest, "Size": image.size, "Nodes": nodes});
+    match image.source {
+        ImageSource::Registry(registry) => row["Registry"] = json!(registry),
+        ImageSource::Swarm { builder, named, copies: (kept, wanted) } => {
+            row["Builder"] = json!({"Hostname": builder, "Time": named.unix_seconds()});
+            row["Copies"] = json!({"Kept": kept, "Wanted": wanted});
+        }
+    }
+    Some(row)
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_types::Time;
+
+    use super::*;
+
+    #[test]
+    fn filters_select_names_and_nodes() {
+        let image = |names: &[&str]| SwarmImage {
+            names: names.iter().map(|&name| name.to_owned()).collect(),
+            nodes: vec![("node1".to_owned(), true), ("node2".to_owned(), false)],
+            source: ImageSource::Swarm { builder: "node1".to_owned(), named: Time(3_000_000_000), copies: (1, 2) },
+            ..SwarmImage::default()
+        };
+        let names = |text: &str| {
+            let filters = Filters::parse(Some(text), &FILTERS).expect("valid filters");
+            row(image(&["api:1", "web:1"]), &filters).map(|row| row["Names"].clone())
+        };
+        assert_eq!(names(r#"{"reference":["api"]}"#), Some(json!(["api:1"])));
+        assert_eq!(names(r#"{"reference":["db"]}"#), None);
+        assert_eq!(names(r#"{"node":["node2"]}"#), Some(json!(["api:1", "web:1"])));
+        assert_eq!(names(r#"{"node":["node3"]}"#), None);
+        let shown = row(image(&[]), &Filters::default()).expect("all images");
+        assert_eq!(shown["Builder"], json!({"Hostname": "node1", "Time": 3}));
+        assert_eq!((&shown["Copies"], &shown["Size"]), (&json!({"Kept": 1, "Wanted": 2}), &Value::Null));
+    }
+}

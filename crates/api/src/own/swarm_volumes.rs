@@ -1,0 +1,101 @@
+//! `/skep/v1/swarm-volumes`: the managers' records of volumes, and the remedies of tasks that wait for one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::IntoResponse;
+use serde_json::{Value, json};
+use skep_options::volume::{is_protected, recorded_names};
+use skep_types::control::{ControlRequest, ControlResponse, NodeView};
+use skep_types::object::Service;
+use skep_types::spec::ServiceSpec;
+use skep_types::volume::on_node;
+use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord};
+
+use crate::ApiState;
+use crate::error::Handled;
+use crate::swarm::cluster::unexpected;
+use crate::swarm::{nodes, services};
+
+pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
+    let nodes = nodes::fetch(&app, ControlRequest::ListNodes).await?;
+    let services = services::fetch(&app, ControlRequest::ListServices).await?;
+    let cluster = match app.cluster.call(ControlRequest::GetCluster).await? {
+        ControlResponse::Cluster(cluster) => cluster,
+        other => return Err(unexpected(&other)),
+    };
+    let (users, copies) = (users(&services), copies(&nodes));
+    let records = nodes.iter().flat_map(|view| view.node.volumes.values()).chain(&cluster.lost_volumes);
+    let mut records: Vec<&VolumeRecord> = records.collect();
+    records.sort_by_key(|record| &record.claim.name);
+    let shown = |record: &VolumeRecord| {
+        let name = &record.claim.name;
+        let users = users.get(name).into_iter().flatten().filter(|service| !record.apart.contains(&service.id));
+        let constraints: BTreeSet<&String> =
+            users.clone().flat_map(|service| &service.spec.task.placement.constraints).collect();
+        let is_protected = users.clone().any(|service| is_protected(service));
+        let copies = copies.get(name).into_iter().flatten().filter(|copy| copy["NodeID"] != record.holder.to_string());
+        json!({
+            "Name": name, "NodeID": record.holder, "Origin": record.claim.files.origin(), "Generation": record.claim.generation,
+            "Since": record.since.rfc3339(), "Services": users.map(|service| &service.spec.name).collect::<Vec<_>>(),
+            "Constraints": constraints, "Protected": is_protected, "Copies": copies.collect::<Vec<_>>(),
+        })
+    };
+    Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())
+}
+
+/// Returns the services that mount each volume with a record.
+fn users(services: &[Arc<Service>]) -> BTreeMap<String, Vec<&Service>> {
+    let mut users: BTreeMap<String, Vec<&Service>> = BTreeMap::new();
+    for service in services {
+        let slots =
+            (0..=service.spec.mode.replicas().clamp(1, MAX_SLOT)).chain(service.volume_nodes.iter().map(|(slot, _)| *slot));
+        let names: BTreeSet<String> =
+            slots.flat_map(|slot| recorded_names(service, &service.spec.task.container, slot)).collect();
+        names.into_iter().for_each(|name| users.entry(name).or_default().push(service));
+    }
+    users
+}
+
+/// Returns the files that the nodes report, by the name of their volume.
+fn copies(nodes: &[NodeView]) -> BTreeMap<&String, Vec<Value>> {
+    let mut copies: BTreeMap<&String, Vec<Value>> = BTreeMap::new();
+    for node in nodes.iter().map(|view| &view.node) {
+        for (name, volume) in node.description.volumes.iter().flat_map(|volumes| &volumes.by_name) {
+            let Some(files) = volume.files else { continue };
+            let copy = json!({"NodeID": node.id, "Origin": files.stamp.origin, "Generation": files.stamp.generation});
+            copies.entry(name).or_default().push(copy);
+        }
+    }
+    copies
+}
+
+/// Returns the warnings for a service that has got this spec. `None` if the managers do not answer: the change is made anyway.
+pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec) -> Option<Vec<String>> {
+    on_node(&spec.task.container).next()?;
+    let services = services::fetch(app, ControlRequest::ListServices).await.ok()?;
+    let nodes = match spec.task.placement.constraints.is_empty() {
+        true => Vec::new(),
+        false => nodes::fetch(app, ControlRequest::ListNodes).await.ok()?,
+    };
+    let services: Vec<&Service> = services.iter().map(|service| &**service).collect();
+    let service = services.iter().find(|service| service.spec.name == spec.name)?;
+    Some(skep_explain::volume_warnings(service, &services, &nodes.iter().map(|view| &*view.node).collect::<Vec<_>>()))
+}
+
+/// Describes what ends the wait of a task.
+pub(crate) fn remedy(remedy: &Remedy) -> Value {
+    match remedy {
+        Remedy::Follow { volume, node } => json!({"Kind": "follow", "Volume": volume, "NodeID": node}),
+        Remedy::Activate(node) => json!({"Kind": "activate", "NodeID": node}),
+        Remedy::Move { volume, node, replace } => json!({"Kind": "move", "Volume": volume, "NodeID": node, "Replace": replace}),
+        Remedy::UseStandby { volume, node } => json!({"Kind": "use-standby", "Volume": volume, "NodeID": node}),
+        Remedy::Restore { volume, node } => json!({"Kind": "restore", "Volume": volume, "NodeID": node}),
+        Remedy::Use { volume, node, empty } => json!({"Kind": "use", "Volume": volume, "NodeID": node, "Empty": empty}),
+        Remedy::RemoveConstraint { service, constraint } => {
+            json!({"Kind": "remove-constraint", "Service": service, "Constraint": constraint})
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! `POST /skep/v1/entry/check`: requests an address of a service once, as a visitor would, and returns the status and the duration.
+//!
+//! The request goes to this node, wherever DNS leads, or to another node if only that one has an entry. So it cannot reach other servers.
+
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{Request, Uri, header};
+use axum::response::IntoResponse;
+use hyper::client::conn::http1::handshake;
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use serde_json::json;
+use skep_tls::AcceptAny;
+use skep_types::entry::{HTTP, HTTPS};
+use skep_types::site::EntryRequest;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsConnector;
+
+use super::entry;
+use crate::ApiState;
+use crate::body::JsonBody;
+use crate::error::{ApiError, Handled};
+use crate::schema::ENTRY_CHECK;
+
+/// Time for a response. The user waits for it.
+const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+/// Time for the answer of the DNS server. Most answer within milliseconds.
+const DNS_LIMIT: Duration = Duration::from_secs(2);
+
+/// The reason why there is no status: a word for programs, and a text.
+type CheckError = (&'static str, String);
+
+/// An address to request.
+#[derive(Debug, PartialEq, Eq)]
+struct Address {
+    /// Host name, or an address without brackets.
+    host: String,
+    port: u16,
+    is_encrypted: bool,
+    path: String,
+    /// Value of the header `Host`.
+    authority: String,
+}
+
+impl Address {
+    fn parse(url: &str) -> Result<Self, String> {
+        let invalid = || format!("invalid URL {url:?}: use one such as https://app.example.com");
+        let uri: Uri = url.parse().map_err(|_| invalid())?;
+        let is_encrypted = match uri.scheme_str() {
+            Some("https") => true,
+            Some("http") => false,
+            _ => return Err(invalid()),
+        };
+        let (host, authority) = uri.host().zip(uri.authority()).ok_or_else(invalid)?;
+        Ok(Self {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: uri.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 }),
+            is_encrypted,
+            path: uri.path_and_query().map_or("/", |path| path.as_str()).to_owned(),
+            authority: authority.as_str().to_owned(),
+        })
+    }
+
+    /// Requests the address at a node, and returns the status.
+    async fn request(&self, node: IpAddr) -> Result<u16, CheckError> {
+        let stream = TcpStream::connect((node, self.port)).await;
+        let stream = stream.map_err(|e| ("connection", format!("no connection: {e}")))?;
+        if !self.is_encrypted {
+            return self.status(stream).await;
+        }
+        // The entry has one certificate for each name. Its own state says whether browsers accept it.
+        let provider = skep_tls::provider();
+        let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .map_err(|e| ("certificate", format!("set up TLS: {e}")))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AcceptAny(provider)))
+            .with_no_client_auth();
+        let name = ServerName::try_from(self.host.clone()).map_err(|e| ("certificate", format!("{}: {e}", self.host)))?;
+        let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+        self.status(stream.map_err(|e| ("certificate", format!("no certificate yet ({e})")))?).await
+    }
+
+    /// Sends the request on a connection. The connection closes before the body of the response is read.
+    async fn status(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<u16, CheckError> {
+        let failed = |why: &dyn std::fmt::Display| ("protocol", format!("no HTTP response ({why})"));
+        let request = Request::get(&self.path).header(header::HOST, &self.authority).header(header::USER_AGENT, "skep");
+        let request = request.body(Body::empty()).map_err(|e| failed(&e))?;
+        let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|e| failed(&e))?;
+        let mut response = pin!(sender.send_request(request));
+        let response = tokio::select! {
+            biased;
+            response = &mut response => response,
+            // The end of the connection may have arrived together with the response. Errors also reach the request.
+            _ = connection => response.await,
+        };
+        response.map(|response| response.status().as_u16()).map_err(|e| failed(&e))
+    }
+
+    /// Returns the reason why DNS has no address for the host name. `None` if it has one, or does not answer.
+    async fn dns_error(&self) -> Option<String> {
+        let found = timeout(DNS_LIMIT, tokio::net::lookup_host((self.host.as_str(), self.port))).await.ok()?;
+        found.err().map(|e| e.to_string())
+    }
+}
+
+/// Returns another node that answers for the address, if this one has no entry.
+async fn other_entry(app: &ApiState, address: &Address, own: IpAddr) -> Option<IpAddr> {
+    if ![HTTP, HTTPS].contains(&address.port) || address.host.parse::<IpAddr>().is_ok() {
+        return None;
+    }
+    let status = entry::call(app, EntryRequest::Get).await.ok()?;
+    if status.constraints.is_empty() || status.nodes.iter().any(|node| node.addr.map(IpAddr::from) == Some(own)) {
+        return None;
+    }
+    status.nodes.iter().min_by_key(|node| !node.error.is_empty())?.addr.map(IpAddr::from)
+}
+
+pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
+    let url: String = body.fields(&ENTRY_CHECK)?.get("Url")?;
+    let address = Address::parse(&url).map_err(ApiError::invalid)?;
+    let node = app.cluster.info().await.node_addr.parse::<IpAddr>();
+    let node = node.map_err(|_| ApiError::invalid(format!("check {url}: this host is not in a swarm")))?;
+    let node = other_entry(&app, &address, node).await.unwrap_or(node);
+    let begin = Instant::now();
+    let request = async {
+        let result = timeout(REQUEST_LIMIT, address.request(node)).await;
+        let late = || ("connection", format!("no response within {} s", REQUEST_LIMIT.as_secs()));
+        (result.unwrap_or_else(|_| Err(late())), begin.elapsed())
+    };
+    let ((result, duration), dns_error) = tokio::join!(request, address.dns_error());
+    let (status, problem, error) = match result {
+        Ok(status) => (Some(status), None, None),
+        Err((problem, error)) => (None, Some(problem), Some(error)),
+    };
+    let duration = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let response = json!({"Status": status, "Problem": problem, "Error": error, "Duration": duration, "DNSError": dns_error});
+    Ok(Json(response).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn urls_are_split_into_host_port_and_path() {
+        let address = |url: &str| Address::parse(url).map(|a| (a.host, a.port, a.is_encrypted, a.path, a.authority));
+        let expected = |host: &str, port, is_encrypted, path: &str, authority: &str| {
+            Ok((host.to_owned(), port, is_encrypted, path.to_owned(), authority.to_owned()))
+        };
+        assert_eq!(address("https://a.b"), expected("a.b", 443, true, "/", "a.b"));
+        assert_eq!(address("http://[fd00::1]:8080/x?y"), expected("fd00::1", 8080, false, "/x?y", "[fd00::1]:8080"));
+        for bad in ["", "a.b", "/x", "ftp://a.b", "https://", "http://a b"] {
+            assert!(address(bad).is_err_and(|e| e.contains("use one such as")), "{bad}");
+        }
+    }
+
+    #[tokio::test]
+    async fn status_or_the_reason_is_returned() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+        let port = listener.local_addr().expect("bound").port();
+        let server = tokio::spawn(async move {
+            for answer in ["HTTP/1.1 503 x\r\nContent-Length: 100\r\n\r\n", "-ERR unknown command\r\n"] {
+                let (mut stream, _) = listener.accept().await.expect("a client");
+                let mut request = vec![0; 1000];
+                let length = stream.read(&mut request).await.expect("a request");
+                assert!(String::from_utf8_lossy(&request[..length]).contains("host: shop.test"));
+                stream.write_all(answer.as_bytes()).await.expect("sent");
+            }
+        });
+        let address = Address { port, ..Address::parse("http://shop.test/").expect("valid") };
+        assert_eq!(address.request(Ipv4Addr::LOCALHOST.into()).await, Ok(503));
+        let error = address.request(Ipv4Addr::LOCALHOST.into()).await.expect_err("not HTTP");
+        assert_eq!(error.0, "protocol", "{error:?}");
+        server.await.expect("the server has ended");
+        let error = address.request(Ipv4Addr::LOCALHOST.into()).await.expect_err("closed");
+        assert_eq!(error.0, "connection", "{error:?}");
+    }
+}

@@ -1,0 +1,169 @@
+//! `/nodes/…`.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView};
+use skep_types::spec::{Availability, NodeSpec, Role};
+
+use super::cluster::{unexpected, version};
+use super::membership::tls_json;
+use super::spec_write;
+use crate::ApiState;
+use crate::body::{self, JsonBody};
+use crate::error::{ApiError, Handled};
+use crate::fields::JsonFields;
+use crate::filters::Filters;
+use crate::host::containers::truth;
+use crate::query::QueryFields;
+use crate::schema::NODE_SPEC;
+
+const FILTERS: [&str; 6] = ["id", "label", "node.label", "membership", "name", "role"];
+
+/// Returns a node's spec.
+pub(crate) fn spec_json(spec: &NodeSpec) -> Value {
+    let mut out = json!({"Labels": spec.labels, "Role": spec.role.as_str(), "Availability": spec.availability.as_str()});
+    if let Some(name) = &spec.name {
+        out["Name"] = json!(name);
+    }
+    out
+}
+
+pub(crate) fn shown(view: &NodeView) -> Value {
+    let n = &view.node;
+    let plugin = |kind: &str, name: &str| json!({"Type": kind, "Name": name});
+    let mut status = json!({"State": n.state.as_str(), "Addr": n.addr.map(|a| a.to_string()).unwrap_or_default()});
+    if !n.message.is_empty() {
+        status["Message"] = json!(n.message);
+    }
+    let mut out = json!({
+        "ID": n.id, "Version": {"Index": n.meta.version.0}, "CreatedAt": n.meta.created_at.rfc3339(),
+        "UpdatedAt": n.meta.updated_at.rfc3339(), "Spec": spec_json(&n.spec),
+        "Description": {
+            "Hostname": n.description.hostname,
+            "Platform": {"Architecture": n.description.architecture, "OS": n.description.os},
+            "Resources": {"NanoCPUs": n.description.nano_cpus, "MemoryBytes": n.description.memory},
+            "Engine": {
+                "EngineVersion": n.description.engine_version, "Labels": n.description.engine_labels,
+                "Plugins": n.description.plugins.iter().map(|(kind, name)| plugin(kind, name)).collect::<Vec<_>>(),
+            },
+            "TLSInfo": n.description.tls.as_ref().map_or_else(|| json!({}), tls_json),
+        },
+        "Status": status,
+    });
+    if !n.description.generic.is_empty() {
+        out["Description"]["Resources"]["GenericResources"] = spec_write::generic(&n.description.generic);
+    }
+    if let (Some(manager), Some(health)) = (&n.manager, &view.health) {
+        let reachability = if health.reachable { "reachable" } else { "unreachable" };
+        out["ManagerStatus"] = json!({"Reachability": reachability, "Addr": manager.addr});
+        if health.leader {
+            out["ManagerStatus"]["Leader"] = json!(true);
+        }
+    }
+    out
+}
+
+pub(crate) async fn fetch(app: &ApiState, request: ControlRequest) -> Handled<Vec<NodeView>> {
+    match app.cluster.call(request).await? {
+        ControlResponse::Nodes(nodes) => Ok(nodes),
+        other => Err(unexpected(&other)),
+    }
+}
+
+pub(crate) async fn own(app: &ApiState, target: String) -> String {
+    if target != "self" {
+        return target;
+    }
+    app.cluster.info().await.node_id.map_or(target, |id| id.to_string())
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ListQuery {
+    filters: Option<String>,
+}
+
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+    let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
+    filters.check("role", &["manager", "worker"])?;
+    filters.check("membership", &["accepted", "pending"])?;
+    let nodes = fetch(&app, ControlRequest::ListNodes).await?;
+    let matches = |v: &&NodeView| {
+        let n = &v.node;
+        filters.prefix("id", &n.id.to_string())
+            && filters.prefix("name", &n.description.hostname)
+            && filters.any("role", |f| n.role.as_str().eq_ignore_ascii_case(f))
+            && filters.any("membership", |f| f.eq_ignore_ascii_case("accepted"))
+            && filters.labels("label", &n.description.engine_labels)
+            && filters.labels("node.label", &n.spec.labels)
+    };
+    Ok(body::rows(nodes.iter().filter(matches).map(shown)))
+}
+
+pub(crate) async fn inspect(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
+    let target = own(&app, target).await;
+    let missing = ApiError::new(Code::NotFound, format!("node {target} not found"));
+    let nodes = fetch(&app, ControlRequest::GetNode { target }).await?;
+    nodes.first().map(|n| Json(shown(n)).into_response()).ok_or(missing)
+}
+
+#[derive(Deserialize)]
+pub(crate) struct UpdateQuery {
+    version: Option<String>,
+}
+
+pub(crate) async fn update(
+    State(app): State<ApiState>,
+    Path(target): Path<String>,
+    QueryFields(query): QueryFields<UpdateQuery>,
+    body: JsonBody,
+) -> Handled {
+    let spec = read(body.fields(&NODE_SPEC)?)?;
+    let version = version(query.version.as_ref(), "node")?;
+    let target = own(&app, target).await;
+    app.cluster.call(ControlRequest::UpdateNode { target, version, spec }).await?;
+    Ok(StatusCode::OK.into_response())
+}
+
+/// Reads the field `Role`.
+pub(crate) fn read_role(f: &mut JsonFields) -> Handled<Role> {
+    match f.get::<String>("Role")?.to_ascii_lowercase().as_str() {
+        "manager" => Ok(Role::Manager),
+        "worker" => Ok(Role::Worker),
+        other => Err(ApiError::invalid(format!("invalid Role: {other:?}: must be worker or manager"))),
+    }
+}
+
+/// Reads the value of a field `Availability`.
+pub(crate) fn read_availability(text: &str) -> Handled<Availability> {
+    let name = text.to_ascii_lowercase();
+    Availability::named(&name)
+        .ok_or_else(|| ApiError::invalid(format!("invalid Availability: {name:?}: must be active, pause or drain")))
+}
+
+/// Reads a node's spec.
+pub(crate) fn read(mut f: JsonFields) -> Handled<NodeSpec> {
+    let role = read_role(&mut f)?;
+    let availability = read_availability(&f.get::<String>("Availability")?)?;
+    let name: String = f.get("Name")?;
+    Ok(NodeSpec { name: (!name.is_empty()).then_some(name), labels: f.get("Labels")?, role, availability })
+}
+
+#[derive(Deserialize)]
+pub(crate) struct RemoveQuery {
+    force: Option<String>,
+}
+
+pub(crate) async fn remove(
+    State(app): State<ApiState>,
+    Path(target): Path<String>,
+    QueryFields(query): QueryFields<RemoveQuery>,
+) -> Handled {
+    let force = truth(query.force.as_ref());
+    let target = own(&app, target).await;
+    app.cluster.call(ControlRequest::RemoveNode { target, force }).await?;
+    Ok(StatusCode::OK.into_response())
+}

@@ -1,0 +1,341 @@
+//! `/services/…`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
+use skep_types::moving::MoveStep;
+use skep_types::object::{Network, Service, TaskState, VirtualIp};
+use skep_types::spec::{EndpointMode, ServiceMode, ServiceSpec};
+use skep_types::{NetworkId, ServiceId};
+
+use super::cluster::{unexpected, version};
+use super::{backup_json, scale_json, schedule_json, spec_read, spec_write, standby_json};
+use crate::ApiState;
+use crate::body::{self, JsonBody};
+use crate::error::{ApiError, Handled};
+use crate::filters::Filters;
+use crate::host::auth;
+use crate::host::containers::truth;
+use crate::own::volume_moves;
+use crate::query::QueryFields;
+use crate::schema::SERVICE_SPEC;
+
+const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
+
+/// Numbers of a service's tasks, as shown by `service ls`.
+#[derive(Default, Clone, Copy)]
+struct Counts {
+    running: u64,
+    /// Tasks that should be running.
+    desired: u64,
+    completed: u64,
+}
+
+/// Counts the tasks of each service. For a job, only the current iteration counts.
+fn counts(tasks: &[TaskView], services: &[Arc<Service>]) -> BTreeMap<ServiceId, Counts> {
+    let iterations: BTreeMap<ServiceId, Option<u64>> = services.iter().map(|s| (s.id, s.iteration())).collect();
+    let mut out: BTreeMap<ServiceId, Counts> = BTreeMap::new();
+    for view in tasks {
+        let task = &view.task;
+        if iterations.get(&task.service).is_none_or(|i| *i != task.iteration) {
+            continue;
+        }
+        let c = out.entry(task.service).or_default();
+        let live = task.is_desired() && !task.status.state.is_terminal();
+        c.desired += u64::from(live);
+        c.running += u64::from(live && task.status.state == TaskState::Running);
+        c.completed += u64::from(task.iteration.is_some() && task.status.state == TaskState::Complete);
+    }
+    out
+}
+
+fn status(s: &Service, c: Counts) -> Value {
+    let desired = match s.spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
+        ServiceMode::Global | ServiceMode::GlobalJob => c.desired,
+    };
+    json!({"RunningTasks": c.running, "DesiredTasks": desired, "CompletedTasks": c.completed})
+}
+
+/// Returns the networks with virtual IPs, or none if no service has a VIP.
+async fn networks(app: &ApiState, services: &[Arc<Service>]) -> Handled<Vec<Arc<Network>>> {
+    if services.iter().all(|s| s.vips.is_empty()) {
+        return Ok(Vec::new());
+    }
+    match app.cluster.call(ControlRequest::ListNetworks).await? {
+        ControlResponse::Networks(list) => Ok(list),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Returns the virtual IPs of a service: one for each address family of the network.
+fn virtual_addresses(s: &Service, networks: &[Arc<Network>]) -> Value {
+    let both = |v: &VirtualIp| {
+        let network = networks.iter().find(|n| n.id == v.network);
+        let all = network.map_or_else(|| vec![v.addr.into()], |n| n.with_v6(v.addr));
+        all.into_iter().map(|addr| json!({"NetworkID": v.network, "Addr": addr.to_string()})).collect::<Vec<_>>()
+    };
+    s.vips.iter().flat_map(both).collect()
+}
+
+pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> Value {
+    let vip = s.spec.endpoint.mode == EndpointMode::Vip;
+    let mut endpoint = json!({});
+    if vip || !s.ports.is_empty() {
+        endpoint["Spec"] = spec_write::endpoint(&s.spec.endpoint);
+    }
+    if !s.ports.is_empty() {
+        endpoint["Ports"] = s.ports.iter().map(spec_write::port).collect();
+    }
+    if !s.vips.is_empty() {
+        endpoint["VirtualIPs"] = virtual_addresses(s, networks);
+    }
+    let mut out = json!({
+        "ID": s.id, "Version": {"Index": s.meta.version.0}, "CreatedAt": s.meta.created_at.rfc3339(),
+        "UpdatedAt": s.meta.updated_at.rfc3339(),
+    });
+    out["Spec"] = spec_write::service(&s.spec, defaults);
+    out["Endpoint"] = endpoint;
+    if let Some(previous) = &s.previous_spec {
+        out["PreviousSpec"] = spec_write::service(previous, defaults);
+    }
+    if let Some(j) = &s.job {
+        let last = j.last_execution.rfc3339();
+        out["JobStatus"] = json!({"JobIteration": {"Index": j.iteration}, "LastExecution": last});
+    }
+    if let Some(schedule) = &s.schedule {
+        out["Schedule"] = schedule_json::schedule(schedule);
+    }
+    if let Some(scale) = &s.scale {
+        out["Scale"] = scale_json::status(scale);
+    }
+    let options = skep_options::ServiceOptions::parse(&s.spec);
+    if options.errors().next().is_some() {
+        out["InvalidLabels"] = options.errors().collect();
+    }
+    if let Some(since) = s.rebalance {
+        out["RebalancingSince"] = json!(since.rfc3339());
+    }
+    if let Some(state) = s.volume_move.as_deref().filter(|state| state.step != MoveStep::Done) {
+        out["VolumeMove"] = volume_moves::shown(state);
+    }
+    if !s.standbys.is_empty() {
+        out["Standbys"] = s.standbys.iter().map(standby_json::standby).collect();
+    }
+    if !s.failovers.is_empty() {
+        out["Failovers"] = s.failovers.iter().map(standby_json::failover).collect();
+    }
+    if let Some(state) = &s.backup {
+        out["Backup"] = backup_json::shown(state);
+    }
+    if let Some(u) = &s.update_status {
+        out["UpdateStatus"] = json!({"State": u.state.as_str(), "StartedAt": u.started_at.rfc3339(), "Message": u.message});
+        if let Some(done) = u.completed_at {
+            out["UpdateStatus"]["CompletedAt"] = json!(done.rfc3339());
+        }
+    }
+    out
+}
+
+pub(crate) async fn fetch(app: &ApiState, request: ControlRequest) -> Handled<Vec<Arc<Service>>> {
+    match app.cluster.call(request).await? {
+        ControlResponse::Services(services) => Ok(services),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Returns all tasks of the swarm.
+pub(crate) async fn all_tasks(app: &ApiState) -> Handled<Vec<TaskView>> {
+    match app.cluster.call(ControlRequest::ListTasks).await? {
+        ControlResponse::Tasks(tasks) => Ok(tasks),
+        other => Err(unexpected(&other)),
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ListQuery {
+    filters: Option<String>,
+    status: Option<String>,
+}
+
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+    let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
+    let services = fetch(&app, ControlRequest::ListServices).await?;
+    let counted = if truth(query.status.as_ref()) { Some(counts(&all_tasks(&app).await?, &services)) } else { None };
+    let matches = |s: &&Arc<Service>| {
+        filters.prefix("id", &s.id.to_string())
+            && filters.prefix("name", &s.spec.name)
+            && filters.any("mode", |v| v == s.spec.mode.as_str())
+            && filters.any("runtime", |v| v == "container")
+            && filters.labels("label", &s.spec.labels)
+    };
+    let networks = networks(&app, &services).await?;
+    let row = |s: &Arc<Service>| {
+        let mut out = shown(s, &networks, false);
+        if let Some(counted) = &counted {
+            out["ServiceStatus"] = status(s, counted.get(&s.id).copied().unwrap_or_default());
+        }
+        out
+    };
+    Ok(body::rows(services.iter().filter(matches).map(row)))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct InspectQuery {
+    insert_defaults: Option<String>,
+}
+
+pub(crate) async fn inspect(
+    State(app): State<ApiState>,
+    Path(target): Path<String>,
+    QueryFields(query): QueryFields<InspectQuery>,
+    headers: HeaderMap,
+) -> Handled {
+    let missing = missing(&target);
+    let found = fetch(&app, ControlRequest::GetService { target }).await?;
+    let defaults = truth(query.insert_defaults.as_ref());
+    let networks = networks(&app, &found).await?;
+    let mut out = shown(found.first().ok_or(missing)?, &networks, defaults);
+    // `docker service inspect` requests the defaults, and the client's wait for a service does not.
+    if !defaults && auth::user_agent(&headers).starts_with("Docker-Client/") {
+        schedule_json::end_wait(&mut out);
+    }
+    Ok(Json(out).into_response())
+}
+
+/// Reads a spec and resolves its networks to IDs.
+pub(crate) async fn read(app: &ApiState, body: JsonBody) -> Handled<ServiceSpec> {
+    let (mut spec, networks) = spec_read::service(body.fields(&SERVICE_SPEC)?)?;
+    if !networks.is_empty() {
+        let known = match app.cluster.call(ControlRequest::ListNetworks).await? {
+            ControlResponse::Networks(known) => known,
+            other => return Err(unexpected(&other)),
+        };
+        let local = app.networks.list().await;
+        let find = |name: &str| -> Handled<NetworkId> {
+            // The `host` network can also be given by its id on this host.
+            let by_id = local.iter().find(|n| n.id == name).map(|n| n.name.as_str());
+            if let Some(own) = NetworkId::find_predefined(by_id.unwrap_or(name)) {
+                return Ok(own);
+            }
+            let found = known.iter().find(|n| n.id.to_string() == name).or_else(|| known.iter().find(|n| n.spec.name == name));
+            match found {
+                Some(n) if n.spec.ingress => Err(ApiError::invalid(format!(
+                    "rpc error: code = InvalidArgument desc = Service cannot be explicitly attached to the ingress network \
+                     \"{}\"",
+                    n.spec.name
+                ))),
+                Some(n) => Ok(n.id),
+                None if local.iter().any(|n| n.name == name || n.id == name) => Err(ApiError::new(
+                    Code::PermissionDenied,
+                    format!(
+                        "The network {name} cannot be used with services. Only networks scoped to the swarm can be used, such \
+                         as those created with the overlay driver."
+                    ),
+                )),
+                None => Err(ApiError::new(Code::NotFound, format!("network {name} not found"))),
+            }
+        };
+        spec_read::attach(&mut spec, networks, find)?;
+    }
+    Ok(spec)
+}
+
+/// Returns warnings about options that may have no effect, about jobs that run later, and about a different number of tasks.
+async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl ToString) -> Option<Vec<String>> {
+    let labelled = spec.task.container.selinux.as_ref().is_some_and(|s| s.options().iter().any(|o| o != "disable"));
+    let selinux = "the SELinux context has no effect on nodes without SELinux, and nodes with SELinux reject it";
+    let selinux = labelled.then(|| selinux.to_owned());
+    let service = service.to_string();
+    let schedule = schedule_json::warning(app, spec, &service).await;
+    let scale = scale_json::warning(app, spec, &service).await;
+    let volumes = crate::own::swarm_volumes::warnings(app, spec).await.unwrap_or_default();
+    let all = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).chain(volumes);
+    let all: Vec<String> = all.collect();
+    (!all.is_empty()).then_some(all)
+}
+
+pub(crate) async fn create(State(app): State<ApiState>, headers: HeaderMap, body: JsonBody) -> Handled {
+    let mut spec = read(&app, body).await?;
+    spec.task.registry_auth = auth::header(&headers);
+    match app.cluster.call(ControlRequest::CreateService { spec: Box::new(spec.clone()) }).await? {
+        ControlResponse::ServiceCreated { id } => {
+            let warnings = warnings(&app, &spec, id).await;
+            Ok((StatusCode::CREATED, Json(json!({"ID": id, "Warnings": warnings}))).into_response())
+        }
+        other => Err(unexpected(&other)),
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UpdateQuery {
+    version: Option<String>,
+    registry_auth_from: Option<String>,
+    rollback: Option<String>,
+}
+
+/// Returns the registry credentials to keep if an update sends none: those of the current or the previous spec.
+fn kept_auth(current: &Service, from: &str) -> Handled<Option<String>> {
+    let spec = match from {
+        "" | "spec" => &current.spec,
+        "previous-spec" => match &current.previous_spec {
+            Some(previous) => previous,
+            None => return Err(ApiError::new(Code::FailedPrecondition, "service does not have a previous spec")),
+        },
+        _ => return Err(ApiError::invalid("unsupported registryAuthFrom value")),
+    };
+    Ok(spec.task.registry_auth.clone())
+}
+
+fn missing(target: &str) -> ApiError {
+    ApiError::new(Code::NotFound, format!("service {target} not found"))
+}
+
+pub(crate) async fn update(
+    State(app): State<ApiState>,
+    Path(target): Path<String>,
+    QueryFields(query): QueryFields<UpdateQuery>,
+    headers: HeaderMap,
+    body: JsonBody,
+) -> Handled {
+    let version = version(query.version.as_ref(), "service")?;
+    let rollback = match query.rollback.as_deref().unwrap_or_default() {
+        "" | "none" => false,
+        "previous" => true,
+        other => return Err(ApiError::invalid(format!("unrecognized rollback option {other}"))),
+    };
+    let mut spec = read(&app, body).await?;
+    spec.task.registry_auth = match auth::header(&headers) {
+        Some(auth) => Some(auth),
+        None => {
+            let current = fetch(&app, ControlRequest::GetService { target: target.clone() }).await?;
+            let Some(current) = current.first() else { return Err(missing(&target)) };
+            kept_auth(current, query.registry_auth_from.as_deref().unwrap_or_default())?
+        }
+    };
+    let request = ControlRequest::UpdateService { target: target.clone(), version, spec: Box::new(spec.clone()), rollback };
+    app.cluster.call(request).await?;
+    let warnings = warnings(&app, &spec, target).await;
+    Ok(Json(json!({"Warnings": warnings})).into_response())
+}
+
+pub(crate) async fn remove(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
+    app.cluster.call(ControlRequest::RemoveService { target }).await?;
+    Ok(StatusCode::OK.into_response())
+}
+
+/// `POST /skep/v1/services/{id}/rebalance`: spreads the tasks over the nodes again.
+pub(crate) async fn rebalance(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
+    app.cluster.call(ControlRequest::RebalanceService { target }).await?;
+    Ok(StatusCode::OK.into_response())
+}

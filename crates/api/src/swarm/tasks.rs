@@ -1,0 +1,198 @@
+//! `/tasks/…`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
+use skep_types::object::{Network, OverlaySubnet, Service, TaskState};
+use skep_types::{NetworkId, NodeId, ServiceId};
+
+use super::cluster::unexpected;
+use super::services::all_tasks;
+use super::spec_write;
+use crate::error::{ApiError, Handled};
+use crate::filters::Filters;
+use crate::query::QueryFields;
+use crate::{ApiState, body};
+
+const FILTERS: [&str; 8] = ["desired-state", "id", "label", "name", "node", "service", "_up-to-date", "runtime"];
+
+/// Task states that the filter `desired-state` accepts.
+const STATES: [TaskState; 14] = [
+    TaskState::New,
+    TaskState::Pending,
+    TaskState::Assigned,
+    TaskState::Accepted,
+    TaskState::Preparing,
+    TaskState::Ready,
+    TaskState::Starting,
+    TaskState::Running,
+    TaskState::Complete,
+    TaskState::Shutdown,
+    TaskState::Failed,
+    TaskState::Rejected,
+    TaskState::Remove,
+    TaskState::Orphaned,
+];
+
+pub(crate) fn shown(view: &TaskView, networks: &BTreeMap<NetworkId, Arc<Network>>) -> Value {
+    let t = &view.task;
+    let mut status = json!({
+        "Timestamp": t.status.timestamp.rfc3339(), "State": t.status.state.as_str(), "Message": t.status.message,
+        "PortStatus": {},
+    });
+    if let Some(err) = t.status.err.as_ref().or(t.given_up.as_ref()) {
+        status["Err"] = json!(err);
+    }
+    // As in Docker, a task shows its container when it is about to run. Otherwise, clients would use it too early.
+    if let Some(c) = t.status.container.as_ref().filter(|_| t.status.state >= TaskState::Starting) {
+        status["ContainerStatus"] = json!({"ContainerID": c.id, "PID": c.pid, "ExitCode": c.exit_code});
+    }
+    if !t.status.ports.is_empty() {
+        status["PortStatus"] = json!({"Ports": t.status.ports.iter().map(spec_write::port).collect::<Vec<_>>()});
+    }
+    let mut out = json!({
+        "ID": t.id, "Version": {"Index": t.meta.version.0}, "CreatedAt": t.meta.created_at.rfc3339(),
+        "UpdatedAt": t.meta.updated_at.rfc3339(), "Labels": {}, "ServiceID": t.service, "DesiredState": t.desired.as_str(),
+    });
+    out["Spec"] = view.spec.as_ref().map_or(json!({}), |s| spec_write::task(s, false));
+    out["Status"] = status;
+    if t.slot != 0 {
+        out["Slot"] = json!(t.slot);
+    }
+    if let Some(node) = t.node {
+        out["NodeID"] = json!(node);
+    }
+    if let Some(iteration) = t.iteration {
+        out["JobIteration"] = json!({"Index": iteration});
+    }
+    // Docker has no such field. Its clients ignore it.
+    if let Some((node, since)) = t.left_files() {
+        out["LeftVolumes"] = json!({"NodeID": node, "Since": since.rfc3339()});
+    }
+    if t.volumes.is_some() && t.node.is_none() {
+        out["VolumeRemedies"] = t.remedies().iter().map(crate::own::swarm_volumes::remedy).collect();
+    }
+    if !t.generic.is_empty() {
+        out["GenericResources"] = spec_write::generic(&t.generic);
+    }
+    let attachments: Vec<Value> = t
+        .networks
+        .iter()
+        .filter_map(|a| {
+            let n = networks.get(&a.network)?;
+            let config = |s: OverlaySubnet<'_>| json!({"Subnet": s.net.to_string(), "Gateway": s.gateway.to_string()});
+            let mut configs: Vec<Value> = n.subnets().map(config).collect();
+            configs.extend(n.v6.map(|v6| json!({"Subnet": v6.subnet.to_string(), "Gateway": v6.gateway.to_string()})));
+            let mut spec = json!({
+                "Name": n.spec.name, "Labels": n.spec.labels, "DriverConfiguration": {}, "Ingress": n.spec.ingress, "Scope": "swarm",
+            });
+            if n.v6.is_some() {
+                spec["IPv6Enabled"] = true.into();
+            }
+            Some(json!({
+                "Network": {
+                    "ID": n.id, "Version": {"Index": n.meta.version.0}, "CreatedAt": n.meta.created_at.rfc3339(),
+                    "UpdatedAt": n.meta.updated_at.rfc3339(),
+                    "Spec": spec,
+                    "DriverState": {"Name": "overlay"},
+                    "IPAMOptions": {"Driver": {"Name": "default"}, "Configs": configs},
+                },
+                "Addresses": n.with_v6(a.addr).iter().map(ToString::to_string).collect::<Vec<_>>(),
+            }))
+        })
+        .collect();
+    if !attachments.is_empty() {
+        out["NetworksAttachments"] = Value::Array(attachments);
+    }
+    out
+}
+
+async fn networks(app: &ApiState) -> Handled<BTreeMap<NetworkId, Arc<Network>>> {
+    match app.cluster.call(ControlRequest::ListNetworks).await? {
+        ControlResponse::Networks(list) => Ok(list.into_iter().map(|n| (n.id, n)).collect()),
+        other => Err(unexpected(&other)),
+    }
+}
+
+async fn services(app: &ApiState) -> Handled<BTreeMap<ServiceId, Arc<Service>>> {
+    match app.cluster.call(ControlRequest::ListServices).await? {
+        ControlResponse::Services(list) => Ok(list.into_iter().map(|s| (s.id, s)).collect()),
+        other => Err(unexpected(&other)),
+    }
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ListQuery {
+    filters: Option<String>,
+}
+
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+    let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
+    filters.check("desired-state", &STATES.map(TaskState::as_str))?;
+    let tasks = all_tasks(&app).await?;
+    let (networks, services) = (networks(&app).await?, services(&app).await?);
+    let (of_services, on_nodes) = (named_services(&app, &filters).await?, named_nodes(&app, &filters).await?);
+    let none = BTreeMap::new();
+    let up_to_date = filters.flag("_up-to-date")?;
+    let matches = |v: &&TaskView| {
+        let t = &v.task;
+        filters.prefix("id", &t.id.to_string())
+            && (of_services.is_empty() || of_services.contains(&t.service))
+            && filters.any("name", |f| t.container_name().starts_with(f))
+            && filters.any("desired-state", |f| t.desired.as_str().eq_ignore_ascii_case(f))
+            && filters.any("runtime", |f| f == "container")
+            && filters.labels("label", services.get(&t.service).map_or(&none, |s| &s.spec.labels))
+            && (on_nodes.is_empty() || t.node.is_some_and(|n| on_nodes.contains(&n)))
+            && up_to_date.is_none_or(|fresh| services.get(&t.service).is_some_and(|s| is_fresh(s, v) == fresh))
+    };
+    Ok(body::rows(tasks.iter().filter(matches).map(|v| shown(v, &networks))))
+}
+
+/// True if a task runs its service's current spec or an equivalent one. For a job, it must also belong to the current
+/// iteration.
+fn is_fresh(s: &Service, view: &TaskView) -> bool {
+    let t = &view.task;
+    (s.revision == t.revision || view.left_alone) && s.iteration() == t.iteration
+}
+
+/// Returns the services that the filter selects by full ID, exact name or unique ID prefix.
+async fn named_services(app: &ApiState, filters: &Filters) -> Handled<BTreeSet<ServiceId>> {
+    let mut out = BTreeSet::new();
+    for target in filters.values("service").map(str::to_owned) {
+        match app.cluster.call(ControlRequest::GetService { target }).await? {
+            ControlResponse::Services(found) => out.extend(found.iter().map(|s| s.id)),
+            other => return Err(unexpected(&other)),
+        }
+    }
+    Ok(out)
+}
+
+/// Returns the nodes that the filter selects. `self` is this node.
+async fn named_nodes(app: &ApiState, filters: &Filters) -> Handled<BTreeSet<NodeId>> {
+    let mut out = BTreeSet::new();
+    for target in filters.values("node").map(str::to_owned) {
+        let target = super::nodes::own(app, target).await;
+        match app.cluster.call(ControlRequest::GetNode { target }).await? {
+            ControlResponse::Nodes(found) => out.extend(found.iter().map(|v| v.node.id)),
+            other => return Err(unexpected(&other)),
+        }
+    }
+    Ok(out)
+}
+
+pub(crate) async fn inspect(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
+    let missing = ApiError::new(Code::NotFound, format!("task {target} not found"));
+    match app.cluster.call(ControlRequest::GetTask { target }).await? {
+        ControlResponse::Tasks(tasks) => {
+            let networks = networks(&app).await?;
+            tasks.first().map(|t| Json(shown(t, &networks)).into_response()).ok_or(missing)
+        }
+        other => Err(unexpected(&other)),
+    }
+}

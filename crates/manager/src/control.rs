@@ -1,0 +1,238 @@
+//! Requests from operators, answered by the leader. Each one starts with a read barrier, so that answers never come
+//! from outdated tables.
+
+mod backup;
+mod cluster;
+mod expiry;
+mod file;
+mod history;
+mod hosts;
+mod lookup;
+mod moving;
+mod network;
+mod node;
+mod rebalance;
+mod restore;
+mod scale;
+mod schedule;
+mod service;
+mod standby;
+mod traefik;
+mod validate;
+mod volume;
+
+pub(crate) use backup::{access as backup_access, keeper as backup_keeper};
+pub use cluster::shown;
+pub(crate) use history::{remove as record_removal, require_histories};
+pub(crate) use hosts::{needs_dns_hook, own_certificates, status as entry_status};
+pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
+pub(crate) use moving::follow_constraints;
+pub(crate) use node::removal as node_removal;
+pub(crate) use service::{DecisionError, add as add_service, replace_spec};
+pub(crate) use validate::require_managers;
+
+use std::sync::Arc;
+
+use skep_state::Store;
+use skep_types::NetworkId;
+use skep_types::alert::AlertRequest;
+use skep_types::control::{ControlError, ControlRequest, ControlResponse, ManagerHealth, NodeView, TaskView};
+use skep_types::moving::MoveRequest;
+use skep_types::object::{Network, Node, NodeState, Task};
+use skep_types::page::PageRequest;
+use skep_types::restore::BackupGoal;
+use skep_types::site::EntryRequest;
+
+use crate::alerts;
+use crate::certificates;
+use crate::ingress;
+use crate::page_access;
+use crate::shared::Shared;
+use crate::tokens;
+
+/// Waits until the tables contain everything that was committed before the request. Returns false if this manager is no
+/// longer the leader; the caller must then ask the next one.
+///
+/// # Errors
+/// Fails if there is no quorum.
+pub(crate) async fn catch_up(shared: &Shared) -> Result<bool, ControlError> {
+    tokio::select! {
+        biased;
+        b = shared.raft.read_barrier() => Ok(b.is_ok()),
+        () = shared.quorum_lost() => Err(shared.no_leader()),
+    }
+}
+
+/// Answers a request. Must be called after [`catch_up`].
+pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<ControlResponse, ControlError> {
+    let store = shared.store();
+    match r {
+        ControlRequest::GetCluster => cluster::get(&store),
+        ControlRequest::CreateJoinToken { role, lifetime, uses } => tokens::create(shared, role, lifetime, uses).await,
+        ControlRequest::PageAccess(PageRequest::List) => page_access::list(&store, shared.clock.now()),
+        ControlRequest::PageAccess(request) => page_access::answer(shared, request).await,
+        ControlRequest::GetUnlockKey => cluster::unlock_key(&store),
+        ControlRequest::GetStatus => Ok(ControlResponse::Status(Box::new(shared.status()))),
+        ControlRequest::GetApplied => Ok(ControlResponse::Applied(store.applied())),
+        ControlRequest::UpdateCluster { version, spec, rotate_worker, rotate_manager, rotate_unlock } => {
+            let rotate = cluster::Rotate { worker: rotate_worker, manager: rotate_manager, unlock: rotate_unlock };
+            cluster::update(shared, version, &spec, rotate).await
+        }
+        ControlRequest::ListNodes => {
+            let full = ingress::full_network(&store);
+            Ok(ControlResponse::Nodes(store.nodes().map(|n| view(shared, n, full)).collect()))
+        }
+        ControlRequest::GetNode { target } => {
+            lookup::node(&store, &target).map(|n| ControlResponse::Nodes(vec![view(shared, &n, ingress::full_network(&store))]))
+        }
+        ControlRequest::UpdateNode { target, version, spec } => node::update(shared, &target, version, &spec).await,
+        ControlRequest::RemoveNode { target, force } => node::remove(shared, &target, force).await,
+        ControlRequest::NodeLeaves { node } => node::leaves(shared, node).await,
+        ControlRequest::CreateService { spec } => service::create(shared, &spec).await,
+        ControlRequest::ListServices => Ok(ControlResponse::Services(store.services().cloned().collect())),
+        ControlRequest::GetService { target } => lookup::service(&store, &target).map(|x| ControlResponse::Services(vec![x])),
+        ControlRequest::UpdateService { target, version, spec, rollback } => {
+            service::update(shared, &target, version, &spec, rollback).await
+        }
+        ControlRequest::RemoveService { target } => service::remove(shared, &target).await,
+        ControlRequest::RebalanceService { target } => rebalance::request(shared, &target).await,
+        ControlRequest::ListTasks => Ok(ControlResponse::Tasks(store.tasks().map(|t| task_view(&store, t)).collect())),
+        ControlRequest::GetTask { target } => {
+            lookup::task(&store, &target).map(|t| ControlResponse::Tasks(vec![task_view(&store, &t)]))
+        }
+        ControlRequest::CreateNetwork { spec } => network::create(shared, &spec).await,
+        ControlRequest::ListNetworks => Ok(ControlResponse::Networks(store.networks().cloned().collect())),
+        ControlRequest::GetNetwork { target } => lookup::network(&store, &target).map(|n| ControlResponse::Networks(vec![n])),
+        ControlRequest::GetNetworkAddresses { network } => Ok(addresses(&store, network)),
+        ControlRequest::RemoveNetwork { target } => network::remove(shared, &target).await,
+        ControlRequest::CreateFile { spec } => file::create(shared, &spec).await,
+        ControlRequest::ListFiles { kind } => Ok(file::list(&store, kind)),
+        ControlRequest::GetFile { kind, target } => file::get(&store, kind, &target),
+        ControlRequest::UpdateFile { target, version, spec } => file::update(shared, &target, version, &spec).await,
+        ControlRequest::RemoveFile { kind, target } => file::remove(shared, kind, &target).await,
+        ControlRequest::GetStackHistory { stack } => Ok(history::of_stack(&store, &stack)),
+        ControlRequest::TryScale { target, labels } => scale::replay(shared, &store, &target, &labels),
+        ControlRequest::GetLoads => {
+            let tasks = shared.loads.readings().iter().map(|(task, load)| (task, *load)).collect();
+            Ok(ControlResponse::Loads { now: shared.clock.now(), tasks })
+        }
+        ControlRequest::UseVolume { volume, node, accept_age: None, empty } => {
+            volume::choose(shared, &volume, &node, empty).await
+        }
+        ControlRequest::UseVolume { volume, node, accept_age: Some(age), .. } => {
+            standby::take_over(shared, &volume, &node, age).await
+        }
+        ControlRequest::MoveVolume(request) => moving::answer(shared, request).await,
+        ControlRequest::Backups(request) => restore::answer(shared, &request).await,
+        ControlRequest::Alerts(request) => alerts::answer(shared, request).await,
+        ControlRequest::Entry(request) => certificates::answer(shared, request).await,
+    }
+}
+
+/// Checks that each manager knows the options of a service. A leader of an earlier release would reject them without the reason.
+pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result<(), ControlError> {
+    match request {
+        ControlRequest::CreateService { spec } | ControlRequest::UpdateService { spec, rollback: false, .. } => {
+            validate::require_features(store, spec)?;
+            hosts::require_support(store, spec)
+        }
+        ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
+        ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
+        ControlRequest::MoveVolume(_) => moving::require_support(store),
+        ControlRequest::Backups(_) => restore::require_support(store),
+        ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the addresses of a network that are in use.
+pub(crate) fn addresses(store: &Store, network: NetworkId) -> ControlResponse {
+    ControlResponse::Addresses(store.used_addresses(network).collect())
+}
+
+/// Whether a request can change the tables.
+pub(crate) fn writes(r: &ControlRequest) -> bool {
+    match r {
+        ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_)),
+        ControlRequest::GetCluster
+        | ControlRequest::PageAccess(PageRequest::List)
+        | ControlRequest::GetUnlockKey
+        | ControlRequest::GetStatus
+        | ControlRequest::GetApplied
+        | ControlRequest::ListNodes
+        | ControlRequest::GetNode { .. }
+        | ControlRequest::ListServices
+        | ControlRequest::GetService { .. }
+        | ControlRequest::ListTasks
+        | ControlRequest::GetTask { .. }
+        | ControlRequest::ListNetworks
+        | ControlRequest::GetNetwork { .. }
+        | ControlRequest::GetNetworkAddresses { .. }
+        | ControlRequest::ListFiles { .. }
+        | ControlRequest::GetFile { .. }
+        | ControlRequest::GetStackHistory { .. }
+        | ControlRequest::GetLoads
+        | ControlRequest::TryScale { .. }
+        | ControlRequest::MoveVolume(MoveRequest::Get { .. })
+        | ControlRequest::Alerts(AlertRequest::Get | AlertRequest::Test)
+        | ControlRequest::Entry(EntryRequest::Get) => false,
+        ControlRequest::UpdateCluster { .. }
+        | ControlRequest::CreateJoinToken { .. }
+        | ControlRequest::PageAccess(_)
+        | ControlRequest::UpdateNode { .. }
+        | ControlRequest::RemoveNode { .. }
+        | ControlRequest::NodeLeaves { .. }
+        | ControlRequest::CreateService { .. }
+        | ControlRequest::UpdateService { .. }
+        | ControlRequest::RemoveService { .. }
+        | ControlRequest::RebalanceService { .. }
+        | ControlRequest::CreateNetwork { .. }
+        | ControlRequest::RemoveNetwork { .. }
+        | ControlRequest::CreateFile { .. }
+        | ControlRequest::UpdateFile { .. }
+        | ControlRequest::RemoveFile { .. }
+        | ControlRequest::UseVolume { .. }
+        | ControlRequest::MoveVolume(_)
+        | ControlRequest::Alerts(_)
+        | ControlRequest::Entry(_) => true,
+    }
+}
+
+/// Returns a node for clients. `full` is the ingress network if it has no free address.
+fn view(shared: &Shared, n: &Arc<Node>, full: Option<&Arc<Network>>) -> NodeView {
+    let id = n.id.to_string();
+    let member = shared.raft.members().into_iter().find(|m| m.peer.node_id == id);
+    let health = member.map(|m| ManagerHealth { leader: m.leader, reachable: m.reachable });
+    let mut node = n.clone();
+    if node.state == NodeState::Ready && !shared.heard_in_this_term(n.id) {
+        // No manager has heard from the node since this one became the leader. It has a few more seconds before it
+        // counts as down.
+        Arc::make_mut(&mut node).state = NodeState::Unknown;
+    }
+    if node.state == NodeState::Ready
+        && let Some(message) = full.and_then(|full| ingress::message(n, full)).or_else(|| full_disk(n))
+    {
+        Arc::make_mut(&mut node).message = message;
+    }
+    if let Some(at) = n.replace_at.filter(|at| *at > shared.clock.now()) {
+        let reason = crate::liveness::reason_of_delay(&shared.store(), n);
+        Arc::make_mut(&mut node).message =
+            format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
+    }
+    NodeView { node, health: if n.manager.is_some() { health } else { None } }
+}
+
+/// The message of a node whose disk is full.
+fn full_disk(n: &Node) -> Option<String> {
+    let text =
+        "its disk is full: `skep system df` on it shows what takes the space, and `skep system prune` removes unused data";
+    n.description.has_full_disk.then(|| text.to_owned())
+}
+
+fn task_view(store: &Store, t: &Arc<Task>) -> TaskView {
+    TaskView {
+        task: t.clone(),
+        spec: store.revision(t.service, t.revision).cloned(),
+        left_alone: skep_plan::needs_no_update(store, t),
+    }
+}

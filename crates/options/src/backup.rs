@@ -1,0 +1,180 @@
+//! The labels that give a service scheduled backups.
+
+use skep_types::Time;
+use skep_types::backup::NODE;
+use skep_types::file::FileKind;
+use skep_types::schedule::{NextRun, OffsetChange};
+use skep_types::spec::{ContainerSpec, Labels, Mount, MountKind, ServiceMode, ServiceSpec};
+use skep_types::template::{TemplateContext, expand};
+use skep_types::volume::is_on_disk;
+use skep_units::retention;
+
+use crate::SCALE_MAX;
+use crate::calendar::{Calendar, offset_at};
+
+/// Service option: times at which the volumes are backed up, such as `0 3 * * *`.
+pub const BACKUP: &str = "skep.backup";
+/// Service option: directory, object store or node for the backups.
+pub const TO: &str = "skep.backup.to";
+/// Service option: secret with the key of the backups and the access keys.
+pub const SECRET: &str = "skep.backup.secret";
+/// Service option: numbers of backups to keep, such as `7d 4w 12m`.
+pub const KEEP: &str = "skep.backup.keep";
+/// Service option: command whose output is stored instead of the files.
+pub const DUMP: &str = "skep.backup.dump";
+/// Service option: command that locks a database during the last pass.
+pub const LOCK: &str = "skep.backup.lock";
+/// Service option: time zone of the schedule.
+pub const ZONE: &str = "skep.backup.zone";
+
+/// Returns the first option for backups among the labels of a service.
+#[must_use]
+pub fn first_label(labels: &Labels) -> Option<&str> {
+    let is_option = |key: &&String| key.strip_prefix(BACKUP).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    labels.keys().find(is_option).map(String::as_str)
+}
+
+/// True if the backups of a service need this secret.
+#[must_use]
+pub fn uses_file(labels: &Labels, kind: FileKind, name: &str) -> bool {
+    kind == FileKind::Secret && labels.get(SECRET).is_some_and(|used| used.trim() == name)
+}
+
+/// When and how a service is backed up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Backup {
+    calendar: Calendar,
+    zone: String,
+    /// Absolute path of a directory, `s3://BUCKET/PREFIX` or `node:NAME`.
+    pub to: String,
+    /// Name of the secret with the keys.
+    pub secret: String,
+    /// Numbers of backups to keep. Empty to keep all.
+    pub keep: String,
+    /// Command whose output is stored instead of the files.
+    pub dump: Option<String>,
+    /// Command that locks the database during the last pass.
+    pub lock: Option<String>,
+}
+
+/// Returns the names of the volumes that backups contain, which may have placeholders. The files of others are not in a directory of Skep.
+pub fn volumes(container: &ContainerSpec) -> impl Iterator<Item = &str> {
+    let is_plain = |mount: &&Mount| {
+        mount.kind == MountKind::Volume
+            && !mount.source.is_empty()
+            && is_on_disk(mount.volume_driver.as_deref().unwrap_or_default(), "")
+            && mount.volume_options.is_empty()
+    };
+    container.mounts.iter().filter(is_plain).map(|mount| mount.source.as_str())
+}
+
+/// Returns a volume that tasks on several nodes have, each with its own files.
+fn shared_name(spec: &ServiceSpec) -> Option<&str> {
+    let may_grow = spec.labels.get(SCALE_MAX).is_some_and(|max| max.trim().parse() != Ok(1u64));
+    let is_single = matches!(spec.mode, ServiceMode::Replicated { replicas: 0 | 1 }) && !may_grow;
+    let binds = |text: &String| {
+        let key = text.split_once("==").map(|(key, _)| key.trim().to_ascii_lowercase());
+        key.is_some_and(|key| matches!(key.as_str(), "node.id" | "node.hostname"))
+    };
+    if is_single || spec.task.placement.constraints.iter().any(binds) {
+        return None;
+    }
+    // The values that differ between two tasks.
+    let of = |name: &str, task: &str| {
+        let task = task.to_owned();
+        let context = TemplateContext {
+            node_id: task.clone(),
+            node_hostname: task.clone(),
+            task_name: task.clone(),
+            task_slot: task,
+            ..TemplateContext::default()
+        };
+        expand(name, &context).ok()
+    };
+    volumes(&spec.task.container).find(|name| of(name, "1") == of(name, "2"))
+}
+
+impl Backup {
+    /// Reads the labels of a service. Returns `None` if it has no scheduled backups.
+    ///
+    /// # Errors
+    /// Returns a text that names the wrong label and the correct setting.
+    pub(crate) fn read(spec: &ServiceSpec) -> Result<Option<Self>, String> {
+        let get = |key: &str| spec.labels.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
+        let Some(first) = first_label(&spec.labels) else { return Ok(None) };
+        if spec.mode.is_job() {
+            return Err(format!("label {first}: jobs have no scheduled backups: use it for a service that keeps running"));
+        }
+        let needed = |key: &str, example: &str| {
+            get(key).ok_or_else(|| format!("label {first} has no effect without {key}: for example {key}={example}"))
+        };
+        let text = needed(BACKUP, "0 3 * * *")?;
+        let calendar = Calendar::of_label(BACKUP, ZONE, text, &spec.name)?;
+        let to = needed(TO, "/mnt/nas/backups or s3://BUCKET/PREFIX")?.trim_end_matches('/');
+        let name = to.strip_prefix("s3://").or(to.strip_prefix(NODE));
+        if !name.map_or(to.starts_with('/'), |name| !name.is_empty() && !name.starts_with('/')) {
+            return Err(format!(
+                "label {TO}={to}: the value must be the absolute path of a directory on the node, s3://BUCKET/PREFIX or node:NAME"
+            ));
+        }
+        let keep = get(KEEP).unwrap_or_default();
+        if !keep.is_empty() {
+            retention::parse(keep).map_err(|e| format!("label {KEEP}={keep}: {e}"))?;
+        }
+        let (dump, lock) = (get(DUMP).map(str::to_owned), get(LOCK).map(str::to_owned));
+        if dump.is_some() && lock.is_some() {
+            return Err(format!("label {LOCK} has no effect with {DUMP}: let that command take its own locks"));
+        }
+        if dump.is_none() && volumes(&spec.task.container).next().is_none() {
+            return Err(format!(
+                "label {BACKUP}: the service has no named volume with files in a directory of Skep. To store the output of a command, \
+                 add {DUMP}"
+            ));
+        }
+        if dump.is_none()
+            && let Some(name) = shared_name(spec)
+        {
+            return Err(format!(
+                "label {BACKUP}: tasks on several nodes have their own files in {name}: call the volume {name}-{{{{.Task.Slot}}}}, or \
+                 store the output of a command with {DUMP}"
+            ));
+        }
+        let (zone, secret) = (get(ZONE).unwrap_or("UTC").to_owned(), needed(SECRET, "backup-key")?.to_owned());
+        Ok(Some(Self { calendar, zone, to: to.to_owned(), secret, keep: keep.to_owned(), dump, lock }))
+    }
+
+    /// Returns the name of the time zone. `None` for UTC.
+    #[must_use]
+    pub fn zone(&self) -> Option<&str> {
+        Some(self.zone.as_str()).filter(|zone| *zone != "UTC")
+    }
+
+    /// Returns the first due time after `from`.
+    pub fn next(&self, zone: &[OffsetChange], from: Time) -> Option<NextRun> {
+        self.calendar.next(zone, from).map(|at| NextRun { at, offset: offset_at(zone, at) })
+    }
+
+    /// Returns the latest due time.
+    pub fn latest(&self, zone: &[OffsetChange], now: Time) -> Option<Time> {
+        self.calendar.latest(zone, now)
+    }
+
+    /// Returns the time at which a backup is older than two periods.
+    pub fn overdue(&self, zone: &[OffsetChange], backup: Time) -> Option<Time> {
+        let following = self.calendar.next(zone, backup)?;
+        self.calendar.next(zone, following)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_and_their_secret_are_found() {
+        let labels = |key: &str| Labels::from([(key.to_owned(), "s3-key".to_owned())]);
+        assert_eq!((first_label(&labels(KEEP)), first_label(&labels("skep.backups"))), (Some(KEEP), None));
+        assert!(uses_file(&labels(SECRET), FileKind::Secret, "s3-key"));
+        assert!(!uses_file(&labels(SECRET), FileKind::Config, "s3-key") && !uses_file(&labels(TO), FileKind::Secret, "s3-key"));
+    }
+}

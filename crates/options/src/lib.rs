@@ -1,0 +1,193 @@
+//! The options that only Skep has. They are labels, because Docker's command line has no flags for them and drops unknown fields of a spec.
+//! All names begin with `skep.`; unknown ones are rejected, so that a typo is noticed. Only this crate reads their values. It is pure.
+//!
+//! ```text
+//! skep.rebalance=yes    rebalances: true
+//! skep.volume.wait=1d   volume_wait: Some(86400s)
+//! ```
+
+pub mod backup;
+pub mod calendar;
+pub mod hosts;
+mod labels;
+pub mod scale;
+pub mod schedule;
+mod spelling;
+pub mod standby;
+pub mod table;
+pub mod volume;
+
+use std::borrow::Cow;
+
+use skep_types::Feature;
+use skep_types::hosts::HostOptions;
+use skep_types::spec::{Labels, ServiceSpec};
+
+use self::backup::Backup;
+pub use self::labels::*;
+use self::scale::Scale;
+use self::schedule::Schedule;
+pub use self::spelling::value;
+use self::standby::StandbySettings;
+
+/// A group of labels: absent, valid, or the text that names its invalid label.
+pub type Group<T> = Result<Option<T>, String>;
+
+/// The options of a service. An invalid group has no effect, and does not affect the others.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ServiceOptions {
+    /// Host names, in groups with the same rules. Only Traefik's labels can result in several.
+    pub hosts: Result<Vec<HostOptions>, String>,
+    /// The schedule of a job.
+    pub schedule: Group<Schedule>,
+    /// Autoscaling.
+    pub scale: Group<Scale>,
+    /// Scheduled backups.
+    pub backup: Group<Backup>,
+    /// Standbys.
+    pub standby: Group<StandbySettings>,
+    /// The check of all names, and of the options that consist of one label.
+    others: Result<(), String>,
+}
+
+impl ServiceOptions {
+    /// The options of a service without labels.
+    pub const NONE: Self = Self {
+        hosts: Ok(Vec::new()),
+        schedule: Ok(None),
+        scale: Ok(None),
+        backup: Ok(None),
+        standby: Ok(None),
+        others: Ok(()),
+    };
+
+    /// Reads all groups.
+    #[must_use]
+    pub fn parse(spec: &ServiceSpec) -> Self {
+        if !spec.labels.keys().any(|key| key.starts_with("skep.")) {
+            return Self { hosts: Ok(spec.traefik.clone()), ..Self::NONE };
+        }
+        let spec = &*match spelling::canonical(&spec.labels) {
+            Cow::Borrowed(_) => Cow::Borrowed(spec),
+            Cow::Owned(labels) => Cow::Owned(ServiceSpec { labels, ..spec.clone() }),
+        };
+        Self {
+            hosts: match spec.labels.contains_key(hosts::HOST) {
+                true => hosts::read(&spec.labels).map(Vec::from_iter),
+                false => Ok(spec.traefik.clone()),
+            },
+            schedule: Schedule::read(spec),
+            scale: Scale::read(spec),
+            backup: Backup::read(spec),
+            standby: StandbySettings::read(spec),
+            others: check_values(&without_kept(&spec.labels, &spec.labels)),
+        }
+    }
+
+    /// Returns the texts that name invalid labels. A stored service has some if another release has accepted them.
+    pub fn errors(&self) -> impl Iterator<Item = &str> {
+        let all = [
+            self.hosts.as_ref().err(),
+            self.schedule.as_ref().err(),
+            self.scale.as_ref().err(),
+            self.backup.as_ref().err(),
+            self.standby.as_ref().err(),
+            self.others.as_ref().err(),
+        ];
+        all.into_iter().flatten().map(String::as_str)
+    }
+
+    /// Returns the valid host names.
+    #[must_use]
+    pub fn hosts(&self) -> &[HostOptions] {
+        self.hosts.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the schedule, if the labels are valid.
+    #[must_use]
+    pub fn schedule(&self) -> Option<&Schedule> {
+        self.schedule.as_ref().ok()?.as_ref()
+    }
+
+    /// Returns the settings of autoscaling, if the labels are valid.
+    #[must_use]
+    pub fn scale(&self) -> Option<&Scale> {
+        self.scale.as_ref().ok()?.as_ref()
+    }
+
+    /// Returns the settings of backups, if the labels are valid.
+    #[must_use]
+    pub fn backup(&self) -> Option<&Backup> {
+        self.backup.as_ref().ok()?.as_ref()
+    }
+
+    /// Returns the settings of standbys, if the labels are valid.
+    #[must_use]
+    pub fn standby(&self) -> Option<&StandbySettings> {
+        self.standby.as_ref().ok()?.as_ref()
+    }
+}
+
+/// Returns what all managers must support for the labels of a service, each with its name for errors. `old` are the labels before an update.
+#[must_use]
+pub fn features(labels: &Labels, old: Option<&Labels>) -> Vec<(Feature, String)> {
+    let mut all = Vec::new();
+    for label in [SCHEDULE, backup::BACKUP] {
+        if let Some(times) = labels.get(label) {
+            all.extend(calendar::required_feature(times).map(|feature| (feature, format!("the times {times:?} in {label}"))));
+        }
+    }
+    let groups = [
+        (SCHEDULE, Feature::Schedules),
+        (backup::BACKUP, Feature::Backups),
+        (VOLUME_WAIT, Feature::VolumeWait),
+        (VOLUME_BEFORE, Feature::VolumeCommand),
+        (REBALANCE, Feature::Rebalancing),
+        (SCALE, Feature::Autoscaling),
+        (standby::COPIES, Feature::Standbys),
+        (EXPIRES, Feature::Previews),
+    ];
+    let used = groups.into_iter().filter(|(start, _)| labels.keys().any(|key| key.starts_with(start)));
+    all.extend(used.map(|(_, feature)| (feature, feature.name().to_owned())));
+    // A value that the service already has must not prevent other changes.
+    let new = spelling::unusual(labels).filter(|(key, text)| old.and_then(|old| old.get(*key)) != Some(text));
+    all.extend(new.map(|(key, text)| (Feature::Spellings, format!("{key}={text} instead of {}", spelling::of(key, text)))));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(pairs: &[(&str, &str)]) -> Labels {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn example_in_the_documentation_is_correct() {
+        let labels = labels(&[(REBALANCE, "yes"), (VOLUME_WAIT, "1d")]);
+        assert_eq!(check_service(&labels), Ok(()));
+        for line in
+            [format!("=yes    rebalances: {}", rebalances(&labels)), format!("=1d   volume_wait: {:?}", volume_wait(&labels))]
+        {
+            assert!(include_str!("lib.rs").contains(&line), "{line}");
+        }
+    }
+
+    #[test]
+    fn invalid_group_is_named_and_leaves_the_others_in_effect() {
+        let labels = labels(&[(hosts::HOST, "a.test."), (SCALE_MAX, "many"), (DEADLINE, "soon"), ("Skep.host.allow", "x")]);
+        let options = ServiceOptions::parse(&ServiceSpec { labels, ..ServiceSpec::default() });
+        assert_eq!((options.hosts()[0].names[0].host.as_str(), options.scale()), ("a.test", None));
+        let named: Vec<_> = options.errors().filter_map(|error| error.split(':').next()).collect();
+        assert_eq!(named, ["label skep.scale.max=many", "label skep.update.deadline=soon"]);
+    }
+
+    #[test]
+    fn new_spellings_need_managers_that_read_them() {
+        let typed = labels(&[(REBALANCE, "yes"), (standby::COPIES, "2"), (EXPIRES, "2026-12-23T21:00:00Z")]);
+        let needed = |old| features(&typed, old).into_iter().map(|(feature, _)| feature).collect::<Vec<_>>();
+        assert_eq!(needed(None), [Feature::Rebalancing, Feature::Standbys, Feature::Previews, Feature::Spellings]);
+        assert_eq!(needed(Some(&typed)), [Feature::Rebalancing, Feature::Standbys, Feature::Previews]);
+    }
+}

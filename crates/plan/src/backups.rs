@@ -1,0 +1,346 @@
+//! Scheduled backups of services. Everything that a decision depends on is in the tables, so a new leader neither repeats nor forgets
+//! a backup.
+//!
+//! ```text
+//!            due             a node has the files,              complete
+//! (waiting) ─────► due ─────────────────────────► attempt ─────────────────► last backup
+//!                   ▲        and the target is free   │
+//!                   └─ later ◄─ up to three times ────┴─ failed ──► failure, until the next due time
+//! ```
+//!
+//! [`pending`] finds the services for which there is something to decide, [`advance`] decides, and [`finish`] records the result of an
+//! attempt. A service can have several backups: one for each volume. One attempt makes those of a group ([`sources`]).
+
+mod sources;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skep_options::ServiceOptions;
+use skep_options::backup::{BACKUP, Backup};
+use skep_state::Store;
+use skep_types::backup::{BackupAttempt, BackupFailure, BackupItem, BackupSchedule, LastBackup};
+use skep_types::object::{NodeState, Service, Task};
+use skep_types::schedule::OffsetChange;
+use skep_types::spec::{Labels, ServiceMode};
+use skep_types::stored_backup::{BackupInfo, StoredBackup};
+use skep_types::{Feature, MoveId, ServiceId, Time};
+use skep_units::text::brief;
+
+use crate::{moving, volume};
+pub use sources::{Source, held_with, sources};
+
+/// Attempts for each due time.
+const MAX_ATTEMPTS: u32 = 3;
+/// Delays after the first and the second failure. A server that restarts is back in this time.
+const RETRY: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(600)];
+/// Max backups in the whole swarm at the same time. Others wait.
+const MAX_ATTEMPTS_AT_ONCE: usize = 32;
+/// A plan from further in the future was made with a wrong clock. The clocks of managers differ by at most 50 minutes.
+const WRONG_CLOCK: Duration = Duration::from_secs(3600);
+/// Max length of an error in characters.
+const MAX_ERROR: usize = 300;
+
+/// The result of an attempt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupResult {
+    /// The backups are in the target.
+    Complete(Vec<StoredBackup>),
+    /// It failed. Another attempt may succeed.
+    Failed(String),
+    /// It failed, and another attempt would fail as well.
+    Impossible(String),
+}
+
+/// Calculates the next due time. `decided` is the last one that was decided: if the clock of the previous leader was fast, it must not
+/// count twice.
+fn plan_next(state: &mut BackupSchedule, settings: &Backup, decided: Option<Time>, now: Time) {
+    let from = decided.filter(|at| *at <= now.after(WRONG_CLOCK)).map_or(now, |at| at.max(now));
+    state.planned_at = now;
+    state.next = settings.next(&state.zone, from);
+}
+
+/// The options for backups among the labels of a service.
+fn options(labels: &Labels) -> impl Iterator<Item = (&String, &String)> {
+    labels.iter().filter(|(key, _)| key.starts_with(BACKUP))
+}
+
+/// Sets the state of a service that was created or has a new spec. `zone` contains the changes of its time zone.
+///
+/// # Errors
+/// Returns a text that names the wrong label.
+pub fn revise(old: Option<&Service>, service: &mut Service, zone: Vec<OffsetChange>, now: Time) -> Result<(), String> {
+    let Some(settings) = ServiceOptions::parse(&service.spec).backup? else {
+        service.backup = None;
+        return Ok(());
+    };
+    let known = old.and_then(|old| Some((ServiceOptions::parse(&old.spec).backup.ok()??, old.backup.as_deref()?.clone())));
+    let mut state = match known {
+        // Another target has no backups yet. Attempts for the previous one end.
+        Some((known, state)) if (&known.to, &known.dump) == (&settings.to, &settings.dump) => state,
+        _ => BackupSchedule::default(),
+    };
+    let has_changed = old.is_none_or(|old| !options(&old.spec.labels).eq(options(&service.spec.labels)));
+    if has_changed || state.zone != zone || state.next.is_none() {
+        state.zone = zone;
+        plan_next(&mut state, &settings, None, now);
+        for item in state.items.values_mut() {
+            let last = item.last.map_or(now, |last| last.at);
+            (item.overdue_at, item.is_overdue) = (settings.overdue(&state.zone, last), false);
+            // The new settings may be the remedy for a failure.
+            item.retry_at = None;
+        }
+    }
+    if !is_stopped(service) {
+        state.items.values_mut().for_each(|item| item.unchanged = None);
+    }
+    service.backup = Some(Box::new(state));
+    Ok(())
+}
+
+/// Replaces the changes of a service's time zone. Returns `None` if they are the same.
+#[must_use]
+pub fn with_zone(service: &Service, settings: &Backup, zone: Vec<OffsetChange>, now: Time) -> Option<Service> {
+    let old = service.backup.as_deref().filter(|state| state.zone != zone)?;
+    let mut state = BackupSchedule { zone, ..old.clone() };
+    if old.next.is_some_and(|next| next.at > now) {
+        plan_next(&mut state, settings, None, now);
+    }
+    Some(Service { backup: Some(Box::new(state)), ..service.clone() })
+}
+
+/// True for a backup that can begin unless its target or its node is busy.
+fn waits(item: &BackupItem, now: Time) -> bool {
+    // A time that is too far ahead comes from a wrong clock.
+    let is_delayed = item.retry_at.is_some_and(|at| at > now && at <= now.after(RETRY[1]));
+    item.due.is_some() && item.attempt.is_none() && !is_delayed
+}
+
+/// True if a service sleeps, or a user has stopped it.
+fn is_stopped(service: &Service) -> bool {
+    matches!(service.spec.mode, ServiceMode::Replicated { replicas: 0 })
+}
+
+/// True if a user has stopped a service whose backups need its container. Nothing is wrong with them until it runs again.
+fn rests(store: &Store, service: &Service) -> bool {
+    is_stopped(service)
+        && !service.scale.as_ref().is_some_and(|scale| scale.is_asleep)
+        && store.options(service.id).backup().is_some_and(|settings| settings.dump.is_some())
+}
+
+/// Returns the generation of a volume's files if no task can change them until the service starts. Tasks of other services may come and
+/// go unnoticed, so they always can.
+fn idle_generation(store: &Store, service: &Service, name: &str, source: &Source) -> Option<u64> {
+    let is_idle = is_stopped(service)
+        && store.tasks_of_service(service.id).all(|task| task.status.state.is_terminal())
+        && volume::users(store, name).iter().all(|user| user.service.id == service.id);
+    is_idle.then(|| source.claim.as_ref().map_or(0, |claim| claim.generation))
+}
+
+/// True if a container of the service may be using the files of a source.
+#[must_use]
+pub fn has_container(source: &Source) -> bool {
+    source.task.as_deref().is_some_and(|task: &Task| task.node.is_some() && task.node == source.node)
+}
+
+/// Returns the services with a backup to decide about. Those that have waited longest come first.
+#[must_use]
+pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
+    let of = |service: &Arc<Service>| {
+        let state = service.backup.as_deref()?;
+        let next = state.next.map(|next| next.at).filter(|at| *at <= now || state.planned_at > now.after(WRONG_CLOCK));
+        let waiting = state.items.values().filter(|item| waits(item, now)).filter_map(|item| item.due);
+        let becomes_overdue = |item: &&BackupItem| !item.is_overdue && item.overdue_at.is_some_and(|at| at <= now);
+        let overdue = state.items.values().filter(becomes_overdue).filter_map(|item| item.overdue_at);
+        let has_woken = !is_stopped(service) && state.items.values().any(|item| item.unchanged.is_some());
+        waiting.chain(next).chain(overdue).chain(has_woken.then_some(now)).min().map(|since| (since, service.id))
+    };
+    let mut found: Vec<(Time, ServiceId)> = store.services().filter_map(of).collect();
+    found.sort_unstable();
+    found.into_iter().map(|(_, id)| id).collect()
+}
+
+/// Returns the attempts of all services: the service, the name of the backup, and the attempt.
+pub fn attempts(store: &Store) -> impl Iterator<Item = (&Arc<Service>, &String, BackupAttempt)> {
+    store.services().flat_map(|service| {
+        let items = service.backup.as_deref().into_iter().flat_map(|state| &state.items);
+        items.filter_map(move |(name, item)| Some((service, name, item.attempt?)))
+    })
+}
+
+/// Notes due times and old backups, and begins the next attempt. Returns the service with these changes, or `None` if there are none.
+/// `ids` returns random bits for the id of an order.
+#[must_use]
+pub fn advance(store: &Store, service: &Service, now: Time, ids: &mut dyn FnMut() -> u128) -> Option<Service> {
+    let old = service.backup.as_deref()?;
+    let settings = store.options(service.id).backup()?;
+    let mut state = old.clone();
+    let sources = sources(store, service, settings);
+    for (name, item) in &mut state.items {
+        let idle = sources.get(name).and_then(|source| idle_generation(store, service, name, source));
+        item.unchanged = item.unchanged.filter(|generation| idle == Some(*generation));
+    }
+    note_due(&mut state, settings, &sources, now);
+    for item in state.items.values_mut().filter(|_| !rests(store, service)) {
+        item.is_overdue |= item.overdue_at.is_some_and(|at| at <= now);
+    }
+    let (mut count, mut is_free) = (0, true);
+    for (other, _, _) in attempts(store) {
+        count += 1;
+        is_free &= store.options(other.id).backup().is_none_or(|other| other.to != settings.to);
+    }
+    if is_free && count < MAX_ATTEMPTS_AT_ONCE {
+        begin(store, service, &mut state, &sources, now, ids);
+    }
+    (state != *old).then(|| Service { backup: Some(Box::new(state)), ..service.clone() })
+}
+
+/// Begins the attempt that has waited longest, if its node can make it.
+fn begin(
+    store: &Store,
+    service: &Service,
+    state: &mut BackupSchedule,
+    sources: &BTreeMap<String, Source>,
+    now: Time,
+    ids: &mut dyn FnMut() -> u128,
+) {
+    let can_begin = |(name, item): (&String, &BackupItem)| {
+        let (name, source) = sources.get_key_value(name).filter(|_| waits(item, now))?;
+        let node = store.node(source.node?).filter(|node| node.state == NodeState::Ready)?;
+        // Retention could delete the backup that is being restored.
+        let is_free = !source.group.iter().any(|name| is_being_replaced(store, name));
+        is_free.then_some(((item.failures, item.due), name, source, node))
+    };
+    let Some((_, name, source, node)) = state.items.iter().filter_map(can_begin).min_by_key(|ready| ready.0) else { return };
+    let knows_groups = node.description.supports(Feature::Restores);
+    let together: Vec<String> = source.group.iter().filter(|other| knows_groups && *other != name).cloned().collect();
+    for (name, source) in together.iter().chain([name]).filter_map(|name| sources.get_key_value(name)) {
+        state.items.entry(name.clone()).or_default().unchanged = idle_generation(store, service, name, source);
+    }
+    let attempt = BackupAttempt { id: MoveId(ids()), node: node.id, since: now, is_unlocked: !has_container(source) };
+    state.items.entry(name.clone()).and_modify(|item| (item.attempt, item.together) = (Some(attempt), together));
+}
+
+/// True while a restore, or the end of a move, can replace the files of a volume.
+#[must_use]
+pub fn is_being_replaced(store: &Store, volume: &str) -> bool {
+    let mut states = store.moving().filter_map(|service| service.volume_move.as_deref());
+    moving::in_progress(store, volume).is_some_and(|(_, state)| state.restore.is_some() || state.step.holds_task())
+        || states.any(|state| moving::restore::is_rolling_back(store, state) && state.volumes.iter().any(|name| name == volume))
+}
+
+/// If a due time has come, all backups of the service are due. After an outage, one backup replaces all that were missed.
+fn note_due(state: &mut BackupSchedule, settings: &Backup, sources: &BTreeMap<String, Source>, now: Time) {
+    if state.planned_at > now.after(WRONG_CLOCK) {
+        return plan_next(state, settings, None, now);
+    }
+    let Some(next) = state.next.filter(|next| next.at <= now) else { return };
+    let due = settings.latest(&state.zone, now).map_or(next.at, |latest| latest.max(next.at));
+    if !sources.is_empty() {
+        // Volumes that the service no longer uses.
+        state.items.retain(|name, item| sources.contains_key(name) || item.attempt.is_some());
+    }
+    for (name, source) in sources {
+        let is_current = |name: &String| {
+            let item = state.items.get(name).filter(|item| item.unchanged.is_some() && item.due.is_none());
+            item.and_then(|item| item.last).is_some_and(|last| Some(last.node) == source.node)
+        };
+        let is_current = source.group.iter().all(is_current);
+        let item = state.items.entry(name.clone()).or_default();
+        if is_current {
+            (item.overdue_at, item.is_overdue) = (settings.overdue(&state.zone, due), false);
+        } else if item.due.is_none() {
+            (item.due, item.failures, item.retry_at) = (Some(due), 0, None);
+        }
+        if item.last.is_none() && item.overdue_at.is_none() {
+            item.overdue_at = settings.overdue(&state.zone, due);
+        }
+    }
+    plan_next(state, settings, Some(due), now);
+}
+
+/// Records the result of an attempt. Returns `None` if the attempt is no longer of interest.
+#[must_use]
+pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResult, now: Time) -> Option<Service> {
+    let mut state = service.backup.clone()?;
+    let settings = store.options(service.id).backup()?;
+    let (name, item) = state.items.iter_mut().find(|(_, item)| item.attempt.is_some_and(|attempt| attempt.id == id))?;
+    let attempt = item.attempt.take()?;
+    let (failures, mut names) = (item.failures + 1, std::mem::take(&mut item.together));
+    names.push(name.clone());
+    let overdue_at = settings.overdue(&state.zone, attempt.since);
+    for (name, item) in state.items.iter_mut().filter(|(name, _)| names.contains(name)) {
+        let (text, is_final) = match result {
+            BackupResult::Complete(backups) => match backups.iter().find(|backup| backup.volume == *name) {
+                Some(backup) => {
+                    let last = Some(LastBackup { at: attempt.since, node: attempt.node, size: backup.size, sent: backup.sent });
+                    let (unchanged, warning) = (item.unchanged, warning(backup));
+                    *item = BackupItem { last, overdue_at, unchanged, warning, ..BackupItem::default() };
+                    continue;
+                }
+                None => ("its node has not reported it", false),
+            },
+            BackupResult::Failed(text) => (text.as_str(), false),
+            BackupResult::Impossible(text) => (text.as_str(), true),
+        };
+        (item.failures, item.unchanged) = (failures, None);
+        item.failure = Some(BackupFailure { at: now, text: brief(text, MAX_ERROR) });
+        item.retry_at = RETRY.get(failures as usize - 1).map(|delay| now.after(*delay));
+        if is_final || failures >= MAX_ATTEMPTS {
+            (item.due, item.retry_at) = (None, None);
+        }
+    }
+    Some(Service { backup: Some(state), ..service.clone() })
+}
+
+/// Returns what a user should know about a complete backup.
+fn warning(backup: &StoredBackup) -> Option<String> {
+    let text = match (backup.damaged_packs, backup.errors.as_str()) {
+        (0, "") => return None,
+        (0, errors) => format!("its command has printed: {errors}"),
+        (packs, _) => format!(
+            "the target has lost or changed {packs} of the packs of earlier backups: skep volume backups --check {}",
+            backup.volume
+        ),
+    };
+    Some(brief(&text, 2 * MAX_ERROR))
+}
+
+/// Returns the service after a user's check has found its latest backup of a volume damaged. `None` if nothing changes.
+#[must_use]
+pub fn after_check(service: &Service, volume: &str, checked: &[BackupInfo]) -> Option<Service> {
+    let latest = checked.iter().filter(|backup| backup.volume == volume).max_by_key(|backup| backup.time)?;
+    let mut next = service.clone();
+    let item = next.backup.as_mut()?.items.get_mut(volume)?;
+    // A backup may have been completed during the check.
+    let is_last = item.last?.at.unix_seconds() <= latest.time.unix_seconds();
+    if is_last && (latest.is_damaged || !latest.damage.is_empty()) {
+        item.warning = Some(format!("a check has found it damaged: skep volume backups {volume}"));
+        // Otherwise, a stopped service would get no further backup.
+        item.unchanged = None;
+    }
+    (next != *service).then_some(next)
+}
+
+/// Returns what is wrong with the backups of a service, and since when.
+pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>, String)> {
+    let items = || service.backup.iter().filter(|_| !rests(store, service)).flat_map(|state| &state.items);
+    let failed = items().find_map(|(name, item)| {
+        let failure = item.failure.as_ref()?;
+        Some((Some(failure.at), format!("the backup of {name} failed: {}", failure.text)))
+    });
+    failed.or_else(|| {
+        let (name, item) = items().find(|(_, item)| item.is_overdue)?;
+        let text = match item.last {
+            Some(last) => {
+                let (date, time, _) = skep_units::date::split(last.at.0.into());
+                format!("the last backup of {name} is from {date} {time} UTC")
+            }
+            None => format!("there is no backup of {name} yet"),
+        };
+        Some((item.overdue_at, text))
+    })
+}

@@ -1,0 +1,323 @@
+//! The scheduler: applies Docker's filters, then spreads the tasks. All tasks of one service revision are placed
+//! together. Only as many nodes are examined as the tasks need, so placing a task in a large cluster is cheap. A task
+//! that has a node is never moved.
+
+mod filter;
+mod generic;
+mod home;
+mod missing;
+mod moves;
+mod needs;
+mod remedy;
+mod room;
+mod spread;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use skep_options::hosts;
+use skep_state::ObjectKey;
+use skep_types::object::{Node, Service, Task, TaskState};
+use skep_types::{NodeId, ServiceId, TaskId};
+
+use crate::draft::Draft;
+use filter::Group;
+pub use home::waits_for_volumes;
+pub use missing::by_reason;
+pub(crate) use missing::missing;
+pub(crate) use moves::{Move, next_move};
+use needs::NodeNeeds;
+pub use needs::{Needs, Occupants};
+pub(crate) use room::is_taken_by_others;
+use spread::SpreadTree;
+
+/// Only failures within this period count against a node.
+const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
+/// Number of failures from which a node is avoided, if the history of a slot can hold as many.
+const MIN_FAILURES: u32 = 5;
+
+/// Ranks a node for a group: recent failures of this revision, tasks of the same service, all tasks. Lower is better.
+type Rank = (u32, u32, u32, NodeId);
+
+/// Schedules the waiting tasks of the given services, or of all services if resources may have become free.
+pub(crate) fn run(draft: &mut Draft<'_>, services: Option<&BTreeSet<ServiceId>>) {
+    let groups: Vec<(ServiceId, u64)> = match services {
+        None => draft.tables.unplaced_groups(None),
+        Some(services) => services.iter().flat_map(|s| draft.tables.unplaced_groups(Some(*s))).collect(),
+    };
+    let mut pools = Pools::default();
+    for (service, revision) in groups {
+        let mut tasks: Vec<Arc<Task>> = draft.tables.unplaced_of(service, revision).cloned().collect();
+        tasks.sort_by_key(|t| (t.slot_key(), t.id));
+        if draft.is_full() {
+            // Tasks that this plan already writes do not need additional space.
+            let all = tasks.len();
+            tasks.retain(|t| draft.writes_task(t.id));
+            if tasks.len() < all {
+                draft.rest.services.insert(service);
+            }
+        }
+        address(draft, &mut tasks);
+        let Some(group) = Group::of(&draft.tables, service, revision) else { continue };
+        let (pinned, free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| t.pinned);
+        for t in pinned {
+            confirm(draft, &group, &t, &mut pools);
+        }
+        let free = home::place(draft, &group, free, &mut pools);
+        if !free.is_empty() {
+            place(draft, &group, free, &mut pools);
+        }
+    }
+}
+
+/// Retries the address allocation of tasks that have no address yet, and drops those that still get none.
+fn address(draft: &mut Draft<'_>, tasks: &mut Vec<Arc<Task>>) {
+    for t in tasks.iter_mut().filter(|t| t.status.state < TaskState::Pending) {
+        let Some(service) = draft.tables.service(t.service).cloned() else { continue };
+        let Some(spec) = draft.tables.revision(t.service, t.revision).cloned() else { continue };
+        let ingress = hosts::joins_ingress(&service.spec, &service.ports);
+        let mut next = (**t).clone();
+        if crate::allocate::task(draft, ingress, &spec, &mut next).is_ok() {
+            next.status.state = TaskState::Pending;
+            next.status.message = "pending task scheduling".into();
+            next.status.err = None;
+            next.status.timestamp = draft.now;
+            draft.put_task(next);
+            if let Some(now) = draft.tables.task(t.id) {
+                *t = now.clone();
+            }
+        }
+    }
+    tasks.retain(|t| t.status.state >= TaskState::Pending);
+}
+
+/// Checks whether the node of a global task can run it.
+fn confirm(draft: &mut Draft<'_>, group: &Group, task: &Arc<Task>, pools: &mut Pools) {
+    let Some(node) = task.node.and_then(|n| draft.tables.node(n)).cloned() else { return };
+    let refused = if node.accepts_tasks() { group.first_failing(&draft.tables, &node) } else { Some(filter::Filter::Ready) };
+    match refused {
+        Some(f) => explain(draft, task, f.explain(1)),
+        None => {
+            let before = draft.tables.load(node.id).tasks;
+            assign(draft, group, task, &node, "scheduler confirmed task can run on preassigned node");
+            pools.note(node.id, before, draft.tables.load(node.id).tasks);
+        }
+    }
+}
+
+fn explain(draft: &mut Draft<'_>, task: &Task, err: String) {
+    if task.status.err.as_deref() != Some(&err) && (!draft.is_full() || draft.writes_task(task.id)) {
+        let now = draft.now;
+        draft.edit(task.id, |task| {
+            task.status.err = Some(err);
+            task.status.timestamp = now;
+        });
+    }
+}
+
+fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, message: &str) {
+    let now = draft.now;
+    let generic = group.claim(&draft.tables, node);
+    let volumes = crate::volume::claim(draft, task, node);
+    draft.depend_on(ObjectKey::Node(node.id));
+    draft.edit(task.id, |task| {
+        task.volumes = volumes;
+        task.node = Some(node.id);
+        task.generic = generic;
+        task.status.state = TaskState::Assigned;
+        task.status.message = message.into();
+        task.status.err = None;
+        task.status.timestamp = now;
+    });
+    crate::volume::forget_left(draft, task.id);
+}
+
+/// True if a node has everything that the next task of a service needs. The caller checks that it accepts tasks.
+pub(crate) fn can_run(store: &skep_state::Store, service: &Service, node: &Node) -> bool {
+    let group = Group::with_ports(store, service.id, service.revision, &service.ports);
+    group.is_some_and(|group| group.first_failing(store, node).is_none())
+}
+
+/// Places a new task on a node that [`next_move`] has chosen.
+pub(crate) fn place_on(draft: &mut Draft<'_>, task: TaskId, node: NodeId) {
+    let Some((task, node)) = draft.tables.task(task).cloned().zip(draft.tables.node(node).cloned()) else { return };
+    let group = Group::with_ports(&draft.tables, task.service, task.revision, &task.host_ports);
+    // A task without addresses is placed when there are free ones, on any node.
+    if let Some(group) =
+        group.filter(|group| task.status.state == TaskState::Pending && group.first_failing(&draft.tables, &node).is_none())
+    {
+        assign(draft, &group, &task, &node, "scheduler moved task to node with fewer tasks");
+    }
+}
+
+/// The part of a node's rank that does not depend on its total load.
+struct Ranking {
+    service: ServiceId,
+    failures: BTreeMap<NodeId, u32>,
+}
+
+impl Ranking {
+    fn of(draft: &Draft<'_>, group: &Group) -> Self {
+        let mut failures: BTreeMap<NodeId, u32> = BTreeMap::new();
+        for t in draft.tables.ended(group.service, group.revision) {
+            let failed = matches!(t.status.state, TaskState::Failed | TaskState::Rejected);
+            if failed && draft.now.since(t.status.timestamp) < FAILURE_WINDOW {
+                t.node.into_iter().for_each(|n| *failures.entry(n).or_default() += 1);
+            }
+        }
+        // The history of a slot includes the task that is being placed. A negative limit means none.
+        let history = draft.tables.cluster().and_then(|cluster| u32::try_from(cluster.spec.task_history_limit).ok());
+        let min = history.map_or(MIN_FAILURES, |history| history.saturating_sub(1).clamp(1, MIN_FAILURES));
+        failures.retain(|_, n| *n >= min);
+        Self { service: group.service, failures }
+    }
+
+    fn rank(&self, draft: &Draft<'_>, active: u32, n: NodeId) -> Rank {
+        (self.failures.get(&n).copied().unwrap_or(0), draft.tables.live_on(self.service, n), active, n)
+    }
+}
+
+/// The rank of a node after it got one more task of the service.
+fn after(r: Rank) -> Rank {
+    (r.0, r.1 + 1, r.2 + 1, r.3)
+}
+
+/// The usable nodes of each group, sorted like the store's own ranking. Without them, nodes that a constraint excludes
+/// would stay the emptiest ones and be examined first by every group with that constraint.
+#[derive(Default)]
+struct Pools(BTreeMap<NodeNeeds, BTreeSet<(u32, NodeId)>>);
+
+/// Maximum number of pools per plan. Each of them must be updated for every placed task.
+const MAX_POOLS: usize = 16;
+
+impl Pools {
+    /// Iterates over the nodes that the group can use, those with the fewest tasks first.
+    fn of<'a>(&'a mut self, draft: &'a Draft<'_>, group: &Group) -> Box<dyn Iterator<Item = (u32, NodeId)> + 'a> {
+        let Some(key) = group.needs.of_nodes().filter(|k| self.0.contains_key(k) || self.0.len() < MAX_POOLS) else {
+            return Box::new(draft.tables.ranked());
+        };
+        let usable = |n: &(u32, NodeId)| draft.tables.node(n.1).is_some_and(|n| group.needs.can_use(n));
+        Box::new(self.0.entry(key).or_insert_with(|| draft.tables.ranked().filter(usable).collect()).iter().copied())
+    }
+
+    /// Moves a node to its new position after its number of tasks changed from `before` to `now`.
+    fn note(&mut self, node: NodeId, before: u32, now: u32) {
+        for pool in self.0.values_mut() {
+            if pool.remove(&(before, node)) {
+                pool.insert((now, node));
+            }
+        }
+    }
+}
+
+fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mut Pools) {
+    let ranking = Ranking::of(draft, group);
+    // The first task of a service can use any branch.
+    let first = tasks.len() == 1 && draft.tables.spread_of(group.service).next().is_none();
+    let mut choice = if group.has_preferences() && !first {
+        NodeChoice::Tree(tree(draft, group, &ranking, pools))
+    } else {
+        NodeChoice::Heap(heap(draft, group, &ranking, tasks.len(), pools))
+    };
+    let mut remaining = tasks.into_iter();
+    for t in remaining.by_ref() {
+        let Some(rank) = choice.best() else {
+            explain_all(draft, group, std::iter::once(t).chain(remaining));
+            return;
+        };
+        let Some(node) = draft.tables.node(rank.3).cloned() else { continue };
+        let before = draft.tables.load(node.id).tasks;
+        assign(draft, group, &t, &node, "scheduler assigned task to node");
+        pools.note(node.id, before, draft.tables.load(node.id).tasks);
+        let again = group.first_failing(&draft.tables, &node).is_none().then(|| after(rank));
+        choice.used(rank, again);
+    }
+}
+
+/// The candidate nodes, best first.
+enum NodeChoice {
+    Heap(BinaryHeap<Reverse<Rank>>),
+    Tree(SpreadTree),
+}
+
+impl NodeChoice {
+    fn best(&self) -> Option<Rank> {
+        match self {
+            Self::Heap(h) => h.peek().map(|r| r.0),
+            Self::Tree(t) => t.best(),
+        }
+    }
+
+    /// Removes the best node after a task was placed on it, or inserts it again with its new rank.
+    fn used(&mut self, r: Rank, again: Option<Rank>) {
+        match self {
+            Self::Heap(h) => {
+                h.pop();
+                h.extend(again.map(Reverse));
+            }
+            Self::Tree(t) => t.used(r, again),
+        }
+    }
+}
+
+/// Returns the best nodes, as many as there are tasks. If enough nodes have the minimum number of the service's tasks,
+/// only those are examined; otherwise all suitable nodes are returned.
+fn heap(draft: &Draft<'_>, group: &Group, ranking: &Ranking, count: usize, pools: &mut Pools) -> BinaryHeap<Reverse<Rank>> {
+    let best = (0, draft.tables.min_live_per_node(group.service));
+    let (mut first, mut others) = (Vec::new(), Vec::new());
+    for (active, n) in pools.of(draft, group) {
+        let Some(node) = draft.tables.node(n) else { continue };
+        if group.first_failing(&draft.tables, node).is_some() {
+            continue;
+        }
+        let r = ranking.rank(draft, active, n);
+        if (r.0, r.1) == best {
+            first.push(Reverse(r));
+            if first.len() == count {
+                return first.into();
+            }
+        } else {
+            others.push(Reverse(r));
+        }
+    }
+    first.extend(others);
+    first.into()
+}
+
+/// Groups all suitable nodes by the values of their labels.
+fn tree(draft: &Draft<'_>, group: &Group, ranking: &Ranking, pools: &mut Pools) -> SpreadTree {
+    let mut tree = SpreadTree::default();
+    // Running tasks count for their branch even if their node accepts no more tasks.
+    for (n, own) in draft.tables.spread_of(group.service) {
+        if let Some(node) = draft.tables.node(n) {
+            tree.count(&group.branch(node), u64::from(own));
+        }
+    }
+    for (active, n) in pools.of(draft, group) {
+        let Some(node) = draft.tables.node(n) else { continue };
+        if group.first_failing(&draft.tables, node).is_none() {
+            tree.add(&group.branch(node), ranking.rank(draft, active, n));
+        }
+    }
+    tree
+}
+
+/// Records in each waiting task why no node was found.
+fn explain_all(draft: &mut Draft<'_>, group: &Group, tasks: impl Iterator<Item = Arc<Task>>) {
+    let mut refused: BTreeMap<filter::Filter, usize> = BTreeMap::new();
+    let (ready, all) = draft.tables.node_counts();
+    if all > ready {
+        refused.insert(filter::Filter::Ready, all - ready);
+    }
+    for (_, n) in draft.tables.ranked() {
+        if let Some(f) = draft.tables.node(n).and_then(|node| group.first_failing(&draft.tables, node)) {
+            *refused.entry(f).or_default() += 1;
+        }
+    }
+    let text = filter::explanation(&refused);
+    for t in tasks {
+        explain(draft, &t, text.clone());
+    }
+}

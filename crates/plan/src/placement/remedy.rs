@@ -1,0 +1,187 @@
+//! Finds the commands that end the wait of a task for its protected volumes. Each must work in the present state of the swarm, because an
+//! operator who is paged runs it as it is.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use skep_state::Store;
+use skep_types::object::{Node, NodeState};
+use skep_types::spec::Availability;
+use skep_types::standby::{Standby, StandbyStep};
+use skep_types::volume_record::Remedy;
+use skep_types::{Feature, NodeId};
+
+use super::filter::Group;
+use super::home::Cause;
+use crate::constraint::fits_all;
+use crate::volume::{Ties, User, has_files, has_intact, has_unrelated_files, is_held, tied};
+use crate::{moving, standby};
+
+/// Max nodes whose files are offered.
+const MAX_CHOICES: usize = 3;
+
+/// A task that waits, with everything that is tied to it.
+struct Waiting<'a> {
+    store: &'a Store,
+    group: &'a Group,
+    ties: Ties,
+    /// The volume that commands name.
+    volume: String,
+}
+
+/// Returns the remedies for a task that waits for these volumes on a node, best first. There are none if the managers end the wait.
+pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, id: NodeId, cause: &Cause) -> Vec<Remedy> {
+    let volume = match cause {
+        Cause::Missing(volume) | Cause::Unclear(volume, _) => Some(volume),
+        _ => names.iter().find(|name| is_held(store, name, id)).or(names.first()),
+    };
+    let Some(volume) = volume.cloned() else { return Vec::new() };
+    let waiting = Waiting { store, group, ties: tied(store, names.iter().cloned()), volume };
+    let holder = store.node(id).filter(|node| node.state == NodeState::Ready);
+    match (cause, holder) {
+        (Cause::Moving, _) => Vec::new(),
+        (Cause::Unclear(_, nodes), _) => {
+            let nodes =
+                nodes.iter().filter_map(|id| store.node(*id)).filter(|node| waiting.can_run(node) && waiting.ties.fit(node));
+            let found: Vec<Remedy> = nodes.take(MAX_CHOICES).map(|node| waiting.use_files(node)).collect();
+            if found.is_empty() { waiting.without_holder(id) } else { found }
+        }
+        (Cause::Split(places), _) => waiting.join(places),
+        (Cause::Missing(_), _) | (_, None) => waiting.without_holder(id),
+        (Cause::Excluded | Cause::Unavailable, Some(holder)) => waiting.with_holder(holder, *cause == Cause::Excluded),
+    }
+}
+
+/// True unless a node reports that it has no files of these volumes. Nodes of the previous release report nothing.
+fn may_have_files(node: &Node, volumes: &BTreeSet<String>) -> bool {
+    volumes.iter().any(|name| node.volume(name).is_none_or(|volume| has_files(&volume)))
+}
+
+impl Waiting<'_> {
+    fn can_run(&self, node: &Node) -> bool {
+        node.accepts_tasks() && self.group.first_failing(self.store, node).is_none()
+    }
+
+    /// The nodes that could run the task, those that suit all users first.
+    fn nodes(&self) -> Vec<&Arc<Node>> {
+        let ranked = self.store.ranked().filter_map(|(_, id)| self.store.node(id));
+        let mut nodes: Vec<&Arc<Node>> = ranked.filter(|node| self.can_run(node)).collect();
+        // A choice applies to all tied volumes, so another node would also give up those that are intact.
+        let holds_any = |node: &Node| self.ties.held_by(self.store, node.id).iter().any(|name| has_intact(self.store, name));
+        nodes.sort_by_cached_key(|node| (!self.ties.fit(node), !holds_any(node)));
+        nodes
+    }
+
+    fn standby(&self) -> Option<&Standby> {
+        standby::of_volume(self.store, &self.volume).map(|(_, standby)| standby)
+    }
+
+    fn use_files(&self, node: &Node) -> Remedy {
+        let lacks = |name: &String| node.volume(name).is_some_and(|volume| volume.files.is_none());
+        Remedy::Use { volume: self.volume.clone(), node: node.id, empty: self.ties.volumes.iter().any(lacks) }
+    }
+
+    /// Returns the move of the tied volumes from their holder to a node, if it is possible.
+    fn move_to(&self, volume: &str, holder: &Node, node: &Node) -> Option<Remedy> {
+        let volumes = self.ties.held_by(self.store, holder.id);
+        let has_options = |name: &String| [holder, node].iter().any(|n| n.volume(name).is_some_and(|v| v.has_options));
+        let is_possible = volumes.contains(volume)
+            && holder.id != node.id
+            && holder.state == NodeState::Ready
+            && holder.description.form.min(node.description.form) >= Feature::Moves.since()
+            && self.can_run(node)
+            && self.ties.fit(node)
+            && volumes.iter().all(|name| has_intact(self.store, name))
+            && !volumes.iter().any(has_options);
+        let replace = may_have_files(node, &volumes);
+        is_possible.then(|| Remedy::Move { volume: volume.to_owned(), node: node.id, replace })
+    }
+
+    /// Returns the constraints that exclude a node: those of the task's own service, or else those of the other users.
+    fn constraints(&self, node: &Node) -> Vec<Remedy> {
+        let mut users: Vec<_> = self.ties.users.iter().collect();
+        users.sort_by_key(|user| user.service.id != self.group.service);
+        let of = |user: &&User| {
+            Some(Remedy::RemoveConstraint { service: user.service.spec.name.clone(), constraint: user.excludes(node)?.clone() })
+        };
+        users.iter().find_map(of).into_iter().collect()
+    }
+
+    /// Returns the remedies while the holder has the files, but cannot run the task.
+    fn with_holder(&self, holder: &Node, is_excluded: bool) -> Vec<Remedy> {
+        if self.standby().is_some_and(|standby| standby::hands_over(self.store, standby)) {
+            return Vec::new();
+        }
+        let volumes = self.ties.held_by(self.store, holder.id);
+        let is_taken = |node: &Node| volumes.iter().any(|name| has_unrelated_files(self.store, node, name));
+        let mut nodes = self.nodes();
+        nodes.sort_by_key(|node| (is_taken(node), may_have_files(node, &volumes)));
+        let target = nodes.into_iter().find_map(|node| Some((node, self.move_to(&self.volume, holder, node)?)));
+        let mut found = Vec::new();
+        match target {
+            Some((node, _)) if is_excluded && !is_taken(node) && !moving::has_failed(self.store, &volumes) => {
+                return vec![Remedy::Follow { volume: self.volume.clone(), node: node.id }];
+            }
+            Some((_, by_hand)) => found.push(by_hand),
+            None => {}
+        }
+        if is_excluded {
+            found.extend(self.constraints(holder));
+        } else if holder.spec.availability != Availability::Active {
+            found.push(Remedy::Activate(holder.id));
+        }
+        found
+    }
+
+    /// Returns the remedies if the files of a node are out of reach. Each of them loses the latest changes.
+    fn without_holder(&self, holder: NodeId) -> Vec<Remedy> {
+        let (volume, nodes) = (&self.volume, self.nodes());
+        let mut found = Vec::new();
+        if let Some(standby) = self.standby().filter(|standby| nodes.iter().any(|node| node.id == standby.node)) {
+            match standby.step {
+                StandbyStep::Current | StandbyStep::Installing => return found,
+                StandbyStep::TakingOver if standby.error.is_none() => return found,
+                // Its first copy is not complete.
+                StandbyStep::Outdated if standby.version == 1 => {}
+                _ => found.push(Remedy::UseStandby { volume: volume.clone(), node: standby.node }),
+            }
+        }
+        let last_backup = |user: &User| user.service.backup.as_ref()?.items.get(volume)?.last;
+        if self.ties.users.iter().any(|user| last_backup(user).is_some()) {
+            found.extend(nodes.first().map(|node| Remedy::Restore { volume: volume.clone(), node: node.id }));
+        }
+        let files = |node: &Node| node.volume(volume).filter(has_files).and_then(|volume| volume.files);
+        let (mut older, empty): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| files(node).is_some());
+        older.sort_by_key(|node| Reverse(files(node).map(|files| files.stamp.generation)));
+        found.extend(older.into_iter().take(MAX_CHOICES).map(|node| self.use_files(node)));
+        found.extend(empty.first().map(|node| Remedy::Use { volume: volume.clone(), node: node.id, empty: true }));
+        if found.is_empty() { self.make_room(holder) } else { found }
+    }
+
+    /// Returns what lets another node run the task at all.
+    fn make_room(&self, holder: NodeId) -> Vec<Remedy> {
+        let constraints = &self.group.needs.spec.placement.constraints;
+        let ready = || self.store.nodes().filter(|node| node.state == NodeState::Ready);
+        if let Some(node) = ready().find(|node| node.spec.availability != Availability::Active && fits_all(constraints, node)) {
+            return vec![Remedy::Activate(node.id)];
+        }
+        let excluded = ready().find(|node| node.id != holder && !fits_all(constraints, node));
+        excluded.map(|node| self.constraints(node)).unwrap_or_default()
+    }
+
+    /// Returns the remedies for two volumes on different nodes.
+    fn join(&self, [(first, here), (second, there)]: &[(String, NodeId); 2]) -> Vec<Remedy> {
+        let ready = |id: &NodeId| self.store.node(*id).filter(|node| node.state == NodeState::Ready);
+        let (Some(here), Some(there)) = (ready(here), ready(there)) else {
+            return self.without_holder(if ready(here).is_some() { *there } else { *here });
+        };
+        let mut found: Vec<Remedy> =
+            [self.move_to(second, there, here), self.move_to(first, here, there)].into_iter().flatten().collect();
+        if found.is_empty() {
+            // Neither node can run the task, so both volumes move to a third one.
+            found.extend(self.nodes().into_iter().find_map(|node| self.move_to(first, here, node)));
+        }
+        if found.is_empty() { self.without_holder(here.id) } else { found }
+    }
+}

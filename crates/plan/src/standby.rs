@@ -1,0 +1,378 @@
+//! Keeps a copy of each task's volumes on a second node, and lets that node take over when the first one fails.
+//!
+//! The leader sends [`orders`] to the nodes, and gives their reports to [`advance`]. Everything that a new leader needs is in the
+//! tables, and nodes can get each order several times.
+
+mod step;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skep_options::standby::{MAX_AGE, is_requested, span};
+use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
+use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
+use skep_types::spec::{Availability, Role};
+use skep_types::standby::{CopyAge, Failover, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep};
+use skep_types::volume_record::VolumeRecord;
+use skep_types::{Feature, MoveId, NodeId, Time, backup};
+
+use crate::constraint::fits_all;
+use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
+use crate::needs_no_update;
+use crate::placement::can_run;
+use crate::volume::{self, Ties, User, is_returning};
+pub use step::{PrimaryState, StandbyFacts, StandbyVerdict, judge_standby};
+
+/// Time after which a standby that is down is replaced. A reboot takes less, and a new standby needs all files.
+const REPLACE_AFTER: Duration = Duration::from_secs(600);
+/// Time for which a primary whose daemon has stopped is awaited. Its task is frozen, and the standby has every write.
+const RESTART: Duration = Duration::from_secs(10);
+/// Max failovers that a service remembers. A former primary needs its entry when it returns.
+const MAX_FAILOVERS: usize = 32;
+/// Max length of an error in characters.
+const MAX_ERROR: usize = 300;
+
+/// The latest reports of the nodes that answer.
+pub type StandbyReports = BTreeMap<NodeId, Vec<StandbyReport>>;
+
+/// Returns the orders for each node that has a part in a standby.
+#[must_use]
+pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
+    let mut all: BTreeMap<NodeId, StandbyOrders> = BTreeMap::new();
+    for service in store.with_standbys() {
+        let Some(&settings) = store.options(service.id).standby() else { continue };
+        for standby in &service.standbys {
+            let addr = store.node(standby.node).and_then(|node| node.addr);
+            for (node, is_primary) in [(standby.primary, true), (standby.node, false)] {
+                let (standby, service) = (standby.clone(), service.spec.name.clone());
+                all.entry(node).or_default().duties.push(StandbyDuty {
+                    standby,
+                    service,
+                    is_primary,
+                    addr,
+                    times: settings.times,
+                });
+            }
+            all.entry(standby.node).or_default().images.extend(image_order(store, service).map(|image| (standby.id, image)));
+        }
+    }
+    all
+}
+
+/// Adds the end of the reported standbys that are not in the tables. Only a leader with the newest tables may send this.
+pub fn add_ends(store: &Store, reports: &[StandbyReport], orders: &mut StandbyOrders) {
+    for id in reports.iter().map(|report| report.id) {
+        if store.with_standbys().flat_map(|service| &service.standbys).any(|standby| standby.id == id) {
+            continue;
+        }
+        match store.services().flat_map(|service| &service.failovers).any(|failover| failover.id == id) {
+            true => orders.replaced.push(id),
+            false => orders.ended.push(id),
+        }
+    }
+}
+
+/// Returns the standby of a volume's recorded files, with the service that stores it.
+#[must_use]
+pub fn of_volume<'a>(store: &'a Store, volume: &str) -> Option<(&'a Arc<Service>, &'a Standby)> {
+    let is_it = |standby: &&Standby| standby.volumes.iter().any(|name| name == volume);
+    store.with_standbys().find_map(|service| Some((service, service.standbys.iter().find(is_it)?)))
+}
+
+/// Returns the records of a standby's volumes that its primary holds.
+fn records<'a>(store: &'a Store, standby: &'a Standby) -> impl Iterator<Item = &'a VolumeRecord> {
+    standby.volumes.iter().filter_map(|name| store.volume(name)).filter(|record| record.holder == standby.primary)
+}
+
+/// True if the primary reports that it has lost files.
+fn has_lost_files(store: &Store, standby: &Standby) -> bool {
+    records(store, standby).any(|record| volume::is_missing(store, record))
+}
+
+/// True if the tasks must leave a primary that is ready, and the standby can detect that it has all changes.
+fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
+    let Some(node) = store.node(standby.node) else { return false };
+    let ties = volume::tied(store, standby.volumes.iter().cloned());
+    let is_drained = primary.spec.availability == Availability::Drain && !is_returning(primary);
+    let is_excluded = |user: &User| user.excludes(primary).is_some() && user.tasks(store).any(|task| task.node.is_none());
+    primary.description.form.min(node.description.form) >= Feature::VolumeRecords.since()
+        && (is_drained || (ties.fit(node) && ties.users.iter().any(is_excluded)))
+}
+
+/// Returns the state of a standby's primary.
+#[must_use]
+pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryState {
+    match store.node(standby.primary) {
+        None => PrimaryState::Lost,
+        Some(node) if node.state == NodeState::Ready && has_lost_files(store, standby) => PrimaryState::Lost,
+        Some(node) if node.state == NodeState::Ready && is_leaving(store, standby, node) => PrimaryState::Leaving,
+        Some(node) if node.state == NodeState::Ready => PrimaryState::Ready,
+        Some(node) if node.state == NodeState::Unknown || is_returning(node) => PrimaryState::Away,
+        Some(node)
+            if node.replace_at > Some(now) && (node.description.stop.is_none() || now.since(node.state_since) < RESTART) =>
+        {
+            PrimaryState::Away
+        }
+        Some(_) => PrimaryState::Lost,
+    }
+}
+
+/// True if a standby takes over from a primary that is ready.
+pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
+    let service = store.with_standbys().find(|service| service.standbys.contains(standby));
+    let can_run = service.is_some_and(|service| can_take_over(store, service, standby));
+    let is_working = standby.step != StandbyStep::Outdated && standby.error.is_none();
+    can_run && is_working && store.node(standby.primary).is_some_and(|primary| is_leaving(store, standby, primary))
+}
+
+/// True if a node could run the next task of a service now.
+#[must_use]
+pub fn could_run(store: &Store, service: &Service, node: &Node) -> bool {
+    node.accepts_tasks() && node.description.supports(Feature::Standbys) && can_run(store, service, node)
+}
+
+/// True if the slot of a standby needs a node, and could run on the one with the copy.
+fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
+    !is_moving(store, standby)
+        && desired_task(store, service, standby.slot).is_some()
+        && store.node(standby.node).is_some_and(|node| could_run(store, service, node))
+}
+
+/// True if the managers have no quorum without a node. A primary that loses its standby needs them to continue, so the loss of such a
+/// standby would stop a healthy database.
+#[must_use]
+pub fn ends_quorum(store: &Store, node: &Node) -> bool {
+    node.role == Role::Manager && store.nodes().filter(|other| other.role == Role::Manager).nth(2).is_none()
+}
+
+/// Returns the volumes of a slot and the others on its node that are tied to them, with all users.
+fn volumes(store: &Store, service: &Service, slot: u64, primary: NodeId) -> (Vec<String>, Ties) {
+    let ties = volume::tied(store, volume::names(store, service, slot));
+    let mut names = slot_volumes(service, slot);
+    // A volume whose first task has not run yet does not exist.
+    let can_be_copied = |name: &String| {
+        let volume = store.node(primary).and_then(|node| node.volume(name));
+        volume.is_none_or(|volume| volume.files.is_some() && !volume.has_options)
+    };
+    names.extend(ties.held_by(store, primary).into_iter().filter(can_be_copied));
+    (names.into_iter().collect(), ties)
+}
+
+/// True if a node keeps the backups of these volumes. After a failover to it, they would fail.
+fn keeps_backups(ties: &Ties, node: &Node) -> bool {
+    let mut targets = ties
+        .users
+        .iter()
+        .filter_map(|user| user.service.spec.labels.get(skep_options::backup::TO)?.trim().strip_prefix(backup::NODE));
+    targets
+        .any(|name| name == node.description.hostname || node.spec.name.as_deref() == Some(name) || name == node.id.to_string())
+}
+
+/// Returns the best node for a new standby: one whose loss leaves a quorum, that suits all users of the volumes, that does not keep their
+/// backups, and that has few other parts of the service, standbys and tasks.
+fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Option<NodeId> {
+    let mut copies: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let others = store.with_standbys().filter(|other| other.id != service.id).flat_map(|other| &other.standbys);
+    others.chain(&service.standbys).for_each(|standby| *copies.entry(standby.node).or_default() += 1);
+    let (names, ties) = volumes(store, service, slot, primary);
+    let is_suitable = |node: &&Arc<Node>| {
+        node.id != primary
+            && node.addr.is_some()
+            && !node.description.has_full_disk
+            && could_run(store, service, node)
+            && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
+    };
+    let rank = |node: &&Arc<Node>| {
+        let load = (store.live_on(service.id, node.id), copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
+        (ends_quorum(store, node), !ties.fit(node), keeps_backups(&ties, node), load, node.id)
+    };
+    store.nodes().filter(is_suitable).min_by_key(rank).map(|node| node.id)
+}
+
+/// True if the files of a standby's primary are being copied to another node, which does not use them yet.
+fn is_moving(store: &Store, standby: &Standby) -> bool {
+    standby.volumes.iter().any(|name| in_progress(store, name).is_some_and(|(_, state)| state.from == standby.primary))
+}
+
+/// True if a standby is no longer needed, or should be on another node.
+fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -> bool {
+    let own = slot_volumes(service, standby.slot);
+    let is_elsewhere = |name: &String| store.volume(name).is_some_and(|record| record.holder != standby.primary);
+    if standby.slot > service.spec.mode.replicas()
+        || own.iter().any(|name| !standby.volumes.contains(name))
+        || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
+    {
+        return true;
+    }
+    let Some(node) = store.node(standby.node) else { return true };
+    let Some(task) = desired_task(store, service, standby.slot).filter(|_| !is_moving(store, standby)) else { return false };
+    if task.node.is_some_and(|node| node != standby.primary) {
+        // The task uses other files.
+        return true;
+    }
+    // The copy stays as long as no other one can be made.
+    if primary_state(store, standby, now) != PrimaryState::Ready || task.status.state != TaskState::Running {
+        return false;
+    }
+    if standby.volumes != volumes(store, service, standby.slot, standby.primary).0 {
+        return true;
+    }
+    let is_unsuitable = (node.state != NodeState::Ready && now.since(node.state_since) > REPLACE_AFTER)
+        || (node.spec.availability == Availability::Drain && !is_returning(node))
+        || !fits_all(&service.spec.task.placement.constraints, node)
+        || standby.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
+    let other = || choose(store, service, standby.slot, standby.primary).filter(|other| *other != standby.node);
+    let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));
+    (is_unsuitable && other().is_some()) || (ends_quorum(store, node) && other().is_some_and(keeps_quorum))
+}
+
+/// Returns the standby that another service keeps for the volumes of a slot. Two of them would grant leases for the same files.
+fn shared<'a>(store: &'a Store, service: &Service, slot: u64) -> Option<&'a Standby> {
+    let ties = volume::tied(store, volume::names(store, service, slot));
+    let others =
+        ties.users.iter().filter(|user| user.service.id != service.id).filter_map(|user| store.service(user.service.id));
+    others.flat_map(|other| &other.standbys).find(|standby| standby.volumes.iter().any(|name| ties.volumes.contains(name)))
+}
+
+/// Returns a new standby for a slot whose task runs.
+fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn FnMut() -> u128) -> Option<Standby> {
+    let is_current = |task: &Task| task.revision == service.revision || needs_no_update(store, task);
+    let runs =
+        |task: &&Arc<Task>| task.status.state == TaskState::Running && is_current(task) && !volume::is_displaced(store, task);
+    let task = desired_task(store, service, slot).filter(runs)?;
+    let primary = store
+        .node(task.node?)
+        .filter(|node| node.state == NodeState::Ready && node.description.supports(Feature::Standbys))?
+        .id;
+    if shared(store, service, slot).is_some() {
+        return None;
+    }
+    let node = choose(store, service, slot, primary)?;
+    let (id, volumes, step) = (MoveId(ids()), volumes(store, service, slot, primary).0, StandbyStep::Outdated);
+    Some(Standby { id, slot, volumes, primary, node, version: 1, step, since: now, error: None, accepted_age: None })
+}
+
+/// Ends the standbys of some volumes whose files are replaced. A failover would bring the replaced ones back. Returns true if there were
+/// any.
+pub fn end(service: &mut Service, volumes: &[String]) -> bool {
+    let before = service.standbys.len();
+    service.standbys.retain(|standby| !standby.volumes.iter().any(|name| volumes.contains(name)));
+    service.standbys.len() < before
+}
+
+/// Begins a step.
+pub fn enter(standby: &mut Standby, step: StandbyStep, now: Time) {
+    if step != standby.step {
+        standby.since = now;
+    }
+    (standby.step, standby.version, standby.accepted_age) = (step, standby.version + 1, None);
+}
+
+/// Returns the error that the nodes report. Without a report of both, the known one may still apply.
+fn reported_error(store: &Store, standby: &Standby, facts: &StandbyFacts<'_>) -> Option<String> {
+    let reports = [(standby.primary, facts.of_primary), (standby.node, facts.of_standby)];
+    let error =
+        reports.iter().find_map(|(node, report)| Some(format!("{}: {}", name(store, *node), (*report)?.error.as_ref()?)));
+    match error {
+        Some(error) => Some(error.chars().take(MAX_ERROR).collect()),
+        None if facts.of_primary.is_none() || facts.of_standby.is_none() => standby.error.clone(),
+        None => None,
+    }
+}
+
+/// Records a failover, and makes the standby the holder of the volumes. The planner then starts all of their users there.
+fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge, transaction: &mut Transaction) {
+    let (slot, from, to, now) = (standby.slot, standby.primary, standby.node, transaction.time);
+    service.failovers.retain(|failover| (failover.slot, failover.from) != (slot, from));
+    service.failovers.push(Failover { id: standby.id, slot, from, to, at: now, copy });
+    service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
+    service.volume_nodes.iter_mut().filter(|(other, _)| *other == slot).for_each(|(_, node)| *node = to);
+    let mut changes = VolumeChanges::new(store);
+    for record in records(store, standby) {
+        changes.put(installed(store, record, standby.id, to, now));
+    }
+    changes.add_to(transaction);
+    for task in store.tasks_of_slot(service.id, SlotKey::number(slot)).filter(|task| task.is_desired()) {
+        let home = VolumeHome { node: to, since: now, left: Some((from, now)), is_chosen: true };
+        transaction.reads.push((ObjectKey::Task(task.id), task.meta.version));
+        transaction.ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
+    }
+}
+
+/// Returns the transaction that brings the standbys of a service one step further. `None` if nothing changes.
+#[must_use]
+pub fn advance(
+    store: &Store,
+    service: &Service,
+    reports: &StandbyReports,
+    now: Time,
+    ids: &mut dyn FnMut() -> u128,
+) -> Option<Transaction> {
+    let mut transaction = Transaction::new(now, vec![(ObjectKey::Service(service.id), service.meta.version)], Vec::new());
+    let mut next = Service { standbys: Vec::new(), ..service.clone() };
+    if let Some(&settings) = store.options(service.id).standby() {
+        for old in service.standbys.iter().filter(|standby| !is_obsolete(store, service, standby, now)) {
+            let report = |node| reports.get(&node).and_then(|all| all.iter().find(|report| report.id == old.id));
+            let facts = StandbyFacts {
+                primary: primary_state(store, old, now),
+                can_run: can_take_over(store, service, old),
+                // A primary without its files has nothing to continue with, so it must not prevent the takeover.
+                of_primary: report(old.primary).filter(|_| !has_lost_files(store, old)),
+                of_standby: report(old.node),
+                max_age: settings.max_age,
+            };
+            let mut standby = Standby { error: reported_error(store, old, &facts), ..old.clone() };
+            match judge_standby(old, &facts) {
+                StandbyVerdict::Stay => {}
+                StandbyVerdict::TooOld => {
+                    let limit = old.accepted_age.map_or_else(|| format!("{} ({MAX_AGE})", span(settings.max_age)), span);
+                    standby.error = Some(format!("its copy is older than {limit}"));
+                }
+                StandbyVerdict::Enter(step) => enter(&mut standby, step, now),
+                // Each switch writes both nodes, so the next one follows in its own transaction.
+                StandbyVerdict::Switch(_) if next.failovers != service.failovers => {}
+                StandbyVerdict::Switch(copy) => {
+                    switch(store, &mut next, old, copy, &mut transaction);
+                    continue;
+                }
+                StandbyVerdict::End => continue,
+            }
+            next.standbys.push(standby);
+        }
+        // A slot whose standby has just ended gets the next one with the next decision, which sees the new home of its task.
+        for slot in (1..=service.spec.mode.replicas()).filter(|slot| service.standbys.iter().all(|old| old.slot != *slot)) {
+            let new = begin(store, &next, slot, now, ids);
+            next.standbys.extend(new);
+        }
+    }
+    if next.standbys == service.standbys {
+        return None;
+    }
+    transaction.ops.push(Op::PutService(Box::new(next)));
+    Some(transaction)
+}
+
+/// Returns the reason why a task of the service would not survive the loss of its node, for alerts. A first copy that is still being made
+/// is no problem.
+pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>, String)> {
+    if !is_requested(&service.spec.labels) {
+        return None;
+    }
+    let text = (1..=service.spec.mode.replicas()).find_map(|slot| {
+        let own = service.standbys.iter().find(|standby| standby.slot == slot);
+        let Some(standby) = own.or_else(|| shared(store, service, slot)) else {
+            let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;
+            return Some(format!("{} has no standby: no other node can run it", task.name()));
+        };
+        let node = name(store, standby.node);
+        match &standby.error {
+            Some(error) => Some(format!("the standby on {node} is not up to date: {error}")),
+            None if standby.step == StandbyStep::Outdated && standby.version > 1 => {
+                Some(format!("the standby on {node} is not up to date"))
+            }
+            None => None,
+        }
+    })?;
+    Some((None, text))
+}
