@@ -76,7 +76,7 @@ impl Server {
         let serving = Arc::new(Serving::new());
         let versions = ServerConfig::builder_with_provider(skep_tls::provider()).with_safe_default_protocol_versions()?;
         let mut config = versions.with_no_client_auth().with_cert_resolver(Arc::clone(&serving) as _);
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         // Clients resume their sessions without any memory of the entry.
         config.ticketer = skep_tls::ticketer()?;
         Ok(Arc::new(Self {

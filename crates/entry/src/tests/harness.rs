@@ -315,7 +315,12 @@ pub(super) async fn connect_tls(
     let provider = skep_tls::provider();
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = config.with_root_certificates(roots.clone()).with_no_client_auth();
-    config.alpn_protocols = vec![if version == Version::HTTP_2 { b"h2".to_vec() } else { b"http/1.1".to_vec() }];
+    let protocol = match version {
+        Version::HTTP_2 => "h2",
+        Version::HTTP_10 => "http/1.0",
+        _ => "http/1.1",
+    };
+    config.alpn_protocols = vec![protocol.into()];
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;

@@ -190,3 +190,16 @@ async fn unknown_frames_are_ignored_and_pings_are_answered() {
         }
     }
 }
+
+#[tokio::test]
+async fn client_that_offers_only_http_1_0_is_served() {
+    let task = TestTask::start("one", Behaviour::Echo).await;
+    let mut entry = Entry::start().await;
+    entry.certificate(1, "a.test");
+    entry.route("a.test", "/", &[&task]);
+    let mut stream = entry.tls("a.test", Version::HTTP_10).await.unwrap();
+    stream.write_all(b"GET / HTTP/1.0\r\nHost: a.test\r\n\r\n").await.unwrap();
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.0 200");
+}
