@@ -1,12 +1,9 @@
 //! The command `skep daemon`: starts the components and serves the API until SIGTERM. By default, containers keep running
 //! afterwards.
 
-mod acme;
-mod alerts;
 mod authorizer;
 mod cluster_api;
 mod config;
-mod dns_hook;
 mod entry;
 mod images;
 mod logging;

@@ -10,6 +10,7 @@ use skep_engine::Engine;
 use skep_engine::plugin::Plugins;
 use skep_image::ImageStore;
 use skep_node::{ManagerExtensions, SecretDrivers, SwarmNode};
+use skep_outbound::{Acme, HttpAlerts};
 use skep_runner::TaskRunner;
 use skep_types::NodeId;
 use skep_types::container::Event;
@@ -27,13 +28,10 @@ use skep_types::watch::{SwarmMoment, SwarmObjects};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
 
-use super::AnyError;
-use super::acme::Acme;
-use super::alerts::HttpAlerts;
 use super::entry::NodeEntry;
 use super::numbers::Numbers;
-use super::page;
 use super::reload::Live;
+use super::{AnyError, page};
 
 /// dockerd's error for a host that is in a swarm, or is to join one. Without the setting, Skep also keeps containers running in
 /// a swarm.

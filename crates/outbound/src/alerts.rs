@@ -19,7 +19,7 @@ const USER_AGENT: &str = concat!("skep/", env!("CARGO_PKG_VERSION"));
 const MAX_TEXT: usize = 1900;
 
 /// Sends alerts from this host.
-pub(super) struct HttpAlerts;
+pub struct HttpAlerts;
 
 /// Returns the description of a problem that has begun or ended.
 fn line(line: &AlertLine) -> String {

@@ -40,7 +40,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connections to the authority and to host names from this host.
-pub(super) struct Acme;
+pub struct Acme;
 
 type Result<T> = std::result::Result<T, AuthorityError>;
 

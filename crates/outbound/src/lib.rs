@@ -1,0 +1,10 @@
+//! The managers' requests to servers outside of the swarm: certificate authorities, hooks for DNS, and receivers of alerts.
+
+#![forbid(unsafe_code)]
+
+mod acme;
+mod alerts;
+mod dns_hook;
+
+pub use acme::Acme;
+pub use alerts::HttpAlerts;
