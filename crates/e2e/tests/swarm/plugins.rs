@@ -119,8 +119,12 @@ fn services_use_volume_and_secret_plugins() {
     bed.await_running("manager", "keeper", 1);
     assert_eq!(plugin.asked("VolumeDriver.Create")[0]["Opts"]["size"], "2");
     assert_eq!(plugin.mounts("data"), 1);
-    let all = bed.docker("manager", &["node", "inspect", "--format", "{{json .Description.Engine.Plugins}}", "worker1"]).ok();
-    assert!(all.contains(name), "{all}");
+    // The task may run on the other node, before this one has reported the plugin.
+    wait("the plugin in the description of the worker", || {
+        let all =
+            bed.docker("manager", &["node", "inspect", "--format", "{{json .Description.Engine.Plugins}}", "worker1"]).ok();
+        that(all.contains(name), all)
+    });
     let _ = d("service rm keeper").ok();
     await_mounts(&plugin, "data", 0);
 

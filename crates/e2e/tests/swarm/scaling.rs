@@ -138,6 +138,6 @@ fn rebalance(bed: &Testbed) {
     let _ = bed.skep("manager", &["service", "update", "--constraint-rm", "node.hostname!=worker2", "spread"]).ok();
     let moved = bed.skep("manager", &["service", "rebalance", "spread"]).ok();
     assert!(moved.contains("spread: ") && moved.contains(" 1 on worker2"), "{moved}");
-    let refused = bed.skep("manager", &["service", "update", "-d", "--label-add", "skep.rebalance=yes", "spread"]);
+    let refused = bed.skep("manager", &["service", "update", "-d", "--label-add", "skep.rebalance=maybe", "spread"]);
     assert!(refused.err.contains("the value must be on or off"), "{}", refused.err);
 }
