@@ -425,6 +425,7 @@ impl Client {
             Ok(response) => Some(response),
             Err(mut error) => match error.take_message() {
                 Some(_unsent) => None,
+                None if follows_goodbye(error.error()) => None,
                 None => panic!("a request was lost: {:?}", error.error()),
             },
         }
@@ -454,4 +455,10 @@ impl Client {
         let body = response.into_body().collect().await.unwrap().to_bytes();
         (status, String::from_utf8(body.to_vec()).unwrap())
     }
+}
+
+/// True for a stream after the last one of a graceful GOAWAY. The server has not processed it, so clients repeat it (RFC 9113, 6.8).
+fn follows_goodbye(error: &hyper::Error) -> bool {
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());
+    cause.is_some_and(|cause| cause.is_go_away() && cause.is_remote() && cause.reason() == Some(h2::Reason::NO_ERROR))
 }

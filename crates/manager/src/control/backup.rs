@@ -129,6 +129,7 @@ mod tests {
         store.apply(1, &Transaction::new(Time(1), vec![], secrets.collect())).expect("applied");
         let mut old = Service::new(ServiceId(1), spec("old", "/nas"), Time(1));
         backups::revise(None, &mut old, Vec::new(), Time(1)).expect("valid");
+        store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(old.clone()))])).expect("applied");
         let check = |old: &Service, secret, to| {
             let settings = ServiceOptions::parse(&spec(secret, to)).backup.expect("valid").expect("scheduled");
             check_key(&store, old, &settings, &access(&store, &settings).expect("a key"))
