@@ -45,12 +45,12 @@ struct Part {
 }
 
 const PARTS: [Part; 6] = [
-    Part { page: "docs/labels.md", name: "labels", write: label_rows },
     Part { page: "docs/reference.md", name: "container options", write: container_options },
     Part { page: "docs/reference.md", name: "daemon options", write: daemon_options },
     Part { page: "docs/install.md", name: "install options", write: install_options },
     Part { page: "docs/install.md", name: "reloaded keys", write: reloaded_keys },
     Part { page: "docs/from-docker.md", name: "other keys", write: other_keys },
+    Part { page: "docs/labels.md", name: "labels", write: label_rows },
 ];
 
 /// Writes all parts.

@@ -213,7 +213,7 @@ mod tests {
     fn invalid_rules_are_rejected_with_advice() {
         let many = vec!["10.0.0.1"; MAX_RANGES + 1].join(",");
         for (key, value, expected) in [
-            (STRIP, "yes", "label skep.host.strip=yes: the value must be true or false"),
+            (STRIP, "maybe", "label skep.host.strip=maybe: the value must be true or false"),
             (STRIP, "true", "label skep.host.strip=true has no effect: no host name has a path, such as a.test/api"),
             (STICKY, "", "must be true or false"),
             (TIMEOUT, "60", "must be a duration such as 90s, or 0 for no limit"),

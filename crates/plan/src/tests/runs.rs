@@ -391,7 +391,7 @@ fn invalid_labels_are_rejected_with_the_correct_setting() {
             "label skep.schedule.overlap=queue: the value must be skip, wait or replace",
         ),
         (&[("", "@daily"), (".late", "soon")], "label skep.schedule.late=soon: the value must be a duration"),
-        (&[("", "@daily"), (".pause", "yes")], "the value must be true or false"),
+        (&[("", "@daily"), (".pause", "maybe")], "the value must be true or false"),
         (&[("", "@daily"), (".after", "export")], "not both"),
         (&[(".zone", "UTC")], "has no effect without skep.schedule"),
         (&[(".after", "export"), (".spread", "5m")], "label skep.schedule.spread has no effect with skep.schedule.after"),
