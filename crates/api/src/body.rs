@@ -48,6 +48,11 @@ pub(crate) async fn read_json(body: Body) -> Handled<Bytes> {
 pub(crate) struct JsonBody(Value);
 
 impl JsonBody {
+    /// Returns the body as it was sent.
+    pub(crate) fn value(&self) -> &Value {
+        &self.0
+    }
+
     /// Returns the fields of the request's object.
     pub(crate) fn fields(self, schema: &'static Schema) -> Handled<JsonFields> {
         JsonFields::new(self.0, schema)

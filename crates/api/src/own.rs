@@ -13,6 +13,7 @@ pub(crate) mod netreport;
 pub(crate) mod node_volumes;
 pub(crate) mod page_access;
 pub(crate) mod page_logs;
+pub(crate) mod paths;
 pub(crate) mod reach;
 pub(crate) mod service_load;
 pub(crate) mod shell;

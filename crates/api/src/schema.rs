@@ -261,8 +261,8 @@ static GENERIC_RESOURCE: Schema = Schema {
     unsupported: "",
 };
 static CONTAINER_SPEC: Schema = Schema {
-    supported: "Args CapabilityAdd CapabilityDrop Command Dir Env Groups Hostname Hosts Image Init Isolation Labels OomScoreAdj \
-                OpenStdin ReadOnly StopGracePeriod StopSignal Sysctls TTY User",
+    supported: "Args CapabilityAdd CapabilityDrop Command Dir Env Groups HostConfig Hostname Hosts Image Init Isolation Labels \
+                OomScoreAdj OpenStdin ReadOnly StopGracePeriod StopSignal Sysctls TTY User",
     objects: &[
         ("Configs", &CONFIG_REFERENCE),
         ("DNSConfig", &plain("Nameservers Options Search")),

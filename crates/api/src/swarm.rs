@@ -9,6 +9,7 @@ pub(crate) mod scale_json;
 pub(crate) mod schedule_json;
 pub(crate) mod service_logs;
 pub(crate) mod services;
+pub(crate) mod settings_json;
 pub(crate) mod spec_read;
 pub(crate) mod spec_write;
 pub(crate) mod standby_json;

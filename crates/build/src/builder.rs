@@ -89,7 +89,20 @@ impl BuildPlan {
     /// Returns the configuration of the image without `rootfs`. `all` are the files of all steps, or nothing before they exist.
     pub(crate) fn configuration(&self, all: &[StepFiles]) -> Value {
         let created = |step: usize| all.get(step)?.layers.last().map(|layer| layer.created);
-        configuration(&self.graph, &self.result(all).below, &created, self.made)
+        let mut config = configuration(&self.graph, &self.result(all).below, &created, self.made);
+        if let Some(parent) = self.parent() {
+            config["parent"] = parent.into();
+        }
+        config
+    }
+
+    /// Returns the base image of a build without BuildKit that adds no layer. The layers do not show which of the two is the ancestor.
+    fn parent(&self) -> Option<&str> {
+        let is_classic = !self.graph.listing.is_empty();
+        match &self.graph.steps.get(self.graph.result)?.work {
+            StepWork::Image(base) if is_classic => self.images.get(base).map(|image| image.base.id.as_str()),
+            _ => None,
+        }
     }
 }
 

@@ -92,6 +92,7 @@ pub static TREE: &[Command] = &[
     service::GROUP,
     stack::GROUP,
     up::UP,
+    up::down::DOWN,
     preview::GROUP,
     entry::GROUP,
     files::SECRET,

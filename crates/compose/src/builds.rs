@@ -2,8 +2,10 @@
 //!
 //! A swarm does not build images, so a stack only refers to the result.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::dependencies::{self, Dependency};
 use crate::load::Project;
 use crate::node::{Value, YamlNode};
 use crate::report::{FileErrors, ProblemReport, SourcePosition};
@@ -40,7 +42,7 @@ pub struct ServiceBuild {
 }
 
 impl Project {
-    /// Removes `build` from all services and returns what to build. A service without `image` gets the name `STACK-SERVICE:latest`,
+    /// Removes `build` from all services and returns what to build, in order. A service without `image` gets the name `STACK-SERVICE:latest`,
     /// as in Docker Compose. Relative paths start in `directory`.
     ///
     /// # Errors
@@ -49,15 +51,20 @@ impl Project {
         let mut report = ProblemReport::default();
         let mut builds = Vec::new();
         let secrets = self.root.get("secrets").cloned();
+        let (images, stages) = (self.images(stack), self.build_stages(&mut report));
         let services = self.root.map_mut().and_then(|root| root.get_mut("services"));
         for (key, entry) in services.and_then(|entry| entry.node.map_mut()).into_iter().flatten() {
             let service = &mut entry.node;
             let Some(build) = service.map_mut().and_then(|map| map.remove("build")) else { continue };
-            let own = service.get("image").and_then(YamlNode::str).filter(|image| !image.is_empty()).map(str::to_owned);
-            let image = own.unwrap_or_else(|| format!("{}-{key}:latest", stack.to_lowercase()));
+            let image = images.get(key).cloned().unwrap_or_default();
             service.set("image", YamlNode::text(&build.key_at, image.clone()));
-            let reader =
-                BuildReader { build: &build.node, path: format!("services.{key}.build"), directory, secrets: secrets.as_ref() };
+            let reader = BuildReader {
+                build: &build.node,
+                path: format!("services.{key}.build"),
+                directory,
+                secrets: secrets.as_ref(),
+                images: &images,
+            };
             let options = reader.options(&image, &mut report);
             let text = |name: &str| build.node.get(name).and_then(YamlNode::str).map(str::to_owned);
             builds.push(ServiceBuild {
@@ -70,7 +77,32 @@ impl Project {
             });
         }
         self.warnings.retain(|warning| warning.key != "build");
+        builds.sort_by_key(|build| stages.get(&build.service).copied());
         report.finish().map(|_| builds)
+    }
+
+    /// Returns the image of each service.
+    fn images(&self, stack: &str) -> BTreeMap<String, String> {
+        let image = |key: &str, service: &YamlNode| {
+            let own = service.get("image").and_then(YamlNode::str).filter(|image| !image.is_empty());
+            own.map_or_else(|| format!("{}-{key}:latest", stack.to_lowercase()), str::to_owned)
+        };
+        let services = self.root.get("services").into_iter().flat_map(YamlNode::entries);
+        services.map(|(key, entry)| (key.clone(), image(key, &entry.node))).collect()
+    }
+
+    /// Returns the order of the builds. An image may be based on that of a service which it depends on, or which is one of its contexts.
+    fn build_stages(&self, report: &mut ProblemReport) -> BTreeMap<String, usize> {
+        let mut graph = dependencies::graph(&self.root, report);
+        for (key, entry) in self.root.get("services").into_iter().flat_map(YamlNode::entries) {
+            let Some(build) = entry.node.get("build") else { continue };
+            for (_, context) in pairs(build.get("additional_contexts")) {
+                if let Some(other) = context.strip_prefix("service:").filter(|other| graph.contains_key(*other)) {
+                    graph.entry(key.clone()).or_default().push(Dependency::started(other, &build.at));
+                }
+            }
+        }
+        dependencies::stages(&graph, report)
     }
 }
 
@@ -80,6 +112,8 @@ struct BuildReader<'a> {
     directory: &'a Path,
     /// The section `secrets` of the file.
     secrets: Option<&'a YamlNode>,
+    /// Images of all services.
+    images: &'a BTreeMap<String, String>,
 }
 
 /// True for addresses, which the daemon fetches.
@@ -119,12 +153,14 @@ impl BuildReader<'_> {
             }
         }
         for (name, value) in pairs(self.build.get("additional_contexts")) {
-            if value.starts_with("service:") {
-                let text =
-                    format!("{}.additional_contexts.{name}: {value} is not supported: name the service's image", self.path);
-                report.error(&self.build.at, text);
+            match value.strip_prefix("service:").map(|other| self.images.get(other)) {
+                None => add("--build-context", format!("{name}={}", self.place(&value))),
+                Some(Some(image)) => add("--build-context", format!("{name}=docker-image://{image}")),
+                Some(None) => {
+                    let text = format!("{}.additional_contexts.{name}: {value} is not a service of the file", self.path);
+                    report.error(&self.build.at, text);
+                }
             }
-            add("--build-context", format!("{name}={}", self.place(&value)));
         }
         for (name, value) in pairs(self.build.get("extra_hosts")) {
             add("--add-host", format!("{name}:{value}"));

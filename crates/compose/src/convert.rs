@@ -6,17 +6,19 @@ mod deploy;
 mod mounts;
 mod objects;
 mod service;
+mod settings;
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map as Json, Value as JsonValue};
 
-pub use objects::version_name;
+pub use objects::{path_name, version_name};
 
 use crate::load::{FileReader, Project};
 use crate::node::{Value, YamlNode};
 use crate::report::{FileErrors, ProblemReport, SourcePosition};
-use crate::stack::Stack;
+use crate::stack::{PullPolicy, Stack, StackService};
+use crate::{adapt, dependencies};
 
 /// Label with the name of the stack that an object belongs to.
 const NAMESPACE: &str = "com.docker.stack.namespace";
@@ -227,8 +229,11 @@ impl StackBuilder<'_> {
         }
     }
 
-    fn services(&mut self) -> Vec<crate::stack::StackService> {
+    fn services(&mut self) -> Vec<StackService> {
         let Some(services) = self.project.root.get("services") else { return Vec::new() };
+        let is_compose = self.project.is_compose;
+        let mut graph = if is_compose { dependencies::graph(&self.project.root, &mut self.report) } else { BTreeMap::new() };
+        let stages = dependencies::stages(&graph, &mut self.report);
         let mut made = Vec::new();
         for (key, entry) in services.entries() {
             let name = self.scoped(key);
@@ -237,8 +242,21 @@ impl StackBuilder<'_> {
             let image = text(&entry.node, "image").unwrap_or_default().to_owned();
             let replicas = entry.node.get("deploy").and_then(|deploy| deploy.get("replicas"));
             let has_replicas = replicas.or_else(|| entry.node.get("scale")).is_some();
-            let (key, position) = (key.clone(), entry.key_at.clone());
-            made.push(crate::stack::StackService { name, key, image, position, has_replicas, body });
+            let mut dependencies = graph.remove(key).unwrap_or_default();
+            dependencies.iter_mut().for_each(|dependency| dependency.service = self.scoped(&dependency.service));
+            let sources = entry.node.list("volumes").iter().filter_map(|mount| mount.get("source"));
+            made.push(StackService {
+                name,
+                key: key.clone(),
+                image,
+                position: entry.key_at.clone(),
+                has_replicas,
+                dependencies,
+                stage: stages.get(key).copied().unwrap_or(0),
+                relative_paths: sources.filter(|source| source.was_relative).filter_map(YamlNode::scalar).collect(),
+                pull: if is_compose { adapt::pull_policy(&entry.node) } else { PullPolicy::Always },
+                body,
+            });
         }
         made.sort_by(|a, b| a.name.cmp(&b.name));
         made

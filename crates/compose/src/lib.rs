@@ -7,7 +7,8 @@
 //! 3. `check` validates the tree against `schema`, the table of all keys and their types.
 //! 4. `canon` replaces short forms by long forms.
 //! 5. `load` and `merge` combine the file with further files and with what it names in `extends` and `include`.
-//! 6. `convert` creates a [`Stack`] from the resulting tree, or `emit` prints it for `stack config`.
+//! 6. For `skep up`, `adapt` gives the keys their meaning in Docker Compose, or rejects them.
+//! 7. `convert` creates a [`Stack`] from the resulting tree, or `emit` prints it for `stack config`.
 //!
 //! The crate does no I/O and reads no environment: the caller provides files through [`FileReader`] and variables as a map.
 //! Files are untrusted: none of them can cause a panic, an endless loop or unlimited use of memory ([`limits`]).
@@ -16,10 +17,12 @@
 
 #![forbid(unsafe_code)]
 
+mod adapt;
 mod builds;
 mod canon;
 mod check;
 mod convert;
+mod dependencies;
 mod dotenv;
 mod emit;
 mod encoding;
@@ -41,7 +44,8 @@ mod words;
 mod yaml;
 
 pub use builds::ServiceBuild;
-pub use convert::{check_name, version_name};
-pub use load::{FileReader, LoadOptions, Project, load};
+pub use convert::{check_name, path_name, version_name};
+pub use dependencies::{Condition, Dependency};
+pub use load::{FileReader, LoadOptions, Project, load, load_as_compose, with_variables};
 pub use report::{ComposeWarning, FileError, FileErrors, SourcePosition, WarningKind};
-pub use stack::{Data, FILE_LABELS, Object, Stack, StackNetwork, StackService};
+pub use stack::{Data, FILE_LABELS, Object, PullPolicy, Stack, StackNetwork, StackService};

@@ -64,6 +64,11 @@ pub struct Project {
     pub(crate) variables: Variables,
     pub(crate) warnings: Vec<ComposeWarning>,
     pub(crate) interpolated: bool,
+    /// The keys have their meaning in Docker Compose, not that in `docker stack deploy`.
+    pub(crate) is_compose: bool,
+    /// Directory in which relative paths start.
+    pub(crate) directory: PathBuf,
+    inactive: Vec<String>,
 }
 
 impl Project {
@@ -71,6 +76,19 @@ impl Project {
     #[must_use]
     pub fn warnings(&self) -> &[ComposeWarning] {
         &self.warnings
+    }
+
+    /// True if the files define a service with this key.
+    #[must_use]
+    pub fn has_service(&self, key: &str) -> bool {
+        self.root.get("services").is_some_and(|services| services.get(key).is_some())
+            || self.inactive.iter().any(|other| other == key)
+    }
+
+    /// Returns the keys of the services whose profiles are not active.
+    #[must_use]
+    pub fn inactive_services(&self) -> &[String] {
+        &self.inactive
     }
 
     /// Returns the value of the top-level key `name`.
@@ -96,7 +114,52 @@ impl Project {
 /// # Errors
 /// Returns the errors of all files.
 pub fn load(options: &LoadOptions, files: &dyn FileReader) -> Result<Project, FileErrors> {
+    read(options, files, false)
+}
+
+/// Loads and merges compose files as Docker Compose does. [`Project::adapt`] must follow.
+///
+/// # Errors
+/// Returns the errors of all files.
+pub fn load_as_compose(options: &LoadOptions, files: &dyn FileReader) -> Result<Project, FileErrors> {
+    read(options, files, true)
+}
+
+/// Adds the variables of files such as `.env`, given by name and content, to an environment. The environment takes precedence over the
+/// files, and a later file over an earlier one. Also returns the warnings.
+///
+/// # Errors
+/// Returns the errors of all files.
+pub fn with_variables(
+    mut environment: BTreeMap<String, String>,
+    files: &[(String, Vec<u8>)],
+) -> Result<(BTreeMap<String, String>, Vec<ComposeWarning>), FileErrors> {
+    let (mut report, mut found) = (ProblemReport::default(), Vec::new());
+    for (name, bytes) in files {
+        let mut known = environment.clone();
+        fill(&mut known, found.clone());
+        found.extend(read_variables(name, bytes, &known, &mut report));
+    }
+    fill(&mut environment, found);
+    Ok((environment, report.finish()?))
+}
+
+fn read_variables(name: &str, bytes: &[u8], known: &Variables, report: &mut ProblemReport) -> Vec<dotenv::Variable> {
+    let file = Arc::from(name);
+    if bytes.len() > limits::FILE_BYTES {
+        report.error(&SourcePosition { file, line: 1, column: 1 }, "the file is longer than 1 MiB");
+        return Vec::new();
+    }
+    dotenv::parse(&file, bytes, known, false, report).unwrap_or_else(|error| {
+        report.error(&error.position, error.text);
+        Vec::new()
+    })
+}
+
+fn read(options: &LoadOptions, files: &dyn FileReader, is_compose: bool) -> Result<Project, FileErrors> {
     let mut loader = Loader {
+        is_compose,
+        inactive: Vec::new(),
         files,
         options,
         budget: Budget::new(),
@@ -108,10 +171,14 @@ pub fn load(options: &LoadOptions, files: &dyn FileReader) -> Result<Project, Fi
     let variables = loader.variables();
     let root = loader.all(&variables);
     let warnings = loader.report.finish()?;
-    Ok(Project { root, variables, warnings, interpolated: options.interpolate })
+    let (directory, inactive) = (options.project_directory(), loader.inactive);
+    Ok(Project { root, variables, warnings, interpolated: options.interpolate, is_compose, directory, inactive })
 }
 
 struct Loader<'a> {
+    is_compose: bool,
+    /// Services whose profiles are not active.
+    inactive: Vec<String>,
     files: &'a dyn FileReader,
     options: &'a LoadOptions,
     budget: Budget,
@@ -136,15 +203,8 @@ impl Loader<'_> {
     fn variables(&mut self) -> Variables {
         let mut variables = self.options.environment.clone();
         if let Some((name, bytes)) = &self.options.dotenv {
-            let file = Arc::from(name.as_str());
-            if bytes.len() > limits::FILE_BYTES {
-                self.report.error(&SourcePosition { file, line: 1, column: 1 }, "the file is longer than 1 MiB");
-                return variables;
-            }
-            match dotenv::parse(&file, bytes, &variables, false, &mut self.report) {
-                Ok(found) => fill(&mut variables, found),
-                Err(error) => self.report.error(&error.position, error.text),
-            }
+            let found = read_variables(name, bytes, &variables, &mut self.report);
+            fill(&mut variables, found);
         }
         variables
     }
@@ -184,7 +244,9 @@ impl Loader<'_> {
         let services = root.map_mut().and_then(|m| m.get_mut("services")).and_then(|e| e.node.map_mut());
         services.into_iter().flatten().for_each(|(_, e)| canon::plain_dependencies(&mut e.node, &self.options.files));
         self.surroundings(&mut root, variables);
-        warn::warn(&root, &mut self.report);
+        if !self.is_compose {
+            warn::warn(&root, &mut self.report);
+        }
         root
     }
 
@@ -226,6 +288,10 @@ impl Loader<'_> {
                 interpolate(&mut document, "", source.variables, &mut self.budget, &mut self.report);
             }
             check::check(&mut document, raw, &mut self.report);
+            if self.is_compose {
+                // Compose ignores the version.
+                document.take("version");
+            }
             self.version(&document);
             let paths = Paths { base: source.base, home: self.home, raw };
             let mut further = ProblemReport::default();

@@ -27,6 +27,8 @@ pub struct YamlNode {
     pub merge: Merge,
     /// The value is an integer that was written in octal, hexadecimal or binary notation, such as `0440`.
     pub has_prefix: bool,
+    /// The value is an absolute path that was written relative to the project or the home directory.
+    pub was_relative: bool,
 }
 
 /// Behaviour when a value is merged with that of an earlier file.
@@ -62,7 +64,7 @@ pub enum Value {
 
 impl YamlNode {
     pub(crate) fn new(at: &SourcePosition, value: Value) -> Self {
-        Self { at: at.clone(), value, merge: Merge::Default, has_prefix: false }
+        Self { at: at.clone(), value, merge: Merge::Default, has_prefix: false, was_relative: false }
     }
 
     pub(crate) fn text(at: &SourcePosition, text: impl Into<String>) -> Self {
@@ -134,6 +136,42 @@ impl YamlNode {
             }
             _ => false,
         }
+    }
+
+    /// Returns the value of a key for changes. `None` if it is missing, or if this is not a mapping.
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut YamlNode> {
+        self.map_mut()?.get_mut(key).map(|entry| &mut entry.node)
+    }
+
+    /// Removes a key of a mapping, and returns its value.
+    pub(crate) fn take(&mut self, key: &str) -> Option<YamlNode> {
+        self.map_mut()?.remove(key).map(|entry| entry.node)
+    }
+
+    /// Returns the value of a key. If it is null or missing, it is set to `empty` first. This node becomes a mapping if it is none.
+    pub(crate) fn child(&mut self, key: &str, empty: Value) -> &mut YamlNode {
+        if self.get(key).is_none() {
+            let mut map = self.map().cloned().unwrap_or_default();
+            map.insert(key.to_owned(), MappingEntry { key_at: self.at.clone(), node: Self::new(&self.at, empty) });
+            self.value = Value::Map(map);
+        }
+        match &mut self.value {
+            Value::Map(map) => map.get_mut(key).map(|entry| &mut entry.node),
+            _ => None,
+        }
+        .unwrap_or_else(|| unreachable!("the key was set above"))
+    }
+
+    /// Appends an item to the list below a key.
+    pub(crate) fn push(&mut self, key: &str, item: YamlNode) {
+        if let Value::List(items) = &mut self.child(key, Value::List(Vec::new())).value {
+            items.push(item);
+        }
+    }
+
+    /// Returns the items of the list below a key.
+    pub(crate) fn list(&self, key: &str) -> &[YamlNode] {
+        self.get(key).map(YamlNode::items).unwrap_or_default()
     }
 
     /// Sets a key of a mapping.

@@ -1,9 +1,11 @@
 //! Result of converting compose files: request bodies for the Engine API, with gaps that the caller must fill.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::Value;
 
+use crate::dependencies::Dependency;
 use crate::report::{ComposeWarning, SourcePosition};
 
 /// Labels of services whose value is the name of a secret or config, each with the section that defines such objects.
@@ -109,7 +111,39 @@ pub struct StackService {
     pub position: SourcePosition,
     /// The file sets the number of tasks.
     pub has_replicas: bool,
+    /// Services that a deploy must start before this one, by their name in the swarm. Empty for `stack deploy`.
+    pub dependencies: Vec<Dependency>,
+    /// Number of services in the longest chain of dependencies below this one.
+    pub stage: usize,
+    /// Sources of bind mounts that the file names by a path relative to the project or the home directory.
+    pub relative_paths: BTreeSet<String>,
+    /// When the image is looked up in its registry.
+    pub pull: PullPolicy,
     /// Body of `POST /services/create`. The caller must replace the network names in `TaskTemplate.Networks[].Target`
     /// by ids, and add ids to the references to secrets and configs, which contain only `SecretName` or `ConfigName`.
     pub body: Value,
+}
+
+/// When a deploy looks up an image in its registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PullPolicy {
+    /// At each deploy.
+    Always,
+    /// Only if the service does not have an image of this name yet.
+    Missing,
+    /// Never.
+    Never,
+}
+
+impl PullPolicy {
+    /// Parses a value of `pull_policy`. A deploy is the only occasion for a pull, so the periodic policies count as `always`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        match text {
+            "always" | "daily" | "weekly" | "refresh" | "build" => Some(Self::Always),
+            "missing" | "if_not_present" => Some(Self::Missing),
+            "never" => Some(Self::Never),
+            _ => text.starts_with("every_").then_some(Self::Always),
+        }
+    }
 }

@@ -43,6 +43,8 @@ impl Paths<'_> {
     }
 }
 
+/// Key of the warnings about labels of SELinux, which have no effect on a host without it.
+pub(crate) const SELINUX: &str = "selinux";
 const PROPAGATIONS: &[&str] = &["rprivate", "private", "rshared", "shared", "rslave", "slave"];
 
 /// Converts the items of `volumes`.
@@ -67,6 +69,10 @@ fn is_path(source: &str) -> bool {
     source.starts_with(['.', '/', '~'])
 }
 
+fn bind_source(at: &SourcePosition, source: &str, paths: Paths<'_>) -> YamlNode {
+    YamlNode { was_relative: !source.starts_with('/'), ..YamlNode::text(at, paths.absolute_text(source)) }
+}
+
 /// Parses the short form `[SOURCE:]TARGET[:OPTIONS]`.
 fn short(
     at: &SourcePosition,
@@ -88,8 +94,7 @@ fn short(
     let bind = source.is_some_and(is_path);
     let mut fields = vec![("type".to_owned(), YamlNode::text(at, if bind { "bind" } else { "volume" }))];
     if let Some(source) = source {
-        let source = if bind { paths.absolute_text(source) } else { source.to_owned() };
-        fields.push(("source".to_owned(), YamlNode::text(at, source)));
+        fields.push(("source".to_owned(), if bind { bind_source(at, source, paths) } else { YamlNode::text(at, source) }));
     }
     fields.push(("target".to_owned(), YamlNode::text(at, absolute_target(target)?)));
     let truth = |value| YamlNode::new(at, Value::Bool(value));
@@ -105,7 +110,7 @@ fn short(
             _ => report.warn(ComposeWarning {
                 position: at.clone(),
                 kind: WarningKind::Note,
-                key: "volumes".to_owned(),
+                key: if matches!(option, "z" | "Z") { SELINUX } else { "volumes" }.to_owned(),
                 path: path.to_owned(),
                 text: format!("option {option:?} is ignored for {} mounts of a service", if bind { "bind" } else { "volume" }),
             }),
@@ -127,7 +132,7 @@ fn long(item: &YamlNode, paths: Paths<'_>) -> Result<YamlNode, String> {
     absolute_target(target)?;
     match kind {
         "bind" if source.is_empty() => return Err("invalid bind source, source cannot be empty".to_owned()),
-        "bind" => made.set("source", YamlNode::text(&item.at, paths.absolute_text(source))),
+        "bind" => made.set("source", bind_source(&item.at, source, paths)),
         "tmpfs" if !source.is_empty() => return Err("invalid tmpfs source, source must be empty".to_owned()),
         "volume" if source.starts_with('/') => {
             return Err(format!("invalid volume mount source, must not be an absolute path: {source}"));

@@ -209,7 +209,7 @@ impl<'a> TreeBuilder<'a> {
                 let (merge, value) = scalar(&text, style, tag.as_deref(), &at)?;
                 let plain_key = style == ScalarStyle::Plain && text == "<<";
                 let has_prefix = matches!(value, Value::Int(_)) && text.trim_start_matches(['+', '-']).starts_with('0');
-                self.finish(YamlNode { at, value, merge, has_prefix }, anchor, plain_key)
+                self.finish(YamlNode { at, value, merge, has_prefix, was_relative: false }, anchor, plain_key)
             }
             Event::SequenceStart(anchor, tag) => {
                 let merge = collection_tag(tag.as_deref(), "seq", &at)?;
@@ -378,6 +378,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, position: &SourcePo
         return Err(unknown_tag(tag, position));
     }
     let value = match (tag.suffix.as_str(), resolve(text)) {
+        ("merge", _) if text == "<<" => Value::Str(text.to_owned()),
         ("str", _) => Value::Str(text.to_owned()),
         ("null", value @ Value::Null) | ("bool", value @ Value::Bool(_)) | ("int", value @ Value::Int(_)) => value,
         ("float", value @ Value::Float(_)) => value,

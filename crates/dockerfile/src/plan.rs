@@ -479,8 +479,16 @@ impl Planner<'_> {
             let is_inherited = default.is_none() && value.is_some() && !matches!(self.request.args.get(name), Some(Some(_)));
             self.declare(here.stage, instruction, (name, value.as_deref()), is_inherited)?;
             created_by.push_str(&format!(" {name}"));
-            if let Some(value) = value {
-                created_by.push_str(&format!("={value}"));
+            // Without BuildKit, the history has the text of the Dockerfile, so a value that no step uses is not in the image.
+            if let Some(shown) = if self.request.is_classic { default } else { &value } {
+                created_by.push_str(&format!("={shown}"));
+            }
+            // Without BuildKit, the environment wins over an argument of the same name.
+            let is_hidden =
+                self.request.is_classic && state.config.env.iter().any(|entry| entry.split('=').next() == Some(name));
+            if let Some(value) = value
+                && !is_hidden
+            {
                 state.variables.set(name, &value);
             }
             if !state.args.contains(name) {

@@ -129,10 +129,6 @@ impl Stages {
         let target = match request.target.parse::<usize>() {
             _ if request.target.is_empty() => file.stages.len() - 1,
             Ok(number) if number < file.stages.len() => number,
-            // Docker's builder without BuildKit has a different error text.
-            _ if request.is_classic && !file.stages.iter().any(named) => {
-                return Err(Fault::new(format!("failed to reach build target {} in Dockerfile", request.target)));
-            }
             _ => file.stages.iter().rposition(named).ok_or_else(|| {
                 let names = file.stages.iter().map(|stage| stage.name.as_str()).filter(|name| !name.is_empty());
                 suggest(format!("target stage {:?} could not be found", request.target), &request.target, names)

@@ -298,7 +298,7 @@ fn mistakes(bed: &Testbed) {
     for (dockerfile, args, text) in [
         ("FROM busybox\nBOGUS x", "", "dockerfile parse error on line 2: unknown instruction: BOGUS"),
         ("ARG x", "", "no stages to build"),
-        ("FROM busybox", "--target nosuch", "failed to reach build target nosuch in Dockerfile"),
+        ("FROM busybox", "--target nosuch", "target stage \"nosuch\" could not be found"),
         ("FROM busybox", "-f nosuch", "nosuch"),
         (
             "FROM busybox\nCOPY nope /",

@@ -198,9 +198,11 @@ impl Plugins {
         let location = self.find(name, kind, word).await?;
         let answer = post(&location, call, body, limit).await.map_err(|e| broken(name, &location, call, &e))?;
         // Plugins may answer calls without a result with `null`.
-        let response = match serde_json::from_slice(&answer.body) {
-            Ok(Value::Null) => json!({}),
-            other => other.unwrap_or_default(),
+        // Like Docker, read only the first value: some plugins write a second one after an error.
+        let response = match serde_json::Deserializer::from_slice(&answer.body).into_iter().next() {
+            Some(Ok(Value::Null)) => json!({}),
+            Some(Ok(value)) => value,
+            _ => Value::Null,
         };
         let refusal = ["Err", "err"].iter().find_map(|k| response[*k].as_str()).filter(|t| !t.is_empty());
         let fail = |why: &str| format!("{word} plugin {name}: {call}: {why}");

@@ -30,7 +30,9 @@ fn describe_state(task: &Value, names: &Names) -> String {
         "accepted" => format!("accepted by {node}, but not started yet{because}"),
         "preparing" => format!("preparing image, networks and volumes on {node}{because}"),
         "ready" => format!("ready on {node}, waiting for the update delay, the restart delay or the old task to stop{because}"),
-        "starting" => format!("starting on {node}; if it has a health check, waiting for it to pass{because}"),
+        "starting" => format!(
+            "starting on {node}; waiting for its health check to pass, or without one for its program to listen{because}"
+        ),
         "running" => format!("running on {node}"),
         other => format!("{other}{because}"),
     }

@@ -7,7 +7,7 @@ use skep_plan::{Needs, Occupants, by_reason};
 use skep_types::NodeId;
 use skep_types::object::{Node, NodeDescription};
 use skep_types::spec::{
-    Availability, ContainerSpec, GenericResource, Labels, Mount, Placement, Protocol, Resources, Role, TaskSpec,
+    Availability, ContainerSpec, GenericResource, HostSettings, Labels, Mount, Placement, Protocol, Resources, Role, TaskSpec,
 };
 
 use crate::{Names, Swarm, has_ended, name, text};
@@ -65,8 +65,14 @@ fn spec(task: &Value) -> TaskSpec {
         GenericResource::Discrete { kind, count } => (kind, count),
         GenericResource::Named { kind, .. } => (kind, 1),
     };
+    let settings = |name: String| {
+        let mut settings = Box::<HostSettings>::default();
+        settings.host.runtime.name = name;
+        settings
+    };
     TaskSpec {
         container: ContainerSpec {
+            settings: some(text(task, "/Spec/ContainerSpec/HostConfig/Runtime")).map(settings),
             mounts: items(task, "/Spec/ContainerSpec/Mounts").map(mount).collect(),
             ..ContainerSpec::default()
         },
@@ -110,6 +116,8 @@ fn node(node: &Value) -> Node {
         plugins: items(node, "/Description/Engine/Plugins")
             .map(|p| (text(p, "/Type").to_owned(), text(p, "/Name").to_owned()))
             .collect(),
+        // The API does not show it. The status of the task names nodes of older releases.
+        form: skep_types::object::OBJECT_FORMAT,
         ..NodeDescription::default()
     };
     out

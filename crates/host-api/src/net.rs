@@ -205,6 +205,12 @@ pub trait NetHost: Send + Sync {
         size: u32,
     ) -> Result<BTreeSet<Ipv4Addr>, KernelError>;
 
+    /// True if an address accepts or refuses a TCP connection from a namespace. Blocks for some seconds if it does not.
+    ///
+    /// # Errors
+    /// The failed system call.
+    fn reaches(&self, ns: &Ns, addr: Ipv4Addr) -> Result<bool, KernelError>;
+
     /// Announces the addresses of an interface to its neighbours.
     ///
     /// # Errors

@@ -18,6 +18,8 @@ use crate::shim::Launch;
 pub struct HostFacts {
     /// Host name.
     pub hostname: String,
+    /// Max number of processes and threads on the whole host; 0 if it is unknown.
+    pub max_processes: u64,
     /// Kernel release.
     pub kernel: String,
     /// Machine name as in `uname -m`, such as `x86_64`.

@@ -14,6 +14,7 @@ mod docker_user;
 mod dump;
 mod expr;
 mod features;
+mod knock;
 mod leaving;
 pub(crate) mod msg;
 mod nft;
@@ -537,6 +538,10 @@ impl NetHost for LinuxNet {
         self.spaces
             .run(&Ns::Host, || arp::probe(dev, own, peers, size))
             .map_err(|e| KernelError::new("send ARP requests on", dev, e))
+    }
+
+    fn reaches(&self, ns: &Ns, addr: Ipv4Addr) -> Result<bool, KernelError> {
+        self.spaces.run(ns, || Ok(knock::answers(addr))).map_err(|e| KernelError::new("probe from", ns.to_string(), e))
     }
 
     fn announce(&self, ns: &Ns, dev: &str, mac: Mac, addresses: &[IpAddr]) -> Result<(), KernelError> {

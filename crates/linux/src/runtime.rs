@@ -72,11 +72,17 @@ fn facts() -> HostFacts {
         cpus: std::thread::available_parallelism().map_or(1, |n| n.get() as u64),
         memory: info.totalram.saturating_mul(u64::from(info.mem_unit)),
         cgroup_version: if cgroup::is_v2() { 2 } else { 1 },
+        max_processes: ["pid_max", "threads-max"].into_iter().filter_map(kernel_number).min().unwrap_or(0),
         limits: cgroup::limit_support(),
         no_device_filter: if cgroup::is_v2() { bpf::probe().err().map(|e| e.to_string()) } else { None },
         selinux: std::fs::read_to_string("/sys/fs/selinux/enforce").is_ok_and(|t| t.trim() == "1"),
         apparmor: std::fs::read_to_string("/sys/module/apparmor/parameters/enabled").is_ok_and(|t| t.trim() == "Y"),
     }
+}
+
+/// Reads a setting of the kernel.
+fn kernel_number(name: &str) -> Option<u64> {
+    std::fs::read_to_string(format!("/proc/sys/kernel/{name}")).ok()?.trim().parse().ok()
 }
 
 /// Sends a container's files to its shim, each after its length.

@@ -9,6 +9,7 @@
 mod cgroup_mounts;
 mod client;
 mod exec;
+mod executed;
 mod external;
 mod fence;
 mod files;
@@ -124,6 +125,8 @@ pub fn main(bundle: &Path) -> i32 {
 }
 
 fn run(bundle: &Path) -> Result<(), ShimStartError> {
+    // Otherwise `ps` shows the name `exe`. A failure has no other effect.
+    let _ = nix::sys::prctl::set_name(c"skep-shim");
     nix::unistd::setsid().map_err(|e| ShimError::new("start a session", e))?;
     let path = bundle.join(CONFIG_FILE);
     let bytes = std::fs::read(&path).map_err(|e| ShimError::new(&format!("read {}", path.display()), e))?;

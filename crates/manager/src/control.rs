@@ -16,6 +16,7 @@ mod restore;
 mod scale;
 mod schedule;
 mod service;
+mod settings;
 mod standby;
 mod traefik;
 mod validate;

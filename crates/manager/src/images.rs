@@ -178,8 +178,7 @@ fn holder(node: &Node, image: HeldImage) -> ImageHolder {
 /// True if a task of the node needs the image, which is given by its ID or by the digest in the task's spec. Tasks that are being stopped
 /// no longer need it. A task that moves to the node with its volumes, or has its standby there, needs it in advance.
 fn needs(store: &Store, node: NodeId, image: &str) -> bool {
-    let has_image =
-        |spec: &TaskSpec| spec.image_pin.as_ref().is_some_and(|pin| pin.id == image) || sources::refers_to(spec, image);
+    let has_image = |spec: &TaskSpec| spec.pins().any(|(pin, _)| pin.id == image) || sources::refers_to(spec, image);
     let moves_here =
         |service: &Service| service.volume_move.as_deref().is_some_and(|state| state.to == node && !state.step.is_final());
     let mut tasks =

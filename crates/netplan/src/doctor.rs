@@ -1,5 +1,9 @@
 //! Turns the observations of a host into findings, each with its cause and a remedy. Reports only what was observed.
 
+mod tunnel;
+
+pub use tunnel::{TunnelCheck, TunnelProbes};
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
@@ -104,6 +108,8 @@ pub struct Observations {
     pub managers: Vec<(NodeId, String, Option<String>)>,
     /// Results for the other nodes.
     pub peers: Vec<PeerReach>,
+    /// Results for encrypted networks.
+    pub tunnels: TunnelCheck,
 }
 
 struct Out(Vec<Finding>);
@@ -133,6 +139,7 @@ pub fn findings(seen: &Observations) -> Vec<Finding> {
         mtu(seen, &mut out);
         managers(seen, &mut out);
         peers(seen, &mut out);
+        seen.tunnels.report(&mut out);
     }
     foreign_chains(seen, &mut out);
     out.0
@@ -290,6 +297,20 @@ fn foreign_chains(seen: &Observations, out: &mut Out) {
                 let text = format!("chain {name} drops forwarded packets by default, with exceptions by connection status");
                 out.add(Severity::Note, "firewall", text);
             }
+            // After a change with `nft`, `iptables` refuses to work with its own table.
+            FilteredTraffic::Forward if name == "ip filter FORWARD" || name == "ip6 filter FORWARD" => {
+                let program = if name.starts_with("ip6") { "ip6tables" } else { "iptables" };
+                let rules = std::iter::once("-m conntrack --ctstate DNAT,RELATED,ESTABLISHED".to_owned())
+                    .chain(seen.bridges.iter().map(|link| format!("-i {link}")));
+                // The first rule is the jump to `DOCKER-USER`, whose restrictions must still apply.
+                let commands: Vec<String> = rules.map(|rule| format!("{program} -I FORWARD 2 {rule} -j ACCEPT")).collect();
+                let text = format!(
+                    "chain {name} drops forwarded packets by default, including those to published ports and from containers, \
+                     which Skep's own rules cannot prevent. Run these commands, now and after each boot: {}",
+                    commands.join("; "),
+                );
+                out.add(Severity::Fault, "firewall", text);
+            }
             FilteredTraffic::Forward => {
                 let bridges: Vec<String> = seen.bridges.iter().map(|link| format!("{link:?}")).collect();
                 let outgoing = match bridges.is_empty() {
@@ -306,7 +327,8 @@ fn foreign_chains(seen: &Observations, out: &mut Out) {
                 let port = if seen.mesh_port == 0 { 4789 } else { seen.mesh_port };
                 let text = format!(
                     "chain {name} drops incoming packets by default. It must accept these ports from the other nodes: TCP \
-                     2377 (on managers), TCP 7946 and UDP {port}"
+                     2377 (on managers), TCP 7946 and UDP {port}{}",
+                    seen.tunnels.input_ports(),
                 );
                 out.add(Severity::Note, "firewall", text);
             }

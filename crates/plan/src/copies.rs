@@ -40,9 +40,9 @@ pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
 
 /// Returns the images that services need and that no registry has, with the services' names for them. Services need the image of their current
 /// spec, and that of the previous one for a rollback.
-fn pins(store: &Store) -> impl Iterator<Item = (&ImagePin, &String)> {
+fn pins(store: &Store) -> impl Iterator<Item = (ImagePin, &str)> {
     let specs = store.services().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]);
-    specs.flatten().filter_map(|spec| Some((spec.task.image_pin.as_ref()?, &spec.task.container.image)))
+    specs.flatten().flat_map(|spec| spec.task.pins())
 }
 
 /// Returns the images of which a manager keeps a copy, with a service's name for each.
@@ -50,10 +50,10 @@ fn pins(store: &Store) -> impl Iterator<Item = (&ImagePin, &String)> {
 pub fn of_manager(store: &Store, manager: NodeId) -> Vec<(ImagePin, String)> {
     let mut needed = BTreeMap::new();
     for (pin, name) in pins(store) {
-        needed.entry(&pin.id).or_insert((pin, name));
+        needed.entry(pin.id.clone()).or_insert((pin, name));
     }
     let own = needed.into_values().filter(|(pin, _)| managers(store, &pin.id).contains(&manager));
-    own.map(|(pin, name)| (pin.clone(), name.clone())).collect()
+    own.map(|(pin, name)| (pin, name.to_owned())).collect()
 }
 
 /// Returns the tags under which services use images that no registry has, by the ID of the image.
@@ -61,7 +61,7 @@ pub fn of_manager(store: &Store, manager: NodeId) -> Vec<(ImagePin, String)> {
 pub fn needed(store: &Store) -> BTreeMap<String, BTreeSet<String>> {
     let mut needed: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (pin, name) in pins(store) {
-        let names = needed.entry(pin.id.clone()).or_default();
+        let names = needed.entry(pin.id).or_default();
         let name = Reference::parse(name).map(Reference::with_default_tag);
         names.extend(name.ok().filter(|name| name.tag.is_some()).map(|name| Reference { digest: None, ..name }.to_string()));
     }

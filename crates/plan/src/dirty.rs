@@ -171,6 +171,7 @@ fn node_inputs(node: &Node) -> impl PartialEq {
         description.architecture.clone(),
         description.nano_cpus,
         description.memory,
+        description.form,
     );
     let labels =
         (node.spec.labels.clone(), description.engine_labels.clone(), description.generic.clone(), description.plugins.clone());

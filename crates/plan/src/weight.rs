@@ -6,7 +6,7 @@ use skep_types::backup::BackupSchedule;
 use skep_types::moving::VolumeMove;
 use skep_types::object::{Node, Service, Task};
 use skep_types::restore::{Restore, RestoreSource};
-use skep_types::spec::{GenericResource, Labels, PortConfig, ServiceSpec, TaskSpec};
+use skep_types::spec::{GenericResource, HostSettings, Labels, PortConfig, ServiceSpec, TaskSpec};
 use skep_types::stamp::VolumeClaim;
 use skep_types::standby::Standby;
 
@@ -114,6 +114,23 @@ fn spec(s: &ServiceSpec) -> usize {
     OBJECT + s.name.len() + labels(&s.labels) + template(&s.task) + ports(&s.endpoint.ports)
 }
 
+fn settings(s: &HostSettings) -> usize {
+    let (host, runtime) = (&s.host, &s.host.runtime);
+    let devices = host.devices.iter().map(|d| PART + texts([&d.host, &d.container]));
+    let disks = host.limits.devices().into_iter().flatten().map(|disk| PART + disk.path.len());
+    let requests = runtime.requests.iter().map(|r| {
+        PART + r.driver.len()
+            + texts(&r.ids)
+            + texts(r.capabilities.iter().flatten())
+            + r.capabilities.len()
+            + labels(&r.options)
+    });
+    let single = texts([&s.domainname, &host.cgroup_parent, &host.limits.cpuset_cpus, &runtime.name]);
+    // Security options are stored as they were sent, and with their effect.
+    let lists = 2 * texts(&s.security_options) + texts(&host.device_rules) + labels(&runtime.annotations);
+    2 * OBJECT + single + lists + devices.chain(disks).chain(requests).sum::<usize>()
+}
+
 fn template(t: &TaskSpec) -> usize {
     let c = &t.container;
     let lists = [&c.command, &c.args, &c.env, &c.hosts, &t.placement.constraints, &t.placement.preferences];
@@ -131,5 +148,6 @@ fn template(t: &TaskSpec) -> usize {
     let single = texts([&c.image, &c.hostname, &c.dir, &c.user, &c.stop_signal]);
     let auth = texts(t.registry_auth.iter().chain(&t.log_driver));
     let generic = texts(t.resources.reserve_generic.keys()) + labels(&t.log_options);
+    let single = single + c.settings.as_deref().map_or(0, settings);
     OBJECT * 2 + labels(&c.labels) + lists + mounts + networks + single + auth + generic + t.placement.platforms.len() * 32
 }

@@ -1,13 +1,12 @@
 //! Converts a task to the container that runs it.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use skep_types::NetworkId;
 pub(crate) use skep_types::container::TASK_LABEL;
 use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap};
 use skep_types::control::Assignment;
-use skep_types::spec::{ContainerSpec, PublishMode, Resources};
+use skep_types::spec::{ContainerSpec, PublishMode, Resources, Seccomp};
 
 /// Returns the container of a task. `c` is its spec with expanded placeholders.
 pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateContainer {
@@ -46,14 +45,19 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
     let host_ports = assignment.ports.iter().filter(|p| p.mode == PublishMode::Host).map(|p| PortMap {
         protocol: p.protocol,
         container_port: p.target,
-        host_ip: p.host_ip.map(IpAddr::from),
+        host_ip: p.host_ip,
         host_port: p.published,
         host_port_end: 0,
     });
     let seconds = |d: Duration| i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
     // As in Docker, a task without networks and published ports uses the default bridge.
     let lone = networks.is_empty() && ingress_address.is_none();
-    let own = spec.networks.iter().find_map(|n| n.target.predefined_name()).or(lone.then_some("bridge"));
+    let settings = c.settings.as_deref().cloned().unwrap_or_default();
+    let default = if settings.has_no_network() { "none" } else { "bridge" };
+    let own = spec.networks.iter().find_map(|n| n.target.predefined_name()).or(lone.then_some(default));
+    // Security options take precedence over the same settings in `Privileges`.
+    let seccomp = if settings.host.seccomp == Seccomp::Default { &c.seccomp } else { &settings.host.seccomp };
+    let selinux = c.selinux.iter().flat_map(|s| s.options()).chain(settings.host.selinux.iter().cloned());
     let options = driver_opts(NetworkId::BRIDGE);
     if !options.is_empty() {
         networks.insert(0, NetworkJoin { network: "bridge".to_owned(), driver_opts: options, ..NetworkJoin::default() });
@@ -68,6 +72,7 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
             working_dir: c.dir.clone(),
             user: c.user.clone(),
             hostname: c.hostname.clone(),
+            domainname: settings.domainname,
             tty: c.tty,
             open_stdin: c.open_stdin,
             labels,
@@ -97,12 +102,12 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
             cap_drop: c.cap_drop.clone(),
             ulimits: c.ulimits.clone(),
             oom_score_adj: c.oom_score_adj,
-            no_new_privileges: c.no_new_privileges.then_some(true),
+            no_new_privileges: settings.host.no_new_privileges.or(c.no_new_privileges.then_some(true)),
             init: c.init,
-            seccomp: c.seccomp.clone(),
-            selinux: c.selinux.as_ref().map(|s| s.options()).unwrap_or_default(),
+            seccomp: seccomp.clone(),
+            selinux: selinux.collect(),
             extra_hosts: c.hosts.iter().filter_map(|h| h.split_once(' ').map(|(ip, name)| format!("{name}:{ip}"))).collect(),
-            ..HostConfig::default()
+            ..settings.host
         },
         networks,
         ingress_address,
@@ -200,5 +205,19 @@ mod tests {
     fn swap_is_added_to_the_memory_limit() {
         let limit = |limit_swap| memory_swap(&Resources { limit_memory: 100, limit_swap, ..Resources::default() });
         assert_eq!([limit(None), limit(Some(0)), limit(Some(50)), limit(Some(-1))], [0, 100, 150, -1]);
+    }
+
+    #[test]
+    fn settings_of_standalone_containers_are_added_to_those_of_the_spec() {
+        let mut given = assignment(1);
+        given.spec.resources.limit_memory = 1 << 30;
+        given.spec.container.no_new_privileges = true;
+        let settings = given.spec.container.settings.get_or_insert_default();
+        (settings.domainname, settings.host.network_mode) = ("example.org".to_owned(), "none".to_owned());
+        (settings.host.shm_size, settings.host.privileged, settings.host.seccomp) = (1 << 20, true, Seccomp::Unconfined);
+        let CreateContainer { config, host, .. } = made(&given);
+        assert_eq!((config.domainname.as_str(), host.network_mode.as_str()), ("example.org", "none"));
+        assert_eq!((host.shm_size, host.privileged, host.seccomp), (1 << 20, true, Seccomp::Unconfined));
+        assert_eq!((host.memory, host.no_new_privileges), (1 << 30, Some(true)));
     }
 }

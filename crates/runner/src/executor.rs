@@ -17,10 +17,11 @@ use skep_types::dataplane::DataPlane;
 use skep_types::file::StoredFile;
 use skep_types::health::HealthStatus;
 use skep_types::host::{LogOptions, LogRecord, RegistryAuth};
+use skep_types::image::ImagePin;
 use skep_types::load::TaskLoad;
 use skep_types::object::TaskState;
 use skep_types::object::{ContainerStatus, NodeDescription, OBJECT_FORMAT};
-use skep_types::spec::{ContainerSpec, GenericResource, MountKind, PortConfig, PublishMode};
+use skep_types::spec::{ContainerSpec, GenericResource, Mount, MountKind, PortConfig, PublishMode};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::{NetworkId, ServiceId, TaskId};
 use tokio::io::DuplexStream;
@@ -31,7 +32,7 @@ use crate::container::{TASK_LABEL, request};
 use crate::creations::Creations;
 use crate::entry::{self, HostEntry};
 use crate::starts::Starts;
-use crate::{expand, listening};
+use crate::{expand, listening, unhealthy};
 
 /// Timeout for a task's networks to appear in the data plane.
 const NETWORK_WAIT: Duration = Duration::from_secs(30);
@@ -219,10 +220,11 @@ impl TaskRunner {
     /// is already present is used.
     async fn fetch(&self, assignment: &Assignment) -> Result<(), ExecError> {
         let container = &assignment.spec.container;
-        let mounted = container.mounts.iter().filter(|m| m.kind == MountKind::Image).map(|m| &m.source);
+        let is_pulled = |mount: &&Mount| mount.kind == MountKind::Image && ImagePin::of_mount(mount).is_none();
+        let mounted = container.mounts.iter().filter(is_pulled).map(|mount| &mount.source);
         let own = assignment.spec.image_pin.is_none().then_some(&container.image);
-        if let Some(pin) = &assignment.spec.image_pin {
-            self.images.obtain(pin, &container.image, credentials(assignment)).await.map_err(failed)?;
+        for (pin, name) in assignment.spec.pins() {
+            self.images.obtain(&pin, name, credentials(assignment)).await.map_err(failed)?;
         }
         for image in own.into_iter().chain(mounted) {
             self.fetch_image(image, assignment).await?;
@@ -261,7 +263,10 @@ impl TaskRunner {
         // The sender lives as long as the container.
         let phase = watch.wait_for(|p| ended(p) || met(p)).await.map(|p| p.clone()).map_err(|_| gone(task))?;
         Ok(match phase.health {
-            _ if ended(&phase) => ContainerEvent::Ended(TaskExit { code: phase.exit_code, error: None, oom: phase.oom }),
+            _ if ended(&phase) => {
+                let error = self.find(task).and_then(|info| unhealthy::cause(&info));
+                ContainerEvent::Ended(TaskExit { code: phase.exit_code, error, oom: phase.oom })
+            }
             Some(HealthStatus::Unhealthy) => ContainerEvent::Unhealthy,
             _ => ContainerEvent::Healthy,
         })
@@ -275,12 +280,10 @@ fn status(info: &ContainerInfo) -> ContainerStatus {
 fn started(info: &ContainerInfo) -> Started {
     // Each port published on IPv4 is also published on IPv6, so the IPv6 entry is redundant.
     let port = |p: &PortMap| {
-        let host_ip = match p.host_ip {
-            Some(IpAddr::V6(_)) => return None,
-            Some(IpAddr::V4(ip)) => Some(ip),
-            None => None,
-        };
-        let (protocol, target, published) = (p.protocol, p.container_port, p.host_port);
+        if matches!(p.host_ip, Some(IpAddr::V6(_))) {
+            return None;
+        }
+        let (protocol, target, published, host_ip) = (p.protocol, p.container_port, p.host_port, p.host_ip);
         Some(PortConfig { name: String::new(), protocol, target, published, mode: PublishMode::Host, host_ip })
     };
     Started { container: status(info), ports: info.ports.iter().filter_map(port).collect() }
@@ -460,7 +463,7 @@ impl Executor for TaskRunner {
             return Ok(turn);
         }
         tokio::select! {
-            () = listening::wait(info.pid, listening::targets(&assignment.ports)) => Ok(ContainerEvent::Healthy),
+            () = listening::wait(info.pid, listening::targets(&assignment.ports), assignment.is_server) => Ok(ContainerEvent::Healthy),
             ended = self.wait(task) => ended,
         }
     }

@@ -20,6 +20,7 @@ mod expand;
 mod fixtures;
 mod listening;
 mod starts;
+mod unhealthy;
 
 pub use attachments::{AgentAttachments, evict_lost};
 pub use entry::{HostEntry, HostEntryInput};

@@ -8,6 +8,11 @@ use skep_types::spec::{PortConfig, Protocol};
 
 /// Max time to wait. Most servers need less than a second. A program that never listens still counts as started.
 const LIMIT: Duration = Duration::from_secs(5);
+/// Max further time to wait for a server that does not listen at all yet. Without a limit, an update to a program that hangs would
+/// never end.
+const SERVER_LIMIT: Duration = Duration::from_secs(600);
+/// Interval between checks during that time, in which the program is known to be slow.
+const SERVER_POLL: Duration = Duration::from_millis(200);
 /// Interval between checks, each of which reads two small files.
 const POLL: Duration = Duration::from_millis(20);
 /// State of sockets that accept connections, as in the kernel's tables.
@@ -18,32 +23,63 @@ pub(crate) fn targets(ports: &[PortConfig]) -> BTreeSet<u16> {
     ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.target).collect()
 }
 
-/// Waits until programs in the network namespace of a process listen on all ports, at most until the time limit.
-pub(crate) async fn wait(pid: i32, ports: BTreeSet<u16>) {
-    // At the limit, the task counts as ready.
-    let _ = tokio::time::timeout(LIMIT, all_listen(pid, ports)).await;
+/// Waits until programs in the network namespace of a process listen on all ports, at most until the time limit. A server gets more
+/// time while it listens nowhere.
+pub(crate) async fn wait(pid: i32, ports: BTreeSet<u16>, is_server: bool) {
+    // At the limits, the task counts as ready.
+    let is_late = tokio::time::timeout(LIMIT, all_listen(pid, ports.clone())).await.is_err();
+    if is_late && is_server {
+        let _ = tokio::time::timeout(SERVER_LIMIT, any_listens(pid, &ports)).await;
+        // The other ports usually follow at once.
+        let _ = tokio::time::timeout(LIMIT, all_listen(pid, ports)).await;
+    }
+}
+
+/// Returns the kernel's tables of TCP sockets in the network namespace of a process.
+async fn tables(pid: i32) -> String {
+    let mut text = String::new();
+    for table in ["tcp", "tcp6"] {
+        // The file is missing if the process has ended. The caller notices that.
+        text += &tokio::fs::read_to_string(format!("/proc/{pid}/net/{table}")).await.unwrap_or_default();
+    }
+    text
 }
 
 async fn all_listen(pid: i32, mut ports: BTreeSet<u16>) {
     while !ports.is_empty() {
-        for table in ["tcp", "tcp6"] {
-            // The file is missing if the process has ended. The caller notices that.
-            let text = tokio::fs::read_to_string(format!("/proc/{pid}/net/{table}")).await.unwrap_or_default();
-            ports.retain(|port| !listens(&text, *port));
-        }
+        let text = tables(pid).await;
+        ports.retain(|port| !listens(&text, *port));
         if !ports.is_empty() {
             tokio::time::sleep(POLL).await;
         }
     }
 }
 
-/// Whether the text of `/proc/PID/net/tcp` or `tcp6` contains a socket that listens on a port.
-fn listens(table: &str, port: u16) -> bool {
-    let port = format!(":{port:04X}");
-    table.lines().any(|line| {
+async fn any_listens(pid: i32, ports: &BTreeSet<u16>) {
+    while !has_started(&tables(pid).await, ports) {
+        tokio::time::sleep(SERVER_POLL).await;
+    }
+}
+
+/// Returns address and port of the listening sockets in the text of `/proc/PID/net/tcp` or `tcp6`, in hexadecimal digits.
+fn listeners(table: &str) -> impl Iterator<Item = (&str, &str)> {
+    table.lines().filter_map(|line| {
         let mut fields = line.split_whitespace().skip(1);
-        fields.next().is_some_and(|local| local.ends_with(&port)) && fields.nth(1) == Some(LISTEN)
+        let local = fields.next()?.split_once(':')?;
+        (fields.nth(1) == Some(LISTEN)).then_some(local)
     })
+}
+
+/// Whether a socket listens on a port.
+fn listens(table: &str, port: u16) -> bool {
+    listeners(table).any(|(_, own)| u16::from_str_radix(own, 16) == Ok(port))
+}
+
+/// Whether a server listens on one of the ports, or on another port of all addresses. In that case the service probably names the
+/// wrong port, and waiting would not help. Sockets on single addresses, such as that of the DNS server, say nothing.
+fn has_started(table: &str, ports: &BTreeSet<u16>) -> bool {
+    ports.iter().any(|port| listens(table, *port))
+        || listeners(table).any(|(address, _)| address.bytes().all(|digit| digit == b'0'))
 }
 
 #[cfg(test)]
@@ -69,5 +105,14 @@ mod tests {
         let port = listener.local_addr().expect("an address").port();
         let pid = i32::try_from(std::process::id()).expect("a process ID");
         all_listen(pid, [port].into()).await;
+    }
+
+    #[test]
+    fn server_on_another_port_has_started_but_the_dns_server_does_not_count() {
+        let dns =
+            "   0: 0B00007F:0035 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 4711 1 0 100 0 0 10 0";
+        assert!(!has_started(dns, &[8000].into()));
+        assert!(has_started(dns, &[53, 8000].into()));
+        assert!(has_started(TABLE, &[8000].into()));
     }
 }

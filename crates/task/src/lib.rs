@@ -174,7 +174,11 @@ impl Machine {
                 self.status.timestamp = now;
             }
             (step, Outcome::Exited { code, error }) => {
-                let error = error.or_else(|| (step == Step::GiveUp).then(|| UNHEALTHY.to_owned()));
+                let error = match (step, error) {
+                    (Step::GiveUp, Some(cause)) => Some(format!("{cause}: {UNHEALTHY}")),
+                    (Step::GiveUp, None) => Some(UNHEALTHY.to_owned()),
+                    (_, error) => error,
+                };
                 self.exit_code(code);
                 match error {
                     None if code == 0 => self.to(TaskState::Complete, "finished", now),

@@ -384,6 +384,9 @@ pub struct Assignment {
     /// Labels of the service. Set only if the spec contains templates.
     #[serde(default)]
     pub service_labels: crate::spec::Labels,
+    /// The service has a host name or sleeps without clients, so its program is known to be a server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_server: bool,
 }
 
 /// An overlay network of a task.

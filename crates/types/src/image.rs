@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::file::Bytes;
+use crate::spec::{Mount, MountKind, TaskSpec};
 use crate::{NodeId, Time};
 
 /// Max images in a node's report. A report must not delay the heartbeats that share its connection: it takes about 100 KB.
@@ -21,6 +22,27 @@ pub struct ImagePin {
     /// Time at which the image got its name there.
     #[serde(default)]
     pub named: Time,
+}
+
+impl ImagePin {
+    /// Name of the images that are mounted by their ID, on the nodes that fetch them.
+    pub const MOUNTED: &str = "skep-files";
+
+    /// Returns the image of a mount that names it by its ID, such as the files that `skep up` has sent. No registry can provide it.
+    #[must_use]
+    pub fn of_mount(mount: &Mount) -> Option<Self> {
+        let is_id = mount.kind == MountKind::Image && mount.source.starts_with("sha256:");
+        // The reports of the nodes show which of them have it.
+        is_id.then(|| Self { id: mount.source.clone(), node: NodeId(0), named: Time::default() })
+    }
+}
+
+impl TaskSpec {
+    /// Returns the images that a task needs and that no registry has, each with its name.
+    pub fn pins(&self) -> impl Iterator<Item = (ImagePin, &str)> {
+        let own = self.image_pin.clone().map(|pin| (pin, self.container.image.as_str()));
+        own.into_iter().chain(self.container.mounts.iter().filter_map(ImagePin::of_mount).map(|pin| (pin, ImagePin::MOUNTED)))
+    }
 }
 
 /// An image that a node has and that no registry has, as far as the node knows.

@@ -171,7 +171,7 @@ pub struct NodeDescription {
     /// Generic resources, such as GPUs.
     #[serde(default)]
     pub generic: Vec<GenericResource>,
-    /// Available drivers as pairs of kind (`Log`, `Network`, `Volume`) and name.
+    /// Available drivers as pairs of kind (`Log`, `Network`, `Runtime`, `Volume`) and name.
     #[serde(default)]
     pub plugins: Vec<(String, String)>,
     /// Trusted root and certificate issuer.
@@ -247,7 +247,9 @@ pub enum DaemonStop {
 ///   managers carry out, announced stops of daemons, further rules of host names ([`crate::Feature::HostRules`]), and external account binding
 ///   ([`crate::site::AccountBinding`])
 /// - 13: other spellings of values in labels, which only managers need
-pub const OBJECT_FORMAT: u32 = 13;
+/// - 14: settings of standalone containers in services ([`crate::spec::HostSettings`]), which the managers and the nodes of their tasks
+///   must support, and IPv6 addresses of published ports ([`crate::spec::PortConfig::host_ip`])
+pub const OBJECT_FORMAT: u32 = 14;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

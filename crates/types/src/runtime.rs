@@ -20,6 +20,17 @@ pub struct RuntimeOptions {
     pub requests: Vec<DeviceRequest>,
 }
 
+impl RuntimeOptions {
+    /// Names of the built-in runtime. Docker's clients use them for runc.
+    pub const BUILTIN: [&str; 3] = ["", "runc", "io.containerd.runc.v2"];
+
+    /// Returns the name of the runtime, unless it is one that every host has.
+    #[must_use]
+    pub fn other_name(&self) -> Option<&str> {
+        Some(self.name.as_str()).filter(|name| !Self::BUILTIN.contains(name))
+    }
+}
+
 /// A request for devices: `--gpus`, or `--device` with a CDI name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]

@@ -4,7 +4,7 @@
 //! 1,000,000,000).
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,10 +13,13 @@ use crate::hosts::HostOptions;
 use crate::{NetworkId, Secret};
 
 mod container;
+mod host_ip;
 mod network;
+mod settings;
 
 pub use container::{BindOptions, ContainerSpec, DnsConfig, Mount, MountKind, Seccomp, SelinuxContext, Ulimit};
 pub use network::{FurtherSubnet, NetworkSpec, NodeLocalDriver};
+pub use settings::HostSettings;
 
 /// Labels of an object.
 pub type Labels = BTreeMap<String, String>;
@@ -517,9 +520,10 @@ pub struct PortConfig {
     /// Nodes on which the port is published.
     #[serde(default)]
     pub mode: PublishMode,
-    /// Publish the port only on this address. `None` means all addresses. Docker has no such option for services.
-    #[serde(default)]
-    pub host_ip: Option<Ipv4Addr>,
+    /// Publish the port only on this address. `None` means all addresses. Docker has no such option for services. Only ports
+    /// in host mode can have an IPv6 address.
+    #[serde(default, with = "host_ip")]
+    pub host_ip: Option<IpAddr>,
 }
 
 /// Service discovery and published ports of a service.

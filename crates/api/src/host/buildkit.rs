@@ -36,6 +36,9 @@ pub(crate) async fn grpc(State(app): State<ApiState>, mut request: Request<Body>
 
 /// Opens a connection on which the daemon calls the client.
 pub(crate) async fn session(State(app): State<ApiState>, mut request: Request<Body>) -> Handled {
+    if let Some(protocol) = values(request.headers(), "Upgrade").into_iter().find(|protocol| protocol != "h2c") {
+        return Err(ApiError::invalid(format!("protocol {protocol} not supported")));
+    }
     let id = values(request.headers(), "X-Docker-Expose-Session-Uuid").pop().unwrap_or_default();
     let methods = values(request.headers(), "X-Docker-Expose-Session-Grpc-Method");
     let (response, opening) = Hijack::new(&mut request).accept_http2()?;

@@ -149,7 +149,12 @@ fn descendants(images: &[ImageInfo], ancestor: &str) -> Vec<String> {
     let has_more = |other: &ImageInfo| {
         !image.layers.is_empty() && other.layers.len() > image.layers.len() && other.layers.starts_with(&image.layers)
     };
-    let is_based = |other: &&ImageInfo| other.id == image.id || other.parent == image.id || has_more(other);
+    // An ID is the digest of a configuration that contains the parent's ID, so parents form no cycle.
+    let descends = |other: &ImageInfo| {
+        let mut line = std::iter::successors(Some(other), |child| images.iter().find(|parent| parent.id == child.parent));
+        line.any(|member| member.id == image.id)
+    };
+    let is_based = |other: &&ImageInfo| descends(other) || has_more(other);
     images.iter().filter(is_based).map(|i| i.id.clone()).collect()
 }
 

@@ -98,7 +98,9 @@ pub(crate) async fn create(
         let image = app.images.get(&request.config.image).await?;
         create_checks::platform(&request.config.image, &image, &platform)?;
     }
-    let mut warnings = resources::fit(&mut request.host, &app.host.info().limits).map_err(ApiError::invalid)?;
+    let support = app.host.info().limits;
+    create_checks::reservation(&request.host, &support)?;
+    let mut warnings = resources::fit(&mut request.host, &support).map_err(ApiError::invalid)?;
     if request.host.selinux.iter().any(|o| o != "disable") {
         warnings.push("SELinux is not enabled on this host: --security-opt label= has no effect");
     }

@@ -4,6 +4,7 @@ use skep_types::container::{ContainerConfig, HostConfig};
 use skep_types::control::Code;
 use skep_types::host::ImageInfo;
 use skep_types::path;
+use skep_types::resources::{self, LimitKind, LimitSupport};
 use skep_types::spec::{Mount, MountKind};
 
 use crate::error::{ApiError, Handled};
@@ -74,6 +75,15 @@ pub(crate) fn platform(name: &str, image: &ImageInfo, requested: &str) -> Handle
         image.os, image.architecture
     );
     Err(ApiError::new(Code::NotFound, text))
+}
+
+/// Checks a reservation of memory that this host would discard, so that a wrong value fails on every host.
+pub(crate) fn reservation(host: &HostConfig, support: &LimitSupport) -> Handled<()> {
+    let mut support = support.clone();
+    if support.missing.remove(&LimitKind::MemoryReservation) {
+        resources::fit(&mut host.clone(), &support).map_err(ApiError::invalid)?;
+    }
+    Ok(())
 }
 
 /// Checks the mounts and the network mode.

@@ -122,7 +122,8 @@ fn positive(f: &mut JsonFields, key: &str, text: impl Fn(i64) -> String) -> Hand
     u64::try_from(number).map_err(|_| ApiError::invalid(text(number)))
 }
 
-fn host_config(mut f: JsonFields) -> Handled<HostConfig> {
+/// Reads the host-related settings of a container.
+pub(crate) fn host_config(mut f: JsonFields) -> Handled<HostConfig> {
     let mut restart = f.object("RestartPolicy")?;
     let mut log = f.object("LogConfig")?;
     let driver: String = log.get("Type")?;

@@ -113,20 +113,28 @@ impl ImageFilters {
     }
 }
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+pub(crate) async fn list(
+    State(app): State<ApiState>,
+    Extension(version): Extension<ApiVersion>,
+    QueryFields(query): QueryFields<ListQuery>,
+) -> Handled {
     let mut all = app.images.list().await;
     all.sort_by_key(|i| std::cmp::Reverse(i.created));
     let filters = ImageFilters::parse(query.filters.as_deref(), &all)?;
     let layers = if truth(query.shared_size.as_ref()) { Some(app.images.layer_sizes().await) } else { None };
     let containers = admission::containers(&app).await?;
-    let with_identity = truth(query.identity.as_ref());
+    let with_manifests = truth(query.manifests.as_ref());
+    let with_identity = version >= ApiVersion(1, 54) && truth(query.identity.as_ref());
+    if with_identity && !with_manifests {
+        return Err(ApiError::invalid("conflicting options: identity requires manifests=1"));
+    }
     let show = |i: ImageInfo| {
         let mut row = image_json::row(&i, &containers);
         row["Descriptor"] = image_json::descriptor(&i);
         if let Some(layers) = &layers {
             row["SharedSize"] = json!(shared_size(&i, &all, layers));
         }
-        if with_identity || truth(query.manifests.as_ref()) {
+        if with_manifests {
             row["Manifests"] = image_json::manifests(&i, &containers, with_identity);
         }
         row

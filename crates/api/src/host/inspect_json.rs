@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use skep_types::Time;
-use skep_types::container::{ContainerInfo, ContainerState, EndpointInfo, MountPoint, NetworkJoin, PortMap};
+use skep_types::container::{ContainerInfo, ContainerState, DeviceMap, EndpointInfo, MountPoint, NetworkJoin, PortMap};
 use skep_types::health::HealthStatus;
 use skep_types::host::ImageInfo;
 use skep_types::runtime::DeviceRequest;
@@ -203,7 +203,11 @@ fn list(list: &[String]) -> Value {
     if list.is_empty() { Value::Null } else { json!(list) }
 }
 
-fn device_request(r: &DeviceRequest) -> Value {
+pub(crate) fn device(d: &DeviceMap) -> Value {
+    json!({"PathOnHost": d.host, "PathInContainer": d.container, "CgroupPermissions": d.permissions})
+}
+
+pub(crate) fn device_request(r: &DeviceRequest) -> Value {
     let capabilities = if r.capabilities.is_empty() { Value::Null } else { json!(r.capabilities) };
     json!({
         "Driver": r.driver, "Count": r.count, "DeviceIDs": list(&r.ids), "Capabilities": capabilities, "Options": r.options,
@@ -215,11 +219,7 @@ fn host_config(info: &ContainerInfo) -> Value {
     let restart = if h.restart.name.is_empty() { "no" } else { &h.restart.name };
     let log_driver = if h.log_driver.is_empty() { "json-file" } else { &h.log_driver };
     let security = security_json::shown(h);
-    let devices: Vec<Value> = h
-        .devices
-        .iter()
-        .map(|d| json!({"PathOnHost": d.host, "PathInContainer": d.container, "CgroupPermissions": d.permissions}))
-        .collect();
+    let devices: Vec<Value> = h.devices.iter().map(device).collect();
     let requests: Vec<Value> = h.runtime.requests.iter().map(device_request).collect();
     let requests = if requests.is_empty() { Value::Null } else { json!(requests) };
     let links: Vec<String> =

@@ -114,7 +114,7 @@ async fn needed_by_services(app: &ApiState) -> Handled<BTreeSet<String>> {
     }
     let services = fetch(app, ControlRequest::ListServices).await?;
     let specs = services.iter().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]);
-    Ok(specs.flatten().filter_map(|spec| Some(spec.task.image_pin.as_ref()?.id.clone())).collect())
+    Ok(specs.flatten().flat_map(|spec| spec.task.pins()).map(|(pin, _)| pin.id).collect())
 }
 
 async fn layer_bytes(app: &ApiState) -> u64 {

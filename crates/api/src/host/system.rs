@@ -144,6 +144,7 @@ pub(crate) async fn info(State(app): State<ApiState>, Extension(version): Extens
         let text = "WARNING: The kernel lacks features that overlay networks and published ports need: run `skep network doctor` for details";
         warnings.push(text.to_owned());
     }
+    let open_files = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
     let has = |kind: LimitKind| !d.limits.missing.contains(&kind);
     let volume_drivers: Vec<&str> = std::iter::once("local").chain(d.volume_drivers.iter().map(String::as_str)).collect();
     let network_drivers = ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"];
@@ -159,7 +160,7 @@ pub(crate) async fn info(State(app): State<ApiState>, Extension(version): Extens
         "Plugins": {"Volume": volume_drivers, "Network": network_drivers, "Authorization": authorization, "Log": logdriver::DRIVERS},
         "MemoryLimit": has(LimitKind::Memory), "SwapLimit": has(LimitKind::Swap), "CpuCfsPeriod": has(LimitKind::CpuQuota),
         "CpuCfsQuota": has(LimitKind::CpuQuota), "CPUShares": has(LimitKind::CpuShares), "CPUSet": has(LimitKind::Cpuset),
-        "PidsLimit": has(LimitKind::Pids), "IPv4Forwarding": true, "Debug": d.debug, "NFd": 0, "OomKillDisable": has(LimitKind::OomKillDisable), "NGoroutines": 0,
+        "PidsLimit": has(LimitKind::Pids), "IPv4Forwarding": true, "Debug": d.debug, "NFd": open_files, "OomKillDisable": has(LimitKind::OomKillDisable), "NGoroutines": 0,
         "SystemTime": skep_types::Time::default()
             .after(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default())
             .rfc3339(),

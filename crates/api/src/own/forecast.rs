@@ -121,7 +121,7 @@ async fn read(app: &ApiState, body: JsonBody) -> Handled<ForecastRequest> {
         (None, true, None, None) if is_service => Ok(ForecastRequest::RemoveService { service }),
         (None, false, None, Some(replicas)) if is_service => Ok(ForecastRequest::ScaleService { service, replicas }),
         (None, false, Some(spec), None) if is_service => {
-            let spec = Box::new(services::read(app, spec.into()).await?);
+            let spec = Box::new(services::read_update(app, &service, spec.into()).await?);
             Ok(ForecastRequest::UpdateService { service, spec })
         }
         _ => Err(unclear()),
@@ -142,7 +142,8 @@ async fn changes_of_services(app: &ApiState, changes: Vec<Value>) -> Handled<For
         let mut fields = JsonBody::from(change).fields(&CHANGE)?;
         let (service, remove): (String, bool) = (fields.get("Service")?, fields.get("Remove")?);
         let spec = match fields.option::<Value>("Spec")? {
-            Some(spec) => Some(Box::new(services::read(app, spec.into()).await?)),
+            Some(spec) if service.is_empty() => Some(Box::new(services::read(app, spec.into()).await?)),
+            Some(spec) => Some(Box::new(services::read_update(app, &service, spec.into()).await?)),
             None => None,
         };
         read.push(match spec {

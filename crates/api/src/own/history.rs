@@ -1,7 +1,7 @@
 //! `/skep/v1/stacks/{name}/history`: the deploys of a stack. Docker's clients deploy a stack with one call for each service, so
 //! changes that are close in time count as one deploy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::Json;
@@ -16,6 +16,7 @@ use skep_types::history::{ChangeKind, STACK_LABEL, StackChange};
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
 use crate::swarm::cluster::unexpected;
+use crate::swarm::settings_json::OwnFields;
 use crate::swarm::spec_write;
 
 /// Max time between two changes of a deploy. Docker's client asks the registry for the digest of each image in between.
@@ -134,10 +135,22 @@ fn numbers(deploys: &[Vec<ServiceChange>], records: &[StoredDeploy]) -> Vec<u64>
     deploys.iter().enumerate().map(number).collect()
 }
 
+/// Adds an empty `HostConfig` to the specs of services that had one of Skep's own fields at some time. Clients send these specs
+/// for a rollback, and an update without the field would keep the current settings.
+fn mark_complete(changes: &mut [ServiceChange]) {
+    let names: BTreeSet<String> = changes.iter().filter(|c| OwnFields::of(&c.spec).any()).map(|c| c.name.clone()).collect();
+    for change in changes.iter_mut().filter(|change| names.contains(&change.name)) {
+        if let Some(container) = change.spec.pointer_mut("/TaskTemplate/ContainerSpec").and_then(Value::as_object_mut) {
+            container.entry("HostConfig").or_insert_with(|| json!({}));
+        }
+    }
+}
+
 /// Returns the deploys as JSON, newest first.
 fn list(changes: Vec<StackChange>, records: &[StoredDeploy]) -> Vec<Value> {
     let mut changes: Vec<ServiceChange> = changes.into_iter().map(ServiceChange::from).collect();
     changes.extend(older_changes(records, &changes));
+    mark_complete(&mut changes);
     let deploys = deploys(changes);
     let numbers = numbers(&deploys, records);
     deploys.iter().zip(numbers).rev().map(|(deploy, number)| shown(deploy, number)).collect()
@@ -256,5 +269,17 @@ mod tests {
         ] {
             assert_eq!(read(&file(labels, data)), None, "{labels:?} {data}");
         }
+    }
+
+    #[test]
+    fn earlier_spec_removes_later_settings() {
+        let with = |name: &str, container: Value| ServiceChange {
+            spec: json!({"TaskTemplate": {"ContainerSpec": container}}),
+            ..change(1, name, Updated)
+        };
+        let mut all = [with("a", json!({})), with("a", json!({"HostConfig": {"Privileged": true}})), with("b", json!({}))];
+        mark_complete(&mut all);
+        let settings = all.map(|change| change.spec["TaskTemplate"]["ContainerSpec"]["HostConfig"].clone());
+        assert_eq!(settings, [json!({}), json!({"Privileged": true}), Value::Null]);
     }
 }

@@ -34,10 +34,12 @@
 //! | `GET /skep/v1/load/services` | | current load of all services, the busiest first: `[{ID, Name, Running, Desired, Measured, Cpu, Memory, Connections, Accepts, Busiest: {ID, Name, Cpu}}]`. `Measured` is the number of running tasks whose load is known |
 //! | `GET /skep/v1/load/recorded` | `task` or `service` (default: the host) | the same as `load`, from this host only |
 //! | `GET /skep/v1/volumes` | `filters` as for `GET /volumes` | volumes of this host: `[{Name, Driver, Size, Services, InUse}]`. `Size` is null if it takes long to measure |
+//! | `GET /skep/v1/paths` | `path` | a path of this host: `{Exists, Empty, Inode, Changed: [seconds, nanoseconds]}` |
 //! | `GET /skep/v1/kept-volumes` | `filters` | replaced files on this host, in the same form, with `Kept: {ID, Until}` |
 //! | `DELETE /skep/v1/kept-volumes/{name}/{ID or all}` | | empty |
 //! | `DELETE /skep/v1/preview-volumes` | `stack` | removes the volumes of a preview on this host: `{InUse: [name]}`, those that containers still use |
 //! | `GET /skep/v1/swarm-volumes` | | the records of the managers: `[{Name, NodeID, Origin, Generation, Since, Services, Constraints, Protected, Copies: [{NodeID, Origin, Generation}]}]` |
+//! | `GET /skep/v1/swarm-volumes/{name}/nodes` | | IDs of the nodes with its files: the holder, or without a record all that report files |
 //! | `POST /skep/v1/volumes/{name}/use` | `{Node, AcceptAge, Empty}`: a node with other files of the volume, the max age of a standby's copy in nanoseconds, and whether missing volumes start empty | empty; the tasks that use the volume move there |
 //! | `POST /skep/v1/volumes/{name}/move` | `{Node, From, Replace}`: the target, the source if several nodes have the volume, and whether a volume of the target is put aside | `{Service, ServiceID, Volumes, From, To, Size, Sent, Step, Since, Error, ID, IsRestore}`. `Step` is `copying`, `preparing`, `stopping`, `last-pass`, `switched`, `done` or `cancelled` |
 //! | `GET /skep/v1/volumes/{name}/move` | | the same for the latest move |

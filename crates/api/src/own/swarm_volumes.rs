@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use skep_options::volume::{is_protected, recorded_names};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
 use skep_types::spec::ServiceSpec;
+use skep_types::stamp::NodeVolumes;
 use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord};
 
@@ -44,6 +45,19 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         })
     };
     Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())
+}
+
+/// Returns the nodes with files of a volume: its holder, or without a record all nodes that have reported files under this name.
+pub(crate) async fn nodes_with_files(State(app): State<ApiState>, Path(name): Path<String>) -> Handled {
+    let views = nodes::fetch(&app, ControlRequest::ListNodes).await?;
+    let all = views.iter().map(|view| &view.node);
+    let mut found: Vec<_> = all.clone().filter(|node| node.volumes.contains_key(&name)).map(|node| node.id).collect();
+    if found.is_empty() {
+        let has_files =
+            |volumes: &NodeVolumes| volumes.by_name.get(&name).is_some_and(|volume| volume.files.is_some() && !volume.is_empty);
+        found.extend(all.filter(|node| node.description.volumes.as_ref().is_some_and(has_files)).map(|node| node.id));
+    }
+    Ok(Json(found).into_response())
 }
 
 /// Returns the services that mount each volume with a record.

@@ -82,6 +82,7 @@ fn is_node_call(method: &Method, path: &str) -> bool {
     let is_for_volumes = matches!(
         (method.as_str(), &parts[..]),
         ("GET" | "DELETE", ["volumes", _])
+            | ("GET", ["skep", "v1", "paths"])
             | ("DELETE", ["skep", "v1", "preview-volumes"] | ["skep", "v1", "kept-volumes", _, _])
             | ("POST", ["skep", "v1", "volumes", _, "backup"] | ["skep", "v1", "backups"] | ["skep", "v1", "backups", _])
     );

@@ -16,6 +16,7 @@ use skep_types::spec::{EndpointMode, ServiceMode, ServiceSpec};
 use skep_types::{NetworkId, ServiceId};
 
 use super::cluster::{unexpected, version};
+use super::settings_json::OwnFields;
 use super::{backup_json, scale_json, schedule_json, spec_read, spec_write, standby_json};
 use crate::ApiState;
 use crate::body::{self, JsonBody};
@@ -250,6 +251,17 @@ pub(crate) async fn read(app: &ApiState, body: JsonBody) -> Handled<ServiceSpec>
     Ok(spec)
 }
 
+/// Reads the new spec of a service. Skep's own fields keep their values if the client does not know them.
+pub(crate) async fn read_update(app: &ApiState, target: &str, body: JsonBody) -> Handled<ServiceSpec> {
+    let sent = OwnFields::of(body.value());
+    let mut spec = read(app, body).await?;
+    if !sent.is_complete() {
+        let current = fetch(app, ControlRequest::GetService { target: target.to_owned() }).await?;
+        sent.keep(&current.first().ok_or_else(|| missing(target))?.spec, &mut spec);
+    }
+    Ok(spec)
+}
+
 /// Returns warnings about options that may have no effect, about jobs that run later, and about a different number of tasks.
 async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl ToString) -> Option<Vec<String>> {
     let labelled = spec.task.container.selinux.as_ref().is_some_and(|s| s.options().iter().any(|o| o != "disable"));
@@ -314,7 +326,7 @@ pub(crate) async fn update(
         "previous" => true,
         other => return Err(ApiError::invalid(format!("unrecognized rollback option {other}"))),
     };
-    let mut spec = read(&app, body).await?;
+    let mut spec = read_update(&app, &target, body).await?;
     spec.task.registry_auth = match auth::header(&headers) {
         Some(auth) => Some(auth),
         None => {

@@ -1,6 +1,7 @@
 //! Service specs from JSON.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -176,6 +177,7 @@ fn container(mut f: JsonFields) -> Handled<ContainerSpec> {
         no_new_privileges,
         seccomp,
         selinux,
+        settings: super::settings_json::read(f.get("HostConfig")?)?,
     };
     let isolation: String = f.get("Isolation")?;
     if !matches!(isolation.as_str(), "" | "default") {
@@ -186,7 +188,7 @@ fn container(mut f: JsonFields) -> Handled<ContainerSpec> {
 
 fn dns(mut f: JsonFields) -> Handled<DnsConfig> {
     let out = DnsConfig { nameservers: f.get("Nameservers")?, search: f.get("Search")?, options: f.get("Options")? };
-    if let Some(bad) = out.nameservers.iter().find(|n| n.parse::<std::net::IpAddr>().is_err()) {
+    if let Some(bad) = out.nameservers.iter().find(|n| n.parse::<IpAddr>().is_err()) {
         return Err(invalid(format!("ContainerSpec: invalid nameserver {bad:?}: must be an IP address")));
     }
     Ok(out)
@@ -391,14 +393,14 @@ fn endpoint(mut f: JsonFields) -> Handled<EndpointSpec> {
     Ok(EndpointSpec { mode, ports })
 }
 
-/// Reads the host address of a published port. The unspecified address means all addresses.
-fn address(text: &str) -> Handled<Option<std::net::Ipv4Addr>> {
+/// Reads the host address of a published port. `0.0.0.0` means all addresses.
+fn address(text: &str) -> Handled<Option<IpAddr>> {
     if text.is_empty() {
         return Ok(None);
     }
-    let ip = text.parse::<std::net::Ipv4Addr>();
-    let ip = ip.map_err(|_| invalid(format!("EndpointSpec: invalid host IP {text:?}: must be an IPv4 address")))?;
-    Ok(Some(ip).filter(|ip| !ip.is_unspecified()))
+    let ip = text.parse::<IpAddr>();
+    let ip = ip.map_err(|_| invalid(format!("EndpointSpec: invalid host IP {text:?}: must be an IP address")))?;
+    Ok(Some(ip).filter(|ip| *ip != Ipv4Addr::UNSPECIFIED))
 }
 
 /// Adds the networks to a spec. `find` resolves their names to IDs.

@@ -88,6 +88,9 @@ fn container(c: &ContainerSpec, defaults: bool) -> Value {
         put(&mut dns, "Options", json!(c.dns.options));
         out.insert("DNSConfig".to_owned(), Value::Object(dns));
     }
+    if let Some(settings) = &c.settings {
+        out.insert("HostConfig".to_owned(), super::settings_json::shown(settings));
+    }
     put(&mut out, "Secrets", files(c, FileKind::Secret));
     put(&mut out, "Configs", files(c, FileKind::Config));
     out.insert("Isolation".to_owned(), json!("default"));

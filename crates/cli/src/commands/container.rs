@@ -1,6 +1,6 @@
 //! The `container` commands and their top-level forms: `run`, `ps`, `logs` and others.
 
-mod body;
+pub(crate) mod body;
 pub(crate) mod copy;
 mod flags;
 mod ls;

@@ -13,7 +13,7 @@
 mod container;
 mod copy;
 mod firewall;
-mod images;
+pub(super) mod images;
 mod inventory;
 mod layer;
 mod objects;

@@ -1,4 +1,4 @@
-//! `preview ls`: the stacks that `up --preview` has deployed, with their addresses and their end.
+//! `preview ls` and `preview rm`: the stacks that `up --preview` has deployed, with their addresses and their end.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use skep_units::date::{Moment, parse, span};
 
 use super::FORMAT;
 use super::stack::plan::{EXPIRES, NAMESPACE};
-use super::up::address::{add_traefik_hosts, addresses};
+use super::up::address::{self, add_traefik_hosts, addresses};
+use super::up::down;
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::grammar::{Arity, Command, Matches};
@@ -23,17 +24,40 @@ const TABLE: &str = "{{.Name}}\t{{.URL}}\t{{.Created}}\t{{.Ends}}";
 pub(super) const GROUP: Command = Command::group(
     "preview",
     "Manage previews, which `skep up --preview` deploys",
-    &[Command::new(
-        "ls",
-        "[OPTIONS]",
-        "List previews with their address and their end",
-        Arity::None,
-        &[FORMAT, "-q --quiet bool Only display names"],
-        |a, m| Box::pin(ls(a, m)),
-    )
-    .alias(&["list"])
-    .with_examples(&["preview ls"])],
+    &[
+        Command::new(
+            "ls",
+            "[OPTIONS]",
+            "List previews with their address and their end",
+            Arity::None,
+            &[FORMAT, "-q --quiet bool Only display names"],
+            |a, m| Box::pin(ls(a, m)),
+        )
+        .alias(&["list"])
+        .with_examples(&["preview ls"]),
+        Command::new("rm", "PREVIEW [PREVIEW...]", "Remove previews with their volumes", Arity::AtLeast(1), &[], |a, m| {
+            Box::pin(rm(a, m))
+        })
+        .alias(&["remove"])
+        .with_examples(&["preview rm shop-pr-42"]),
+    ],
 );
+
+async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    for name in matches.args() {
+        let services = address::services(app.client().await?, name).await?;
+        if !services.iter().any(|service| service["Spec"]["Labels"][EXPIRES].is_string()) {
+            return Err(Failure::new(format!(
+                "no such preview: {name}: see `{} preview ls`. Nothing was removed",
+                app.program
+            )));
+        }
+    }
+    for name in matches.args() {
+        down::remove(app, name, true).await?;
+    }
+    Ok(0)
+}
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()

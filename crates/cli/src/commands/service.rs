@@ -12,6 +12,7 @@ mod rebalance;
 mod resolve;
 mod runs;
 mod schedule;
+mod settings;
 pub(crate) mod spec;
 mod trial;
 mod update;

@@ -47,6 +47,13 @@ const PS: &str = "
     --no-trunc bool Do not truncate output
     -q --quiet bool Only display task IDs";
 const SERVICES: &str = "-q --quiet bool Only display IDs";
+const LOGS: &str = "
+    -f --follow bool Follow log output
+    --since string Show logs since a timestamp or a relative time, such as 42m
+    -n --tail string Number of lines to show from the end of each service's log (default all)
+    -t --timestamps bool Show timestamps";
+/// Max services whose logs are followed. Each needs a connection of its own.
+const MAX_FOLLOWED: usize = 100;
 const HISTORY: &str = "-q --quiet bool Only display deploy numbers";
 const ROLLBACK: &str = "
     -d --detach bool Exit immediately instead of waiting for the stack services to converge (default true)
@@ -100,6 +107,15 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(history::rollback(a, m)),
         )
         .with_examples(&["stack history app", "stack rollback --detach=false app 3"]),
+        Command::new(
+            "logs",
+            "[OPTIONS] STACK",
+            "Fetch the logs of all services in the stack",
+            Arity::Exactly(1),
+            &[LOGS],
+            |a, m| Box::pin(logs(a, m)),
+        )
+        .with_examples(&["stack logs --tail 20 --follow app"]),
         Command::new("ls", "[OPTIONS]", "List stacks", Arity::None, &[FORMAT], |a, m| Box::pin(ls(a, m))).alias(&["list"]),
         Command::new(
             "ps",
@@ -137,6 +153,31 @@ pub const GROUP: Command = Command::group(
 /// not wait by default.
 fn should_wait(matches: &Matches) -> bool {
     matches.switch("wait").unwrap_or_else(|| matches.switch("detach") == Some(false))
+}
+
+/// Runs `service logs` for each service of a stack: one after the other, or all at once to follow them.
+async fn logs(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let stack = matches.arg(0);
+    let services = fetch::services(app.client().await?, stack).await?;
+    let mut names: Vec<&str> = services.iter().filter_map(|service| service["Spec"]["Name"].as_str()).collect();
+    names.sort_unstable();
+    if names.is_empty() {
+        return Err(Failure::new(format!("nothing found in stack: {stack}")));
+    }
+    if matches.on("follow") && names.len() > MAX_FOLLOWED {
+        return Err(Failure::new(format!("follow {stack}: it has more than {MAX_FOLLOWED} services: use service logs")));
+    }
+    let switches = ["follow", "timestamps"].into_iter().filter(|flag| matches.on(flag)).map(|flag| format!("--{flag}"));
+    let values = ["since", "tail"].into_iter().filter_map(|flag| Some(format!("--{flag}={}", matches.text(flag)?)));
+    let options: Vec<String> = switches.chain(values).collect();
+    let show = async |name: &str| {
+        let words: Vec<&str> =
+            ["service", "logs"].into_iter().chain(options.iter().map(String::as_str)).chain([name]).collect();
+        super::up::run(app, &words).await
+    };
+    let codes =
+        fetch::run_concurrently(if matches.on("follow") { MAX_FOLLOWED } else { 1 }, names.into_iter().map(show)).await?;
+    Ok(codes.into_iter().max().unwrap_or(0))
 }
 
 /// Returns the rows of `stack ls`.

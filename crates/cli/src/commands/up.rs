@@ -4,48 +4,60 @@
 
 pub(super) mod address;
 mod build;
-mod down;
+pub(super) mod down;
 mod files;
 mod losses;
+mod mounts;
+mod pack;
 mod plan;
 mod preview;
+mod rollout;
+mod send;
 mod sources;
 mod start;
+mod ties;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 use std::path::Path;
 
 use serde_json::Value;
-use skep_compose::Stack;
+use skep_compose::{PullPolicy, Stack};
 
 use self::address::CheckedAddress;
-use self::plan::StackChange;
+use self::files::ProjectFiles;
+use self::mounts::Surroundings;
+use self::plan::{Details, StackChange};
 use self::preview::PreviewRequest;
-use super::stack::deploy::{self, DeployOptions};
+use self::rollout::Rollout;
+use self::send::Uploads;
+use self::start::DeployedServices;
+use self::ties::TieFinder;
+use super::stack::deploy::DeployOptions;
 use super::stack::diff;
 use super::stack::host_port::add_host_ports;
 use super::stack::image::Resolve;
 use super::stack::source;
 use crate::app::{App, Failure};
-use crate::client::{ANSWER_LOST, NO_LEADER};
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
-use crate::progress;
 use crate::terminal::confirm;
 
 const FLAGS: &str = "
+    --build bool Build the images (the default)
     --build-here bool Build with Docker or Skep on this computer, and send the missing layers
+    -d --detach bool Do not follow the logs (the default)
     --down bool Remove the stack. Its volumes stay, except for those of a preview
     --dry-run bool Only show the changes. Exit code 2 if there is something to change
-    -f --file strings* Path to a Compose file (default: compose.yaml here or in a parent directory)
     --for string Time after which the preview ends, such as 12h (default 3d, at most 30d)
     --from string Address of the engine for --build-here
     --no-build bool Use the images of the last build
     --preview string Deploy a second stack with this name, which ends on its own
+    --pull string When to look up images in their registry: always, missing or never
+    --wait bool Wait until the services run (the default)
     --with-external bool Let the preview use external secrets, configs, networks and volumes
     --with-registry-auth bool Send registry authentication details to Swarm agents
-    -y --yes bool Do not ask before services are removed or tasks would have to wait";
+    -y --yes bool Do not ask before services or protections are removed, or tasks would have to wait";
 
 /// `up`.
 pub(super) const UP: Command = Command::new(
@@ -53,7 +65,7 @@ pub(super) const UP: Command = Command::new(
     "[OPTIONS] [STACK]",
     "Build the images of a Compose file and deploy it as a stack",
     Arity::AtMost(1),
-    &[FLAGS],
+    &[files::FLAGS, FLAGS],
     |a, m| Box::pin(up(a, m)),
 )
 .with_examples(&[
@@ -69,40 +81,38 @@ pub(super) const UP: Command = Command::new(
 const HAS_CHANGES: u8 = 2;
 /// Lines of the log to show if a service fails.
 const LOG_LINES: &str = "20";
-/// Max attempts to apply a stack. Each further one follows the loss of a leader, which rarely happens twice within seconds.
-const ATTEMPTS: usize = 3;
 
 async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     down::check_options(matches)?;
-    build::check_options(matches)?;
-    let preview = PreviewRequest::read(matches)?;
-    let mut files = files::find(matches.list("file"), |path| path.is_file())?;
-    if preview.is_some() {
-        preview::add_file(&mut files, Path::is_file);
+    if matches.on("down") {
+        return down::down(app, matches).await;
     }
-    let (mut project, directory) = source::read_files(files, true)?;
-    let main = files::stack_name(matches.args().first().map(String::as_str), project.name(), &directory)?;
-    let name = preview.as_ref().map_or_else(|| main.clone(), |preview| preview.stack(&main));
+    check_options(matches)?;
+    let preview = PreviewRequest::read(matches)?;
+    let mut files = files::load(matches)?;
+    let name = preview.as_ref().map_or_else(|| files.name.clone(), |preview| preview.stack(&files.name));
     let info = check_manager(app).await?;
     let existing = address::services(app.client().await?, &name).await?;
-    if preview.is_some() {
-        preview::check_stack(&name, &existing)?;
-    } else if !matches.on("down") {
-        preview::check_ordinary(&name, &existing)?;
+    match preview {
+        Some(_) => preview::check_stack(&name, &existing)?,
+        None if existing.is_empty() => check_new_name(app, matches, &files).await?,
+        None => preview::check_ordinary(&name, &existing)?,
     }
-    match (matches.on("down"), matches.on("dry-run")) {
-        (true, true) => return down::dry_run(app, &name, preview.is_some()).await,
-        (true, false) => return down::remove(app, &name, preview.is_some()).await,
-        (false, _) => {}
+    let ProjectFiles { project, directory, name: main, .. } = &mut files;
+    project.adapt(main)?;
+    if let Some(policy) = matches.text("pull") {
+        project.set_pull_policy(policy);
     }
-    let shared = preview.as_ref().map(|preview| preview.change(&mut project, &main)).transpose()?.unwrap_or_default();
-    let builds = project.take_builds(&name, &directory)?;
-    let mut stack = source::convert(&app.program, &project, &name)?;
-    plan::prefer_rollback(&mut stack);
-    plan::protect_volumes(&mut stack);
+    let shared = preview.as_ref().map(|preview| preview.change(project, main)).transpose()?.unwrap_or_default();
+    let builds = project.take_builds(&name, directory)?;
+    let mut stack = source::convert("skep", project, &name)?;
     for object in shared {
         print(&format!("{name} shares {object} with others\n"))?;
     }
+    let manager = text(&info["Swarm"]["NodeID"]);
+    let (uploads, notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
+    plan::prefer_rollback(&mut stack);
+    plan::protect_volumes(&mut stack);
     let outdated = build::all(app, matches, &builds).await?;
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
@@ -112,7 +122,8 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         preview::add_labels(&mut stack, later);
         end = Some(later);
     }
-    if let Some(result) = deploy(app, matches, &stack, outdated).await? {
+    let inactive = project.inactive_services().iter().map(|key| format!("{name}_{key}")).collect();
+    if let Some(result) = deploy(app, matches, PreparedDeploy { stack, uploads, notes, outdated, inactive }).await? {
         return Ok(result);
     }
     show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"])).await?;
@@ -122,12 +133,75 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     Ok(0)
 }
 
+fn check_options(matches: &Matches) -> Result<(), Failure> {
+    if let Some(policy) = matches.text("pull").filter(|policy| PullPolicy::parse(policy).is_none()) {
+        return Err(Failure::new(format!("invalid --pull {policy:?}: use always, missing or never")));
+    }
+    if let Some(flag) = ["build", "detach", "wait"].into_iter().find(|flag| matches.switch(flag) == Some(false)) {
+        return Err(Failure::new(format!("--{flag}=false is not supported: see {flag} in skep up --help")));
+    }
+    build::check_options(matches)
+}
+
+/// Fails if the name of a stack that does not exist is probably a mistake. It would get new, empty volumes.
+async fn check_new_name(app: &App, matches: &Matches, files: &ProjectFiles) -> Result<(), Failure> {
+    let name = &files.name;
+    if !matches.given("project-name") && !matches.args().is_empty() && files.project.has_service(name) {
+        let remedy = format!("Omit it for all services of the file, or use -p {name} for a stack with this name");
+        return Err(Failure::new(format!("{name} is a service of the file, but the argument names a stack. {remedy}")));
+    }
+    match &files.former_name {
+        Some(former) if !address::services(app.client().await?, former).await?.is_empty() => Err(Failure::new(format!(
+            "COMPOSE_PROJECT_NAME names the stack {name}, which does not exist, but the stack {former} has the name of this project. \
+             Use -p {former} for that stack and its volumes, or -p {name} for a new one"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Decides how the services get the files of their bind mounts. Returns the files to send, and the lines of the plan by service.
+async fn provide_files(
+    app: &App,
+    stack: &mut Stack,
+    directory: &Path,
+    manager: &str,
+    is_preview: bool,
+) -> Result<(Uploads, BTreeMap<String, Vec<String>>), Failure> {
+    let deployed = DeployedServices::read(app.client().await?, &stack.name).await?;
+    let in_use = deployed.binds_in_use();
+    let has_binds =
+        stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(|mount| mount["Type"] == "bind");
+    // A preview must not write to the directories of its stack.
+    let is_on_node = has_binds && !is_preview && send::is_on_node(app, directory).await?;
+    let mut needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, is_file: &Path::is_file });
+    let uploads = Uploads::pack(app, stack, &needs, &deployed).await?;
+    let project = is_on_node.then_some(directory);
+    TieFinder { app, deployed: &deployed, manager, project, filled: uploads.new_volumes() }.tie(stack, &mut needs).await?;
+    Ok((uploads, needs.notes))
+}
+
+/// A stack with all that its deploy needs.
+struct PreparedDeploy {
+    stack: Stack,
+    uploads: Uploads,
+    /// Lines of the plan, by service.
+    notes: BTreeMap<String, Vec<String>>,
+    /// Images that a build would replace. Only known for `--dry-run`.
+    outdated: Vec<String>,
+    /// Services of other profiles. As in Compose, they stay as they are.
+    inactive: BTreeSet<String>,
+}
+
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
-async fn deploy(app: &App, matches: &Matches, stack: &Stack, outdated: Vec<String>) -> Result<Option<u8>, Failure> {
-    let sends_credentials = matches.on("with-registry-auth");
-    let differences = diff::preview(app, stack, Resolve::Always, sends_credentials).await?;
+async fn deploy(app: &App, matches: &Matches, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
+    let PreparedDeploy { stack, uploads, notes, outdated, inactive } = prepared;
+    let (client, sends_credentials) = (app.client().await?, matches.on("with-registry-auth"));
+    let mut differences = diff::preview(app, &stack, Resolve::Always, sends_credentials).await?;
+    differences.leftover.retain(|(name, _)| !inactive.contains(name));
     let warnings = differences.warnings.clone();
-    let change = StackChange::of(app, differences, outdated).await?;
+    let before = DeployedServices::read(client, &stack.name).await?;
+    let details = Details::of(&stack, &before, &mut differences, notes);
+    let change = StackChange::of(app, differences, outdated, details).await?;
     print(&change.text(&stack.name))?;
     // A deploy shows them itself.
     if matches.on("dry-run") || change.is_empty() {
@@ -139,40 +213,18 @@ async fn deploy(app: &App, matches: &Matches, stack: &Stack, outdated: Vec<Strin
     if !matches.on("yes") {
         ask(&change)?;
     }
-    let client = app.client().await?;
-    let before = address::services(client, &stack.name).await?;
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
-    let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: true };
-    let mut awaited = if change.is_empty() { Vec::new() } else { apply(app, stack, options).await? };
-    // An earlier command or attempt may have ended before its services ran.
-    awaited.extend(start::unfinished(client, &stack.name).await?);
-    awaited.sort();
-    awaited.dedup();
-    if !awaited.is_empty() {
-        wait(app, &stack.name, awaited).await?;
-        check_rollbacks(app, &stack.name, &before).await?;
-    }
+    uploads.send(app, &stack).await?;
+    let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: false };
+    Rollout::new(app, client, &stack, &before).run(&change, options).await?;
     if let Some(known) = known_losses {
-        losses::warn_about_new(app, stack, &known).await;
+        losses::warn_about_new(app, &stack, &known).await;
     }
     Ok(None)
 }
 
-/// Applies the stack. If the leader is lost, a change may or may not have been made, so the next attempt reads the swarm again.
-async fn apply(app: &App, stack: &Stack, options: DeployOptions) -> Result<Vec<(String, String)>, Failure> {
-    for _ in 1..ATTEMPTS {
-        match deploy::apply_stack(app, stack, options).await {
-            Err(failure) if [ANSWER_LOST, NO_LEADER].iter().any(|text| failure.message.contains(text)) => {
-                warn("The leader of the managers was lost. Reading the stack again");
-            }
-            result => return result,
-        }
-    }
-    deploy::apply_stack(app, stack, options).await
-}
-
 /// Runs another command.
-async fn run(app: &App, words: &[&str]) -> Result<u8, Failure> {
+pub(super) async fn run(app: &App, words: &[&str]) -> Result<u8, Failure> {
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
     let (command, matches) = super::parse(&words)?;
     match command.body {
@@ -215,39 +267,6 @@ fn ask(change: &StackChange) -> Result<(), Failure> {
     }
 }
 
-/// Waits until the services run, or until they no longer make progress. Shows the end of the log of those that do not run.
-async fn wait(app: &App, stack: &str, services: Vec<(String, String)>) -> Result<(), Failure> {
-    let names: Vec<String> = services.iter().map(|(name, _)| name.clone()).collect();
-    let (client, program) = (app.client().await?, program(app));
-    let result = tokio::select! {
-        result = deploy::wait(app, client, services, false) => result.map(drop),
-        result = start::watch(client, stack, &names, &program) => result,
-    };
-    let Err(failure) = result else { return Ok(()) };
-    for name in names.iter().filter(|name| names.len() == 1 || failure.message.contains(name.as_str())) {
-        show_log(app, name).await;
-    }
-    Err(failure)
-}
-
-/// Fails if services have returned to their previous version since they were in the state `before`. They run, so waiting for them succeeds.
-async fn check_rollbacks(app: &App, stack: &str, before: &[Value]) -> Result<u8, Failure> {
-    let client = app.client().await?;
-    let mut failures = Vec::new();
-    for service in address::services(client, stack).await? {
-        let (name, status) = (text(&service["Spec"]["Name"]), &service["UpdateStatus"]);
-        let is_old = before.iter().any(|old| old["ID"] == service["ID"] && old["UpdateStatus"] == *status);
-        if status["State"] != "rollback_completed" || is_old {
-            continue;
-        }
-        show_log(app, name).await;
-        let tasks = progress::tasks_of(client, name).await?;
-        let cause = progress::state::latest_error(&tasks).unwrap_or("its new tasks have failed");
-        failures.push(Failure::new(format!("{name} was rolled back and runs its previous version: {cause}")));
-    }
-    Failure::all(failures)
-}
-
 /// Requests the addresses of the stack once, and shows the results. A service that does not answer is no error of the deploy.
 async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>, node: &str) -> Result<(), Failure> {
     let mut services = address::services(app.client().await?, stack).await?;
@@ -275,4 +294,27 @@ async fn show_log(app: &App, service: &str) {
 /// Returns a string of a JSON value.
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_compose::{FileReader, LoadOptions};
+
+    use super::*;
+
+    /// Returns the stack `app` of a Compose file in the directory `/x`.
+    pub(super) fn stack(file: &'static str) -> Stack {
+        struct Memory(&'static str);
+        impl FileReader for Memory {
+            fn read(&self, _: &Path, _: usize) -> Result<Option<Vec<u8>>, String> {
+                Ok(Some(self.0.into()))
+            }
+        }
+        let files = vec!["a.yml".to_owned()];
+        let options =
+            LoadOptions { files, directory: "/x".into(), environment: BTreeMap::new(), dotenv: None, interpolate: true };
+        let mut project = skep_compose::load_as_compose(&options, &Memory(file)).unwrap();
+        project.adapt("app").unwrap();
+        project.stack("app", &Memory(file)).unwrap()
+    }
 }

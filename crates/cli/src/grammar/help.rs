@@ -96,8 +96,8 @@ pub fn command(program: &str, command: &Command, path: &str) -> String {
 /// Returns the help text of the program.
 #[must_use]
 pub fn program(program: &str, description: &str, tree: &'static [Command], globals: &'static [&'static str]) -> String {
-    const COMMON: &[&str] = &["run", "exec", "ps", "pull", "push", "images", "version", "info"];
-    const SWARM: &[&str] = &["config", "node", "secret", "service", "stack", "swarm", "why"];
+    const COMMON: &[&str] = &["up", "why", "ui", "down", "run", "exec", "ps", "images", "version", "info"];
+    const SWARM: &[&str] = &["config", "node", "secret", "service", "stack", "swarm"];
     let pick = |fits: &dyn Fn(&Command) -> bool| {
         let mut found: Vec<&Command> = tree.iter().filter(|c| fits(c)).collect();
         found.sort_by_key(|c| c.name);

@@ -110,8 +110,8 @@ pub fn service(text: &str) -> Result<Vec<Value>, String> {
             },
             // Skep's own option: the only node address on which the port is published.
             "host_ip" => {
-                let ip = value.parse::<std::net::Ipv4Addr>();
-                let ip = ip.map_err(|_| format!("invalid host_ip value ({value}): must be an IPv4 address"))?;
+                let ip = value.parse::<std::net::IpAddr>();
+                let ip = ip.map_err(|_| format!("invalid host_ip value ({value}): must be an IP address"))?;
                 own.insert("HostIP".to_owned(), ip.to_string().into());
             }
             "name" => {

@@ -59,6 +59,7 @@ const ORDER: &[&str] = &[
     "CapabilityDrop",
     "Ulimits",
     "OomScoreAdj",
+    "HostConfig",
     "TaskTemplate",
     "ContainerSpec",
     "Resources",
@@ -157,7 +158,7 @@ fn write(value: &Value, key: &str, depth: usize, out: &mut String) {
         Value::Object(map) => {
             let rank = |k: &str| ORDER.iter().position(|o| *o == k).unwrap_or(ORDER.len());
             // Labels and options are defined by the user and stay in alphabetical order.
-            let own = matches!(key, "Labels" | "Options" | "Sysctls" | "DriverOpts");
+            let own = matches!(key, "Labels" | "Options" | "Sysctls" | "DriverOpts" | "Annotations");
             let mut fields: Vec<(&String, &Value)> = map.iter().collect();
             fields.retain(|(k, v)| !is_omitted(key, k, v));
             if !own {

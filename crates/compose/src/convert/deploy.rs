@@ -40,6 +40,9 @@ impl StackBuilder<'_> {
             body.put("Protocol", text(port, "protocol").unwrap_or("tcp"));
             body.maybe("TargetPort", number("target")).maybe("PublishedPort", number("published"));
             body.put("PublishMode", text(port, "mode").unwrap_or("ingress"));
+            if self.project.is_compose {
+                body.maybe("HostIP", text(port, "host_ip"));
+            }
             ports.push(body.done());
         }
         let key = |p: &JsonValue| {
@@ -122,6 +125,7 @@ impl StackBuilder<'_> {
         let (word, count) = restart.str()?.split_once(':').map_or((restart.str()?, None), |(w, c)| (w, Some(c)));
         let attempts = count.map(str::parse::<u64>);
         match (word, attempts) {
+            ("no", None) if self.project.is_compose => Some(json!({"Condition": "none"})),
             ("" | "no", None) => None,
             ("always" | "unless-stopped", None) => Some(json!({"Condition": "any"})),
             ("on-failure", None) => Some(json!({"Condition": "on-failure"})),

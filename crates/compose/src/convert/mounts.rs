@@ -38,12 +38,16 @@ impl StackBuilder<'_> {
     }
 
     fn tmpfs(&mut self, item: &YamlNode, target: &str, options: &str, path: &str) -> JsonValue {
-        let mut settings = JsonObject::default();
+        let (mut settings, mut others) = (JsonObject::default(), Vec::new());
         for option in options.split(',').filter(|o| !o.is_empty()) {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
             let number = match key {
                 "size" => skep_units::size::parse(value).ok(),
                 "mode" => i64::from_str_radix(value, 8).ok().filter(|mode| (0..=MAX).contains(mode)),
+                _ if self.project.is_compose => {
+                    others.push(option.splitn(2, '=').collect::<Vec<_>>());
+                    continue;
+                }
                 _ => {
                     self.report.warn(ComposeWarning {
                         position: item.at.clone(),
@@ -63,6 +67,7 @@ impl StackBuilder<'_> {
                 }
             };
         }
+        settings.filled("Options", others);
         let mut body = JsonObject::default();
         body.put("Type", "tmpfs").put("Target", target).filled("TmpfsOptions", settings.done());
         body.done()
@@ -77,7 +82,12 @@ impl StackBuilder<'_> {
         match kind {
             "bind" => {
                 body.put("Source", source);
-                body.filled("BindOptions", bind_options(mount));
+                let mut options = bind_options(mount);
+                if self.project.is_compose {
+                    // `skep up` creates the path unless the file forbids it.
+                    options.maybe("CreateMountpoint", mount.get("bind").and_then(|bind| flag(bind, "create_host_path")));
+                }
+                body.filled("BindOptions", options.done());
             }
             "image" => {
                 body.put("Source", source);
@@ -140,7 +150,7 @@ impl StackBuilder<'_> {
     }
 }
 
-fn bind_options(mount: &YamlNode) -> JsonValue {
+fn bind_options(mount: &YamlNode) -> JsonObject {
     let mut options = JsonObject::default();
     if let Some(given) = mount.get("bind") {
         options.maybe("Propagation", text(given, "propagation").filter(|p| !p.is_empty()));
@@ -152,5 +162,5 @@ fn bind_options(mount: &YamlNode) -> JsonValue {
         };
         options.non_default("CreateMountpoint", flag(given, "create_host_path"));
     }
-    options.done()
+    options
 }

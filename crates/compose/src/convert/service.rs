@@ -23,7 +23,9 @@ impl StackBuilder<'_> {
         labels.insert(IMAGE.to_owned(), json!(image));
         let mut task = JsonObject::default();
         task.put("ContainerSpec", self.container(node, image, &path));
-        task.put("Networks", self.attachments(key, node, &path));
+        if !(self.project.is_compose && text(node, "network_mode") == Some("none")) {
+            task.put("Networks", self.attachments(key, node, &path));
+        }
         task.maybe("LogDriver", log_driver(node));
         task.filled("Resources", self.resources(node, &deploy, &path));
         task.maybe("RestartPolicy", self.restart_policy(node, &deploy, &path));
@@ -66,6 +68,9 @@ impl StackBuilder<'_> {
         body.filled("CapabilityAdd", capabilities(node, "cap_add"));
         body.filled("CapabilityDrop", capabilities(node, "cap_drop"));
         body.filled("Ulimits", self.ulimits(node, path));
+        if self.project.is_compose {
+            body.filled("HostConfig", self.settings(node, path));
+        }
         if let Some(YamlNode { value: Value::Int(score), at, .. }) = node.get("oom_score_adj") {
             if !(-1000..=1000).contains(score) {
                 self.report.error(at, format!("{path}.oom_score_adj must be between -1000 and 1000, not {score}"));

@@ -15,11 +15,12 @@ impl Loader<'_> {
         let active: Vec<&str> =
             variables.get("COMPOSE_PROFILES").map(|p| p.split(',').map(str::trim).collect()).unwrap_or_default();
         let Some(services) = root.map_mut().and_then(|m| m.get_mut("services")) else { return };
-        for (_, entry) in services.node.map_mut().into_iter().flatten() {
+        for (name, entry) in services.node.map_mut().into_iter().flatten() {
             if let Some(list) = entry.node.get("profiles") {
                 let on = |n: &YamlNode| n.str().is_some_and(|p| active.contains(&p) || active.contains(&"*"));
                 let keep = list.items().is_empty() || list.items().iter().any(on);
                 if !keep {
+                    self.inactive.push(name.clone());
                     entry.node.value = Value::Null;
                 }
                 // The output of `stack config` contains only active services, which must stay active when it is loaded.

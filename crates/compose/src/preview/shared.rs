@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::is_true;
-use crate::node::{MappingEntry, YamlNode};
+use crate::node::{MappingEntry, Value, YamlNode};
 use crate::report::SourcePosition;
 
 /// Mount options that only describe a new tmpfs. With others, such as `bind`, the kernel ignores the type and mounts the device.
@@ -26,6 +26,9 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
     "SETUID",
     "SYS_CHROOT",
 ];
+
+/// Keys that give a container access to its host.
+const HOST_KEYS: [&str; 6] = ["privileged", "devices", "device_cgroup_rules", "gpus", "runtime", "cgroup_parent"];
 
 /// Descriptions of objects outside of the stack, each with the position of its definition.
 type SharedObjects = BTreeSet<(SourcePosition, String)>;
@@ -58,6 +61,8 @@ fn mounts(root: &YamlNode, service: &YamlNode, shared: &mut SharedObjects) {
     for mount in items(service, "volumes") {
         let source = text(mount, "source");
         shared.extend(match text(mount, "type").as_str() {
+            // The deploy sends a copy of these.
+            "bind" if mount.get("source").is_some_and(|source| source.was_relative) => None,
             "bind" => Some((mount.at.clone(), format!("the directory {source} of its node"))),
             "cluster" => Some((mount.at.clone(), format!("the volume {source}"))),
             "tmpfs" | "image" => None,
@@ -102,7 +107,7 @@ fn networks(root: &YamlNode, service: &YamlNode, shared: &mut SharedObjects) {
         let Some(network) = defined(root, "networks", key) else { continue };
         let driver = text(&network.node, "driver");
         if is_true(&network.node, "external") {
-            shared.insert((network.key_at.clone(), format!("the external network {key}")));
+            shared.insert((network.key_at.clone(), format!("the external network {}", key.trim_matches(['(', ')']))));
         } else if !matches!(driver.as_str(), "" | "overlay" | "bridge") {
             shared.insert((network.key_at.clone(), format!("the network {key} of the driver {driver}")));
         }
@@ -117,6 +122,14 @@ fn privileges(service: &YamlNode, shared: &mut SharedObjects) {
         if !DEFAULT_CAPABILITIES.contains(&name) {
             shared.insert((capability.at.clone(), format!("the capability {name}")));
         }
+    }
+    for key in HOST_KEYS {
+        let value = service.get(key).filter(|value| !matches!(value.value, Value::Bool(false)));
+        shared.extend(value.map(|value| (value.at.clone(), format!("the setting {key}"))));
+    }
+    for key in ["pid", "ipc", "uts", "cgroup", "cgroupns_mode", "userns_mode"] {
+        let value = service.get(key).filter(|value| value.str() == Some("host"));
+        shared.extend(value.map(|value| (value.at.clone(), format!("the setting {key}: host"))));
     }
     let Some(build) = service.get("build") else { return };
     let network = text(build, "network");

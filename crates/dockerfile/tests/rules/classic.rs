@@ -48,7 +48,7 @@ fn an_empty_result_is_an_error() {
     assert_eq!(plan_with("FROM scratch\nEXPOSE 80\n", &classic()).history.len(), 1);
     assert!(plan("FROM scratch\n").history.is_empty());
     let missing = BuildRequest { target: "x".to_owned(), ..classic() };
-    assert_eq!(error_with("FROM a\n", &missing), "failed to reach build target x in Dockerfile");
+    assert_eq!(error_with("FROM a\n", &missing), "target stage \"x\" could not be found");
 }
 
 #[test]

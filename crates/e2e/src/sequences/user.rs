@@ -49,11 +49,14 @@ impl Sequence {
     pub(super) fn deploy(&mut self) -> Result<(), Finding> {
         let mut mounts = VOLUMES.map(|volume| format!("{volume}:/{volume}")).to_vec();
         mounts.push(format!("{}:/journal", self.journal.dir().display()));
+        let mut labels = self.labels.clone();
+        // All hosts write to the same journal.
+        labels.insert("com.skep.shared-paths", self.journal.dir().display().to_string());
         let database = json!({
             "image": "busybox:latest", "command": COMMAND, "environment": VARIABLES, "volumes": mounts, "stop_grace_period": "5s",
             "networks": ["host"],
             "deploy": {
-                "labels": self.labels, "placement": {"constraints": ["node.labels.db==1"]},
+                "labels": labels, "placement": {"constraints": ["node.labels.db==1"]},
                 "restart_policy": {"delay": "0s"}, "update_config": {"monitor": "1ms", "failure_action": "continue"},
             },
         });

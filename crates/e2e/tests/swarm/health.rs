@@ -127,7 +127,8 @@ fn service_routes_requests_to_healthy_tasks_only() {
     wait("the task to have failed", || {
         let ps = m(&["service", "ps", "--no-trunc", "--format", "{{.ID}} {{.CurrentState}} {{.Error}}", "web"]).ok();
         let line = ps.lines().find(|l| l.starts_with(&first[0].id)).unwrap_or_default().to_owned();
-        that(line.contains(" Failed ") && line.ends_with("dockerexec: unhealthy container\""), ps)
+        let has_cause = line.contains("health check `test -f /tmp/ok ") && line.contains("failed with `missing`");
+        that(line.contains(" Failed ") && has_cause && line.ends_with("dockerexec: unhealthy container\""), ps)
     });
     let second = wait("its replacement", || {
         let now = bed.containers("worker1");
@@ -141,4 +142,19 @@ fn service_routes_requests_to_healthy_tasks_only() {
     wait("the page again", || web::get(&bed.address("manager"), 80));
     let shown = m(&["service", "inspect", "--format", "{{json .Spec.TaskTemplate.ContainerSpec.Healthcheck}}", "web"]).ok();
     assert!(shown.contains("\"Interval\":200000000") && shown.contains("\"Retries\":2"), "{shown}");
+}
+
+#[test]
+fn task_with_a_host_name_runs_only_when_its_slow_program_listens() {
+    needs!();
+    let bed = Testbed::swarm(1, 1);
+    bed.load(busybox());
+    // Other tasks count as running after 5 s.
+    let slow = format!("sleep 12; {SERVER}");
+    let create = "service create -d --name web --stop-grace-period 0s --label skep.host=app.test --label skep.host.port=8000";
+    let create: Vec<&str> = create.split_whitespace().chain(["busybox:1.28", "sh", "-c", &slow]).collect();
+    let _ = bed.docker("manager", &create).ok();
+    let task = bed.await_running("manager", "web", 1).remove(0);
+    let page = bed.docker("manager", &["exec", &task.container, "wget", "-q", "-O", "-", "http://127.0.0.1:8000/"]);
+    assert_eq!(page.ok(), "up");
 }

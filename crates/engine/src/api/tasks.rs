@@ -44,13 +44,15 @@ impl TaskEngine for LocalObjects {
         let facts = self.0.facts();
         let own = DRIVERS.iter().map(|(kind, name)| ((*kind).to_owned(), (*name).to_owned()));
         let plugins = self.0.plugins.volume_drivers().into_iter().map(|name| ("Volume".to_owned(), name));
+        let runtimes: Vec<_> =
+            crate::lock(&self.0.runtimes).others.keys().map(|name| ("Runtime".to_owned(), name.clone())).collect();
         NodeDescription {
             hostname: facts.hostname,
             os: "linux".to_owned(),
             architecture: facts.architecture,
             nano_cpus: facts.cpus * 1_000_000_000,
             memory: facts.memory,
-            plugins: own.chain(plugins).collect(),
+            plugins: own.chain(plugins).chain(runtimes).collect(),
             ..NodeDescription::default()
         }
     }

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use skep_engine_api::merge_with_image;
 use skep_types::container::{ContainerInfo, ContainerState, CreateContainer, EngineRestart, HostConfig, PortMap};
 use skep_types::host::ImageInfo;
+use skep_types::sharing::other_container;
 use skep_types::spec::Protocol;
 use skep_types::{names, resources};
 
@@ -90,6 +91,9 @@ impl Engine {
         super::devices::check(host, &facts)?;
         if host.sharing.uts == "host" && !hostname.is_empty() {
             return Err(invalid("conflicting options: hostname and the UTS mode"));
+        }
+        if let Some(name) = other_container(&host.sharing.pid) {
+            self.find(name).map_err(|e| invalid(e.message))?;
         }
         if facts.selinux && host.selinux.iter().any(|o| o != "disable") {
             let text = "SELinux is in force on this host, and labels of containers are not built yet in Skep: leave --security-opt label= \

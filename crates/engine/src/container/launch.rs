@@ -202,7 +202,7 @@ impl Engine {
         namespaces: &Namespaces,
     ) -> Result<ShimConfig> {
         let info = &record.info;
-        let settings = self.supported(&info.host);
+        let settings = self.enforced(&info.host);
         let facts = self.runtime.facts();
         let short = &container.id[..12];
         let hostname = lender.map_or_else(|| self.hostname(container, record), |l| l.hostname.clone());

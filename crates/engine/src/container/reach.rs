@@ -250,6 +250,11 @@ impl Engine {
             let _ = tokio::time::timeout(STALLED, tokio::io::copy(&mut archive.take(MAX_LEFT), &mut tokio::io::sink())).await;
         }
         outcome?;
+        // A volume may have got its first files, and its services must start on this node.
+        let mounts = container.info().mounts;
+        let volumes =
+            mounts.iter().filter(|mount| mount.kind == "volume").filter_map(|mount| self.volumes.get(&mount.name).ok());
+        volumes.for_each(|volume| self.volumes.note_change(&volume));
         self.container_event(&container, "extract-to-dir", [("path".to_owned(), path)]);
         Ok(())
     }

@@ -5,14 +5,13 @@ use std::path::Path;
 use serde_json::{Value, json};
 use skep_host_api::shim::OciRuntime;
 use skep_types::container::HostConfig;
+use skep_types::runtime::RuntimeOptions;
 use skep_types::spec::Seccomp;
 
 use crate::Engine;
 use crate::error::{Result, internal, invalid};
 use crate::oci::mount;
 
-/// Names of the built-in runtime. Docker's clients use them for runc.
-const BUILTIN: [&str; 3] = ["", "runc", "io.containerd.runc.v2"];
 /// Directories in which Docker's init program is searched.
 const PROGRAMS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/usr/libexec/docker", "/usr/local/libexec/docker"];
 /// Path of the init program in a container, as in Docker.
@@ -24,7 +23,7 @@ impl Engine {
     /// # Errors
     /// 400 if the daemon's configuration has no such runtime.
     pub(super) fn oci_runtime(&self, name: &str) -> Result<Option<OciRuntime>> {
-        if BUILTIN.contains(&name) {
+        if RuntimeOptions::BUILTIN.contains(&name) {
             return Ok(None);
         }
         let known = crate::lock(&self.runtimes).others.get(name).cloned();

@@ -13,6 +13,9 @@ use super::devices;
 use crate::error::{Result, conflict, internal, invalid};
 use crate::{Engine, oci};
 
+/// Share of the host's processes for a container without a limit. Docker's containers get it from systemd (`DefaultTasksMax`).
+const DEFAULT_PROCESSES_PERCENT: u64 = 15;
+
 impl Engine {
     /// Returns the current resource usage of a container, or `None` if it is not running.
     ///
@@ -79,8 +82,8 @@ impl Engine {
         let disks = devices::disks(&host)?;
         if container.is_running() {
             // A disk that has been removed has no limits any more.
-            let old = oci::limits(&before, &devices::disks(&before).unwrap_or_default());
-            let set = self.runtime.limit(&self.cgroup(&container), &old, &oci::limits(&host, &disks));
+            let old = oci::limits(&self.enforced(&before), &devices::disks(&before).unwrap_or_default());
+            let set = self.runtime.limit(&self.cgroup(&container), &old, &oci::limits(&self.enforced(&host), &disks));
             set.map_err(|e| internal(&format!("Cannot update container {}", container.id), e))?;
         }
         container.update(true, |r| r.info.host = host)?;
@@ -88,8 +91,17 @@ impl Engine {
         Ok(warnings.into_iter().map(str::to_owned).collect())
     }
 
+    /// Returns the settings for a container's cgroup. Without a limit of processes, one container could use up those of the host.
+    pub(super) fn enforced(&self, host: &HostConfig) -> HostConfig {
+        let mut host = host.clone();
+        if host.pids_limit == 0 && !host.has_removed_pids_limit {
+            host.pids_limit = self.runtime.facts().max_processes * DEFAULT_PROCESSES_PERCENT / 100;
+        }
+        self.supported(&host)
+    }
+
     /// Returns a container's settings without the limits that this host lacks. The container may have been created on another kernel.
-    pub(super) fn supported(&self, host: &HostConfig) -> HostConfig {
+    fn supported(&self, host: &HostConfig) -> HostConfig {
         let mut host = host.clone();
         // Invalid limits were rejected when the container was created, and the kernel checks them again.
         let _ = resources::fit(&mut host, &self.runtime.facts().limits);

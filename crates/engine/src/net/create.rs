@@ -301,7 +301,7 @@ fn is_automatic(addr: IpAddr) -> bool {
 fn spare_host(found: &FoundObjects, net: IpNet) -> Result<(), NetError> {
     let is_copied = |address: &LinkAddress| address.net.network() == net && needs_bridge_filter(&address.dev);
     let mut others = found.addresses.iter().filter(|address| !found.own.contains(&address.dev) && !is_copied(address));
-    match others.find(|address| net.contains(address.net.addr)) {
+    match others.find(|address| net.contains(address.net.addr) && !is_automatic(address.net.addr)) {
         Some(address) => Err(NetError::Forbidden(format!(
             "invalid pool request: subnet {net} contains this host's address {}, so a bridge would disconnect the \
              host. Choose another subnet, or use the driver macvlan to attach containers to the host's own network",

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use skep_host_api::net::{KernelError, NetHost};
-use skep_netplan::doctor::{Observations, PeerReach, findings};
+use skep_netplan::doctor::{Observations, PeerReach, TunnelCheck, findings};
 use skep_netplan::facts::{SwarmMember, overhead};
 use skep_netplan::host;
 use skep_netplan::{Instance, Mac, Ns, report};
@@ -68,6 +68,7 @@ impl NetworkManager {
             return out;
         }
         seen.member = member.is_some();
+        seen.tunnels = self.with(|core| Ok(TunnelCheck::plan(&core.facts()))).await.unwrap_or_default();
         let host = Arc::clone(self.host());
         let asked = blocking(move || {
             if let Some(member) = &member {
@@ -77,6 +78,7 @@ impl NetworkManager {
                 seen.mtu.0 = member.mtu;
                 seen.managers = reach(&managers);
                 seen.peers = peers(&*host, instance, member);
+                tunnels(&*host, &mut seen);
             }
             seen.foreign_chains = host.foreign_chains()?;
             Ok(findings(&seen))
@@ -200,6 +202,19 @@ fn peers(host: &dyn NetHost, instance: Instance, member: &SwarmMember) -> Vec<Pe
         let deaf = if silent.is_none() { connects((peer.addr, gossip::PORT).into()) } else { None };
         PeerReach { node: peer.node, addr: peer.addr, silent, vxlan, deaf }
     })
+}
+
+/// Sends the probes through the tunnels of encrypted networks.
+fn tunnels(host: &dyn NetHost, seen: &mut Observations) {
+    // Nodes that answer nothing have a fault already, and would only delay the report.
+    let is_gone = |peer: &PeerReach| peer.silent.is_some() && !matches!(peer.vxlan, Some(Some(_)));
+    seen.tunnels.peers.retain(|node, _| seen.peers.iter().any(|peer| peer.node == *node && !is_gone(peer)));
+    let paths = seen.tunnels.peers.iter().flat_map(|(node, probes)| probes.paths.iter().map(move |path| (*node, path)));
+    let results = each(&paths.collect::<Vec<_>>(), |(node, (ns, addr))| (*node, host.reaches(ns, *addr)));
+    for (node, probes) in &mut seen.tunnels.peers {
+        // After an error, the local container has probably just ended. That says nothing about the tunnel.
+        probes.is_silent = results.iter().filter(|(other, _)| other == node).all(|(_, result)| matches!(result, Ok(false)));
+    }
 }
 
 /// Returns the largest payload that each peer answered over the ingress network; `None` if there is no such network.

@@ -41,7 +41,7 @@ impl VolumeStore {
     }
 
     /// Announces a change of a volume.
-    pub(super) fn note_change(&self, info: &VolumeInfo) {
+    pub(crate) fn note_change(&self, info: &VolumeInfo) {
         if is_reported(info) {
             self.changes.send_replace(());
         }

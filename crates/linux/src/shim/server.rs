@@ -16,7 +16,7 @@ use super::log::ContainerLog;
 use super::output::{blocked, is_over, pump};
 use super::revive::{self, Kept};
 use super::session::{MAX_STDIN, ProcessSession};
-use super::{ShimError, ShimStartError, exec, launch};
+use super::{ShimError, ShimStartError, exec, executed, launch};
 use crate::cgroup;
 
 /// Max number of connections: attached clients, execs (health checks included) and those of the daemon.
@@ -358,6 +358,10 @@ impl ShimServer {
             self.started = true;
             let state = self.config.runtime_root.join(launch::runtime_id(&self.config.id));
             self.kept = Kept::open(&[&self.bundle, &state], self.config.seccomp.as_deref());
+            // Other runtimes may keep the program in a sandbox, where its process is not visible.
+            if matches!(self.container, Created::Own(_)) {
+                executed::wait(self.init.pid, self.config.init);
+            }
         }
         Response::Started { pid: self.init.pid }
     }

@@ -15,7 +15,7 @@ use skep_types::spec::{
 };
 use skep_types::{Feature, ServiceId, limits, template};
 
-use super::hosts;
+use super::{hosts, settings};
 use crate::error::{invalid, rpc};
 
 /// Maximum length of a name: that of a DNS label.
@@ -61,6 +61,7 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
     }
     endpoint(spec)?;
     readable(store, spec)?;
+    settings::check(store, spec)?;
     let publishes = spec.endpoint.ports.iter().any(|p| p.mode == PublishMode::Ingress);
     let is_routed = skep_options::hosts::has_host(spec);
     let mut networks: Vec<Arc<Network>> = Vec::new();

@@ -125,5 +125,6 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
         networks,
         each_host: each_host.collect(),
         service_labels: labels,
+        is_server: service.is_some_and(|s| hosts::has_host(&s.spec) || skep_options::scales_to_zero(&s.spec.labels)),
     })
 }

@@ -327,7 +327,11 @@ fn ports_of(store: &Store, s: &Service, mesh: NetworkId) -> Vec<IngressPort> {
         published: p.published,
         target: p.target,
         backends: backends.clone(),
-        host_ip: p.host_ip,
+        host_ip: match p.host_ip {
+            Some(std::net::IpAddr::V4(address)) => Some(address),
+            // Only ports in host mode can have an IPv6 address.
+            Some(std::net::IpAddr::V6(_)) | None => None,
+        },
         prefer_local: skep_options::prefers_local(&s.spec.labels),
         counted: counts_connections(s),
     };

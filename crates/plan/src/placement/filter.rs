@@ -21,6 +21,7 @@ pub(super) enum Filter {
     HostPort,
     MaxReplicas,
     Release,
+    Settings,
 }
 
 impl Filter {
@@ -35,6 +36,7 @@ impl Filter {
             Self::HostPort => format!("host-mode port already in use on {nodes}"),
             Self::MaxReplicas => "max replicas per node limit exceed".to_owned(),
             Self::Release => format!("{nodes} with a release that cannot get images from other nodes"),
+            Self::Settings => format!("{nodes} with a release that would ignore settings of the container"),
         }
     }
 }

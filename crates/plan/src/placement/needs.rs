@@ -91,9 +91,15 @@ impl Needs {
     /// Constraints, platforms and drivers: the requirements that do not depend on other tasks. `None` if there are none.
     pub(super) fn of_nodes(&self) -> Option<NodeNeeds> {
         let placement = &self.spec.placement;
-        let drivers: Vec<String> = self.spec.log_driver.iter().chain(&self.volume_drivers).cloned().collect();
+        let runtime = self.runtime().map(|name| format!("runtime {name}"));
+        let drivers: Vec<String> = self.spec.log_driver.iter().chain(&self.volume_drivers).cloned().chain(runtime).collect();
         let any = placement.constraints.is_empty() && placement.platforms.is_empty() && drivers.is_empty();
         (!any).then(|| (placement.constraints.clone(), placement.platforms.clone(), drivers))
+    }
+
+    /// Returns the runtime of the containers, unless every node has it.
+    fn runtime(&self) -> Option<&str> {
+        self.spec.container.settings.as_ref()?.host.runtime.other_name()
     }
 
     /// Whether the node could run a task if it had enough free resources and ports.
@@ -132,6 +138,9 @@ impl Needs {
         if self.spec.image_pin.is_some() && !node.description.supports(Feature::NodeImages) {
             found(Filter::Release, &|| "runs a release that cannot get images from other nodes: update it".to_owned())?;
         }
+        if self.spec.container.settings.is_some() && !node.description.supports(Feature::HostSettings) {
+            found(Filter::Settings, &|| "runs a release that would ignore settings of the container: update it".to_owned())?;
+        }
         for (protocol, port) in self.host_ports.iter().copied().filter(|(protocol, port)| here.uses_port(*protocol, *port)) {
             found(Filter::HostPort, &|| {
                 format!("port {port}/{} is used by {}", protocol.as_str(), here.port_user(protocol, port))
@@ -157,6 +166,9 @@ impl Needs {
         }
         for driver in self.volume_drivers.iter().filter(|driver| !has("Volume", driver)) {
             found(Filter::Plugin, &|| format!("has no volume driver {driver}"))?;
+        }
+        if let Some(runtime) = self.runtime().filter(|runtime| !has("Runtime", runtime)) {
+            found(Filter::Plugin, &|| format!("has no runtime {runtime}"))?;
         }
         for (text, constraint) in &self.constraints {
             if !constraint.as_ref().is_some_and(|constraint| constraint.fits(node)) {

@@ -196,3 +196,16 @@ fn unknown_fields_are_not_added_to_list_of_different_length() {
     let mut whole = seen(&service, store.unknown.get(&ObjectKey::Service(ServiceId(2))));
     assert!(!at(&mut whole, &["spec", "endpoint", "ports", "0"]).to_string().contains("of_the_future"));
 }
+
+#[test]
+fn address_of_a_port_keeps_its_stored_form() {
+    for (address, stored) in
+        [("127.0.0.1", Value::Array([127, 0, 0, 1].map(Value::from).into())), ("::1", Value::from("::1")), ("", Value::Nil)]
+    {
+        let mut port = service().spec.endpoint.ports.remove(0);
+        port.host_ip = address.parse().ok();
+        let bytes = skep_msgpack::to_vec(&port).unwrap();
+        assert_eq!(*at(&mut tree(&bytes).unwrap(), &["host_ip"]), stored);
+        assert_eq!(skep_msgpack::from_slice::<PortConfig>(&bytes).unwrap(), port);
+    }
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Labels;
+use super::{HostSettings, Labels};
 use crate::file::FileRef;
 use crate::health::HealthConfig;
 
@@ -95,6 +95,9 @@ pub struct ContainerSpec {
     /// SELinux label. `None` uses the default label.
     #[serde(default)]
     pub selinux: Option<SelinuxContext>,
+    /// Settings that Docker has only for standalone containers. `None` if all have their default values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<Box<HostSettings>>,
 }
 
 /// SELinux label of a container. The host chooses a value for empty parts. Ignored on hosts without SELinux.

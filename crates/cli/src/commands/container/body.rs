@@ -238,14 +238,8 @@ fn host(config: &mut Value, matches: &Matches) -> Result<(), Failure> {
         requests.push(refs::gpus(text).map_err(|why| Failure::invalid_flag("--gpus", text, &why))?);
     }
     if matches.given("device") {
-        let one = |d: &String| {
-            let parts: Vec<&str> = d.split(':').collect();
-            let (on_host, inside) = (parts[0], parts.get(1).filter(|p| p.starts_with('/')).unwrap_or(&parts[0]));
-            let mode = parts.get(2).or_else(|| parts.get(1).filter(|p| !p.starts_with('/'))).unwrap_or(&"rwm");
-            json!({"PathOnHost": on_host, "PathInContainer": inside, "CgroupPermissions": mode})
-        };
         let (named, paths): (Vec<&String>, Vec<_>) = matches.list("device").iter().partition(|device| is_cdi_name(device));
-        config["Devices"] = paths.into_iter().map(one).collect();
+        config["Devices"] = paths.into_iter().map(|text| device(text)).collect();
         if !named.is_empty() {
             requests.push(json!({"Driver": "cdi", "DeviceIDs": named}));
         }
@@ -266,13 +260,21 @@ fn host(config: &mut Value, matches: &Matches) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Converts a value of `--device`: `HOST[:CONTAINER][:PERMISSIONS]`.
+pub(crate) fn device(text: &str) -> Value {
+    let parts: Vec<&str> = text.split(':').collect();
+    let (on_host, inside) = (parts[0], parts.get(1).filter(|p| p.starts_with('/')).unwrap_or(&parts[0]));
+    let mode = parts.get(2).or_else(|| parts.get(1).filter(|p| !p.starts_with('/'))).unwrap_or(&"rwm");
+    json!({"PathOnHost": on_host, "PathInContainer": inside, "CgroupPermissions": mode})
+}
+
 /// True for the name of a CDI device, such as `nvidia.com/gpu=0`.
-fn is_cdi_name(text: &str) -> bool {
+pub(crate) fn is_cdi_name(text: &str) -> bool {
     text.split_once('=').and_then(|(kind, _)| kind.split_once('/')).is_some_and(|(vendor, _)| !vendor.is_empty())
 }
 
 /// Converts the security options that concern the client: masked paths, and files with seccomp profiles.
-fn security(config: &mut Value, options: &[String]) -> Result<(), Failure> {
+pub(crate) fn security(config: &mut Value, options: &[String]) -> Result<(), Failure> {
     let mut out: Vec<String> = Vec::new();
     for option in options {
         match option.split_once(['=', ':']) {

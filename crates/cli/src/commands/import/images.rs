@@ -112,7 +112,7 @@ fn batches(images: &[MissingImage]) -> Vec<&[MissingImage]> {
 }
 
 /// Loads an archive of images into Skep.
-async fn load(skep: &Client, archive: impl AsyncRead + Send + Unpin + 'static) -> Result<(), Failure> {
+pub(in crate::commands) async fn load(skep: &Client, archive: impl AsyncRead + Send + Unpin + 'static) -> Result<(), Failure> {
     let mut response = skep.send_from("/images/load?quiet=1", archive).await?;
     while let Some(message) = response.json().await? {
         if let Some(error) = message["error"].as_str() {

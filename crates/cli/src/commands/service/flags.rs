@@ -5,10 +5,13 @@ pub(super) const BOTH: &str = "
     --after string Run the job when these jobs have succeeded: NAME[,NAME...]
     --cap-add list* Add Linux capabilities
     --cap-drop list* Drop Linux capabilities
+    --cpuset-cpus string CPUs in which to allow execution (0-3, 0,1)
     --credential-spec credential-spec Credential spec for managed service account (Windows only)
     -d --detach bool Exit immediately instead of waiting for the service to converge
+    --device list* Devices of the node for each container: PATH[:PATH][:rwm], or a CDI name
     --endpoint-mode string Endpoint mode (vip or dnsrr) (default vip)
     --entrypoint command Overwrite the default ENTRYPOINT of the image
+    --gpus list* GPU devices for each container ('all' to pass all GPUs)
     --health-cmd string Command to run to check health
     --health-interval duration Time between running the check (ms|s|m|h)
     --health-retries int Consecutive failures needed to report unhealthy
@@ -32,6 +35,7 @@ pub(super) const BOTH: &str = "
     --oom-score-adj int Tune host's OOM preferences (-1000 to 1000)
     --overlap string If a scheduled job is due while its previous run is active: skip, wait or replace (default skip)
     --pause bool Start no run of the scheduled job automatically
+    --privileged bool Give extended privileges to the containers
     -q --quiet bool Suppress progress output
     --read-only bool Mount the container's root filesystem as read only
     --replicas uint Number of tasks
@@ -48,6 +52,7 @@ pub(super) const BOTH: &str = "
     --rollback-monitor duration Duration after each task rollback to monitor for failure (ns|us|ms|s|m|h) (default 5s)
     --rollback-order string Rollback order (start-first, stop-first) (default stop-first)
     --rollback-parallelism uint Maximum number of tasks rolled back simultaneously (0 to roll back all at once) (default 1)
+    --runtime string Runtime to use for the containers
     --scale string Let the number of tasks follow their load, within these limits: MIN..MAX
     --scale-accepts string New TCP connections per second and task to aim at
     --scale-connections string Open TCP connections per task to aim at
@@ -59,6 +64,8 @@ pub(super) const BOTH: &str = "
     --scale-mode string Change the number of tasks, or only report what would change: on or watch (default on)
     --scale-value string Number to follow: a URL, or a command that prints it in one of the tasks
     --schedule string Run the job at these times, such as '0 3 * * *', @daily or 'every 15m'
+    --security-opt list* Security options
+    --shm-size bytes Size of /dev/shm
     --spread string Delay each run of a scheduled job by the same time within this range
     --stop-grace-period duration Time to wait before force killing a container (ns|us|ms|s|m|h) (default 10s)
     --stop-signal string Signal to stop the container

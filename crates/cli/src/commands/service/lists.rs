@@ -150,8 +150,10 @@ fn ports(spec: &mut Value, matches: &Matches) -> Result<(), Failure> {
     }
     let key = |p: &Value| json!([p["TargetPort"], p["Protocol"], p["PublishMode"], p["PublishedPort"]]);
     for one in parse_each(matches, "publish-add", port::service)?.into_iter().flatten() {
-        if !list.iter().any(|p| key(p) == key(&one)) {
-            list.push(one);
+        match list.iter_mut().find(|p| key(p) == key(&one)) {
+            Some(old) if one.get("HostIP").is_some() => old["HostIP"] = one["HostIP"].clone(),
+            Some(_) => {}
+            None => list.push(one),
         }
     }
     replace(spec, &["EndpointSpec", "Ports"], list);

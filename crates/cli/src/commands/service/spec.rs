@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{autoscale, schedule};
+use super::{autoscale, schedule, settings};
 use crate::app::Failure;
 use crate::grammar::Matches;
 use crate::options::{put, refs, words};
@@ -76,6 +76,7 @@ pub(super) fn shared(spec: &mut Value, matches: &Matches) -> Result<(), Failure>
         }
         put(spec, &[T, "LogDriver"], driver);
     }
+    settings::apply(spec, matches)?;
     schedule::apply(spec, matches);
     autoscale::apply(spec, matches)?;
     health(spec, matches)

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::spec::{check_constraints, container, shared};
-use super::{find, lists, resolve, wait_unless_detached};
+use super::{find, lists, resolve, settings, wait_unless_detached};
 use crate::app::{App, Failure};
 use crate::client::{Client, escape, query};
 use crate::grammar::Matches;
@@ -106,6 +106,7 @@ pub(super) async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> 
     } else {
         let mut spec = service["Spec"].clone();
         change(&mut spec, matches)?;
+        settings::mark_complete(&mut spec);
         networks(client, &mut spec, matches).await?;
         resolve::names(client, &mut spec).await?;
         let image = spec.pointer("/TaskTemplate/ContainerSpec/Image").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -226,6 +227,13 @@ mod tests {
     fn update_without_flags_keeps_spec() {
         assert_eq!(changed(""), service());
         assert_eq!(changed("--detach -q"), service());
+    }
+
+    #[test]
+    fn published_port_can_get_an_address() {
+        let mut expected = service();
+        expected["EndpointSpec"]["Ports"][0]["HostIP"] = json!("10.0.0.5");
+        assert_eq!(changed("--publish-add published=80,target=5000,host_ip=10.0.0.5"), expected);
     }
 
     #[test]

@@ -61,10 +61,31 @@ pub struct DeployOptions {
 }
 
 /// Updates the swarm to match a stack. Returns names and IDs of the services that were changed.
-///
-/// # Errors
-/// Fails at the first error; changes that were already made remain.
-pub async fn apply_stack(app: &App, stack: &Stack, options: DeployOptions) -> Result<Vec<(String, String)>, Failure> {
+async fn apply_stack(app: &App, stack: &Stack, options: DeployOptions) -> Result<Vec<(String, String)>, Failure> {
+    let client = app.client().await?;
+    let prepared = prepare_stack(app, stack, options).await?;
+    let changed_services = apply_all(client, &prepared.bodies, &prepared.headers, &prepared.current).await?;
+    finish(client, stack, &prepared.current).await;
+    Ok(changed_services)
+}
+
+/// The requests for the services of a stack whose other objects exist.
+#[derive(Debug)]
+pub(crate) struct PreparedStack<'a> {
+    /// The swarm before the deploy.
+    pub(crate) current: Current,
+    /// Specs by the name of their service.
+    pub(crate) bodies: Map<String, Value>,
+    /// Credentials for the registries.
+    pub(crate) headers: BTreeMap<&'a str, String>,
+}
+
+/// Creates the networks, secrets and configs of a stack, and looks up its images.
+pub(crate) async fn prepare_stack<'a>(
+    app: &App,
+    stack: &'a Stack,
+    options: DeployOptions,
+) -> Result<PreparedStack<'a>, Failure> {
     let client = app.client().await?;
     let current = fetch::current(client, stack).await?;
     plan::references(stack, &current)?;
@@ -91,10 +112,13 @@ pub async fn apply_stack(app: &App, stack: &Stack, options: DeployOptions) -> Re
         }
         bodies.insert(service.name.clone(), body);
     }
-    let changed_services = apply_all(client, &bodies, &headers, &current).await?;
-    scale::warnings(stack, &current).iter().for_each(|warning| warn(warning));
-    prune_versions(client, stack, &current).await;
-    Ok(changed_services)
+    Ok(PreparedStack { current, bodies, headers })
+}
+
+/// Ends a deploy whose services have their specs. `before` is the swarm at its start.
+pub(crate) async fn finish(client: &Client, stack: &Stack, before: &Current) {
+    scale::warnings(stack, before).iter().for_each(|warning| warn(warning));
+    prune_versions(client, stack, before).await;
 }
 
 /// Prepares the deploy: removes services that are no longer defined, and creates networks, secrets and configs.
@@ -170,7 +194,7 @@ async fn apply_object(client: &Client, kind: ContentKind, step: ObjectStep) -> R
 }
 
 /// Creates or updates several services at a time. Returns names and IDs of those that were changed.
-pub(super) async fn apply_all(
+pub(crate) async fn apply_all(
     client: &Client,
     bodies: &Map<String, Value>,
     headers: &BTreeMap<&str, String>,

@@ -133,6 +133,25 @@ fn select<'a>(deploys: &'a [Deploy], stack: &str, requested: &str) -> Result<&'a
     deploys.iter().find(|d| d.id == requested || d.number.to_string() == requested).ok_or_else(none)
 }
 
+/// Returns the last deploy before one that has failed, if the newest deploys only took that one back. `rolled_back` are the services
+/// whose latest update was a rollback.
+fn before_failure<'a>(deploys: &'a [Deploy], rolled_back: &BTreeSet<&str>) -> Option<&'a Deploy> {
+    let mut returned: BTreeSet<&str> = BTreeSet::new();
+    for deploy in deploys {
+        let is_return = |name: &String| rolled_back.contains(name.as_str()) && !returned.contains(name.as_str());
+        if !deploy.changed.iter().all(is_return) {
+            break;
+        }
+        returned.extend(deploy.changed.iter().map(String::as_str));
+    }
+    // The newest change of each of them is its return, and the one before has failed.
+    let failed = |name: &&str| {
+        let changes = deploys.iter().enumerate().filter(|(_, deploy)| deploy.changed.iter().any(|changed| changed == name));
+        changes.map(|(position, _)| position).nth(1)
+    };
+    deploys.get(returned.iter().filter_map(failed).max()? + 1)
+}
+
 /// Runs `stack rollback`: restores the services of an earlier deploy. Services that were added later are kept unless
 /// `--prune` is given.
 ///
@@ -142,9 +161,14 @@ pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let stack = matches.arg(0);
     let client = app.client().await?;
     let deploys = known(client, stack).await?;
-    let deploy = select(&deploys, stack, matches.arg(1))?;
-    print(&format!("Rolling back stack {stack} to deploy {}\n", deploy.number))?;
     let current = Current { services: fetch::services(client, stack).await?, ..Current::default() };
+    let is_rolled_back = |service: &&Value| text(&service["UpdateStatus"]["State"]).starts_with("rollback_");
+    let rolled_back = current.services.iter().filter(is_rolled_back).map(|service| text(&service["Spec"]["Name"])).collect();
+    let deploy = match before_failure(&deploys, &rolled_back) {
+        Some(deploy) if matches.arg(1).is_empty() => deploy,
+        _ => select(&deploys, stack, matches.arg(1))?,
+    };
+    print(&format!("Rolling back stack {stack} to deploy {}\n", deploy.number))?;
     if matches.on("prune") {
         let kept: BTreeSet<&str> = deploy.services.keys().map(String::as_str).collect();
         for (name, id) in plan::leftover(&kept, &current) {
@@ -211,5 +235,20 @@ mod tests {
         for (few, number) in [(&all[..1], ""), (&all[..], "3"), (&all[..], "x"), (&all[..0], "1")] {
             assert!(select(few, "app", number).unwrap_err().message.contains("stack app has no deploy"));
         }
+    }
+
+    #[test]
+    fn rollback_skips_a_deploy_that_was_taken_back() {
+        let change =
+            |number, names: &[&str]| listed(number, &names.iter().map(|name| [*name, "updated", ""]).collect::<Vec<_>>());
+        let target = |all: &[Value], rolled_back: &[&str]| {
+            before_failure(&deploys(all), &rolled_back.iter().copied().collect()).map(|deploy| deploy.number)
+        };
+        let [good, bad] = [1, 2].map(|number| change(number, &["web", "worker"]));
+        assert_eq!(target(&[change(3, &["web"]), bad.clone(), good.clone()], &["web"]), Some(1));
+        let both = [change(4, &["worker"]), change(3, &["web"]), bad.clone(), good.clone()];
+        assert_eq!(target(&both, &["web", "worker"]), Some(1));
+        assert_eq!(target(&[change(4, &["db"]), change(3, &["web"]), bad.clone(), good.clone()], &["web"]), None);
+        assert_eq!(target(&[bad, good], &[]), None);
     }
 }

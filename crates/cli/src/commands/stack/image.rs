@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use skep_compose::Stack;
+use skep_compose::{PullPolicy, Stack};
 
 use super::fetch;
 use super::plan::{self, Current, IMAGE};
@@ -76,7 +76,8 @@ fn needs_lookup(service: &skep_compose::StackService, current: &Current, resolve
     }
     let same = plan::service(current, &service.name).is_some_and(|s| s["Spec"]["Labels"][IMAGE] == service.image.as_str());
     match resolve {
-        Resolve::Always => true,
+        Resolve::Always if service.pull == PullPolicy::Missing => !same,
+        Resolve::Always => service.pull == PullPolicy::Always,
         Resolve::Changed => !same,
         // Like Docker's client, this includes images of new services.
         Resolve::Never => false,

@@ -271,6 +271,13 @@ pub fn update(existing: &Value, desired: &Value) -> (Vec<SpecDifference>, Value)
     if force.as_u64().is_some_and(|n| n > 0) {
         body["TaskTemplate"]["ForceUpdate"] = force.clone();
     }
+    // The managers keep these settings and the addresses of ports for clients that omit them.
+    let settings = "/TaskTemplate/ContainerSpec/HostConfig";
+    let mut ports = existing["Spec"]["EndpointSpec"]["Ports"].as_array().into_iter().flatten();
+    let has_settings = existing["Spec"].pointer(settings).is_some() || ports.any(|port| port["HostIP"].is_string());
+    if has_settings && body.pointer(settings).is_none() {
+        body["TaskTemplate"]["ContainerSpec"]["HostConfig"] = json!({});
+    }
     if let Some(replicas) = scale::number_by_load(existing, &body) {
         body["Mode"] = json!({"Replicated": {"Replicas": replicas}});
     }

@@ -92,6 +92,10 @@ mod tests {
                 image: "web:1".to_owned(),
                 position: SourcePosition { file: "stack.yml".into(), line: 1, column: 1 },
                 has_replicas,
+                dependencies: Vec::new(),
+                stage: 0,
+                relative_paths: [].into(),
+                pull: skep_compose::PullPolicy::Always,
                 body: spec(requested, labels),
             };
             warning(&service, &existing)

@@ -64,28 +64,47 @@ pub fn project(matches: &Matches, interpolate: bool) -> Result<Project, Failure>
     if files.is_empty() {
         return Err(Failure::new("Specify a Compose file (with --compose-file)"));
     }
-    read_files(files, interpolate).map(|(project, _)| project)
+    let mut options = load_options(files, environment(), interpolate)?;
+    let path = options.project_directory().join(".env");
+    options.dotenv = read_variables(&path, &options.directory)?;
+    Ok(load(&options, &Disk)?)
 }
 
-/// Loads Compose files. Also returns the directory in which their relative paths start.
+/// Returns the variables of this process. Compose files can only refer to those that are valid UTF-8.
+#[must_use]
+pub fn environment() -> BTreeMap<String, String> {
+    std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect()
+}
+
+/// Returns the current directory.
 ///
 /// # Errors
-/// Returns all errors in the files.
-pub fn read_files(files: Vec<String>, interpolate: bool) -> Result<(Project, PathBuf), Failure> {
+/// Fails if it no longer exists.
+pub fn current_directory() -> Result<PathBuf, Failure> {
+    std::env::current_dir().map_err(|e| Failure::new(format!("find the current directory: {e}")))
+}
+
+/// Returns name and content of a file with variables, or `None` if it does not exist. The name is relative to `directory`.
+///
+/// # Errors
+/// Fails if the file cannot be read.
+pub fn read_variables(path: &Path, directory: &Path) -> Result<Option<(String, Vec<u8>)>, Failure> {
+    let bytes = Disk.read(path, limits::FILE_BYTES).map_err(|why| Failure::new(format!("read {}: {why}", path.display())))?;
+    Ok(bytes.map(|bytes| (path.strip_prefix(directory).unwrap_or(path).display().to_string(), bytes)))
+}
+
+/// Returns the options to load these files, without `.env`.
+///
+/// # Errors
+/// Fails if one of the files does not exist.
+pub fn load_options(
+    files: Vec<String>,
+    environment: BTreeMap<String, String>,
+    interpolate: bool,
+) -> Result<LoadOptions, Failure> {
     let missing: Vec<Failure> = files.iter().filter_map(|file| missing(file)).collect();
     Failure::all(missing)?;
-    let directory = std::env::current_dir().map_err(|e| Failure::new(format!("find the current directory: {e}")))?;
-    // Compose files can only refer to variables that are valid UTF-8.
-    let environment: BTreeMap<String, String> =
-        std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect();
-    let mut options = LoadOptions { files, directory, environment, dotenv: None, interpolate };
-    let directory = options.project_directory();
-    let path = directory.join(".env");
-    options.dotenv = match Disk.read(&path, limits::FILE_BYTES) {
-        Ok(bytes) => bytes.map(|b| (path.strip_prefix(&options.directory).unwrap_or(&path).display().to_string(), b)),
-        Err(why) => return Err(Failure::new(format!("read {}: {why}", path.display()))),
-    };
-    Ok((load(&options, &Disk)?, directory))
+    Ok(LoadOptions { files, directory: current_directory()?, environment, dotenv: None, interpolate })
 }
 
 /// Loads the stack from the Compose files and prints the warnings.

@@ -18,6 +18,9 @@ pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
     if matches.given("from") && !matches.on("build-here") {
         return Err(Failure::new("--from needs --build-here"));
     }
+    if matches.on("build") && matches.on("no-build") {
+        return Err(Failure::new("conflicting options: cannot specify both --build and --no-build"));
+    }
     if matches.on("build-here") && matches.on("no-build") {
         return Err(Failure::new("conflicting options: cannot specify both --build-here and --no-build"));
     }

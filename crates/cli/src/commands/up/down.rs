@@ -1,13 +1,49 @@
-//! `up --down`: removes a stack, or with `--dry-run` lists what would be removed.
+//! `down` and `up --down`: removes a stack, or with `--dry-run` lists what would be removed.
 
-use super::{HAS_CHANGES, preview, run};
+use super::preview::PreviewRequest;
+use super::{HAS_CHANGES, address, check_manager, files, preview, run};
 use crate::app::{App, Failure};
 use crate::commands::stack::remove::StackObjects;
-use crate::grammar::Matches;
+use crate::grammar::{Arity, Command, Matches};
 use crate::output::print;
 
 /// Options that only affect a deploy.
-const DEPLOY_FLAGS: [&str; 6] = ["build-here", "for", "from", "no-build", "with-external", "with-registry-auth"];
+const DEPLOY_FLAGS: [&str; 10] =
+    ["build", "build-here", "detach", "for", "from", "no-build", "pull", "wait", "with-external", "with-registry-auth"];
+
+const FLAGS: &str = "
+    --dry-run bool Only show what would be removed. Exit code 2 if there is something
+    --preview string Remove the preview with this name, with its volumes";
+
+/// `down`.
+pub(in crate::commands) const DOWN: Command = Command::new(
+    "down",
+    "[OPTIONS] [STACK]",
+    "Remove the stack of a Compose file. Its volumes stay",
+    Arity::AtMost(1),
+    &[files::FLAGS, FLAGS],
+    |a, m| Box::pin(down(a, m)),
+)
+.with_examples(&["down", "down --dry-run"]);
+
+/// Removes the stack that the files and the options name.
+pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let preview = PreviewRequest::read(matches)?;
+    let files = files::load(matches)?;
+    let name = preview.as_ref().map_or_else(|| files.name.clone(), |preview| preview.stack(&files.name));
+    check_manager(app).await?;
+    let existing = address::services(app.client().await?, &name).await?;
+    match preview {
+        Some(_) => preview::check_stack(&name, &existing)?,
+        None if existing.is_empty() => super::check_new_name(app, matches, &files).await?,
+        None => {}
+    }
+    if matches.on("dry-run") {
+        dry_run(app, &name, preview.is_some()).await
+    } else {
+        remove(app, &name, preview.is_some()).await
+    }
+}
 
 /// Rejects options that would have no effect together with `--down`.
 pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
@@ -20,7 +56,7 @@ pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
 }
 
 /// Removes the stack, and the volumes of a preview.
-pub(super) async fn remove(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
+pub(in crate::commands) async fn remove(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
     let result = run(app, &["stack", "rm", "--detach=false", stack]).await?;
     if is_preview {
         preview::remove_volumes(app, stack).await?;
@@ -29,7 +65,7 @@ pub(super) async fn remove(app: &App, stack: &str, is_preview: bool) -> Result<u
 }
 
 /// Prints the objects that [`remove`] would remove. Returns the exit code of `--dry-run`.
-pub(super) async fn dry_run(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
+async fn dry_run(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
     skep_compose::check_name(stack)?;
     let mut objects = StackObjects::read(app.client().await?, stack).await?.names();
     if is_preview {
@@ -52,7 +88,7 @@ mod tests {
     /// Fails for a new option of `up` until someone has decided what it means for `--down`.
     #[test]
     fn each_option_affects_down_or_is_rejected() {
-        let effective = ["down", "dry-run", "file", "preview", "yes"];
+        let effective = ["down", "dry-run", "preview", "yes"];
         for flag in crate::grammar::flags::Flag::table(super::super::FLAGS) {
             let matches = crate::commands::tests::read(&format!("up --down --{}=1", flag.name));
             assert_eq!(check_options(&matches).is_ok(), effective.contains(&flag.name), "--{}", flag.name);

@@ -1,39 +1,137 @@
-//! Finds the Compose files and the name of the stack, as Docker Compose does. Pure.
+//! Finds the Compose files, their variables and the name of the stack, as Docker Compose does.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use skep_compose::{Project, load_as_compose, with_variables};
+
+use super::preview;
 use crate::app::Failure;
+use crate::commands::stack::source::{self, Disk};
+use crate::grammar::Matches;
+use crate::output::warn;
 
-/// Names of the main file, in order of preference, each with the file that extends it.
-const NAMES: [(&str, &str); 4] = [
-    ("compose.yaml", "compose.override.yaml"),
-    ("compose.yml", "compose.override.yml"),
-    ("docker-compose.yml", "docker-compose.override.yml"),
-    ("docker-compose.yaml", "docker-compose.override.yaml"),
-];
+/// Options that select the files and the stack.
+pub(super) const FLAGS: &str = "
+    --env-file strings* File with variables, instead of .env
+    -f --file strings* Path to a Compose file (default: compose.yaml here or in a parent directory)
+    --profile strings* Profile to enable
+    -p --project-name string Name of the stack";
+/// Names of the main file, in order of preference.
+const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+/// Names of the file that extends it.
+const OVERRIDES: [&str; 4] =
+    ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
+const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 
-/// Returns the files that the user has named, or those in the current directory or the nearest parent that has one.
-pub(super) fn find(given: &[String], exists: impl Fn(&Path) -> bool) -> Result<Vec<String>, Failure> {
-    let named: Vec<String> = given.iter().flat_map(|f| f.split(',')).filter(|f| !f.is_empty()).map(str::to_owned).collect();
-    if !named.is_empty() {
-        return Ok(named);
+type Variables = BTreeMap<String, String>;
+
+/// The loaded files.
+pub(super) struct ProjectFiles {
+    pub(super) project: Project,
+    /// Directory in which relative paths start.
+    pub(super) directory: PathBuf,
+    /// Name of the stack.
+    pub(super) name: String,
+    /// Name that the stack would have without `COMPOSE_PROJECT_NAME`, if that variable has chosen another one.
+    pub(super) former_name: Option<String>,
+}
+
+/// Loads the files that the options and the variables name.
+pub(super) fn load(matches: &Matches) -> Result<ProjectFiles, Failure> {
+    let given = match (matches.args().first().map(String::as_str), matches.text("project-name")) {
+        (Some(one), Some(other)) if one != other => {
+            return Err(Failure::new(format!("conflicting names of the stack: {one} and --project-name {other}")));
+        }
+        (one, other) => one.or(other),
+    };
+    let here = source::current_directory()?;
+    let mut files = split(matches.list("file").iter().map(String::as_str), ",");
+    if files.is_empty() {
+        files = find(&here, matches)?;
     }
-    let directory = std::env::current_dir().map_err(|e| Failure::new(format!("find the current directory: {e}")))?;
-    search(&directory, exists)
-        .ok_or_else(|| Failure::new(format!("no compose.yaml in {} or its parents: name a file with -f", directory.display())))
+    if matches.given("preview") {
+        preview::add_file(&mut files, Path::is_file);
+    }
+    let mut options = source::load_options(files, Variables::new(), true)?;
+    let directory = options.project_directory();
+    let (mut variables, warnings) = with_variables(source::environment(), &variable_files(matches, &here, &directory)?)?;
+    warnings.iter().for_each(|warning| warn(&warning.to_string()));
+    if matches.given("profile") {
+        variables.insert("COMPOSE_PROFILES".to_owned(), matches.list("profile").join(","));
+    }
+    let from_variable = variables.get(PROJECT_NAME).filter(|name| !name.is_empty()).cloned();
+    let chosen = given.or(from_variable.as_deref());
+    // The files may use the variable, and only they can show whether they have a name of their own.
+    let assumed = stack_name(chosen, None, &directory).unwrap_or_default();
+    variables.insert(PROJECT_NAME.to_owned(), assumed.clone());
+    options.environment = variables;
+    let mut project = load_as_compose(&options, &Disk)?;
+    let name = stack_name(chosen, project.name(), &directory)?;
+    if name != assumed && options.files.iter().all(|file| file != "-") {
+        options.environment.insert(PROJECT_NAME.to_owned(), name.clone());
+        project = load_as_compose(&options, &Disk)?;
+    }
+    let former_name = stack_name(given, project.name(), &directory).ok().filter(|former| *former != name);
+    Ok(ProjectFiles { project, directory, name, former_name })
+}
+
+fn split<'a>(lists: impl IntoIterator<Item = &'a str>, separator: &str) -> Vec<String> {
+    lists.into_iter().flat_map(|list| list.split(separator)).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+}
+
+/// Returns the files that the user has named for variables. Otherwise, returns `.env` of the project and of the current directory.
+fn variable_files(matches: &Matches, here: &Path, project: &Path) -> Result<Vec<(String, Vec<u8>)>, Failure> {
+    let mut named = matches.list("env-file").to_vec();
+    if named.is_empty() {
+        named = split(std::env::var("COMPOSE_ENV_FILES").as_deref(), ",");
+    }
+    if named.is_empty() {
+        let mut paths = vec![project.join(".env")];
+        // This file has chosen the project, so its other variables belong to it, too.
+        if here != project && !matches.given("file") && chosen_files(&source::environment()).is_empty() && names_files(here)? {
+            paths.push(here.join(".env"));
+        }
+        return paths.iter().filter_map(|path| source::read_variables(path, here).transpose()).collect();
+    }
+    let missing =
+        |name: &str| Failure::new(format!("open {name}: no such file or directory: name an existing file with --env-file"));
+    named.iter().map(|name| source::read_variables(&here.join(name), here)?.ok_or_else(|| missing(name))).collect()
+}
+
+/// True if `.env` in a directory sets `COMPOSE_FILE`.
+fn names_files(directory: &Path) -> Result<bool, Failure> {
+    let file = source::read_variables(&directory.join(".env"), directory)?;
+    Ok(!chosen_files(&with_variables(source::environment(), file.as_slice())?.0).is_empty())
+}
+
+/// Returns the files in `COMPOSE_FILE`.
+fn chosen_files(variables: &Variables) -> Vec<String> {
+    let separator = variables.get("COMPOSE_PATH_SEPARATOR").filter(|separator| !separator.is_empty());
+    split(variables.get("COMPOSE_FILE").map(String::as_str), separator.map_or(":", String::as_str))
+}
+
+/// Returns the files in `COMPOSE_FILE`, or those in the current directory or the nearest parent that has one.
+fn find(here: &Path, matches: &Matches) -> Result<Vec<String>, Failure> {
+    let (variables, _) = with_variables(source::environment(), &variable_files(matches, here, here)?)?;
+    let chosen = chosen_files(&variables);
+    if !chosen.is_empty() {
+        return Ok(chosen);
+    }
+    search(here, Path::is_file)
+        .ok_or_else(|| Failure::new(format!("no compose.yaml in {} or its parents: name a file with -f", here.display())))
 }
 
 fn search(directory: &Path, exists: impl Fn(&Path) -> bool) -> Option<Vec<String>> {
     let shown = |path: PathBuf| path.strip_prefix(directory).unwrap_or(&path).display().to_string();
     directory.ancestors().find_map(|place| {
-        let (main, more) = NAMES.iter().find(|(main, _)| exists(&place.join(main)))?;
-        let more = Some(place.join(more)).filter(|path| exists(path));
-        Some([Some(place.join(main)), more].into_iter().flatten().map(shown).collect())
+        let first = |names: [&str; 4]| names.iter().map(|name| place.join(name)).find(|path| exists(path));
+        Some([Some(first(NAMES)?), first(OVERRIDES)].into_iter().flatten().map(shown).collect())
     })
 }
 
 /// Returns the name of the stack: the argument, the name in the file, or that of the directory.
-pub(super) fn stack_name(given: Option<&str>, in_file: Option<&str>, directory: &Path) -> Result<String, Failure> {
+fn stack_name(given: Option<&str>, in_file: Option<&str>, directory: &Path) -> Result<String, Failure> {
     if let Some(name) = given.or(in_file) {
         skep_compose::check_name(name)?;
         return Ok(name.to_owned());
@@ -58,6 +156,10 @@ mod tests {
         let files = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
         assert_eq!(found(&["/a/b/docker-compose.yml", "/a/compose.yaml"]), files(&["docker-compose.yml"]));
         assert_eq!(found(&["/a/b/compose.yml", "/a/b/compose.override.yml"]), files(&["compose.yml", "compose.override.yml"]));
+        assert_eq!(
+            found(&["/a/b/compose.yaml", "/a/b/compose.override.yml"]),
+            files(&["compose.yaml", "compose.override.yml"])
+        );
         assert_eq!(found(&["/a/compose.yaml"]), files(&["/a/compose.yaml"]));
         assert_eq!(found(&["/a/b/other.yaml"]), None);
     }

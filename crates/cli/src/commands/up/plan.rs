@@ -5,25 +5,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use skep_compose::Stack;
 
-use super::text;
+use super::mounts::mounts;
+use super::start::DeployedServices;
+use super::{send, text};
 use crate::app::{App, Failure};
 use crate::client::ClientError;
 use crate::commands::stack::compare::SpecDifference;
 use crate::commands::stack::diff::{DeployPreview, ServicePreview};
+use crate::commands::stack::plan::IMAGE;
 use crate::output::human::ellipsis;
 
 /// Label for the time that a task waits for its volumes.
 const WAIT: &str = "skep.volume.wait";
+/// Labels that protect a service or its data, each with the effect of its removal.
+const PROTECTIONS: [(&str, &str); 4] = [
+    ("skep.host.auth", "it will need no login"),
+    ("skep.host.allow", "it will answer all addresses"),
+    ("skep.backup", "it will get no further backups"),
+    ("skep.volume.copies", "it will have no standby"),
+];
 /// Max nodes to name for a service.
 const MAX_NODES: usize = 5;
 /// Max length of the reason why a task waits.
 const MAX_REASON: usize = 200;
 
-/// Lets updates roll back on failure, unless the file chooses something else: there may be no one to watch.
+/// Lets updates roll back on failure, unless the file chooses something else: there may be no one to watch. New tasks start first
+/// where that is safe, so that no request is lost.
 pub(super) fn prefer_rollback(stack: &mut Stack) {
     for service in &mut stack.services {
         // Jobs have no updates.
-        if ["ReplicatedJob", "GlobalJob"].iter().any(|job| service.body["Mode"].get(job).is_some()) {
+        if is_job(&service.body) {
             continue;
         }
         if service.body["UpdateConfig"].is_null() {
@@ -33,7 +44,56 @@ pub(super) fn prefer_rollback(stack: &mut Stack) {
         if service.body["UpdateConfig"]["FailureAction"].is_null() {
             service.body["UpdateConfig"]["FailureAction"] = json!("rollback");
         }
+        // The managers count exit code 0 as a failed update. `up` tells success from failure, and rolls back itself.
+        if may_end(&service.body) && service.body["UpdateConfig"]["MaxFailureRatio"].is_null() {
+            service.body["UpdateConfig"]["MaxFailureRatio"] = json!(1);
+            if service.body["RollbackConfig"].is_null() {
+                service.body["RollbackConfig"] = json!({"Parallelism": 1, "MaxFailureRatio": 1});
+            }
+        }
+        if service.body["UpdateConfig"]["Order"].is_null() && can_overlap(&service.body) {
+            service.body["UpdateConfig"]["Order"] = json!("start-first");
+            if service.body["RollbackConfig"].is_null() {
+                service.body["RollbackConfig"] = json!({"Parallelism": 1, "Order": "start-first"});
+            }
+        }
     }
+}
+
+pub(super) fn is_job(spec: &Value) -> bool {
+    ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some())
+}
+
+/// True if an update can turn one spec into the other.
+pub(super) fn has_same_mode(one: &Value, other: &Value) -> bool {
+    let mode = |spec: &Value| spec["Mode"].as_object().and_then(|mode| mode.keys().next().cloned());
+    mode(one) == mode(other)
+}
+
+/// True if a service has a host name or a published port.
+fn is_server(spec: &Value) -> bool {
+    let has_name = spec["Labels"]["skep.host"].is_string() || spec["Labels"]["traefik.enable"] == "true";
+    has_name || spec["EndpointSpec"]["Ports"].as_array().is_some_and(|ports| !ports.is_empty())
+}
+
+/// True if exit code 0 can be the normal end of a service's tasks.
+fn may_end(spec: &Value) -> bool {
+    matches!(text(&spec["TaskTemplate"]["RestartPolicy"]["Condition"]), "none" | "on-failure") && !is_server(spec)
+}
+
+/// True if a service answers requests from outside, and needs nothing that its old task still holds. Other services may rely on running
+/// only once, as schedulers do.
+fn can_overlap(spec: &Value) -> bool {
+    let task = &spec["TaskTemplate"];
+    let ports = spec["EndpointSpec"]["Ports"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let holds_node = ports.iter().any(|port| port["PublishMode"] == "host")
+        || task["Networks"].as_array().into_iter().flatten().any(|network| network["Target"] == "host")
+        || ["Devices", "DeviceRequests"].iter().any(|field| !task["ContainerSpec"]["HostConfig"][field].is_null())
+        || !task["Placement"]["MaxReplicas"].is_null()
+        || !task["Resources"]["Reservations"].is_null();
+    let has_files =
+        mounts(spec).any(|mount| matches!(text(&mount["Type"]), "volume" | "bind" | "cluster") && mount["ReadOnly"] != true);
+    is_server(spec) && !holds_node && !has_files && !super::mounts::is_global(spec)
 }
 
 /// Lets services wait for their volumes without a limit, unless the file chooses a time: on one host, a volume is always there. Tasks that
@@ -64,11 +124,86 @@ pub(super) struct StackChange {
     effects: BTreeMap<String, TaskEffects>,
     /// Images that a build would replace. Only known for `--dry-run`.
     outdated: Vec<String>,
+    details: Details,
+}
+
+/// Effects that a comparison of the specs does not show.
+#[derive(Debug, Default)]
+pub(super) struct Details {
+    /// Decisions about files and nodes, by service.
+    notes: BTreeMap<String, Vec<String>>,
+    /// Unchanged services that get new tasks, each with the reason.
+    restarts: BTreeMap<String, String>,
+    /// Services that are created again, because their mode changes.
+    replaced: BTreeSet<String>,
+    /// Losses to ask about.
+    risks: Vec<String>,
+}
+
+impl Details {
+    /// Also marks the services with another mode as removed and new.
+    pub(super) fn of(
+        stack: &Stack,
+        before: &DeployedServices,
+        preview: &mut DeployPreview,
+        notes: BTreeMap<String, Vec<String>>,
+    ) -> Self {
+        let mut details = Self { notes, ..Self::default() };
+        for service in &mut preview.services {
+            let (name, Some(old)) = (&service.name, before.spec(&service.name)) else { continue };
+            details.risks.extend(losses(old, &service.body).into_iter().map(|loss| format!("{name}: {loss}")));
+            if !has_same_mode(old, &service.body) {
+                preview.leftover.extend(service.id.take().map(|id| (name.clone(), id)));
+                service.changes.clear();
+                details.replaced.insert(name.clone());
+                if !is_job(old) && !is_job(&service.body) {
+                    details.risks.push(format!("{name} stops, and is created again with another mode"));
+                }
+            }
+        }
+        let changed: BTreeSet<&str> =
+            preview.services.iter().filter(|one| one.is_changed()).map(|one| one.name.as_str()).collect();
+        for service in stack.services.iter().filter(|service| !changed.contains(service.name.as_str())) {
+            let cause = service.dependencies.iter().find(|one| one.restarts && changed.contains(one.service.as_str()));
+            if before.has_given_up(&service.name) {
+                details.restarts.insert(service.name.clone(), "runs again, because it has failed".to_owned());
+            } else if let Some(cause) = cause {
+                details.restarts.insert(service.name.clone(), format!("restarts with {}", cause.service));
+            }
+        }
+        details
+    }
+}
+
+/// Returns the protections and files that a service loses with a new spec.
+fn losses(old: &Value, new: &Value) -> Vec<String> {
+    let removed = PROTECTIONS.iter().filter(|(label, _)| old["Labels"][label].is_string() && new["Labels"][label].is_null());
+    let labels = removed.map(|(label, effect)| format!("the file does not have its label {label}, so {effect}"));
+    let replaced = |old: &Value| {
+        let (target, source) = (text(&old["Target"]), text(&old["Source"]));
+        let new = mounts(new).find(|new| new["Target"] == target)?;
+        match (text(&old["Type"]), text(&new["Type"])) {
+            ("volume", _) if source.is_empty() => {
+                (!text(&new["Source"]).is_empty()).then(|| format!("{target} starts empty, because its volume has no name yet"))
+            }
+            // The same file gives either of them, depending on the computer that deploys it.
+            ("bind", "volume") | ("volume", "bind") => {
+                Some(format!("{target} will have the files of {}, and no longer those of {source}", text(&new["Source"])))
+            }
+            _ => None,
+        }
+    };
+    labels.chain(mounts(old).filter_map(replaced)).collect()
 }
 
 impl StackChange {
     /// Asks the managers what the changes would do to the tasks.
-    pub(super) async fn of(app: &App, preview: DeployPreview, outdated: Vec<String>) -> Result<Self, Failure> {
+    pub(super) async fn of(
+        app: &App,
+        preview: DeployPreview,
+        outdated: Vec<String>,
+        details: Details,
+    ) -> Result<Self, Failure> {
         let body = json!({"Changes": preview.changes()});
         let forecast = match app.unversioned().call("POST", "/skep/v1/forecast", Some(&body)).await {
             _ if body["Changes"].as_array().is_none_or(Vec::is_empty) => Value::Null,
@@ -87,12 +222,28 @@ impl StackChange {
         let hostname = |node: &Value| (text(&node["ID"]).to_owned(), text(&node["Description"]["Hostname"]).to_owned());
         let nodes = nodes.as_array().into_iter().flatten().map(hostname).collect();
         let effects = effects(&forecast, &preview, &nodes);
-        Ok(Self { preview, effects, outdated })
+        Ok(Self { preview, effects, outdated, details })
+    }
+
+    /// Returns names and IDs of the services to remove.
+    pub(super) fn removed(&self) -> &[(String, String)] {
+        &self.preview.leftover
+    }
+
+    /// True if a service is created or gets another spec.
+    pub(super) fn changes(&self, name: &str) -> bool {
+        self.preview.services.iter().any(|service| service.name == name && service.is_changed())
+    }
+
+    /// True if a service gets new tasks with its current spec.
+    pub(super) fn restarts(&self, name: &str) -> bool {
+        self.details.restarts.contains_key(name)
     }
 
     /// True if the swarm already matches the stack.
     pub(super) fn is_empty(&self) -> bool {
         self.outdated.is_empty()
+            && self.details.restarts.is_empty()
             && self.preview.leftover.is_empty()
             && self.preview.objects.is_empty()
             && !self.preview.services.iter().any(ServicePreview::is_changed)
@@ -100,12 +251,12 @@ impl StackChange {
 
     /// Returns what the user may not want.
     pub(super) fn risks(&self) -> Vec<String> {
-        let removed =
-            self.preview.leftover.iter().map(|(name, _)| format!("{name} is no longer in the file and will be removed"));
+        let gone = self.preview.leftover.iter().filter(|(name, _)| !self.details.replaced.contains(name));
+        let removed = gone.map(|(name, _)| format!("{name} is no longer in the file and will be removed"));
         let waiting = self.effects.iter().filter(|(_, effects)| effects.waits > 0).map(|(name, effects)| {
             format!("{name}: {} of its tasks will wait for a node: {}", effects.waits, ellipsis(&effects.reason, MAX_REASON))
         });
-        removed.chain(waiting).collect()
+        removed.chain(self.details.risks.iter().cloned()).chain(waiting).collect()
     }
 
     /// Describes the changes, a line for each object.
@@ -118,11 +269,11 @@ impl StackChange {
         out.extend(self.preview.objects.iter().map(|object| format!("  {object}\n")));
         let width = self.preview.services.iter().map(|service| service.name.chars().count()).max().unwrap_or(0);
         for service in &self.preview.services {
-            let image = text(&service.body["Labels"][crate::commands::stack::plan::IMAGE]);
+            let image = text(&service.body["Labels"][IMAGE]);
             let is_outdated = self.outdated.iter().any(|outdated| outdated == image);
             let sign = match &service.id {
                 None => '+',
-                Some(_) if service.is_changed() || is_outdated => '~',
+                Some(_) if service.is_changed() || is_outdated || self.restarts(&service.name) => '~',
                 Some(_) => ' ',
             };
             let mut parts = fields(&service.changes);
@@ -130,12 +281,17 @@ impl StackChange {
                 parts.insert("image".to_owned());
             }
             let mut parts: Vec<String> = parts.into_iter().collect();
+            parts.extend(self.details.restarts.get(&service.name).cloned());
             parts.extend(self.effects.get(&service.name).map(TaskEffects::text).filter(|text| !text.is_empty()));
             if sign == ' ' {
                 parts = vec!["unchanged".to_owned()];
             }
             let line = format!("  {sign} service {:<width$}   {}", service.name, parts.join(", "));
             out += &format!("{}\n", line.trim_end());
+            let is_placed = |change: &SpecDifference| change.path.ends_with("Mounts") || change.path.ends_with("Constraints");
+            if service.id.is_none() || service.changes.iter().any(is_placed) {
+                out.extend(self.details.notes.get(&service.name).into_iter().flatten().map(|note| format!("      {note}\n")));
+            }
         }
         out
     }
@@ -189,21 +345,21 @@ impl TaskEffects {
     }
 }
 
-/// Returns the names of the changed settings: `image`, `env`, `labels`.
+/// Returns the names of the changed settings: `image`, `env PORT`, `label -team`. Values may be secret, so they are left out.
 fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
-    let name = |change: &SpecDifference| {
-        // Names of labels contain dots.
-        let path = change.path.split_once("Labels").map_or(change.path.as_str(), |_| "labels");
-        path.rsplit('.').next().unwrap_or(path).to_lowercase()
+    let variable = |change: &SpecDifference| {
+        let entry = change.new.as_ref().or(change.old.as_ref()).filter(|_| change.path.ends_with(".Env"))?;
+        entry.split('=').next().map(str::to_owned)
     };
-    let mut names: BTreeSet<String> = changes.iter().map(name).collect();
-    // Clients note the image in a label, too.
-    if names.contains("image") {
-        names.retain(|name| {
-            name != "labels" || changes.iter().any(|c| c.path.contains("Labels") && !c.path.ends_with("stack.image"))
-        });
-    }
-    names
+    let name = |change: &SpecDifference| match (change.path.split_once("Labels."), variable(change)) {
+        // Clients note the image in a label, too.
+        (Some((_, IMAGE)), _) => "image".to_owned(),
+        (Some((_, send::DIGEST)), _) => "files".to_owned(),
+        (Some((_, label)), _) => format!("label {}{label}", if change.new.is_none() { "-" } else { "" }),
+        (None, Some(variable)) => format!("env {variable}"),
+        (None, None) => change.path.rsplit('.').next().unwrap_or_default().to_lowercase(),
+    };
+    changes.iter().map(name).collect()
 }
 
 #[cfg(test)]
@@ -241,7 +397,7 @@ mod tests {
         });
         let nodes = [("n1", "node1"), ("n2", "node2")].map(|(id, name)| (id.to_owned(), name.to_owned())).into();
         let effects = effects(&forecast, &preview, &nodes);
-        let change = StackChange { preview, effects, outdated: Vec::new() };
+        let change = StackChange { preview, effects, outdated: Vec::new(), details: Details::default() };
         let expected = "Stack shop:\n  - service shop_old\n  + network shop_default\n  + service shop_web      on node1, node2, 1 must wait for a node\n  \
                         ~ service shop_worker   image, 1 task is replaced\n    service shop_db       unchanged\n";
         assert_eq!(change.text("shop"), expected);
@@ -252,5 +408,50 @@ mod tests {
                 "shop_web: 1 of its tasks will wait for a node: node1: full"
             ]
         );
+    }
+
+    #[test]
+    fn removed_protections_and_anonymous_volumes_are_risks() {
+        let spec = |labels: Value, source: &str| json!({"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": source, "Target": "/d"}]}}});
+        let old = spec(json!({"skep.host.auth": "users", "skep.backup": "@daily", "team": "a"}), "");
+        assert!(losses(&old, &old).is_empty());
+        let expected = [
+            "the file does not have its label skep.host.auth, so it will need no login",
+            "/d starts empty, because its volume has no name yet",
+        ];
+        assert_eq!(losses(&old, &spec(json!({"skep.backup": "@hourly"}), "named")), expected);
+    }
+
+    #[test]
+    fn changed_labels_and_variables_are_named_without_their_values() {
+        let spec = |labels: Value, env: &[&str]| json!({"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Env": env}}});
+        let (old, new) =
+            (spec(json!({"a.b": "1", "c": "1"}), &["KEY=old", "SAME=1"]), spec(json!({"c": "2"}), &["KEY=new", "SAME=1"]));
+        let found = fields(&crate::commands::stack::compare::changes(&old, &new));
+        assert_eq!(Vec::from_iter(found), ["env KEY", "label -a.b", "label c"]);
+    }
+
+    #[test]
+    fn only_servers_without_files_or_ports_of_their_node_start_first() {
+        let mut stack = crate::commands::up::tests::stack(
+            "services:
+  a: {image: i, ports: ['80:80']}
+  b: {image: i, labels: {skep.host: b.test}}
+  c: {image: i}
+  d: {image: i, ports: ['80:80'], volumes: [/data]}
+  e: {image: i, ports: ['127.0.0.1:80:80']}
+  f: {image: i, ports: ['80:80'], deploy: {update_config: {order: stop-first}}}",
+        );
+        prefer_rollback(&mut stack);
+        let first = stack.services.iter().filter(|service| service.body["UpdateConfig"]["Order"] == "start-first");
+        assert_eq!(first.map(|service| service.key.as_str()).collect::<String>(), "ab");
+    }
+
+    #[test]
+    fn change_between_a_directory_and_a_volume_is_a_risk() {
+        let spec = |kind: &str, source: &str| json!({"TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": kind, "Source": source, "Target": "/d"}]}}});
+        let (directory, volume) = (spec("bind", "/srv/shop/data"), spec("volume", "shop_data"));
+        assert_eq!(losses(&directory, &volume), ["/d will have the files of shop_data, and no longer those of /srv/shop/data"]);
+        assert_eq!((losses(&volume, &directory).len(), losses(&volume, &volume).len()), (1, 0));
     }
 }

@@ -67,14 +67,20 @@ impl PreviewRequest {
     /// Reads the options. `None` without `--preview`.
     pub(super) fn read(matches: &Matches) -> Result<Option<Self>, Failure> {
         let Some(name) = matches.text("preview") else {
-            return match ["for", "with-external"].into_iter().find(|flag| matches.given(flag)) {
+            return match ["for", "with-external"].into_iter().find(|flag| matches.has(flag) && matches.given(flag)) {
                 Some(flag) => Err(Failure::new(format!("--{flag} needs --preview NAME"))),
                 None => Ok(None),
             };
         };
         check_name(name)?;
-        let lifetime = matches.text("for").map_or(Ok(DEFAULT_LIFETIME), lifetime)?;
-        Ok(Some(Self { name: name.to_owned(), lifetime, with_external: matches.on("with-external") }))
+        // `down` does not have these options.
+        let is_given = |flag| matches.has(flag) && matches.given(flag);
+        let lifetime = if is_given("for") { lifetime(matches.text_or_empty("for"))? } else { DEFAULT_LIFETIME };
+        Ok(Some(Self {
+            name: name.to_owned(),
+            lifetime,
+            with_external: is_given("with-external") && matches.on("with-external"),
+        }))
     }
 
     /// Returns the name of the preview's stack.
@@ -264,7 +270,8 @@ mod tests {
         let text = "services: {web: {image: i, volumes: ['data:/a', 'other:/b'], configs: [c]}}\n\
                     volumes: {data: {}, other: {external: true}}\nconfigs: {c: {content: x}}\n";
         std::fs::write(&file, text).unwrap();
-        let (project, _) = crate::commands::stack::source::read_files(vec![file.display().to_string()], true).unwrap();
+        let matches = crate::commands::tests::read(&format!("up -f {} shop", file.display()));
+        let project = super::super::files::load(&matches).unwrap().project;
         let mut stack = crate::commands::stack::source::convert("skep", &project, "shop-pr-1").unwrap();
         add_labels(&mut stack, 1_000_000_000);
         let service = &stack.services[0].body;

@@ -1,11 +1,12 @@
 //! Ends the wait of `up` for services that do not start. A new service has no previous version to return to, and the swarm replaces its
 //! tasks without limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::mounts::mounts;
 use super::{address, text};
 use crate::app::Failure;
 use crate::client::{Client, query};
@@ -47,7 +48,7 @@ impl ServiceTasks {
     }
 
     fn is_job(&self) -> bool {
-        ["ReplicatedJob", "GlobalJob"].iter().any(|job| self.service["Spec"]["Mode"].get(job).is_some())
+        super::plan::is_job(&self.service["Spec"])
     }
 
     /// True if a task has ended without success. Only some services are expected to exit.
@@ -173,11 +174,78 @@ async fn fetch(client: &Client, stack: &str) -> Result<Vec<ServiceTasks>, Failur
     Ok(services.into_iter().map(with_tasks).collect())
 }
 
-/// Returns names and IDs of the services that should run, but do not. Jobs are left out: they may take hours.
-pub(super) async fn unfinished(client: &Client, stack: &str) -> Result<Vec<(String, String)>, Failure> {
-    let is_unfinished = |one: &&ServiceTasks| !one.is_job() && matches!(one.start(), Start::Pending | Start::Blocked(_));
-    let all = fetch(client, stack).await?;
-    Ok(all.iter().filter(is_unfinished).map(|one| (one.name().to_owned(), text(&one.service["ID"]).to_owned())).collect())
+/// The services of a stack, with the tasks of their current specs.
+#[derive(Debug)]
+pub(super) struct DeployedServices(Vec<ServiceTasks>);
+
+impl DeployedServices {
+    pub(super) async fn read(client: &Client, stack: &str) -> Result<Self, Failure> {
+        fetch(client, stack).await.map(Self)
+    }
+
+    fn find(&self, name: &str) -> Option<&ServiceTasks> {
+        self.0.iter().find(|one| one.name() == name)
+    }
+
+    /// Returns a service as the API shows it.
+    pub(super) fn service(&self, name: &str) -> Option<&Value> {
+        self.find(name).map(|one| &one.service)
+    }
+
+    pub(super) fn spec(&self, name: &str) -> Option<&Value> {
+        self.service(name).map(|service| &service["Spec"])
+    }
+
+    /// Returns the spec of a service that runs, has ended with success, or is about to.
+    pub(super) fn working(&self, name: &str) -> Option<&Value> {
+        self.find(name).filter(|one| !matches!(one.start(), Start::Blocked(_))).map(|one| &one.service["Spec"])
+    }
+
+    /// True if a service should run or end, but has not done so yet.
+    pub(super) fn is_unfinished(&self, name: &str) -> bool {
+        self.find(name).is_some_and(|one| matches!(one.start(), Start::Pending | Start::Blocked(_)))
+    }
+
+    /// True if a service has failed, and the swarm does not try again.
+    pub(super) fn has_given_up(&self, name: &str) -> bool {
+        let is_over = |task: &Value| matches!(state_of(task), "complete" | "shutdown" | "failed" | "rejected" | "orphaned");
+        let gives_up = |one: &ServiceTasks| {
+            let policy = &one.service["Spec"]["TaskTemplate"]["RestartPolicy"];
+            policy["Condition"] == "none" || policy["MaxAttempts"].as_u64().is_some_and(|max| max > 0)
+        };
+        self.find(name).is_some_and(|one| {
+            gives_up(one)
+                && one.latest_failure().is_some()
+                && one.tasks.iter().all(is_over)
+                && matches!(one.start(), Start::Blocked(_))
+        })
+    }
+
+    /// True if a container of a service has started, or if it needs none.
+    pub(super) fn has_started(&self, name: &str) -> bool {
+        // A task with a health check is still starting when its container runs.
+        let has_container = |task: &Value| matches!(state_of(task), "starting" | "running" | "complete" | "failed");
+        self.find(name).is_some_and(|one| one.start() == Start::Running || one.tasks.iter().any(has_container))
+    }
+
+    /// Returns the nodes on which a service runs.
+    pub(super) fn nodes(&self, name: &str) -> BTreeSet<String> {
+        let tasks = self.find(name).into_iter().flat_map(|one| &one.tasks);
+        tasks.filter(|task| state_of(task) == "running").map(|task| text(&task["NodeID"]).to_owned()).collect()
+    }
+
+    /// Returns the sources of bind mounts, except for those of services that their nodes have only rejected. The value is true if
+    /// the nodes create the path.
+    pub(super) fn binds_in_use(&self) -> BTreeMap<String, bool> {
+        let was_accepted = |task: &Value| matches!(state_of(task), "starting" | "running" | "complete" | "failed" | "shutdown");
+        let is_rejected = |one: &ServiceTasks| {
+            one.tasks.iter().any(|task| state_of(task) == "rejected") && !one.tasks.iter().any(was_accepted)
+        };
+        let all = self.0.iter().filter(|one| !is_rejected(one)).flat_map(|one| mounts(&one.service["Spec"]));
+        all.filter(|mount| mount["Type"] == "bind")
+            .map(|mount| (text(&mount["Source"]).to_owned(), mount["BindOptions"]["CreateMountpoint"] == true))
+            .collect()
+    }
 }
 
 /// Returns when there is no point in waiting longer for the tasks of these services. Never returns if all of them run.
@@ -191,7 +259,7 @@ pub(super) async fn watch(client: &Client, stack: &str, awaited: &[String], prog
             None => {}
             Some(blocked) if blocked.is_empty() => return Ok(()),
             Some(blocked) => {
-                let next = format!("The stack stays deployed. For details: {program} why");
+                let next = format!("For details: {program} why");
                 return Err(Failure::new(format!("{}\n{next}", blocked.join("\n"))));
             }
         }

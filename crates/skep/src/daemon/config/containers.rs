@@ -122,7 +122,11 @@ pub(super) fn cdi_dirs(values: &Values) -> Vec<PathBuf> {
         return Vec::new();
     }
     let given: Vec<PathBuf> = values.list("cdi-spec-dirs").into_iter().map(PathBuf::from).collect();
-    if given.is_empty() { ["/etc/cdi", "/var/run/cdi"].map(PathBuf::from).to_vec() } else { given }
+    if given.is_empty() {
+        return ["/etc/cdi", "/var/run/cdi"].map(PathBuf::from).to_vec();
+    }
+    // As in Docker, an empty name turns the default directories off.
+    given.into_iter().filter(|dir| !dir.as_os_str().is_empty()).collect()
 }
 
 /// Returns a mode that must be one of `allowed`.

@@ -30,6 +30,13 @@ impl GivenValue {
         let default = self.setting.default;
         !default.is_empty() && from_flag(self.setting.kind, &[default.to_owned()]).is_ok_and(|v| v == self.value)
     }
+
+    /// True for storage options that only override the check of the kernel. Many servers have them from an old guide.
+    fn is_kernel_check(&self) -> bool {
+        let overrides =
+            |option: &Value| option.as_str().is_some_and(|text| text.starts_with("overlay2.override_kernel_check="));
+        self.setting.key == "storage-opts" && self.value.as_array().is_some_and(|options| options.iter().all(overrides))
+    }
 }
 
 /// All given values, by key. Settings without a key are stored under their flag.
@@ -158,6 +165,9 @@ impl Values {
             match given.setting.effect {
                 Effect::Works => {}
                 Effect::Needless(_) | Effect::Unbuilt(_) if given.is_default() => {}
+                Effect::Unbuilt(_) if given.is_kernel_check() => {
+                    notes.push(format!("{name} has no effect: Skep does not check the kernel's version for overlayfs"));
+                }
                 Effect::Needless(why) => notes.push(format!("{name} has no effect: {why}")),
                 Effect::Unbuilt(hint) => {
                     refused.push((given.is_flag, format!("{name} = {value} is not built yet in Skep: {hint}")));

@@ -1,0 +1,213 @@
+//! Decides what the bind mounts of a Compose file become in a swarm, whose nodes do not share the files of the user's computer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use skep_compose::{Stack, StackService, path_name};
+
+use super::text;
+use crate::commands::stack::plan::NAMESPACE;
+
+/// Label of a service with paths that all nodes share, separated by commas.
+pub(super) const SHARED: &str = "com.skep.shared-paths";
+/// Directories that describe or control a node. Each task gets those of its own node.
+const SYSTEM: [&str; 9] =
+    ["/dev", "/etc/localtime", "/etc/machine-id", "/etc/timezone", "/lib/modules", "/proc", "/run", "/sys", "/var/run"];
+
+/// Facts that the decisions depend on.
+pub(super) struct Surroundings<'a> {
+    /// Directory of the project.
+    pub(super) directory: &'a Path,
+    /// The manager has the files of this computer.
+    pub(super) is_on_node: bool,
+    /// Sources of bind mounts with which a service of the stack has run. They have its files, so they stay.
+    /// The value is true if the nodes create the path.
+    pub(super) in_use: &'a BTreeMap<String, bool>,
+    /// True for a path of this computer that is a regular file.
+    pub(super) is_file: &'a dyn Fn(&Path) -> bool,
+}
+
+/// Files and nodes that the deploy must provide for the changed mounts.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct MountNeeds {
+    /// Paths of this computer to send, by service. The mount of path *n* has the subpath *n*, and no source yet.
+    pub(super) sent: BTreeMap<String, Vec<PathBuf>>,
+    /// Volumes that stand for a directory of this computer, by name.
+    pub(super) volumes: BTreeMap<String, ProjectVolume>,
+    /// Paths of a node that tie their users to it, by service. A path within another one counts as the outer one.
+    pub(super) paths: BTreeMap<String, BTreeSet<String>>,
+    /// A line of the plan for each decision, by service.
+    pub(super) notes: BTreeMap<String, Vec<String>>,
+}
+
+/// A volume in the place of a directory.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct ProjectVolume {
+    pub(super) directory: PathBuf,
+    /// Paths within it that are mounted on their own.
+    pub(super) parts: BTreeSet<PathBuf>,
+}
+
+pub(super) fn mounts(spec: &Value) -> impl Iterator<Item = &Value> {
+    spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten()
+}
+
+pub(super) fn mounts_mut(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+    spec.pointer_mut("/TaskTemplate/ContainerSpec/Mounts").and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+pub(super) fn is_global(spec: &Value) -> bool {
+    ["Global", "GlobalJob"].iter().any(|global| spec["Mode"].get(global).is_some())
+}
+
+fn is_system(path: &Path) -> bool {
+    path.parent().is_none()
+        || path.extension().is_some_and(|end| end == "sock")
+        || SYSTEM.iter().any(|system| path.starts_with(system)) && !path.starts_with("/run/media")
+}
+
+impl Surroundings<'_> {
+    /// True if a source names files of the user's computer.
+    fn is_local(&self, service: &StackService, source: &str) -> bool {
+        let is_inside = Path::new(source).starts_with(self.directory) && self.directory.parent().is_some();
+        (service.relative_paths.contains(source) || is_inside) && !self.in_use.contains_key(source)
+    }
+
+    /// Returns the paths that tasks can change. A single file of the project is sent, and is read-only then.
+    fn writable(&self, stack: &Stack) -> BTreeSet<PathBuf> {
+        let mut paths = BTreeSet::new();
+        for service in &stack.services {
+            for mount in mounts(&service.body).filter(|mount| mount["Type"] == "bind" && mount["ReadOnly"] != true) {
+                let (source, path) = (text(&mount["Source"]), Path::new(text(&mount["Source"])));
+                if if self.is_local(service, source) { !(self.is_file)(path) } else { !is_system(path) } {
+                    paths.insert(path.to_owned());
+                }
+            }
+        }
+        paths
+    }
+}
+
+/// Rewrites the bind mounts of a stack.
+pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> MountNeeds {
+    let (writable, mut needs) = (surroundings.writable(stack), MountNeeds::default());
+    let shown = |path: &Path| match path.strip_prefix(surroundings.directory) {
+        Ok(inner) => Path::new(".").join(inner).display().to_string(),
+        Err(_) => path.display().to_string(),
+    };
+    let local: BTreeSet<PathBuf> = (stack.services.iter())
+        .flat_map(|service| {
+            mounts(&service.body).map(|mount| text(&mount["Source"])).filter(|source| surroundings.is_local(service, source))
+        })
+        .map(PathBuf::from)
+        .collect();
+    for service in &mut stack.services {
+        let shared = text(&service.body["Labels"][SHARED]).split(',').map(str::trim).filter(|path| !path.is_empty());
+        let shared: Vec<PathBuf> = shared.map(PathBuf::from).collect();
+        let (name, is_global) = (service.name.clone(), is_global(&service.body));
+        for mount in mounts_mut(&mut service.body).filter(|mount| mount["Type"] == "bind") {
+            let path = PathBuf::from(text(&mount["Source"]));
+            let is_local = local.contains(&path);
+            // The last ancestor is the outermost one. A directory of the project is not a part of a node's directory.
+            let is_related =
+                |outer: &&Path| writable.contains(*outer) && (surroundings.is_on_node || local.contains(*outer) == is_local);
+            let outer = path.ancestors().filter(is_related).last();
+            let mut note = |line: String| needs.notes.entry(name.clone()).or_default().push(line);
+            match outer {
+                _ if shared.iter().any(|shared| path.starts_with(shared)) => {}
+                None if is_local => {
+                    note(format!("{} is sent with the deploy, and is read-only", shown(&path)));
+                    let sent = needs.sent.entry(name.clone()).or_default();
+                    let options = json!({"Subpath": sent.len().to_string()});
+                    *mount = json!({"Type": "image", "Target": mount["Target"], "ReadOnly": true, "ImageOptions": options});
+                    sent.push(path);
+                }
+                Some(outer) if is_local && !surroundings.is_on_node => {
+                    let volume = format!("{}_{}", stack.name, path_name(&relative(outer, surroundings.directory)));
+                    note(format!("{} is kept in the volume {volume}, which gets its files only once", shown(&path)));
+                    let needed = needs.volumes.entry(volume.clone()).or_default();
+                    outer.clone_into(&mut needed.directory);
+                    let mut options = json!({"NoCopy": true, "Labels": {NAMESPACE: stack.name}});
+                    if let Some(part) = path.strip_prefix(outer).ok().filter(|_| path != outer) {
+                        options["Subpath"] = json!(part.to_string_lossy());
+                        needed.parts.insert(part.to_owned());
+                    }
+                    let (target, is_read_only) = (mount["Target"].take(), mount["ReadOnly"] == true);
+                    *mount = json!({"Type": "volume", "Source": volume, "Target": target, "ReadOnly": is_read_only, "VolumeOptions": options});
+                }
+                _ if !is_local && is_system(&path) => {}
+                _ => {
+                    // A change of this option alone must not replace tasks.
+                    let is_created = surroundings.in_use.get(text(&mount["Source"])) != Some(&false);
+                    if is_created && mount["BindOptions"]["CreateMountpoint"].is_null() {
+                        mount["BindOptions"]["CreateMountpoint"] = json!(true);
+                    }
+                    if !is_global {
+                        needs.paths.entry(name.clone()).or_default().insert(outer.unwrap_or(&path).display().to_string());
+                    }
+                }
+            }
+        }
+    }
+    needs
+}
+
+/// Returns a path as seen from the project, so that each checkout finds the same volume.
+fn relative(path: &Path, directory: &Path) -> String {
+    let steps = directory.ancestors().enumerate().find_map(|(up, base)| Some((up, path.strip_prefix(base).ok()?)));
+    steps.map(|(up, rest)| format!("{}{}", "../".repeat(up), rest.display())).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::up::tests::stack;
+
+    const FILE: &str = "services:
+  db: {image: i, volumes: ['./data:/data', './data/logs:/logs:ro', './a.conf:/a', './conf:/conf:ro']}
+  web: {image: i, volumes: ['/srv/media/new:/new', '/var/run/docker.sock:/s', '/mnt/nfs/a:/n'], deploy: {labels: {com.skep.shared-paths: /mnt/nfs}}}
+  worker: {image: i, volumes: ['/srv/media:/m']}
+";
+
+    /// Returns the needs, and type and source of each mount of `db`.
+    fn decided(is_on_node: bool, in_use: &[&str]) -> (MountNeeds, Vec<String>) {
+        let (mut stack, in_use) = (stack(FILE), in_use.iter().map(|path| ((*path).to_owned(), false)).collect());
+        let is_file = |path: &Path| path.ends_with("a.conf");
+        let needs =
+            decide(&mut stack, &Surroundings { directory: Path::new("/x"), is_on_node, in_use: &in_use, is_file: &is_file });
+        let shown = |mount: &Value| {
+            format!("{} {}{}", text(&mount["Type"]), text(&mount["Source"]), text(&mount["VolumeOptions"]["Subpath"]))
+        };
+        (needs, mounts(&stack.services[0].body).map(shown).collect())
+    }
+
+    #[test]
+    fn files_are_sent_and_directories_of_another_computer_become_volumes() {
+        let (needs, mounts) = decided(false, &[]);
+        let volume = format!("volume app_{}", path_name("data"));
+        assert_eq!(mounts, ["image ", "image ", &volume, &format!("{volume}logs")]);
+        assert_eq!(needs.sent["app_db"], [Path::new("/x/a.conf"), Path::new("/x/conf")]);
+        let media = BTreeSet::from(["/srv/media".to_owned()]);
+        assert_eq!(needs.paths, [("app_web".to_owned(), media.clone()), ("app_worker".to_owned(), media)].into());
+    }
+
+    #[test]
+    fn directories_of_a_node_and_mounts_in_use_stay() {
+        let (needs, mounts) = decided(true, &[]);
+        assert_eq!(mounts, ["image ", "image ", "bind /x/data", "bind /x/data/logs"]);
+        assert_eq!(needs.paths["app_db"], ["/x/data".to_owned()].into());
+        let (needs, mounts) = decided(false, &["/x/a.conf", "/x/conf", "/x/data", "/x/data/logs"]);
+        assert_eq!(mounts, ["bind /x/a.conf", "bind /x/conf", "bind /x/data", "bind /x/data/logs"]);
+        assert!(needs.sent.is_empty() && needs.volumes.is_empty());
+    }
+
+    #[test]
+    fn names_of_volumes_do_not_depend_on_the_checkout() {
+        for base in ["/home/a/shop", "/ci/shop"] {
+            let base = Path::new(base);
+            assert_eq!(relative(&base.join("data/pg"), base), "data/pg");
+            assert_eq!(relative(&base.with_file_name("media"), base), "../media");
+        }
+    }
+}

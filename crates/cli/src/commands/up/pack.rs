@@ -1,0 +1,182 @@
+//! Packs files of this computer as an image, in which the nodes pass them on like any build.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
+use tar::{Builder, EntryType, Header};
+
+/// Max bytes of one image. It is packed in memory, and each node of the service gets a copy.
+const MAX_BYTES: u64 = 100_000_000;
+/// Size of a file's header in the archive.
+const HEADER_BYTES: u64 = 512;
+
+/// An image with one layer.
+#[derive(Debug)]
+pub(super) struct PackedFiles {
+    /// Digest of names, modes and contents. Times and owners differ between checkouts of the same files.
+    pub(super) digest: String,
+    /// ID of the image.
+    pub(super) id: String,
+    config: String,
+    /// The files as a tar archive.
+    pub(super) layer: Vec<u8>,
+}
+
+/// Collects the files of an image.
+pub(super) struct Packer {
+    layer: Builder<Vec<u8>>,
+    content: Sha256,
+    bytes: u64,
+}
+
+fn with_path(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::other(format!("{}: {}", path.display(), crate::output::human::cause(error)))
+}
+
+impl Packer {
+    pub(super) fn new() -> Self {
+        Self { layer: Builder::new(Vec::new()), content: Sha256::new(), bytes: 0 }
+    }
+
+    /// Adds a file, or a directory with all that it contains. Like a bind mount, this follows a symlink only at `source` itself.
+    pub(super) fn add(&mut self, source: &Path, name: &Path) -> io::Result<()> {
+        let mut open = vec![(fs::canonicalize(source).map_err(|e| with_path(source, &e))?, name.to_owned())];
+        while let Some((path, name)) = open.pop() {
+            let mut children = self.entry(&path, &name).map_err(|e| with_path(&path, &e))?;
+            children.sort_by(|a, b| b.cmp(a));
+            open.extend(children.into_iter().map(|child| (path.join(&child), name.join(&child))));
+        }
+        Ok(())
+    }
+
+    /// Adds an empty directory, as Docker creates it for a missing source.
+    pub(super) fn add_directory(&mut self, name: &Path) -> io::Result<()> {
+        self.append(header(EntryType::Directory, 0o755), name, &[])
+    }
+
+    /// Adds one entry, and returns the names within it.
+    fn entry(&mut self, path: &Path, name: &Path) -> io::Result<Vec<PathBuf>> {
+        let meta = fs::symlink_metadata(path)?;
+        self.bytes += HEADER_BYTES + if meta.is_file() { meta.len() } else { 0 };
+        if self.bytes > MAX_BYTES {
+            return Err(io::Error::other(format!("the files have more than {} MB", MAX_BYTES / 1_000_000)));
+        }
+        let of = |kind| {
+            let mut header = header(kind, meta.mode() & 0o7777);
+            header.set_uid(meta.uid().into());
+            header.set_gid(meta.gid().into());
+            header.set_mtime(u64::try_from(meta.mtime()).unwrap_or(0));
+            header
+        };
+        if meta.is_dir() {
+            self.append(of(EntryType::Directory), name, &[])?;
+            return fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().into())).collect();
+        }
+        if meta.is_file() {
+            self.append(of(EntryType::Regular), name, &fs::read(path)?)?;
+        } else if meta.is_symlink() {
+            let (mut header, target) = (of(EntryType::Symlink), fs::read_link(path)?);
+            self.identify(&header, name, target.as_os_str().as_encoded_bytes())?;
+            self.layer.append_link(&mut header, name, target)?;
+        } else {
+            return Err(io::Error::other("sockets, pipes and devices cannot be sent"));
+        }
+        Ok(Vec::new())
+    }
+
+    fn append(&mut self, mut header: Header, name: &Path, content: &[u8]) -> io::Result<()> {
+        self.identify(&header, name, content)?;
+        header.set_size(content.len() as u64);
+        self.layer.append_data(&mut header, name, content)
+    }
+
+    fn identify(&mut self, header: &Header, name: &Path, content: &[u8]) -> io::Result<()> {
+        self.content.update(name.as_os_str().as_encoded_bytes());
+        self.content.update(format!("\0{} {} {}\0", header.entry_type().as_byte(), header.mode()?, content.len()));
+        self.content.update(content);
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> io::Result<PackedFiles> {
+        let layer = self.layer.into_inner()?;
+        let digest = |bytes: &[u8]| format!("sha256:{}", hex::encode(Sha256::digest(bytes)));
+        // The image is only mounted, so it fits every architecture.
+        let rootfs = json!({"type": "layers", "diff_ids": [digest(&layer)]});
+        let config = json!({"architecture": "amd64", "os": "linux", "config": {}, "rootfs": rootfs}).to_string();
+        Ok(PackedFiles { digest: hex::encode(self.content.finalize()), id: digest(config.as_bytes()), config, layer })
+    }
+}
+
+fn header(kind: EntryType, mode: u32) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(mode);
+    header.set_size(0);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header
+}
+
+impl PackedFiles {
+    /// Returns the archive for `image load`.
+    pub(super) fn archive(&self, tag: &str) -> io::Result<Vec<u8>> {
+        let manifest = json!([{"Config": "config.json", "RepoTags": [tag], "Layers": ["layer.tar"]}]).to_string();
+        let mut archive = Builder::new(Vec::new());
+        for (name, content) in
+            [("manifest.json", manifest.as_bytes()), ("config.json", self.config.as_bytes()), ("layer.tar", &self.layer)]
+        {
+            let mut header = header(EntryType::Regular, 0o644);
+            header.set_size(content.len() as u64);
+            archive.append_data(&mut header, name, content)?;
+        }
+        archive.into_inner()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::time::SystemTime;
+
+    use super::*;
+
+    fn packed(path: &Path) -> io::Result<PackedFiles> {
+        let mut packer = Packer::new();
+        packer.add(path, Path::new("0"))?;
+        packer.finish()
+    }
+
+    #[test]
+    fn digest_follows_names_modes_and_contents_but_not_times() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, digest) = (dir.path().join("a"), || packed(dir.path()).unwrap().digest);
+        fs::write(&file, "1").unwrap();
+        let mut seen = vec![digest()];
+        fs::File::options().write(true).open(&file).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert_eq!(digest(), seen[0]);
+        let changes: [&dyn Fn() -> io::Result<()>; 4] = [
+            &|| fs::write(&file, "2"),
+            &|| fs::set_permissions(&file, fs::Permissions::from_mode(0o700)),
+            &|| symlink("/etc/passwd", dir.path().join("link")),
+            &|| fs::rename(&file, dir.path().join("b")),
+        ];
+        for change in changes {
+            change().unwrap();
+            assert!(!seen.contains(&digest()));
+            seen.push(digest());
+        }
+    }
+
+    #[test]
+    fn missing_and_large_files_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(packed(&dir.path().join("none")).unwrap_err().to_string().ends_with("none: no such file or directory"));
+        fs::File::create(dir.path().join("large")).unwrap().set_len(MAX_BYTES).unwrap();
+        assert!(packed(dir.path()).unwrap_err().to_string().ends_with("large: the files have more than 100 MB"));
+    }
+}

@@ -1,0 +1,192 @@
+//! Brings files of this computer to the swarm: those that travel with each deploy, and the first files of volumes.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skep_compose::{Stack, StackService};
+
+use super::mounts::{MountNeeds, ProjectVolume, mounts, mounts_mut};
+use super::pack::{PackedFiles, Packer};
+use super::start::DeployedServices;
+use super::{text, ties};
+use crate::app::{App, Failure};
+use crate::client::{Client, ClientError, escape, query};
+use crate::commands::import::images;
+use crate::output::print;
+
+/// Label of a service with the digest of its sent files.
+pub(super) const DIGEST: &str = "com.skep.up.files";
+/// Directory with the files of a volume, in their archive and in the container that receives them.
+const ROOT: &str = "files";
+/// Time for the managers to learn of a new volume. Nodes report their volumes at least every 20 s.
+const REPORT_LIMIT: Duration = Duration::from_secs(60);
+/// Interval at which the managers are asked again.
+const POLL: Duration = Duration::from_millis(200);
+
+/// Files that the manager must get before the services change.
+#[derive(Default)]
+pub(super) struct Uploads {
+    /// Images, each with its tag.
+    images: Vec<(String, PackedFiles)>,
+    /// New volumes, each with its files.
+    volumes: Vec<(String, PackedFiles)>,
+}
+
+/// True if the daemon has the same directory as this computer.
+pub(super) async fn is_on_node(app: &App, directory: &Path) -> Result<bool, Failure> {
+    let Ok(meta) = std::fs::metadata(directory) else { return Ok(false) };
+    let found = ties::describe_path(app, &directory.to_string_lossy()).await?;
+    Ok(found["Inode"] == meta.ino() && found["Changed"] == json!([meta.ctime(), meta.ctime_nsec()]))
+}
+
+impl Uploads {
+    /// Packs the files, and completes the mounts that use them. Changes nothing in the swarm.
+    pub(super) async fn pack(
+        app: &App,
+        stack: &mut Stack,
+        needs: &MountNeeds,
+        deployed: &DeployedServices,
+    ) -> Result<Self, Failure> {
+        let mut uploads = Self::default();
+        for service in &mut stack.services {
+            let Some(paths) = needs.sent.get(&service.name) else { continue };
+            let packed = pack_paths(paths).map_err(|e| {
+                let remedy = "correct the path, or copy the files into the image";
+                Failure::new(format!("{}: service {}: send {e}: {remedy}. Nothing was changed", service.position, service.key))
+            })?;
+            // A service that does not run may lack the image.
+            let same = deployed.working(&service.name).filter(|spec| spec["Labels"][DIGEST] == packed.digest.as_str());
+            let known = same.and_then(|spec| mounts(spec).find(|mount| is_sent(mount)));
+            set_source(service, known.map_or(&packed.id, |mount| text(&mount["Source"])), &packed.digest);
+            if known.is_none() {
+                uploads.images.push((tag(&service.name), packed));
+            }
+        }
+        for (name, volume) in &needs.volumes {
+            if !ties::volume_nodes(app, name).await?.is_empty() && !is_unfinished(app.client().await?, name).await? {
+                continue;
+            }
+            let packed = pack_volume(volume).map_err(|e| {
+                let remedy = "run skep up on a node that has the directory, or use a named volume";
+                Failure::new(format!("fill the volume {name}: {e}: {remedy}. Nothing was changed"))
+            })?;
+            uploads.volumes.extend(packed.map(|packed| (name.clone(), packed)));
+        }
+        Ok(uploads)
+    }
+
+    /// Returns the volumes that will get their files on the manager.
+    pub(super) fn new_volumes(&self) -> BTreeSet<String> {
+        self.volumes.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(super) async fn send(&self, app: &App, stack: &Stack) -> Result<(), Failure> {
+        for (tag, packed) in &self.images {
+            load(app, tag, packed).await.map_err(|e| Failure::new(format!("send the files for {tag}: {}", e.message)))?;
+        }
+        for (name, packed) in &self.volumes {
+            print(&format!("Filling volume {name}\n"))?;
+            let users = stack.services.iter().flat_map(|service| mounts(&service.body));
+            let labels =
+                users.filter(|mount| mount["Source"] == name.as_str()).map(|mount| &mount["VolumeOptions"]["Labels"]).next();
+            fill(app, name, labels, packed)
+                .await
+                .map_err(|e| Failure::new(format!("fill the volume {name}: {}", e.message)))?;
+        }
+        Ok(())
+    }
+}
+
+fn is_sent(mount: &Value) -> bool {
+    mount["Type"] == "image" && text(&mount["Source"]).starts_with("sha256:")
+}
+
+fn set_source(service: &mut StackService, image: &str, digest: &str) {
+    service.body["Labels"][DIGEST] = json!(digest);
+    for mount in mounts_mut(&mut service.body).filter(|mount| mount["Type"] == "image" && mount["Source"].is_null()) {
+        mount["Source"] = json!(image);
+    }
+}
+
+/// Returns the tag for the files of a service or volume. Each deploy moves it, so that old files can be removed.
+fn tag(owner: &str) -> String {
+    format!("skep-files:{owner}")
+}
+
+fn pack_paths(paths: &[PathBuf]) -> std::io::Result<PackedFiles> {
+    let mut packer = Packer::new();
+    for (number, path) in paths.iter().enumerate() {
+        packer.add(path, Path::new(&number.to_string()))?;
+    }
+    packer.finish()
+}
+
+/// Returns `None` if the volume can start empty, on any node.
+fn pack_volume(volume: &ProjectVolume) -> std::io::Result<Option<PackedFiles>> {
+    let (root, mut packer) = (Path::new(ROOT), Packer::new());
+    if volume.directory.try_exists()? {
+        packer.add(&volume.directory, root)?;
+    } else if volume.parts.is_empty() {
+        return Ok(None);
+    }
+    for part in volume.parts.iter().filter(|part| !volume.directory.join(part).exists()) {
+        packer.add_directory(&root.join(part))?;
+    }
+    let is_empty = volume.parts.is_empty() && std::fs::read_dir(&volume.directory)?.next().is_none();
+    if is_empty { Ok(None) } else { packer.finish().map(Some) }
+}
+
+async fn load(app: &App, tag: &str, packed: &PackedFiles) -> Result<(), Failure> {
+    let archive = packed.archive(tag).map_err(|e| Failure::new(e.to_string()))?;
+    images::load(app.client().await?, std::io::Cursor::new(archive)).await
+}
+
+/// Returns the name of the container that fills a volume. As long as it exists, the volume is incomplete.
+fn helper(volume: &str) -> String {
+    format!("skep-fill-{volume}")
+}
+
+/// True if an earlier command has begun to fill a volume, and has not finished.
+async fn is_unfinished(client: &Client, volume: &str) -> Result<bool, Failure> {
+    match client.call("GET", &format!("/containers/{}/json", helper(volume)), None).await {
+        Err(ClientError::Refused { status: 404, .. }) => Ok(false),
+        result => Ok(result.map(|_| true)?),
+    }
+}
+
+/// Removes an incomplete volume. The daemon refuses this if another container has used it since.
+async fn discard_unfinished(client: &Client, volume: &str) -> Result<(), Failure> {
+    if is_unfinished(client, volume).await? {
+        client.call("DELETE", &format!("/containers/{}", helper(volume)), None).await?;
+        client.call("DELETE", &format!("/volumes/{}", escape(volume)), None).await?;
+    }
+    Ok(())
+}
+
+/// Creates a volume with files on the manager, and waits until the planner can find it.
+async fn fill(app: &App, name: &str, labels: Option<&Value>, packed: &PackedFiles) -> Result<(), Failure> {
+    let (client, tag, helper) = (app.client().await?, tag(name), helper(name));
+    discard_unfinished(client, name).await?;
+    // Only a container can receive files, and it needs an image. It never starts.
+    let mut empty = Packer::new();
+    let empty = empty.add_directory(Path::new(ROOT)).and_then(|()| empty.finish()).map_err(|e| Failure::new(e.to_string()))?;
+    load(app, &tag, &empty).await?;
+    let mount = json!({"Type": "volume", "Source": name, "Target": format!("/{ROOT}"), "VolumeOptions": {"Labels": labels}});
+    let body = json!({"Image": tag, "Cmd": ["none"], "HostConfig": {"NetworkMode": "none", "Mounts": [mount]}});
+    client.call("POST", &query("/containers/create", &[("name", &helper)]), Some(&body)).await?;
+    let files = std::io::Cursor::new(packed.layer.clone());
+    client.upload_from("PUT", &query(&format!("/containers/{helper}/archive"), &[("path", "/")]), files).await?;
+    client.call("DELETE", &format!("/containers/{helper}"), None).await?;
+    client.call("DELETE", &format!("/images/{}", escape(&tag)), None).await?;
+    let reported = async {
+        while ties::volume_nodes(app, name).await?.is_empty() {
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    };
+    let late = |_| Failure::new("the node has not reported it to the managers: check skep node ls, and run skep up again");
+    tokio::time::timeout(REPORT_LIMIT, reported).await.map_err(late)?
+}

@@ -1,0 +1,98 @@
+//! Networks, names in DNS, and ports on one address.
+
+use std::net::IpAddr;
+
+use super::{section, services, text};
+use crate::node::{Value, YamlNode, mapping};
+use crate::report::ProblemReport;
+
+/// Key of the network for `network_mode: host`. It is not valid in files, so it cannot be in use.
+const HOST: &str = "(host)";
+
+pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
+    for (key, network) in root.get_mut("networks").and_then(YamlNode::map_mut).into_iter().flatten() {
+        connect_nodes(key, &mut network.node, report);
+    }
+    let (mut aliases, mut modes) = (Vec::new(), Vec::new());
+    for (key, service) in services(root) {
+        modes.extend(network_mode(key, service, report));
+        ports(key, service, report);
+        aliases.extend(["container_name", "hostname"].map(|name| (key.clone(), text(service, name).to_owned())));
+        let links = service.list("links").iter().filter_map(|link| link.str()?.split_once(':'));
+        aliases.extend(links.map(|(other, alias)| (other.to_owned(), alias.to_owned())));
+    }
+    let at = root.at.clone();
+    for key in modes {
+        let network = section(section(root, "networks"), key);
+        if key == HOST {
+            network.set("external", YamlNode::new(&at, Value::Bool(true)));
+            network.set("name", YamlNode::text(&at, "host"));
+        }
+    }
+    // A template gives each task another name.
+    for (key, alias) in aliases.into_iter().filter(|(key, alias)| !alias.is_empty() && alias != key && !alias.contains("{{")) {
+        let Some(service) = root.get_mut("services").and_then(|services| services.get_mut(&key)) else { continue };
+        let networks = section(service, "networks");
+        if networks.entries().next().is_none() {
+            networks.set("default", mapping(&at, []));
+        }
+        for (_, network) in networks.map_mut().into_iter().flatten() {
+            network.node.push("aliases", YamlNode::text(&at, alias.clone()));
+        }
+    }
+}
+
+/// Makes an overlay of a bridge, which would only connect the tasks of each node.
+fn connect_nodes(key: &str, network: &mut YamlNode, report: &mut ProblemReport) {
+    if text(network, "driver") == "bridge" {
+        network.take("driver");
+    }
+    let options = network.get("driver_opts").filter(|_| text(network, "driver").is_empty());
+    for (option, entry) in options.into_iter().flat_map(YamlNode::entries) {
+        if option.starts_with("com.docker.network.bridge.") {
+            let cause = "the network spans all nodes, and is not a bridge: remove the option";
+            report.error(&entry.key_at, format!("networks.{key}.driver_opts.{option} is not supported: {cause}"));
+        }
+    }
+}
+
+/// Replaces `network_mode` by a network, and returns its key.
+fn network_mode(key: &str, service: &mut YamlNode, report: &mut ProblemReport) -> Option<&'static str> {
+    let (at, mode) = (service.get("network_mode")?.at.clone(), text(service, "network_mode").to_owned());
+    if mode.is_empty() || mode.starts_with("service:") || mode.starts_with("container:") {
+        return None;
+    }
+    if service.get("networks").is_some_and(|networks| networks.entries().next().is_some()) {
+        report.error(&at, format!("services.{key}: network_mode and networks are mutually exclusive: remove one of them"));
+    }
+    let network = match mode.as_str() {
+        "host" => Some(HOST),
+        "bridge" | "default" => Some("bridge"),
+        "none" => None,
+        _ => {
+            report.error(&at, format!("services.{key}.network_mode: {mode} is not supported: name the network in networks"));
+            None
+        }
+    };
+    if network != Some("bridge") {
+        // The engine discards them for these modes.
+        service.take("ports");
+    }
+    section(service, "networks").set(network?, mapping(&at, []));
+    network
+}
+
+/// Publishes ports with an address only on the node of the task.
+fn ports(key: &str, service: &mut YamlNode, report: &mut ProblemReport) {
+    let Some(Value::List(ports)) = service.get_mut("ports").map(|ports| &mut ports.value) else { return };
+    for port in ports {
+        let (at, address) = (port.at.clone(), text(port, "host_ip").to_owned());
+        if matches!(address.as_str(), "" | "0.0.0.0" | "::") {
+            port.take("host_ip");
+        } else if address.parse::<IpAddr>().is_ok() {
+            port.set("mode", YamlNode::text(&at, "host"));
+        } else {
+            report.error(&at, format!("services.{key}.ports: invalid address {address}: write one such as 127.0.0.1"));
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Settings of a service's containers that Docker's services lack, such as devices and the size of `/dev/shm`.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Seccomp, ServiceSpec};
+use crate::container::HostConfig;
+use crate::resources::{self, LimitSupport};
+
+/// Max length of a domain name in bytes, which is the kernel's limit.
+const MAX_DOMAINNAME: usize = 64;
+
+/// Settings that a service has in the form of standalone containers, so that each has one implementation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(default)]
+pub struct HostSettings {
+    /// The settings. Fields that the spec of the service has itself, such as mounts and the memory limit, are unset.
+    pub host: HostConfig,
+    /// Domain name of the containers.
+    pub domainname: String,
+    /// Values of `--security-opt` as the client sent them, for `inspect`. `host` contains their effect.
+    pub security_options: Vec<String>,
+}
+
+impl HostSettings {
+    /// True if the containers have no network interface except `lo`.
+    #[must_use]
+    pub fn has_no_network(&self) -> bool {
+        self.host.network_mode == "none"
+    }
+
+    /// Checks the settings together with the rest of their service, as far as the result is the same on every node.
+    ///
+    /// # Errors
+    /// Returns the text for the first setting that an engine would refuse.
+    pub fn check(&self, service: &ServiceSpec) -> Result<(), String> {
+        let limits = &service.task.resources;
+        let mut host = HostConfig { memory: limits.limit_memory, nano_cpus: limits.limit_nano_cpus, ..self.host.clone() };
+        resources::fit(&mut host, &LimitSupport::default())?;
+        if host.sharing.uts == "host" && !service.task.container.hostname.is_empty() {
+            return Err("conflicting options: hostname and the UTS mode".to_owned());
+        }
+        if self.domainname.len() > MAX_DOMAINNAME {
+            return Err(format!("invalid Domainname {}: longer than {MAX_DOMAINNAME} characters", self.domainname));
+        }
+        if self.has_no_network() && !(service.task.networks.is_empty() && service.endpoint.ports.is_empty()) {
+            return Err("a service with the NetworkMode none cannot join networks or publish ports: remove them".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the API's names of the settings that give the containers access to their node, or weaken their isolation.
+    #[must_use]
+    pub fn reaching_the_host(&self) -> Vec<&'static str> {
+        let host = &self.host;
+        let is_less_confined = host.seccomp != Seccomp::Default
+            || host.no_new_privileges == Some(false)
+            || host.runtime.writable_cgroups == Some(true)
+            || host.masked_paths.is_some()
+            || !host.selinux.is_empty()
+            || !host.runtime.apparmor.is_empty();
+        let all = [
+            ("Annotations", !host.runtime.annotations.is_empty()),
+            ("CgroupParent", !host.cgroup_parent.is_empty()),
+            ("CgroupnsMode", host.cgroupns == "host"),
+            ("CpuRealtimeRuntime", host.limits.cpu_realtime_runtime > 0),
+            ("DeviceCgroupRules", !host.device_rules.is_empty()),
+            ("DeviceRequests", !host.runtime.requests.is_empty()),
+            ("Devices", !host.devices.is_empty()),
+            ("IpcMode", host.ipc_mode == "host"),
+            ("OomKillDisable", host.limits.oom_kill_disable),
+            ("PidMode", host.sharing.pid == "host"),
+            ("Privileged", host.privileged),
+            ("Runtime", host.runtime.other_name().is_some()),
+            ("SecurityOpt", is_less_confined),
+            ("UTSMode", host.sharing.uts == "host"),
+            ("UsernsMode", host.sharing.userns == "host"),
+        ];
+        all.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+    }
+}
