@@ -6,6 +6,8 @@
 mod access;
 #[path = "page/browser.rs"]
 mod browser;
+#[path = "page/data_browser.rs"]
+mod data_browser;
 #[path = "page/details.rs"]
 mod details;
 #[path = "page/details_browser.rs"]

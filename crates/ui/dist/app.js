@@ -629,6 +629,9 @@ var PROBATION = 60;
 function slotOf(task) {
 	return task.Slot ? String(task.Slot) : task.Node ?? "";
 }
+function isOfEarlierRun(task, service) {
+	return (task.Iteration ?? 0) < (service?.Iteration ?? 0);
+}
 function summarize(service, tasks, now) {
 	const mode = service?.Mode ?? "replicated";
 	const job = mode.endsWith("job");
@@ -654,7 +657,10 @@ function summarize(service, tasks, now) {
 	const update = service?.Update;
 	const updating = /^(rollback_)?(updating|started|paused)$/.test(update?.State ?? "");
 	let done = 0;
+	let hasTasks = false;
 	for (const task of tasks) {
+		if (isOfEarlierRun(task, service)) continue;
+		hasTasks = true;
 		if (wanted(task)) slots.add(slotOf(task));
 		if (task.State === "failed" || task.State === "rejected") failures.push(task);
 		if (job ? task.State === "complete" : task.State === "running" && wanted(task)) {
@@ -690,6 +696,7 @@ function summarize(service, tasks, now) {
 			message: update.Message ?? ""
 		};
 	}
+	if (job && !hasTasks) out.target = 0;
 	out.kind = condition(out, job);
 	return out;
 }
@@ -1310,7 +1317,7 @@ function Confirm(props) {
 				children: [a("button", {
 					type: "button",
 					onClick: props.close,
-					children: "Cancel"
+					children: busy ? "Close" : "Cancel"
 				}), a("button", {
 					type: "submit",
 					class: props.danger ? "main danger" : "main",
@@ -1611,6 +1618,138 @@ function FirstService() {
 		a("p", { children: "A service runs a container on one or more nodes. Create one with:" }),
 		a(Copy, { text: "skep service create --name web --replicas 3 --publish 8080:80 nginx" })
 	] });
+}
+// \0vite/preload-helper.js
+var scriptRel = (function detectScriptRel() {
+	const relList = typeof document !== "undefined" && document.createElement("link").relList;
+	return relList && relList.supports && relList.supports("modulepreload") ? "modulepreload" : "preload";
+})();
+var assetsURL = function(dep) {
+	return "/ui/" + dep;
+};
+var seen = {};
+var failedCssLinks = {};
+var isCssPreloadUrl = function isCssPreloadUrl(url) {
+	return url.pathname.endsWith(".css");
+};
+var preloadOnce = function preloadOnce(seen, href, preload) {
+	if (href in seen) return seen[href];
+	const promise = preload();
+	if (!promise) {
+		seen[href] = void 0;
+		return;
+	}
+	const preloadPromise = promise.then(() => {
+		seen[href] = void 0;
+	}, (err) => {
+		delete seen[href];
+		throw err;
+	});
+	seen[href] = preloadPromise;
+	return preloadPromise;
+};
+var __vitePreload = function preload(baseModule, deps, importerUrl) {
+	let promise = Promise.resolve();
+	if (deps && deps.length > 0) {
+		let preloadedHrefs;
+		const cspNonceMeta = document.querySelector("meta[property=csp-nonce]");
+		const cspNonce = cspNonceMeta?.nonce || cspNonceMeta?.getAttribute("nonce");
+		function allSettled(promises) {
+			return Promise.all(promises.map((p) => Promise.resolve(p).then((value) => ({
+				status: "fulfilled",
+				value
+			}), (reason) => ({
+				status: "rejected",
+				reason
+			}))));
+		}
+		function importMetaResolve(specifier) {
+			if (import.meta.resolve) return new URL(import.meta.resolve(specifier));
+			return new URL(specifier, import.meta.url);
+		}
+		promise = allSettled(deps.map((depString) => {
+			depString = assetsURL(depString, importerUrl);
+			const dep = importMetaResolve(depString);
+			const isCss = isCssPreloadUrl(dep);
+			return preloadOnce(seen, dep.href, () => {
+				if (preloadedHrefs === void 0) {
+					preloadedHrefs = {
+						all: new Set(),
+						styles: new Set()
+					};
+					const links = document.getElementsByTagName("link");
+					for (let i = links.length - 1; i >= 0; i--) {
+						const link = links[i];
+						preloadedHrefs.all.add(link.href);
+						if (link.rel === "stylesheet") preloadedHrefs.styles.add(link.href);
+					}
+				}
+				const preloadedHrefSet = isCss ? preloadedHrefs.styles : preloadedHrefs.all;
+				const failedCssLink = isCss ? failedCssLinks[dep.href] : void 0;
+				if (!failedCssLink && preloadedHrefSet.has(dep.href)) return;
+				const link = document.createElement("link");
+				link.rel = isCss ? "stylesheet" : scriptRel;
+				if (!isCss) link.as = "script";
+				link.crossOrigin = "";
+				link.href = dep.href;
+				if (cspNonce) link.setAttribute("nonce", cspNonce);
+				if (failedCssLink) delete failedCssLinks[dep.href];
+				if (failedCssLink?.isConnected) failedCssLink.replaceWith(link);
+				else document.head.appendChild(link);
+				if (isCss) return new Promise((res, rej) => {
+					const handleSettle = (e) => {
+						link.removeEventListener("load", handleSettle);
+						link.removeEventListener("error", handleSettle);
+						if (e.type === "error") {
+							failedCssLinks[dep.href] = link;
+							rej(new Error(`Unable to preload CSS for ${dep}`));
+						} else res(e);
+					};
+					link.addEventListener("load", handleSettle);
+					link.addEventListener("error", handleSettle);
+				});
+			});
+		}).filter((p) => p !== void 0));
+	}
+	function handlePreloadError(err) {
+		const e = new Event("vite:preloadError", { cancelable: true });
+		e.payload = err;
+		window.dispatchEvent(e);
+		if (!e.defaultPrevented) throw err;
+	}
+	return promise.then((res) => {
+		for (const item of res || []) {
+			if (item.status !== "rejected") continue;
+			handlePreloadError(item.reason);
+		}
+		return baseModule().catch(handlePreloadError);
+	});
+};
+// src/parts/later.tsx
+var details$1 = () => again(() => __vitePreload(() => import("./details.js"), []));
+function later$1(load, pick, small = false) {
+	let loaded;
+	return (props) => {
+		const [, draw] = s(0);
+		const [error, setError] = s("");
+		y(() => {
+			if (loaded) return;
+			load().then((module) => {
+				loaded = pick(module);
+				draw((n) => n + 1);
+			}, (cause) => setError(String(cause)));
+		}, []);
+		const Found = loaded;
+		if (Found) return a(Found, { ...props });
+		if (small) return null;
+		return error ? a("div", {
+			class: "empty",
+			children: [a("h1", { children: "This part could not be loaded" }), a("p", { children: ["Reload the page. ", error] })]
+		}) : a("div", {
+			class: "empty",
+			"aria-busy": "true"
+		});
+	};
 }
 // src/parts/mark.tsx
 var SHAPES = {
@@ -1923,15 +2062,13 @@ function ofService(service) {
 	const updated = update?.Completed ?? update?.Started ?? 0;
 	const known = UPDATES[update?.State ?? ""];
 	const at = service.Updated ?? 0;
-	if (at > Math.max(created, updated) + 1) {
-		const text = service.Mode?.endsWith("job") ? "run started or settings changed" : "settings changed";
-		return {
-			kind: "running",
-			subject: { service },
-			text,
-			at
-		};
-	}
+	const isJob = service.Mode?.endsWith("job");
+	if (at > Math.max(created, updated) + 1 && (service.CanRollBack || update || isJob)) return {
+		kind: "running",
+		subject: { service },
+		text: isJob ? "run started or settings changed" : "settings changed",
+		at
+	};
 	if (known && updated >= created) return {
 		kind: known[0],
 		subject: { service },
@@ -2378,9 +2515,14 @@ function Spoken({ list }) {
 }
 // src/cluster/screen.tsx
 var MAX_PROBLEMS = 4;
+var Answers = later$1(details$1, (m) => m.Answers, true);
 function Cluster() {
 	useStore("Services", "Nodes");
 	return a($, { children: [
+		store.Services.size > 0 && a("div", {
+			class: "answers",
+			children: a(Answers, {})
+		}),
 		a(Problems, {}),
 		store.Services.size === 0 && a("section", {
 			class: "notice alone",
@@ -2530,36 +2672,15 @@ function Legend() {
 		] }, k))
 	});
 }
-// src/parts/later.tsx
-function later$1(load, pick) {
-	let loaded;
-	return (props) => {
-		const [, draw] = s(0);
-		const [error, setError] = s("");
-		y(() => {
-			if (loaded) return;
-			load().then((module) => {
-				loaded = pick(module);
-				draw((n) => n + 1);
-			}, (cause) => setError(String(cause)));
-		}, []);
-		const Found = loaded;
-		if (Found) return a(Found, { ...props });
-		return error ? a("div", {
-			class: "empty",
-			children: [a("h1", { children: "This part could not be loaded" }), a("p", { children: ["Reload the page. ", error] })]
-		}) : a("div", {
-			class: "empty",
-			"aria-busy": "true"
-		});
-	};
-}
 // src/actions/command.ts
 function quote(word) {
 	return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 function docker(...words) {
 	return ["docker", ...words.map(quote)].join(" ");
+}
+function skep(...words) {
+	return ["skep", ...words.map(quote)].join(" ");
 }
 // src/actions/forecast.ts
 function summary(forecast) {
@@ -2580,7 +2701,7 @@ function summary(forecast) {
 function verb(list, many, one) {
 	return list.length === 1 ? one : many;
 }
-function details$1(forecast, names) {
+function details(forecast, names) {
 	const task = (t, node) => `${names.service(t.Service)}.${t.Slot || (node ? names.node(node) : "?")}`;
 	const lines = [
 		...(forecast.Waits ?? []).map((w) => ({
@@ -2657,7 +2778,7 @@ function Preview({ request }) {
 		"aria-busy": "true",
 		children: "Computing what will happen…"
 	});
-	const lines = details$1(state.forecast, names);
+	const lines = details(state.forecast, names);
 	return a("div", {
 		class: state.for === key ? "d-forecast" : "d-forecast d-old",
 		role: "status",
@@ -2692,6 +2813,7 @@ function explain(error) {
 	return `No forecast: ${error instanceof Error ? error.message : error}`;
 }
 // src/actions/node.tsx
+var Drain = later$1(details$1, (m) => m.Drain);
 var TEXTS = {
 	drain: {
 		title: "Drain",
@@ -2720,10 +2842,21 @@ async function set(node, availability, expected) {
 		Availability: availability
 	});
 }
-function setAvailability(node, availability) {
+async function applyAvailability(node, availability) {
 	const before = node.Availability ?? "active";
-	const { title, label, note, done } = TEXTS[availability];
 	const undo = () => void set(node, before, availability).catch((error) => toast(String(error.message ?? error), { bad: true }));
+	await set(node, availability);
+	toast(`${node.Name} ${TEXTS[availability].done}.`, { action: {
+		label: "Undo",
+		run: undo
+	} });
+}
+function setAvailability(node, availability) {
+	if (availability === "drain") return openDialog(`Drain ${node.Name}?`, (close) => a(Drain, {
+		node,
+		close
+	}));
+	const { title, label, note } = TEXTS[availability];
 	confirmAction({
 		title: `${title} ${node.Name}?`,
 		label,
@@ -2732,13 +2865,7 @@ function setAvailability(node, availability) {
 			Node: node.ID,
 			Availability: availability
 		} })] }),
-		run: async () => {
-			await set(node, availability);
-			toast(`${node.Name} ${done}.`, { action: {
-				label: "Undo",
-				run: undo
-			} });
-		}
+		run: () => applyAvailability(node, availability)
 	});
 }
 function removeNode(node) {
@@ -3473,6 +3600,16 @@ function withImage(spec, name) {
 function restarted(spec) {
 	return put(spec, ["TaskTemplate", "ForceUpdate"], Number(at(spec, "TaskTemplate", "ForceUpdate") ?? 0) + 1);
 }
+function withLabel(spec, name, value) {
+	const { [name]: _, ...others } = spec["Labels"] ?? {};
+	return {
+		...spec,
+		Labels: value ? {
+			...others,
+			[name]: value
+		} : others
+	};
+}
 function shortImage(name) {
 	return name.replace(/@sha256:[0-9a-f]+$/, "");
 }
@@ -3749,6 +3886,7 @@ async function pinned(spec, name) {
 }
 // src/actions/service.tsx
 var MAX_FORECAST = 1e4;
+var ScaleNote = later$1(details$1, (m) => m.ScaleNote, true);
 function canScale(row) {
 	return (row.Mode ?? "replicated") === "replicated";
 }
@@ -3776,43 +3914,47 @@ function Scale({ row, close, wanted }) {
 		run,
 		disabled: next === void 0 || next === now,
 		command: docker("service", "scale", `${row.Name}=${next ?? now}`),
-		children: [a("div", {
-			class: "d-scale",
-			children: [
-				a("label", {
-					class: "field",
-					children: [a("span", { children: ["Replicas, now ", now] }), a("input", {
-						inputMode: "numeric",
-						value: input,
-						onInput: (e) => setInput(e.currentTarget.value.trim()),
-						ref: first,
-						autocomplete: "off"
-					})]
-				}),
-				a("button", {
-					type: "button",
-					"aria-label": "One less",
-					onClick: () => step(-1),
-					children: "−"
-				}),
-				a("button", {
-					type: "button",
-					"aria-label": "One more",
-					onClick: () => step(1),
-					children: "+"
-				})
-			]
-		}), next !== void 0 && next > MAX_FORECAST ? a("p", {
-			class: "soft",
-			children: [
-				"There are no forecasts for more than ",
-				count(MAX_FORECAST, "replica"),
-				"."
-			]
-		}) : a(Preview, { request: next === void 0 || next === now ? void 0 : {
-			Service: row.ID,
-			Replicas: next
-		} })]
+		children: [
+			a("div", {
+				class: "d-scale",
+				children: [
+					a("label", {
+						class: "field",
+						children: [a("span", { children: ["Replicas, now ", now] }), a("input", {
+							inputMode: "numeric",
+							value: input,
+							onInput: (e) => setInput(e.currentTarget.value.trim()),
+							ref: first,
+							autocomplete: "off"
+						})]
+					}),
+					a("button", {
+						type: "button",
+						"aria-label": "One less",
+						onClick: () => step(-1),
+						children: "−"
+					}),
+					a("button", {
+						type: "button",
+						"aria-label": "One more",
+						onClick: () => step(1),
+						children: "+"
+					})
+				]
+			}),
+			a(ScaleNote, { id: row.ID }),
+			next !== void 0 && next > MAX_FORECAST ? a("p", {
+				class: "soft",
+				children: [
+					"There are no forecasts for more than ",
+					count(MAX_FORECAST, "replica"),
+					"."
+				]
+			}) : a(Preview, { request: next === void 0 || next === now ? void 0 : {
+				Service: row.ID,
+				Replicas: next
+			} })
+		]
 	});
 }
 function WithSpec({ row, children }) {
@@ -4008,6 +4150,7 @@ function Spark({ values }) {
 	});
 }
 // src/screens/services.tsx
+var Traits = later$1(details$1, (m) => m.ListedTraits, true);
 var COLUMNS = [
 	{
 		id: "state",
@@ -4195,7 +4338,7 @@ function Condition({ service }) {
 		class: s.kind,
 		title: reason,
 		children: reason
-	}) : null;
+	}) : a(Traits, { id: service.ID });
 }
 function News({ service }) {
 	const s = store.summary(service.ID);
@@ -4233,7 +4376,10 @@ function Small({ service }) {
 		children: s.update ? a(News, { service }) : bad(s.kind) ? a("span", {
 			class: s.kind,
 			children: trouble(s)
-		}) : service.Image
+		}) : a(Traits, {
+			id: service.ID,
+			fallback: service.Image
+		})
 	})] });
 }
 // src/parts/tabs.tsx
@@ -4661,124 +4807,21 @@ function ThisHost() {
 		]
 	})] });
 }
-// \0vite/preload-helper.js
-var scriptRel = (function detectScriptRel() {
-	const relList = typeof document !== "undefined" && document.createElement("link").relList;
-	return relList && relList.supports && relList.supports("modulepreload") ? "modulepreload" : "preload";
-})();
-var assetsURL = function(dep) {
-	return "/ui/" + dep;
-};
-var seen = {};
-var failedCssLinks = {};
-var isCssPreloadUrl = function isCssPreloadUrl(url) {
-	return url.pathname.endsWith(".css");
-};
-var preloadOnce = function preloadOnce(seen, href, preload) {
-	if (href in seen) return seen[href];
-	const promise = preload();
-	if (!promise) {
-		seen[href] = void 0;
-		return;
-	}
-	const preloadPromise = promise.then(() => {
-		seen[href] = void 0;
-	}, (err) => {
-		delete seen[href];
-		throw err;
-	});
-	seen[href] = preloadPromise;
-	return preloadPromise;
-};
-var __vitePreload = function preload(baseModule, deps, importerUrl) {
-	let promise = Promise.resolve();
-	if (deps && deps.length > 0) {
-		let preloadedHrefs;
-		const cspNonceMeta = document.querySelector("meta[property=csp-nonce]");
-		const cspNonce = cspNonceMeta?.nonce || cspNonceMeta?.getAttribute("nonce");
-		function allSettled(promises) {
-			return Promise.all(promises.map((p) => Promise.resolve(p).then((value) => ({
-				status: "fulfilled",
-				value
-			}), (reason) => ({
-				status: "rejected",
-				reason
-			}))));
-		}
-		function importMetaResolve(specifier) {
-			if (import.meta.resolve) return new URL(import.meta.resolve(specifier));
-			return new URL(specifier, import.meta.url);
-		}
-		promise = allSettled(deps.map((depString) => {
-			depString = assetsURL(depString, importerUrl);
-			const dep = importMetaResolve(depString);
-			const isCss = isCssPreloadUrl(dep);
-			return preloadOnce(seen, dep.href, () => {
-				if (preloadedHrefs === void 0) {
-					preloadedHrefs = {
-						all: new Set(),
-						styles: new Set()
-					};
-					const links = document.getElementsByTagName("link");
-					for (let i = links.length - 1; i >= 0; i--) {
-						const link = links[i];
-						preloadedHrefs.all.add(link.href);
-						if (link.rel === "stylesheet") preloadedHrefs.styles.add(link.href);
-					}
-				}
-				const preloadedHrefSet = isCss ? preloadedHrefs.styles : preloadedHrefs.all;
-				const failedCssLink = isCss ? failedCssLinks[dep.href] : void 0;
-				if (!failedCssLink && preloadedHrefSet.has(dep.href)) return;
-				const link = document.createElement("link");
-				link.rel = isCss ? "stylesheet" : scriptRel;
-				if (!isCss) link.as = "script";
-				link.crossOrigin = "";
-				link.href = dep.href;
-				if (cspNonce) link.setAttribute("nonce", cspNonce);
-				if (failedCssLink) delete failedCssLinks[dep.href];
-				if (failedCssLink?.isConnected) failedCssLink.replaceWith(link);
-				else document.head.appendChild(link);
-				if (isCss) return new Promise((res, rej) => {
-					const handleSettle = (e) => {
-						link.removeEventListener("load", handleSettle);
-						link.removeEventListener("error", handleSettle);
-						if (e.type === "error") {
-							failedCssLinks[dep.href] = link;
-							rej(new Error(`Unable to preload CSS for ${dep}`));
-						} else res(e);
-					};
-					link.addEventListener("load", handleSettle);
-					link.addEventListener("error", handleSettle);
-				});
-			});
-		}).filter((p) => p !== void 0));
-	}
-	function handlePreloadError(err) {
-		const e = new Event("vite:preloadError", { cancelable: true });
-		e.payload = err;
-		window.dispatchEvent(e);
-		if (!e.defaultPrevented) throw err;
-	}
-	return promise.then((res) => {
-		for (const item of res || []) {
-			if (item.status !== "rejected") continue;
-			handlePreloadError(item.reason);
-		}
-		return baseModule().catch(handlePreloadError);
-	});
-};
 // src/screens.tsx
-var details = () => again(() => __vitePreload(() => import("./details.js"), []));
-var loadDetails = () => void details().catch(() => {});
-var NodeScreen = later$1(details, (m) => m.NodeScreen);
-var ServiceScreen = later$1(details, (m) => m.ServiceScreen);
-var StacksScreen = later$1(details, (m) => m.StacksScreen);
-var StackScreen = later$1(details, (m) => m.StackScreen);
-var Networks = later$1(details, (m) => m.Networks);
-var Secrets = later$1(details, (m) => m.Secrets);
-var Configs = later$1(details, (m) => m.Configs);
-var Events = later$1(details, (m) => m.Events);
-var LogsScreen = later$1(details, (m) => m.LogsScreen);
+var loadDetails = () => void details$1().catch(() => {});
+var NodeScreen = later$1(details$1, (m) => m.NodeScreen);
+var ServiceScreen = later$1(details$1, (m) => m.ServiceScreen);
+var StacksScreen = later$1(details$1, (m) => m.StacksScreen);
+var StackScreen = later$1(details$1, (m) => m.StackScreen);
+var Networks = later$1(details$1, (m) => m.Networks);
+var Secrets = later$1(details$1, (m) => m.Secrets);
+var Configs = later$1(details$1, (m) => m.Configs);
+var Events = later$1(details$1, (m) => m.Events);
+var LogsScreen = later$1(details$1, (m) => m.LogsScreen);
+var Hosts = later$1(details$1, (m) => m.Hosts);
+var Volumes = later$1(details$1, (m) => m.Volumes);
+var VolumeScreen = later$1(details$1, (m) => m.VolumeScreen);
+var Failures = later$1(details$1, (m) => m.Failures);
 var SCREENS = [
 	{
 		path: "",
@@ -4815,6 +4858,21 @@ var SCREENS = [
 		nav: true,
 		phone: true,
 		count: () => store.Nodes.size
+	},
+	{
+		path: "hosts",
+		title: "Host names",
+		list: Hosts,
+		key: "o",
+		nav: true
+	},
+	{
+		path: "volumes",
+		title: "Volumes",
+		list: Volumes,
+		item: ({ path }) => a(VolumeScreen, { name: path[0] ?? "" }),
+		key: "v",
+		nav: true
 	},
 	{
 		path: "networks",
@@ -4858,6 +4916,11 @@ var SCREENS = [
 		path: "logs",
 		title: "Logs",
 		list: LogsScreen
+	},
+	{
+		path: "failures",
+		title: "Hosts that may not fail",
+		list: Failures
 	}
 ];
 // src/actions/words.ts
@@ -5584,7 +5647,14 @@ function Status() {
 			}),
 			m && store.manages && a("span", {
 				class: "managers",
-				children: [leader && `leader ${leader} · `, a("span", {
+				children: [leader && a("span", {
+					class: "leader",
+					children: [
+						"leader ",
+						leader,
+						" · "
+					]
+				}), a("span", {
 					class: m.Reachable < m.Total ? "failed" : void 0,
 					children: [
 						m.Reachable,
@@ -5666,4 +5736,4 @@ listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { short as $, quote as A, y as At, confirmAction as B, nodeWord as C, param as Ct, removeNode as D, _ as Dt, Meter as E, A as Et, serviceProblem as F, useNow as G, Copy as H, toast as I, count as J, a as K, nextFrame as L, compare as M, Mark as N, setAvailability as O, d as Ot, onlyNode as P, seconds as Q, useStore as R, nodeKind as S, href as St, useNarrow as T, useKeys as Tt, copyText as U, openDialog as V, Ago as W, moment as X, duration as Y, percent as Z, facts as _, now as _t, News as a, isAdmin as at, shortImage as b, shortError as bt, openTerminal as c, SEVERITY as ct, restartService as d, ended as dt, ApiError as et, rollBack as f, kindOf$1 as ft, changes as g, wanted as gt, inspect as h, trouble as ht, Tabs as i, stream as it, UPDATES as j, $ as jt, docker as k, s as kt, canScale as l, WORDS as lt, updateImage as m, taskName as mt, Title as n, get as nt, Replicas as o, mayChange as ot, scaleService as p, slotOf as pt, bytes as q, __vitePreload as r, lineSocket as rt, Services as s, store as st, Facts as t, call as tt, removeService as u, bad as ut, at as v, again as vt, List as w, setParams as wt, Changes as x, go as xt, image as y, plainError as yt, useThrottled as z };
+export { Ago as $, TEXTS as A, shortError as At, Mark as B, y as Bt, withLabel as C, slotOf as Ct, List as D, now as Dt, nodeWord as E, wanted as Et, docker as F, useKeys as Ft, nextFrame as G, onlyNode as H, quote as I, A as It, Confirm as J, useStore as K, skep as L, _ as Lt, removeNode as M, href as Mt, setAvailability as N, param as Nt, useNarrow as O, again as Ot, Preview as P, setParams as Pt, copyText as Q, UPDATES as R, d as Rt, text as S, kindOf$1 as St, nodeKind as T, trouble as Tt, serviceProblem as U, __vitePreload as V, $ as Vt, toast as W, openDialog as X, confirmAction as Y, Copy as Z, facts as _, SEVERITY as _t, Replicas as a, moment as at, restarted as b, ended as bt, canScale as c, short as ct, rollBack as d, get as dt, useNow as et, scaleService as f, lineSocket as ft, changes as g, store as gt, inspect as h, mayChange as ht, News as i, duration as it, applyAvailability as j, go as jt, Meter as k, plainError as kt, removeService as l, ApiError as lt, change as m, isAdmin as mt, Title as n, bytes as nt, Services as o, percent as ot, updateImage as p, stream as pt, useThrottled as q, Tabs as r, count as rt, openTerminal as s, seconds as st, Facts as t, a as tt, restartService as u, call as ut, at as v, WORDS as vt, Changes as w, taskName as wt, shortImage as x, isOfEarlierRun as xt, image as y, bad as yt, compare as z, s as zt };

@@ -1,4 +1,1346 @@
-import { $ as short, A as quote, At as y, B as confirmAction, C as nodeWord, Ct as param, D as removeNode, Dt as _, E as Meter, Et as A, F as serviceProblem, G as useNow, H as Copy, I as toast, J as count, K as a, L as nextFrame, M as compare, N as Mark, O as setAvailability, Ot as d, P as onlyNode, Q as seconds, R as useStore, S as nodeKind, St as href, T as useNarrow, Tt as useKeys, U as copyText, V as openDialog, W as Ago, X as moment$1, Y as duration, Z as percent, _ as facts, _t as now, a as News, at as isAdmin, b as shortImage, bt as shortError, c as openTerminal, ct as SEVERITY, d as restartService, dt as ended, et as ApiError, f as rollBack, ft as kindOf, g as changes, gt as wanted, h as inspect, ht as trouble, i as Tabs, it as stream, j as UPDATES, jt as $, k as docker, kt as s, l as canScale, lt as WORDS$3, m as updateImage, mt as taskName, n as Title, nt as get, o as Replicas, ot as mayChange, p as scaleService, pt as slotOf, q as bytes, r as __vitePreload, rt as lineSocket, s as Services, st as store, t as Facts$1, tt as call, u as removeService, ut as bad, v as at, vt as again, w as List, wt as setParams, x as Changes, xt as go, y as image, yt as plainError, z as useThrottled } from "./app.js";
+import { $ as Ago, A as TEXTS, At as shortError, B as Mark, Bt as y, C as withLabel, Ct as slotOf, D as List, Dt as now, E as nodeWord, Et as wanted, F as docker, Ft as useKeys, G as nextFrame, H as onlyNode, I as quote, It as A, J as Confirm, K as useStore, L as skep, Lt as _, M as removeNode, Mt as href, N as setAvailability, Nt as param, O as useNarrow, Ot as again, P as Preview, Pt as setParams, Q as copyText, R as UPDATES, Rt as d, S as text, St as kindOf, T as nodeKind, Tt as trouble, U as serviceProblem, V as __vitePreload, Vt as $, W as toast, X as openDialog, Y as confirmAction, Z as Copy, _ as facts, _t as SEVERITY, a as Replicas, at as moment$1, b as restarted, bt as ended, c as canScale, ct as short, d as rollBack, dt as get, et as useNow, f as scaleService, ft as lineSocket, g as changes, gt as store, h as inspect, ht as mayChange, i as News, it as duration, j as applyAvailability, jt as go, k as Meter, kt as plainError, l as removeService, lt as ApiError, m as change, mt as isAdmin, n as Title, nt as bytes, o as Services, ot as percent, p as updateImage, pt as stream, q as useThrottled, r as Tabs, rt as count, s as openTerminal, st as seconds, t as Facts$1, tt as a, u as restartService, ut as call, v as at, vt as WORDS$3, w as Changes, wt as taskName, x as shortImage, xt as isOfEarlierRun, y as image, yt as bad, z as compare, zt as s } from "./app.js";
+// src/core/polled.ts
+var MIN_PAUSE = 2e3;
+var MAX_PAUSE = 3e4;
+var PER_SERVICE = 30;
+var PER_TASK = 3;
+var sources = new Map();
+function load(path, source) {
+	clearTimeout(source.timer);
+	source.abort?.abort();
+	const { signal } = source.abort = new AbortController();
+	const wait = () => {
+		const pause = Math.min(MAX_PAUSE, Math.max(MIN_PAUSE, store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK));
+		source.timer = window.setTimeout(() => document.hidden ? wait() : load(path, source), pause);
+	};
+	const show = (state) => {
+		if (signal.aborted) return;
+		source.state = state;
+		for (const draw of source.observers) draw();
+		wait();
+	};
+	get(path, signal).then((value) => show({ value }), (cause) => show({
+		value: source.state.value,
+		error: String(cause.message ?? cause)
+	}));
+}
+function refresh() {
+	for (const [path, source] of sources) load(path, source);
+}
+function usePolled(path) {
+	const [, draw] = s(0);
+	y(() => {
+		if (!path) return;
+		const known = sources.get(path);
+		const source = known ?? {
+			state: {},
+			observers: new Set(),
+			timer: 0
+		};
+		const observer = () => draw((n) => n + 1);
+		source.observers.add(observer);
+		sources.set(path, source);
+		if (known) observer();
+		else load(path, source);
+		return () => {
+			source.observers.delete(observer);
+			setTimeout(() => {
+				if (source.observers.size > 0 || sources.get(path) !== source) return;
+				clearTimeout(source.timer);
+				source.abort?.abort();
+				sources.delete(path);
+			}, MIN_PAUSE);
+		};
+	}, [path]);
+	return sources.get(path ?? "")?.state ?? {};
+}
+// src/parts/pending.tsx
+function Pending({ error }) {
+	return error ? a("div", {
+		class: "empty",
+		children: a("p", {
+			class: "error",
+			role: "alert",
+			children: error
+		})
+	}) : a("div", {
+		class: "empty",
+		"aria-busy": "true"
+	});
+}
+function Stale({ error }) {
+	return error ? a("p", {
+		class: "notice bad",
+		role: "alert",
+		children: ["This may be out of date: ", error]
+	}) : null;
+}
+// src/service/full.ts
+var PAUSE = "skep.schedule.pause";
+var MAINTENANCE = "skep.host.pause";
+var FILE_LABELS = {
+	Secrets: [
+		"skep.backup.secret",
+		"skep.host.certificate",
+		"skep.host.auth"
+	],
+	Configs: [MAINTENANCE]
+};
+var TARGETS = {
+	cpu: "CPU",
+	memory: "memory",
+	connections: "connections",
+	accepts: "new connections per second",
+	each: "value"
+};
+var nameOf$1 = (service) => text(service.Spec["Name"]);
+function label(service, name) {
+	return text(at(service?.Spec, "Labels", name)).trim();
+}
+function labelUsers(services, table) {
+	const found = new Map();
+	for (const service of services) for (const key of FILE_LABELS[table]) {
+		const name = label(service, key);
+		if (name) found.set(name, [...found.get(name) ?? [], {
+			id: service.ID,
+			label: key
+		}]);
+	}
+	return found;
+}
+function hostsOf(service) {
+	return label(service, "skep.host").split(/[,\s]+/).filter(Boolean);
+}
+function isPaused(service) {
+	return /^(true|yes|on|1)$/i.test(label(service, PAUSE));
+}
+function nextRun(service, now) {
+	const next = service.Schedule?.NextRun;
+	const after = label(service, "skep.schedule.after");
+	if (next) return `next run in ${duration(seconds(next) - now)}`;
+	if (isPaused(service)) return "the schedule is paused";
+	return after ? `runs when all of these jobs have succeeded again: ${after}` : "no next run";
+}
+function scaleRange(service) {
+	const max = label(service, "skep.scale.max");
+	return max && `${label(service, "skep.scale.min") || 1} to ${max} tasks`;
+}
+function scaleTargets(service) {
+	return Object.entries(TARGETS).map(([key, word]) => [word, label(service, `skep.scale.${key}`)]).filter(([, value]) => value).map((pair) => pair.join(" ")).join(", ");
+}
+var isWatching = (service) => label(service, "skep.scale.mode") === "watch";
+function ending(service, now) {
+	const end = seconds(label(service, "skep.expires"));
+	if (!end) return "";
+	return end > now ? `ends in ${duration(end - now)}` : "ends within minutes";
+}
+function traits(service, now) {
+	const range = scaleRange(service);
+	return [
+		label(service, "skep.host.pause") && "in maintenance",
+		service.Scale?.Asleep ? "sleeps" : "",
+		range && `${isWatching(service) ? "would scale" : "scales"} from ${range}`,
+		service.Schedule ? nextRun(service, now) : "",
+		ending(service, now)
+	].filter(Boolean);
+}
+// src/hosts/link.tsx
+function HostLink({ address }) {
+	if (!/^[a-z0-9.-]+(\/[\w./~%-]*)?$/i.test(address)) return a($, { children: address });
+	return a("a", {
+		href: `https://${address}`,
+		target: "_blank",
+		rel: "noreferrer",
+		children: address
+	});
+}
+// src/volumes/model.ts
+function backupState(backup, now) {
+	if (!backup) return {
+		kind: "waiting",
+		text: "none"
+	};
+	const age = backup.Last && `${duration(now - seconds(backup.Last.Time))} ago`;
+	if (backup.Failure) return {
+		kind: "failed",
+		text: `failed, ${age ? `the last good one was ${age}` : "there is none yet"}`
+	};
+	if (backup.IsOverdue) return {
+		kind: "failed",
+		text: `overdue, ${age ? `the last one was ${age}` : "there is none yet"}`
+	};
+	if (!age) return {
+		kind: "waiting",
+		text: backup.StartedAt ? "the first one is running" : "none yet"
+	};
+	if (backup.Warning) return {
+		kind: "waiting",
+		text: `${age}, with a warning`
+	};
+	return {
+		kind: "running",
+		text: backup.IsUnchanged ? `${age}, unchanged since` : age
+	};
+}
+function standbyState(standby, node, now) {
+	const on = `on ${node(standby.Node)}`;
+	if (standby.State === "current") return standby.Error ? {
+		kind: "failed",
+		text: `${on} is not being updated`
+	} : {
+		kind: "running",
+		text: `${on} is up to date`
+	};
+	if (standby.State === "outdated") return {
+		kind: standby.Error ? "failed" : "waiting",
+		text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}`
+	};
+	return standby.Error ? {
+		kind: "failed",
+		text: `${on} does not take over`
+	} : {
+		kind: "starting",
+		text: `${on} is taking over`
+	};
+}
+function recordsOf(services) {
+	const found = new Map();
+	for (const service of services) {
+		const named = (at(service.Spec, "TaskTemplate", "ContainerSpec", "Mounts") ?? []).filter((m) => at(m, "Type") === "volume" && at(m, "Source")).map((m) => text(at(m, "Source")));
+		const saved = label(service, "skep.backup.dump") ? [] : Object.keys(service.Backup?.Volumes ?? {});
+		for (const Name of new Set([...named.filter((name) => saved.length === 0 || !name.includes("{{")), ...saved])) found.set(Name, {
+			Name,
+			NodeID: "",
+			Services: [...found.get(Name)?.Services ?? [], nameOf$1(service)]
+		});
+	}
+	return [...found.values()];
+}
+function volumesOf(records, services, nodes, now) {
+	const byName = new Map(services.map((s) => [nameOf$1(s), s]));
+	return records.map((record) => {
+		const users = record.Services.flatMap((name) => byName.get(name) ?? []);
+		const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
+		const dump = files ? void 0 : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
+		const dumps = Object.values(dump?.Backup?.Volumes ?? {});
+		const parts = {
+			backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0],
+			nextBackup: (files ?? dump)?.Backup?.NextRun,
+			isDump: !!dump,
+			standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
+			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
+		};
+		return {
+			...record,
+			...parts,
+			...condition(record, parts.backup, parts.standby, nodes, now)
+		};
+	});
+}
+function condition(record, backup, standby, nodes, now) {
+	if (record.Services.length === 0) return {
+		kind: "off",
+		text: "no service uses it"
+	};
+	const holder = nodes.get(record.NodeID);
+	if (record.NodeID && holder?.State !== "ready") return {
+		kind: "lost",
+		text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed"
+	};
+	const saved = backupState(backup, now);
+	const copy = standby && standbyState(standby, (id) => nodes.get(id)?.Name ?? "a removed node", now);
+	const states = [{
+		kind: saved.kind,
+		text: backup ? `backup: ${saved.text}` : "no backup"
+	}, ...copy ? [{
+		kind: copy.kind,
+		text: `the standby ${copy.text}`
+	}] : []];
+	return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? {
+		kind: "running",
+		text: ""
+	};
+}
+var hasEnded = (move) => move.Step === "done" || move.Step === "cancelled";
+function step(move, node) {
+	const [from, to, volumes] = [
+		node(move.From),
+		node(move.To),
+		move.Volumes.join(", ")
+	];
+	const service = move.Service ?? "The service";
+	if (move.Step === "cancelled") return move.IsRestore ? `Nothing was restored: ${move.Error}` : `${volumes} did not move: ${move.Error}. The files stay on ${from}.`;
+	if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
+	return ({
+		copying: `Copying ${move.Size ? `${bytes(move.Size)}${typeof move.Sent === "number" ? ` (${Math.min(100, Math.floor(move.Sent * 100 / move.Size))} %)` : ""}` : volumes} to ${to}.`,
+		preparing: move.IsRestore ? "Replacing the files." : "Copying the latest changes.",
+		stopping: `${service} is being stopped.`,
+		"last-pass": move.IsRestore ? "Replacing the files." : `Copying the last changes. ${service} is stopped.`,
+		switched: `${service} starts on ${to}.`
+	}[move.Step] ?? move.Step) + (move.Error ? ` Trying again after an error: ${move.Error}` : "");
+}
+// src/service/traits.tsx
+var MAX_HOSTS = 3;
+var indexes = new WeakMap();
+var useServices = () => usePolled("/services");
+var useService = (id) => usePolled(`/services/${id}`).value;
+var nodeName = (id) => store.Nodes.get(id)?.Name ?? "a removed node";
+function ListedTraits({ id, fallback }) {
+	const all = useServices().value;
+	if (all && !indexes.has(all)) indexes.set(all, new Map(all.map((s) => [s.ID, s])));
+	return a(Traits, {
+		service: all && indexes.get(all)?.get(id),
+		fallback
+	});
+}
+function Traits({ service, fallback }) {
+	if (!service) return a($, { children: fallback });
+	const hosts = hostsOf(service);
+	const worst = [Object.values(service.Backup?.Volumes ?? {}).map((backup) => ({
+		...backupState(backup, now()),
+		of: "backup:"
+	})), (service.Standbys ?? []).map((standby) => ({
+		...standbyState(standby, nodeName, now()),
+		of: "standby"
+	}))].flatMap((all) => all.find((state) => state.kind !== "running") ?? all[0] ?? []);
+	const parts = [
+		...hosts.slice(0, MAX_HOSTS).map((host) => a(HostLink, { address: host })),
+		...hosts.length > MAX_HOSTS ? [a("a", {
+			href: href("hosts"),
+			children: [hosts.length - MAX_HOSTS, " more"]
+		})] : [],
+		...traits(service, now()),
+		...worst.map((state) => a("span", {
+			class: state.kind === "running" ? void 0 : state.kind,
+			children: [
+				state.of,
+				" ",
+				state.text
+			]
+		}))
+	];
+	if (parts.length === 0) return a($, { children: fallback });
+	return a("span", {
+		class: "soft",
+		children: parts.map((part, i) => a("span", { children: [i > 0 && " · ", part] }, i))
+	});
+}
+function PreviewNote({ services }) {
+	const ids = new Set(services.map((s) => s.ID));
+	const own = (useServices().value ?? []).filter((s) => ids.has(s.ID));
+	const end = own.map((s) => ending(s, now())).find(Boolean);
+	const [host] = own.flatMap(hostsOf);
+	return end ? a("span", {
+		class: "soft",
+		children: [
+			"preview",
+			host && a($, { children: [" at ", a(HostLink, { address: host })] }),
+			", ",
+			end
+		]
+	}) : null;
+}
+function ScaleNote({ id }) {
+	const service = useService(id);
+	if (!service || !scaleRange(service) || isWatching(service)) return null;
+	return a("p", {
+		class: "waiting",
+		role: "note",
+		children: [
+			"Autoscaling keeps this service at ",
+			scaleRange(service),
+			", so the load determines the number. To change the range, set the labels skep.scale.min and skep.scale.max."
+		]
+	});
+}
+// src/hosts/model.ts
+var addressOf = (host) => host.Host + (host.Path && host.Path !== "/" ? host.Path : "");
+function certificate(host, entry, now) {
+	if (host.ExpiresAt) {
+		const left = seconds(host.ExpiresAt) - now;
+		const renewal = seconds(host.RenewsAt) - now;
+		if (left <= 0) return {
+			kind: "failed",
+			text: "expired",
+			valid: false
+		};
+		const kind = host.Error ? "waiting" : "running";
+		if (host.OwnCertificate) return {
+			kind,
+			text: `own, expires in ${duration(left)}`,
+			valid: true
+		};
+		return {
+			kind,
+			text: renewal > 0 ? `valid, renews in ${duration(renewal)}` : `valid for ${duration(left)}, is being renewed`,
+			valid: true
+		};
+	}
+	if (host.OwnCertificate) return {
+		kind: "failed",
+		text: "own, cannot be read",
+		valid: false
+	};
+	if (!entry.CA) return {
+		kind: "waiting",
+		text: "waits for a certificate authority",
+		valid: false
+	};
+	return host.Error || entry.Error ? {
+		kind: "failed",
+		text: "waits after an error",
+		valid: false
+	} : {
+		kind: "starting",
+		text: "requested",
+		valid: false
+	};
+}
+function entryProblems(entry, now) {
+	if (entry.Hosts.length === 0) return [];
+	const notes = entry.Hosts.flatMap((host) => host.Warnings ?? []);
+	if (!entry.CA && entry.Hosts.some((host) => !host.OwnCertificate)) notes.push("To get certificates from Let's Encrypt and accept its terms of service: skep entry set --email ADDRESS");
+	if (entry.Error) notes.push(`${entry.CA}: ${entry.Error}`);
+	for (const host of entry.Hosts) {
+		const wait = seconds(host.NextAttempt) - now;
+		if (host.Error) notes.push(`${host.Wildcard || host.Host}: ${host.Error}${wait > 0 ? ` (next attempt in ${duration(wait)})` : ""}`);
+	}
+	if (entry.Nodes.length === 0 && entry.NodeConstraints?.length) notes.push(`No node accepts requests: none has ${entry.NodeConstraints.join(", ")}`);
+	for (const node of entry.Nodes) if (node.Error) notes.push(`${node.Hostname}: ${node.Error}`);
+	return [...new Set(notes)];
+}
+function obstacle(host, entry, service, now) {
+	if (entry.Nodes.every((node) => node.Error)) return "no node accepts requests";
+	if (service.maintenance) return "in maintenance";
+	if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
+	return certificate(host, entry, now).valid ? "" : "no valid certificate";
+}
+// src/hosts/screen.tsx
+function rowsOf(services, entry) {
+	const byName = new Map(services.map((s) => [nameOf$1(s), s]));
+	const stateOf = (s) => ({
+		asleep: !!s?.Scale?.Asleep,
+		maintenance: !!label(s, MAINTENANCE)
+	});
+	if (entry) return entry.Hosts.map((host) => {
+		const state = stateOf(byName.get(host.Service));
+		const found = certificate(host, entry, now());
+		const text = obstacle(host, entry, state, now());
+		const kind = state.maintenance ? "waiting" : text && found.valid ? "failed" : found.kind;
+		return {
+			address: addressOf(host),
+			service: host.Service,
+			kind,
+			obstacle: text,
+			...state,
+			host,
+			certificate: found
+		};
+	});
+	return services.flatMap((s) => hostsOf(s).map((address) => {
+		const state = stateOf(s);
+		const text = state.maintenance ? "in maintenance" : !state.asleep && store.summary(s.ID).running === 0 ? "no task runs" : "";
+		return {
+			address,
+			service: nameOf$1(s),
+			kind: state.maintenance ? "waiting" : text ? "failed" : "off",
+			obstacle: text,
+			...state
+		};
+	}));
+}
+function useHosts() {
+	const services = useServices();
+	const entry = usePolled(isAdmin() ? "/skep/v1/entry" : void 0);
+	return {
+		value: A(() => services.value && (entry.value || !isAdmin()) ? rowsOf(services.value, entry.value) : void 0, [services.value, entry.value]),
+		error: entry.error ?? services.error ?? "",
+		entry: entry.value
+	};
+}
+var stateText = (r) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : "");
+var State = ({ row }) => a("span", {
+	class: row.obstacle ? row.kind : "soft",
+	children: stateText(row)
+});
+var Certificate = ({ row: { certificate: c } }) => a("span", {
+	class: c && c.kind !== "running" ? c.kind : "soft",
+	children: c?.text ?? "shown to admins"
+});
+var RowMark = ({ row }) => a(Mark, {
+	kind: row.kind,
+	label: row.obstacle || (row.certificate?.text ?? "certificate unknown")
+});
+var COLUMNS$4 = [
+	{
+		id: "state",
+		title: "",
+		width: "16px",
+		cell: (r) => a(RowMark, { row: r }),
+		sort: (r) => SEVERITY.indexOf(r.kind)
+	},
+	{
+		id: "name",
+		title: "Host name",
+		width: "minmax(11rem, 3fr)",
+		cell: (r) => a("b", { children: a(HostLink, { address: r.address }) }),
+		sort: (r) => r.address
+	},
+	{
+		id: "service",
+		title: "Service",
+		width: "minmax(8rem, 2fr)",
+		drop: 1,
+		cell: (r) => a("a", {
+			href: href("services", r.service),
+			children: r.service
+		}),
+		sort: (r) => r.service
+	},
+	{
+		id: "tasks",
+		title: "Tasks",
+		width: "3.5rem",
+		right: true,
+		drop: 2,
+		cell: (r) => r.host?.Tasks
+	},
+	{
+		id: "condition",
+		title: "State",
+		width: "minmax(8rem, 2fr)",
+		cell: (r) => a(State, { row: r }),
+		sort: stateText
+	},
+	{
+		id: "certificate",
+		title: "Certificate",
+		width: "minmax(11rem, 3fr)",
+		cell: (r) => a(Certificate, { row: r }),
+		sort: (r) => r.host?.ExpiresAt ?? ""
+	}
+];
+var ACTIONS$1 = [{
+	key: "m",
+	label: "maintenance",
+	run: (r) => openDialog(`Maintenance of ${r.service}`, (close) => a(Maintenance, {
+		row: r,
+		close
+	}))
+}, {
+	key: "r",
+	label: "renew",
+	run: renew,
+	when: (r) => !!r.host?.ExpiresAt && !r.host.OwnCertificate
+}];
+function Hosts() {
+	const { value, error, entry } = useHosts();
+	const rows = A(() => new Map(value?.map((r) => [`${r.address} ${r.service}`, r])), [value]);
+	if (!value) return a(Pending, { error });
+	const notes = entry ? entryProblems(entry, now()) : [];
+	return a($, { children: [
+		a(Stale, { error }),
+		notes.length > 0 && a("ul", {
+			class: "notice bad d-notes",
+			"aria-label": "Problems",
+			tabIndex: 0,
+			children: notes.map((note, i) => a("li", { children: note }, i))
+		}),
+		a(List, {
+			name: "host names",
+			rows,
+			version: 0,
+			columns: COLUMNS$4,
+			sort: "name",
+			urgent: (r) => bad(r.kind),
+			actions: mayChange() ? ACTIONS$1 : [],
+			fields: (r) => ({
+				name: r.address,
+				service: r.service,
+				state: bad(r.kind) ? "bad" : "ok"
+			}),
+			hint: "Filter: name, service:web, state:bad",
+			small: (r) => a($, { children: [a("span", {
+				class: "line1",
+				children: [a(RowMark, { row: r }), a("b", { children: a(HostLink, { address: r.address }) })]
+			}), a("span", {
+				class: "line2",
+				children: [
+					r.service,
+					" · ",
+					r.obstacle ? a(State, { row: r }) : a(Certificate, { row: r })
+				]
+			})] }),
+			empty: a($, { children: [
+				a("h2", { children: "No service has a host name" }),
+				a("p", { children: "To add one:" }),
+				a(Copy, { text: "skep service update --label-add skep.host=app.example.com SERVICE" })
+			] })
+		})
+	] });
+}
+function renew({ host }) {
+	const name = host?.Host ?? "";
+	confirmAction({
+		title: `Renew the certificate of ${name}?`,
+		label: "Renew",
+		command: skep("entry", "renew", name),
+		children: a("p", { children: "The certificate and its private key are replaced. The former certificate is not revoked." }),
+		run: async () => {
+			await call("POST", "/skep/v1/entry/renew", { Hosts: [name] });
+			refresh();
+			toast(`A new certificate for ${name} is requested.`);
+		}
+	});
+}
+function Maintenance({ row, close }) {
+	const [config, setConfig] = s("");
+	const run = async () => {
+		await change(row.service, (spec) => withLabel(spec, MAINTENANCE, config));
+		refresh();
+		toast(`The maintenance of ${row.service} has ${config ? "begun" : "ended"}.`);
+	};
+	if (row.maintenance) return a(Confirm, {
+		title: `End the maintenance of ${row.service}?`,
+		label: "End maintenance",
+		close,
+		run,
+		command: skep("service", "update", "--label-rm", MAINTENANCE, row.service),
+		children: a("p", { children: "Requests reach the service again." })
+	});
+	return a(Confirm, {
+		title: `Begin maintenance of ${row.service}?`,
+		label: "Begin maintenance",
+		close,
+		run,
+		disabled: !config,
+		command: skep("service", "update", "--label-add", `${MAINTENANCE}=${config || "CONFIG"}`, row.service),
+		children: [
+			a("p", { children: [
+				"All requests for the host names of ",
+				row.service,
+				" get status 503 with the contents of a config. The containers continue to run."
+			] }),
+			a("label", {
+				class: "field",
+				children: [a("span", { children: "Config with the page" }), a("select", {
+					value: config,
+					onChange: (e) => setConfig(e.currentTarget.value),
+					children: [a("option", {
+						value: "",
+						children: "Choose…"
+					}), [...store.Configs.values()].map((c) => a("option", {
+						value: c.Name,
+						children: c.Name
+					}, c.ID))]
+				})]
+			}),
+			a("p", {
+				class: "soft",
+				children: ["To create one: ", a("code", { children: "skep config create maintenance page.html" })]
+			})
+		]
+	});
+}
+// src/volumes/follow.tsx
+var POLL = 300;
+var PATIENCE = 3e4;
+var movePath = (volume) => `/skep/v1/volumes/${encodeURIComponent(volume)}/move`;
+function useFollower(closed) {
+	const [move, setMove] = s();
+	const [abort] = s(() => new AbortController());
+	y(() => () => abort.abort(), []);
+	const follow = async (volume, id) => {
+		try {
+			const last = await untilEnded(volume, id, abort.signal, setMove);
+			if (last.Step === "cancelled") throw new Error(step(last, nodeName));
+			return last;
+		} finally {
+			if (abort.signal.aborted) toast(closed);
+			setMove(void 0);
+			refresh();
+		}
+	};
+	return {
+		move,
+		signal: abort.signal,
+		follow
+	};
+}
+async function untilEnded(volume, id, signal, show) {
+	let answered = performance.now();
+	for (;;) {
+		const move = await get(movePath(volume), signal).catch((error) => {
+			if (error instanceof ApiError && (error.status === 0 || error.status >= 500) && performance.now() - answered < PATIENCE) return void 0;
+			throw new Error(`${error.message} The managers continue the work: see the screen Volumes.`);
+		});
+		if (move) {
+			if (move.ID !== id) throw new Error(`Another move or restore of ${volume} has begun.`);
+			if (hasEnded(move)) return move;
+			answered = performance.now();
+			show(move);
+		}
+		await new Promise((resolve) => setTimeout(resolve, POLL));
+	}
+}
+function Progress({ move }) {
+	if (!move) return null;
+	const cancel = () => void call("DELETE", movePath(move.Volumes[0] ?? "")).then(refresh, (error) => toast(error.message, { bad: true }));
+	return a("p", {
+		class: "d-progress",
+		role: "status",
+		children: [
+			step(move, nodeName),
+			" ",
+			mayChange() && move.Step !== "switched" && a("button", {
+				type: "button",
+				class: "d-link",
+				onClick: cancel,
+				children: ["Cancel the ", move.IsRestore ? "restore" : "move"]
+			})
+		]
+	});
+}
+// src/volumes/fields.tsx
+var FLAGS = {
+	"--replace": ["Replace", "Put the volume that the target already has aside for a day"],
+	"--repin": ["Repin", "Change the constraints that bind the services to their node"],
+	"--alone": ["Alone", "Restore only this volume, not the others of its services"]
+};
+var permits = (flags) => Object.fromEntries(flags.map((flag) => [FLAGS[flag][0], true]));
+function Permissions(props) {
+	const { chosen, onChange } = props;
+	return a($, { children: props.all.filter((flag) => chosen.includes(flag) || props.error.includes(flag)).map((flag) => a("label", {
+		class: "d-check",
+		children: [a("input", {
+			type: "checkbox",
+			checked: chosen.includes(flag),
+			onChange: (e) => onChange(e.currentTarget.checked ? [...chosen, flag] : chosen.filter((f) => f !== flag))
+		}), a("span", { children: [
+			FLAGS[flag][1],
+			" (",
+			flag,
+			")"
+		] })]
+	}, flag)) });
+}
+function NodeChoice(props) {
+	return a("label", {
+		class: "field",
+		children: [a("span", { children: props.label }), a("select", {
+			value: props.value,
+			onChange: (e) => props.onChange(e.currentTarget.value),
+			children: [a("option", {
+				value: "",
+				children: props.none
+			}), props.nodes.map((n) => a("option", {
+				value: n.ID,
+				children: n.Name
+			}, n.ID))]
+		})]
+	});
+}
+// src/volumes/leaving.ts
+function fits(node, constraint) {
+	const [, key = "", operator, wanted = ""] = /^\s*(\S+?)\s*(==|!=)\s*(.*?)\s*$/.exec(constraint) ?? [];
+	const fields = {
+		"node.id": node.ID,
+		"node.hostname": node.Name,
+		"node.role": node.Role
+	};
+	const value = key.startsWith("node.labels.") ? node.Labels?.[key.slice(12)] ?? "" : fields[key];
+	return value === void 0 || value.toLowerCase() === wanted.toLowerCase() === (operator === "==");
+}
+function targets(nodes, from) {
+	return [...nodes].filter((n) => n.ID !== from && n.State === "ready" && n.Availability === "active").sort((a, b) => a.Name.localeCompare(b.Name));
+}
+function leaving(node, others, records, forecast, serviceName) {
+	const moves = (forecast.Moves ?? []).filter((m) => m.From === node.ID && m.To !== node.ID);
+	const rows = [...moves, ...(forecast.Waits ?? []).map((w) => ({
+		...w,
+		To: w.From === node.ID ? w.MoveTo ?? "" : ""
+	}))];
+	const found = new Map();
+	for (const record of records.filter((r) => r.NodeID === node.ID && r.Services.length > 0)) {
+		const own = rows.filter((row) => record.Services.includes(serviceName(row.Service)));
+		const planned = own.find((row) => row.To && record.Name.match(/\d+/g)?.includes(String(row.Slot))) ?? own.find((row) => row.To);
+		const to = own.length > 0 ? planned?.To : others.find((other) => (record.Constraints ?? []).every((c) => fits(other, c)))?.ID;
+		found.set(record.Name, {
+			volume: record.Name,
+			services: record.Services,
+			idle: own.length === 0,
+			to: to ?? ""
+		});
+	}
+	for (const move of moves) for (const volume of move.Volumes ?? []) if (!found.has(volume) && !volume.includes("{{")) found.set(volume, {
+		volume,
+		services: [serviceName(move.Service)],
+		idle: false,
+		to: move.To
+	});
+	return [...found.values()].map((one) => node.State === "ready" ? one : {
+		...one,
+		to: ""
+	});
+}
+// src/volumes/move.tsx
+function moveVolume(volume) {
+	openDialog(`Move ${volume.Name}`, (close) => a(MoveDialog, {
+		volume,
+		close
+	}));
+}
+function MoveDialog({ volume, close }) {
+	const [to, setTo] = s("");
+	const [flags, setFlags] = s([]);
+	const [refusal, setRefusal] = s("");
+	const { move, follow } = useFollower(`The managers continue the move of ${volume.Name}.`);
+	const run = async () => {
+		const begun = await call("POST", movePath(volume.Name), {
+			Node: to,
+			...permits(flags)
+		}).catch((error) => {
+			setRefusal(error.message);
+			throw error;
+		});
+		toast(step(await follow(volume.Name, begun.ID), nodeName));
+	};
+	const choose = (id) => {
+		setTo(id);
+		setFlags([]);
+		setRefusal("");
+	};
+	const from = nodeName(volume.NodeID);
+	return a(Confirm, {
+		title: `Move ${volume.Name}?`,
+		label: "Move",
+		close,
+		run,
+		disabled: !to,
+		command: skep("volume", "move", ...flags, volume.Name, to ? nodeName(to) : "NODE"),
+		children: [
+			a("p", { children: [
+				"The tasks of ",
+				volume.Services.join(", "),
+				" keep running during the copy, stop for the last changes, and start on the other node. Their other volumes move, too. ",
+				from,
+				" keeps its files for a day."
+			] }),
+			a("fieldset", {
+				class: "d-fields",
+				disabled: !!move,
+				children: [a(NodeChoice, {
+					label: `From ${from} to`,
+					none: "Choose a node…",
+					nodes: targets(store.Nodes.values(), volume.NodeID),
+					value: to,
+					onChange: choose
+				}), a(Permissions, {
+					all: ["--replace", "--repin"],
+					error: refusal,
+					chosen: flags,
+					onChange: setFlags
+				})]
+			}),
+			a(Progress, { move })
+		]
+	});
+}
+// src/volumes/restore.tsx
+var path = (volume, work) => `/skep/v1/swarm-backups/${encodeURIComponent(volume)}/${work}`;
+var describe$1 = (backup) => `${moment$1(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)})`;
+var keyOf = (backup) => `${backup.Time} ${backup.Origin}`;
+function useAnswer(target, body) {
+	const key = body && JSON.stringify(body);
+	const [state, setState] = s({});
+	y(() => {
+		if (!key) return;
+		const abort = new AbortController();
+		again(() => call("POST", target, body, abort.signal), abort.signal).then((answer) => setState({
+			answer,
+			key
+		}), (error) => abort.signal.aborted || setState({
+			error: error.message,
+			key
+		}));
+		return () => abort.abort();
+	}, [target, key]);
+	return state.key === key ? state : {};
+}
+function restoreVolume(volume) {
+	openDialog(`Restore ${volume.Name}`, (close) => a(Restore, {
+		volume,
+		close
+	}));
+}
+function Restore({ volume: { Name, NodeID }, close }) {
+	const [node, setNode] = s("");
+	const [picked, setPicked] = s("");
+	const [flags, setFlags] = s([]);
+	const { move, follow } = useFollower(`The managers continue the restore of ${Name}.`);
+	const listed = useAnswer(path(Name, "list"), { Node: node });
+	const backups = (listed.answer?.Backups ?? []).filter((b) => !b.Damaged).toReversed();
+	const backup = backups.find((b) => keyOf(b) === picked);
+	const selection = backup ? {
+		Until: Math.floor(seconds(backup.Time)),
+		Origin: backup.Origin
+	} : {};
+	const body = backups.length > 0 ? {
+		Node: node,
+		...selection,
+		...permits(flags)
+	} : void 0;
+	const { answer: chosen, error = listed.error ?? "" } = useAnswer(path(Name, "choose"), body);
+	const run = async () => {
+		const begun = await call("POST", path(Name, "restore"), {
+			...body,
+			Node: chosen?.NodeID,
+			Backups: chosen?.Backups
+		});
+		toast(step(await follow(Name, begun.ID), nodeName));
+	};
+	const options = [
+		...backup ? [
+			"--at",
+			`${backup.Time.slice(0, 19)}Z`,
+			"--origin",
+			backup.Origin
+		] : [],
+		...node ? ["--node", nodeName(node)] : [],
+		...flags
+	];
+	return a(Confirm, {
+		title: `Restore ${Name}?`,
+		label: "Restore",
+		danger: true,
+		typed: Name,
+		close,
+		run,
+		disabled: !chosen,
+		command: skep("volume", "restore", ...options, Name),
+		children: [
+			a("fieldset", {
+				class: "d-fields",
+				disabled: !!move,
+				children: [
+					a("label", {
+						class: "field",
+						children: [a("span", { children: "Backup" }), a("select", {
+							value: backup ? picked : "",
+							onChange: (e) => setPicked(e.currentTarget.value),
+							children: [a("option", {
+								value: "",
+								children: "The last one"
+							}), backups.map((b) => a("option", {
+								value: keyOf(b),
+								children: describe$1(b)
+							}, keyOf(b)))]
+						})]
+					}),
+					a(NodeChoice, {
+						label: "Node",
+						none: `${nodeName(NodeID)}, which has the volume`,
+						nodes: targets(store.Nodes.values(), NodeID),
+						value: node,
+						onChange: setNode
+					}),
+					a(Permissions, {
+						all: ["--alone", "--repin"],
+						error,
+						chosen: flags,
+						onChange: setFlags
+					})
+				]
+			}),
+			error ? a("p", {
+				class: "error",
+				role: "alert",
+				children: error
+			}) : chosen ? a(Question, { chosen }) : listed.answer && !body ? a("p", {
+				class: "error",
+				role: "alert",
+				children: [Name, " has no readable backup."]
+			}) : a("p", {
+				class: "d-forecast faint",
+				"aria-busy": "true",
+				children: "Reading the backups…"
+			}),
+			a(Progress, { move })
+		]
+	});
+}
+function Question({ chosen }) {
+	const stopped = chosen.Services.filter((s) => s.HasTask).map((s) => s.Name).join(", ");
+	return a("div", {
+		class: "d-forecast",
+		role: "status",
+		children: [chosen.Backups.map((b) => a("p", { children: [
+			a("b", { children: b.Volume }),
+			" on ",
+			chosen.Hostname,
+			" gets the files of ",
+			describe$1(b),
+			"."
+		] }, b.Volume)), a("p", { children: [stopped && `This restarts ${stopped} on ${chosen.Hostname}. `, "Replaced files are kept for a day."] })]
+	});
+}
+// src/volumes/screen.tsx
+function useVolumes() {
+	const version = useStore("Nodes");
+	const services = useServices();
+	const records = usePolled(isAdmin() ? "/skep/v1/swarm-volumes" : void 0);
+	return {
+		value: A(() => {
+			const known = isAdmin() ? records.value : services.value && recordsOf(services.value);
+			return known && services.value && volumesOf(known, services.value, store.Nodes, now());
+		}, [
+			services.value,
+			records.value,
+			version
+		]),
+		error: records.error ?? services.error ?? ""
+	};
+}
+var holder = (v) => v.NodeID ? nodeName(v.NodeID) : "";
+var canMove = (v) => v.Services.length > 0 && !v.move;
+var canRestore = (v) => !!v.backup && !v.isDump && !v.move;
+var stateWord = (v) => v.text || "backed up";
+var Words = ({ state }) => a("span", {
+	class: state.kind === "running" ? void 0 : state.kind,
+	title: state.text,
+	children: state.text
+});
+var Saved = ({ volume: v }) => v.Services.length > 0 ? a($, { children: [v.isDump && "dump: ", a(Words, { state: backupState(v.backup, now()) })] }) : null;
+var Standby = ({ volume: v }) => v.standby ? a(Words, { state: standbyState(v.standby, nodeName, now()) }) : a("span", {
+	class: "faint",
+	children: "none"
+});
+var Users = ({ volume: v }) => v.Services.length > 0 ? a($, { children: v.Services.map((name, i) => a("span", { children: [i > 0 && ", ", a("a", {
+	href: href("services", name),
+	children: name
+})] }, name)) }) : a("span", {
+	class: "faint",
+	children: "no service"
+});
+var Holder = ({ volume: v }) => v.move ? a(Words, { state: {
+	kind: "starting",
+	text: step(v.move, nodeName)
+} }) : v.kind === "lost" ? a(Words, { state: v }) : a($, { children: holder(v) });
+var COLUMNS$3 = [
+	{
+		id: "state",
+		title: "",
+		width: "16px",
+		cell: (v) => a(Mark, {
+			kind: v.kind,
+			label: stateWord(v)
+		}),
+		sort: (v) => SEVERITY.indexOf(v.kind)
+	},
+	{
+		id: "name",
+		title: "Name",
+		width: "minmax(9rem, 2fr)",
+		cell: (v) => a("b", { children: v.Name }),
+		sort: (v) => v.Name
+	},
+	{
+		id: "node",
+		title: "Node",
+		width: "minmax(7rem, 2fr)",
+		cell: (v) => a(Holder, { volume: v }),
+		sort: holder
+	},
+	{
+		id: "services",
+		title: "Used by",
+		width: "minmax(8rem, 2fr)",
+		drop: 1,
+		cell: (v) => a(Users, { volume: v }),
+		sort: (v) => v.Services.join()
+	},
+	{
+		id: "backup",
+		title: "Last backup",
+		width: "minmax(10rem, 3fr)",
+		cell: (v) => a(Saved, { volume: v }),
+		sort: (v) => seconds(v.backup?.Last?.Time)
+	},
+	{
+		id: "standby",
+		title: "Standby",
+		width: "minmax(10rem, 3fr)",
+		drop: 2,
+		cell: (v) => a(Standby, { volume: v })
+	}
+];
+var ACTIONS = [{
+	key: "r",
+	label: "restore",
+	run: restoreVolume,
+	when: canRestore
+}, {
+	key: "m",
+	label: "move",
+	run: moveVolume,
+	when: canMove
+}];
+function Volumes() {
+	const { value, error } = useVolumes();
+	const rows = A(() => new Map(value?.map((v) => [v.Name, v])), [value]);
+	if (!value) return a(Pending, { error });
+	return a($, { children: [a(Stale, { error }), a(List, {
+		name: "volumes",
+		rows,
+		version: 0,
+		columns: COLUMNS$3,
+		sort: "name",
+		urgent: (v) => bad(v.kind),
+		actions: mayChange() ? ACTIONS : [],
+		href: (v) => href("volumes", v.Name),
+		label: (v) => v.Name,
+		hint: "Filter: name, node:m1, state:bad",
+		fields: (v) => ({
+			name: v.Name,
+			node: holder(v),
+			service: v.Services,
+			state: bad(v.kind) ? "bad" : "ok"
+		}),
+		small: (v) => a($, { children: [a("span", {
+			class: "line1",
+			children: [
+				a(Mark, {
+					kind: v.kind,
+					label: stateWord(v)
+				}),
+				a("b", { children: v.Name }),
+				holder(v)
+			]
+		}), a("span", {
+			class: "line2",
+			children: v.text ? a(Words, { state: v }) : a($, { children: ["backup ", a(Saved, { volume: v })] })
+		})] }),
+		empty: a($, { children: [
+			a("h2", { children: "No volumes yet" }),
+			a("p", { children: "The managers record a volume when a task mounts it:" }),
+			a(Copy, { text: "skep service create --name db --mount src=data,dst=/data IMAGE" })
+		] })
+	})] });
+}
+function VolumeScreen({ name }) {
+	useStore("Managers");
+	const { value, error } = useVolumes();
+	if (!value) return a(Pending, { error });
+	const volume = value.find((v) => v.Name === name);
+	if (!volume) return a("div", {
+		class: "empty",
+		children: [a("h1", { children: ["There is no volume ", name] }), a("p", { children: a("a", {
+			href: href("volumes"),
+			children: "All volumes"
+		}) })]
+	});
+	const { backup, standby, nextBackup } = volume;
+	return a($, { children: [
+		a(Stale, { error }),
+		a(Title, {
+			kind: volume.kind,
+			state: stateWord(volume),
+			name,
+			note: volume.text,
+			children: isAdmin() && a("fieldset", {
+				class: "buttons",
+				disabled: !mayChange(),
+				"aria-label": "Actions",
+				children: [a("button", {
+					type: "button",
+					disabled: !canRestore(volume),
+					onClick: () => restoreVolume(volume),
+					children: "Restore…"
+				}), a("button", {
+					type: "button",
+					disabled: !canMove(volume),
+					onClick: () => moveVolume(volume),
+					children: "Move…"
+				})]
+			})
+		}),
+		a("div", {
+			class: "d-page",
+			children: [
+				a(Progress, { move: volume.move }),
+				a(Facts$1, { facts: [
+					["Node", holder(volume)],
+					["Used by", a(Users, { volume })],
+					["Last backup", volume.Services.length > 0 && a(Saved, { volume })],
+					["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
+					["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
+					["Standby", a(Standby, { volume })],
+					["Other copies", volume.Copies?.map((copy) => nodeName(copy.NodeID)).join(", ")]
+				] }),
+				backup?.Failure && a("p", {
+					class: "error",
+					children: [
+						"The backup of ",
+						moment$1(seconds(backup.Failure.Time)),
+						" failed: ",
+						backup.Failure.Error
+					]
+				}),
+				backup?.Warning && a("p", {
+					class: "waiting",
+					children: ["Warning of the last backup: ", backup.Warning]
+				}),
+				standby?.Error && a("p", {
+					class: "error",
+					children: ["Standby: ", standby.Error]
+				}),
+				volume.isDump && a("p", {
+					class: "soft",
+					children: "The backups contain the output of a command instead of the files, so the page cannot restore them."
+				}),
+				!backup && volume.Services.length > 0 && a("p", {
+					class: "soft",
+					children: [
+						"For scheduled backups, give its service the labels ",
+						a("code", { children: "skep.backup" }),
+						", ",
+						a("code", { children: "skep.backup.to" }),
+						" and ",
+						a("code", { children: "skep.backup.secret" }),
+						"."
+					]
+				})
+			]
+		})
+	] });
+}
+// src/cluster/answers.tsx
+var MAX_FINDINGS = 2;
+var useFailures = () => usePolled("/skep/v1/swarm/failures");
+function Answers() {
+	return a($, { children: [
+		a(Reachable, {}),
+		a(Safe, {}),
+		a(Needed, {})
+	] });
+}
+function Card({ question, error, answer }) {
+	let content = a("p", {
+		class: "faint",
+		children: "Checking…"
+	});
+	if (error) content = a("p", {
+		title: error,
+		children: [
+			a(Mark, {
+				kind: "lost",
+				label: ""
+			}),
+			" Unknown: ",
+			error
+		]
+	});
+	else if (answer) content = a($, { children: [a("p", { children: [
+		a(Mark, {
+			kind: answer.kind,
+			label: ""
+		}),
+		" ",
+		a("a", {
+			href: answer.link,
+			children: a("b", { children: answer.text })
+		})
+	] }), answer.findings?.slice(0, MAX_FINDINGS).map((f, i) => a("p", {
+		class: "soft finding",
+		title: f.text,
+		children: [
+			a("a", {
+				href: f.link,
+				children: f.name
+			}),
+			": ",
+			f.text
+		]
+	}, i))] });
+	return a("section", {
+		"aria-label": question,
+		children: [a("h2", { children: question }), content]
+	});
+}
+function Reachable() {
+	const { value: hosts, error, entry } = useHosts();
+	const version = useStore("Services", "Tasks");
+	const down = useThrottled(() => [...store.Services.values()].filter((s) => {
+		const summary = store.summary(s.ID);
+		return !s.Mode?.endsWith("job") && summary.running === 0 && summary.target > 0;
+	}), version, []);
+	const blocked = (hosts ?? []).filter((h) => h.obstacle);
+	const findings = [...blocked.map((h) => ({
+		name: h.address,
+		link: href("hosts"),
+		text: h.obstacle
+	})), ...down.map((s) => ({
+		name: s.Name,
+		link: href("services", s.Name),
+		text: "no task runs"
+	}))];
+	const parts = [blocked.length > 0 && count(blocked.length, "host name"), down.length > 0 && count(down.length, "service")].filter(Boolean);
+	let good = "Yes: all services that should run have a task";
+	if (hosts?.length) good = entry ? `Yes: all services, and ${count(hosts.length, "host name")}` : "All services run; only admins see certificates";
+	const answer = {
+		kind: parts.length > 0 ? "failed" : "running",
+		text: parts.length > 0 ? `No: ${parts.join(" and ")} ${findings.length === 1 ? "is" : "are"} unreachable` : good,
+		link: href(blocked.length > 0 ? "hosts" : "services"),
+		findings
+	};
+	return a(Card, {
+		question: "Is everything reachable?",
+		error,
+		answer: hosts && answer
+	});
+}
+function Safe() {
+	const { value, error } = useVolumes();
+	const used = (value ?? []).filter((v) => v.Services.length > 0);
+	const unsafe = used.filter((v) => bad(v.kind)).sort((a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind));
+	const all = count(used.length, "volume");
+	const good = used.length > 0 ? `Yes: ${all} with a current backup` : "No volume of the swarm is in use";
+	const answer = {
+		kind: unsafe[0]?.kind ?? (used.length > 0 ? "running" : "off"),
+		text: unsafe.length > 0 ? `No: ${unsafe.length} of ${all} ${unsafe.length === 1 ? "needs" : "need"} attention` : good,
+		link: href("volumes"),
+		findings: unsafe.map((v) => ({
+			name: v.Name,
+			link: href("volumes", v.Name),
+			text: v.text
+		}))
+	};
+	return a(Card, {
+		question: "Is the data safe?",
+		error,
+		answer: value && answer
+	});
+}
+function Needed() {
+	const { value, error } = useFailures();
+	const needed = (value?.Nodes ?? []).filter((n) => n.Problems.length > 0);
+	const names = needed.length > 3 ? count(needed.length, "host") : needed.map((n) => n.Hostname).join(", ");
+	const answer = {
+		kind: needed.length > 0 ? "waiting" : "running",
+		text: (names || "Any single host may fail") + (value?.Unchecked ? ` (${value.Unchecked} not checked)` : ""),
+		link: href("failures"),
+		findings: needed.map((n) => ({
+			name: n.Hostname,
+			link: href("nodes", n.Hostname),
+			text: n.Problems[0]?.Text ?? ""
+		}))
+	};
+	return a(Card, {
+		question: "Which host may not fail?",
+		error,
+		answer: value && answer
+	});
+}
 // src/charts/events.ts
 var imageName = (image) => image.replace(/@.*/, "").replace(/.*\//, "");
 function ofService(action, a) {
@@ -1291,6 +2633,153 @@ function useRate(total) {
 	}, []);
 	return rate;
 }
+// src/service/runs.tsx
+var KINDS = {
+	running: "starting",
+	succeeded: "done",
+	failed: "failed",
+	missed: "waiting",
+	skipped: "waiting"
+};
+function Runs({ row, service }) {
+	const now = useNow();
+	if (!service) return a("div", {
+		class: "d-page",
+		"aria-busy": "true"
+	});
+	if (!service.Schedule) return a("div", {
+		class: "empty",
+		children: [
+			a("h2", { children: [row.Name, " has no schedule"] }),
+			a("p", { children: "Jobs get one with:" }),
+			a(Copy, { text: `skep service update --schedule '0 3 * * *' ${quote(row.Name)}` })
+		]
+	});
+	const { Runs = [], StuckSince } = service.Schedule;
+	const times = label(service, "skep.schedule");
+	return a("div", {
+		class: "d-page",
+		children: [
+			a(Facts$1, { facts: [["Schedule", times && `${times} (${label(service, "skep.schedule.zone") || "UTC"})`], ["State", nextRun(service, now)]] }),
+			StuckSince && a("p", {
+				class: "failed",
+				children: [
+					"The present run seems to hang since ",
+					moment$1(seconds(StuckSince)),
+					". Run now replaces it."
+				]
+			}),
+			Runs.length === 0 ? a("p", {
+				class: "soft",
+				children: "The job has not run yet."
+			}) : a("table", {
+				class: "d-table",
+				"aria-label": "Runs",
+				children: [a("thead", { children: a("tr", { children: [
+					a("th", { children: "Due" }),
+					a("th", { children: "Reason" }),
+					a("th", { children: "Outcome" }),
+					a("th", { children: "Took" })
+				] }) }), a("tbody", { children: Runs.toReversed().map((run, i) => a("tr", { children: [
+					a("td", { children: [moment$1(seconds(run.DueAt)), run.Until && ` to ${moment$1(seconds(run.Until))}`] }),
+					a("td", {
+						class: "d-whole",
+						children: run.Reason
+					}),
+					a("td", {
+						class: "d-whole",
+						children: [
+							a(Mark, {
+								kind: KINDS[run.Outcome] ?? "off",
+								label: ""
+							}),
+							" ",
+							run.Outcome
+						]
+					}),
+					a("td", {
+						class: "d-whole",
+						children: run.StartedAt && duration((seconds(run.EndedAt) || now) - seconds(run.StartedAt))
+					})
+				] }, i)) })]
+			})
+		]
+	});
+}
+function runNow(row) {
+	confirmAction({
+		title: `Run ${row.Name} now?`,
+		label: "Run",
+		command: skep("service", "update", "--force", row.Name),
+		children: a("p", { children: "The job starts with its present settings. A run that is still active is replaced." }),
+		run: async () => {
+			await change(row.ID, restarted);
+			refresh();
+			toast(`${row.Name} is started.`);
+		}
+	});
+}
+function pauseSchedule(row, pause) {
+	const verb = pause ? "Pause" : "Resume";
+	confirmAction({
+		title: `${verb} the schedule of ${row.Name}?`,
+		label: verb,
+		command: skep("service", "update", pause ? "--pause" : "--pause=false", row.Name),
+		children: a("p", { children: pause ? "No run starts automatically, and none counts as missed." : "Runs start automatically again." }),
+		run: async () => {
+			await change(row.ID, (spec) => withLabel(spec, PAUSE, pause ? "true" : ""));
+			refresh();
+			toast(`The schedule of ${row.Name} is ${pause ? "paused" : "resumed"}.`);
+		}
+	});
+}
+// src/service/scaling.tsx
+function state({ Asleep, Reduction, Note }, now) {
+	if (Asleep) return "Sleeps; a request starts it.";
+	const tasks = count(Note?.Replicas ?? 0, "task");
+	if (Note?.Reason === "limited") return `The load needs ${tasks}, which is above the limit: ${Note.Cause}`;
+	if (Note?.Reason === "watching") return `Autoscaling would set ${tasks}: ${Note.Cause}`;
+	if (Note?.Reason === "no-readings") return `Autoscaling has no readings${Note.Cause ? `: ${Note.Cause}` : "."}`;
+	if (Note?.Reason === "updating") return "An update is in progress.";
+	return Reduction ? `Down to ${count(Reduction.Replicas, "task")} in ${duration(seconds(Reduction.At) - now)}: ${Reduction.Cause}` : "";
+}
+function Scaling({ service }) {
+	const now = useNow();
+	const changes = service.Scale?.Changes ?? [];
+	const sleeps = label(service, "skep.scale.min") === "0";
+	return a("div", {
+		class: "d-page",
+		children: [a(Facts$1, { facts: [
+			["Range", scaleRange(service)],
+			["Target for each task", scaleTargets(service)],
+			["Sleeps after", sleeps && `${label(service, "skep.scale.idle") || "15m"} without work`],
+			["Mode", isWatching(service) && "only reports what it would do"],
+			["State", state(service.Scale ?? {}, now)]
+		] }), changes.length === 0 ? a("p", {
+			class: "soft",
+			children: "Autoscaling has not changed the number of tasks yet."
+		}) : a("table", {
+			class: "d-table",
+			"aria-label": "Changes of the number of tasks",
+			children: [a("thead", { children: a("tr", { children: [
+				a("th", { children: "Time" }),
+				a("th", { children: "Tasks" }),
+				a("th", { children: "Cause" })
+			] }) }), a("tbody", { children: changes.toReversed().map((c, i) => a("tr", { children: [
+				a("td", { children: moment$1(seconds(c.At)) }),
+				a("td", {
+					class: "d-whole",
+					children: [
+						c.From,
+						" → ",
+						c.To
+					]
+				}),
+				a("td", { children: c.Cause })
+			] }, i)) })]
+		})]
+	});
+}
 // src/service/spec.tsx
 function networkName(id) {
 	return store.Networks.get(id)?.Name ?? id;
@@ -1585,12 +3074,20 @@ function Links({ task, service, shell }) {
 		})]
 	});
 }
-function Tasks$1({ service }) {
+function whyNone(service, full) {
+	if (full?.Scale?.Asleep) return "Sleeps; a request starts it.";
+	if (full?.Schedule) return "The job has tasks only for its runs.";
+	return !service.Replicas && service.Mode === "replicated" ? "The service is scaled to 0." : "The managers have not created any yet.";
+}
+function Tasks$1({ service, full }) {
 	const version = useStore("Tasks", "Nodes", "Load");
 	const showOld = param("old") === "1";
 	const shell = mayChange();
 	const { rows, old, olds, failures } = useThrottled(() => {
-		const { present, old } = divide(store.tasksOf(service.ID).values(), service.Mode === "replicated" ? service.Replicas : void 0);
+		const all = [...store.tasksOf(service.ID).values()];
+		const isPast = (t) => isOfEarlierRun(t, service) && ended(t);
+		const { present, old: replaced } = divide(all.filter((t) => !isPast(t)), service.Mode === "replicated" ? service.Replicas ?? 0 : void 0);
+		const old = [...replaced, ...all.filter(isPast)];
 		const shown = showOld ? [...present, ...old] : present;
 		return {
 			rows: new Map(shown.map((t) => [t.ID, t])),
@@ -1661,7 +3158,7 @@ function Tasks$1({ service }) {
 			a("h2", { children: "No tasks" }),
 			a("p", {
 				class: "soft",
-				children: service.Replicas === 0 ? "The service is scaled to 0." : "The managers have not created any yet."
+				children: whyNone(service, full)
 			}),
 			button
 		] }),
@@ -1894,6 +3391,7 @@ var KEYS = [
 		"charts"
 	]
 ];
+var isJob = (service) => !!service.Mode?.endsWith("job");
 function findService(name) {
 	const byId = store.Services.get(name);
 	if (byId) return byId;
@@ -1916,6 +3414,7 @@ function ServiceScreen({ name }) {
 }
 function Details({ service }) {
 	const change = mayChange();
+	const full = useService(service.ID);
 	useKeys("This service", [...KEYS.map(([key, tab, label]) => ({
 		key,
 		label,
@@ -1955,7 +3454,8 @@ function Details({ service }) {
 			service.Stack && a("a", {
 				href: href("stacks", service.Stack),
 				children: ["stack ", service.Stack]
-			})
+			}),
+			a(Traits, { service: full })
 		]
 	});
 	return a($, { children: [
@@ -1965,6 +3465,7 @@ function Details({ service }) {
 			note,
 			children: isAdmin() && a(Buttons$1, {
 				service,
+				full,
 				disabled: !change
 			})
 		}),
@@ -1975,8 +3476,19 @@ function Details({ service }) {
 				{
 					id: "",
 					title: "Tasks",
-					content: () => a(Tasks$1, { service })
+					content: () => a(Tasks$1, {
+						service,
+						full
+					})
 				},
+				...isJob(service) ? [{
+					id: "runs",
+					title: "Runs",
+					content: () => a(Runs, {
+						row: service,
+						service: full
+					})
+				}] : [],
 				{
 					id: "logs",
 					title: "Logs",
@@ -1996,15 +3508,30 @@ function Details({ service }) {
 					id: "charts",
 					title: "Charts",
 					content: () => a(ServiceLoad, { service })
-				}
+				},
+				...full && scaleRange(full) ? [{
+					id: "scaling",
+					title: "Scaling",
+					content: () => a(Scaling, { service: full })
+				}] : []
 			]
 		})
 	] });
 }
-function Buttons$1({ service, disabled }) {
+function Buttons$1({ service, full, disabled }) {
 	const narrow = useNarrow();
 	const never = service.CanRollBack ? void 0 : "The service has not been updated yet";
 	const all = () => a($, { children: [
+		isJob(service) && a("button", {
+			type: "button",
+			onClick: () => runNow(service),
+			children: "Run now…"
+		}),
+		full?.Schedule && a("button", {
+			type: "button",
+			onClick: () => pauseSchedule(service, !isPaused(full)),
+			children: [isPaused(full) ? "Resume" : "Pause", "…"]
+		}),
 		canScale(service) && a("button", {
 			type: "button",
 			onClick: () => scaleService(service),
@@ -2022,7 +3549,7 @@ function Buttons$1({ service, disabled }) {
 			onClick: () => rollBack(service),
 			children: "Roll back…"
 		}),
-		a("button", {
+		!isJob(service) && a("button", {
 			type: "button",
 			onClick: () => restartService(service),
 			children: "Restart…"
@@ -2140,8 +3667,8 @@ var FIELDS = {
 	secret: "Secrets",
 	config: "Configs"
 };
-function removeObject(kind, row) {
-	const users = [...store.Services.values()].filter((s) => s[FIELDS[kind]]?.includes(row.ID));
+function removeObject(kind, row, named = []) {
+	const users = [...store.Services.values()].filter((s) => s[FIELDS[kind]]?.includes(row.ID) || named.includes(s.ID));
 	const running = users.some((s) => store.summary(s.ID).running > 0);
 	confirmAction({
 		title: `Remove the ${kind} ${row.Name}?`,
@@ -2172,10 +3699,21 @@ function ServiceLinks({ services, none }) {
 	});
 }
 // src/screens/data.tsx
-function users(table, row) {
-	return [...store.Services.values()].filter((s) => s[table]?.includes(row.ID));
+function users(table, named, row) {
+	const labels = named.get(row.Name) ?? [];
+	return [...store.Services.values()].filter((s) => s[table]?.includes(row.ID) || labels.some((user) => user.id === s.ID));
 }
-function columns(table) {
+function Labels({ of }) {
+	return of ? a("span", {
+		class: "soft",
+		children: [
+			" (",
+			[...new Set(of.map((user) => user.label))].join(", "),
+			")"
+		]
+	}) : null;
+}
+function columns(table, named) {
 	return [
 		{
 			id: "name",
@@ -2199,11 +3737,11 @@ function columns(table) {
 			id: "services",
 			title: "Used by",
 			width: "minmax(10rem, 3fr)",
-			cell: (d) => a(ServiceLinks, {
-				services: users(table, d),
+			cell: (d) => a($, { children: [a(ServiceLinks, {
+				services: users(table, named, d),
 				none: "no service"
-			}),
-			sort: (d) => users(table, d).length,
+			}), a(Labels, { of: named.get(d.Name) })] }),
+			sort: (d) => users(table, named, d).length,
 			first: -1
 		},
 		{
@@ -2228,26 +3766,28 @@ function columns(table) {
 		}
 	];
 }
-var SECRETS = columns("Secrets");
-var CONFIGS = columns("Configs");
 function All$1({ table }) {
 	const version = useStore(table, "Services");
+	const { value: services, error } = useServices();
+	const named = A(() => labelUsers(services ?? [], table), [services, table]);
+	const list = A(() => columns(table, named), [named, table]);
+	if (!services && !error && store[table].size > 0) return a(Pending, { error: void 0 });
 	const noun = table === "Secrets" ? "secret" : "config";
 	return a(List, {
 		name: `${noun}s`,
 		rows: store[table],
 		version,
-		columns: table === "Secrets" ? SECRETS : CONFIGS,
+		columns: list,
 		sort: "name",
 		actions: mayChange() ? [{
 			key: "Delete",
 			label: "remove",
-			run: (d) => removeObject(noun, d)
+			run: (d) => removeObject(noun, d, named.get(d.Name)?.map((user) => user.id))
 		}] : [],
 		fields: (d) => ({
 			name: d.Name,
 			stack: d.Stack ?? "",
-			service: users(table, d).map((s) => s.Name)
+			service: users(table, named, d).map((s) => s.Name)
 		}),
 		hint: "Filter: name, service:web",
 		small: (d) => a($, { children: [a("span", {
@@ -2256,7 +3796,7 @@ function All$1({ table }) {
 		}), a("span", {
 			class: "line2",
 			children: [
-				users(table, d).map((s) => s.Name).join(", ") || "no service",
+				users(table, named, d).map((s) => s.Name).join(", ") || "no service",
 				" · ",
 				a(Ago, { time: d.Created })
 			]
@@ -2506,6 +4046,40 @@ function Events() {
 			empty: a($, { children: [a("h1", { children: "No events in the last hour" }), a("p", { children: "They appear here as soon as something happens." })] })
 		})
 	] });
+}
+// src/screens/failures.tsx
+function Failures() {
+	const { value, error } = useFailures();
+	if (!value) return a(Pending, { error });
+	const needed = value.Nodes.filter((n) => n.Problems.length > 0);
+	return a($, { children: [a(Stale, { error }), a("div", {
+		class: "d-page",
+		children: [
+			needed.length === 0 && a("p", { children: "Any single host may fail." }),
+			needed.map((node) => a("section", {
+				class: "d-card",
+				children: [a("h2", { children: [
+					"If ",
+					a("a", {
+						href: href("nodes", node.Hostname),
+						children: node.Hostname
+					}),
+					" fails"
+				] }), node.Problems.map((p, i) => a("div", { children: [a("p", { children: p.Text }), p.Advice && a("p", {
+					class: "soft",
+					children: p.Advice
+				})] }, i))]
+			}, node.NodeID)),
+			!!value.Unchecked && a("p", {
+				class: "soft",
+				children: [
+					"Not checked: ",
+					count(value.Unchecked, "node"),
+					"."
+				]
+			})
+		]
+	})] });
 }
 // src/screens/networks.tsx
 function members(network) {
@@ -3381,7 +4955,7 @@ var COLUMNS = [
 	},
 	{
 		id: "trouble",
-		title: "Needs attention",
+		title: "State",
 		width: "minmax(8rem, 4fr)",
 		cell: (s) => a(Trouble, { stack: s })
 	},
@@ -3422,7 +4996,7 @@ function Trouble({ stack }) {
 		class: stack.kind,
 		title: text,
 		children: text
-	}) : null;
+	}) : a(PreviewNote, { services: stack.services });
 }
 function StacksScreen() {
 	const version = useStore("Services", "Tasks");
@@ -3478,7 +5052,17 @@ function StackScreen({ name }) {
 	return a($, { children: [a(Title, {
 		kind: stack.kind,
 		name,
-		note: `${count(stack.services.length, "service")} · ${stack.running} of ${stack.target} tasks running`
+		note: a("span", {
+			class: "d-note",
+			children: [a("span", { children: [
+				count(stack.services.length, "service"),
+				" · ",
+				stack.running,
+				" of ",
+				stack.target,
+				" tasks running"
+			] }), a(PreviewNote, { services: stack.services })]
+		})
 	}), a(Tabs, {
 		name: `About ${name}`,
 		tabs: [{
@@ -3493,4 +5077,129 @@ function StackScreen({ name }) {
 		}]
 	})] });
 }
-export { Configs, Events, LogsScreen, Networks, NodeScreen, Secrets, ServiceScreen, StackScreen, StacksScreen };
+// src/volumes/drain.tsx
+async function find(node) {
+	const [services, records, forecast] = await again(() => Promise.all([
+		get("/services"),
+		get("/skep/v1/swarm-volumes"),
+		call("POST", "/skep/v1/forecast", {
+			Node: node.ID,
+			Availability: "drain"
+		})
+	]));
+	const others = targets(store.Nodes.values(), node.ID);
+	const standbys = services.flatMap((s) => s.Standbys ?? []).filter((s) => s.State === "current" && !s.Error && others.some((n) => n.ID === s.Node));
+	return leaving(node, others, records, forecast, (id) => store.Services.get(id)?.Name ?? id).map((one) => {
+		const standby = standbys.find((s) => s.Volumes.includes(one.volume));
+		return standby && !one.idle && node.State === "ready" ? {
+			...one,
+			to: "",
+			standby: standby.Node
+		} : one;
+	});
+}
+function Drain({ node, close }) {
+	const [volumes, setVolumes] = s();
+	const [error, setError] = s("");
+	const [moved] = s(() => new Set());
+	const { move, follow, signal } = useFollower(`${node.Name} was not drained. The managers finish the move that has begun.`);
+	y(() => void find(node).then(setVolumes, (cause) => setError(cause.message)), [node.ID]);
+	const open = (volumes ?? []).filter((one) => !moved.has(one.volume));
+	const moving = open.filter((one) => one.to);
+	const run = async () => {
+		for (const { volume, to } of moving) {
+			if (moved.has(volume)) continue;
+			try {
+				const begun = await call("POST", movePath(volume), {
+					Node: to,
+					From: node.ID
+				});
+				for (const name of (await follow(volume, begun.ID)).Volumes) moved.add(name);
+			} catch (cause) {
+				const { message } = cause;
+				const advice = message.includes("--replace") ? ` First move ${volume} on the screen Volumes.` : "";
+				throw new Error(`${node.Name} was not drained: ${message}${advice}`);
+			}
+			signal.throwIfAborted();
+		}
+		await applyAvailability(node, "drain");
+	};
+	const choose = (volume, to) => setVolumes((all) => all?.map((one) => one.volume === volume ? {
+		...one,
+		to
+	} : one));
+	const commands = [...moving.map((one) => skep("volume", "move", one.volume, nodeName(one.to))), docker("node", "update", "--availability", "drain", node.Name)];
+	return a(Confirm, {
+		title: `Drain ${node.Name}?`,
+		label: moving.length > 0 ? "Move and drain" : "Drain",
+		close,
+		run,
+		disabled: !volumes && !error,
+		command: commands.join(" &&\n"),
+		children: [
+			a("p", { children: TEXTS.drain.note }),
+			error && a("p", {
+				class: "error",
+				role: "alert",
+				children: [
+					"The volumes of ",
+					node.Name,
+					" are unknown, so services may start elsewhere without their files: ",
+					error
+				]
+			}),
+			open.length > 0 && a("fieldset", {
+				class: "d-fields",
+				disabled: !!move,
+				children: [open.map((one) => a(Offer, {
+					node,
+					one,
+					onChange: (to) => choose(one.volume, to)
+				}, one.volume)), open.length > 1 && a("p", {
+					class: "soft",
+					children: "Volumes of the same task move together, to the node of the first one."
+				})]
+			}),
+			a(Progress, { move }),
+			moving.length > 0 && a("p", {
+				class: "soft",
+				children: "The forecast for a drain without these moves:"
+			}),
+			a(Preview, { request: {
+				Node: node.ID,
+				Availability: "drain"
+			} }, moved.size)
+		]
+	});
+}
+function Offer({ node, one, onChange }) {
+	const users = one.services.join(", ");
+	if (one.standby) return a("p", { children: [
+		users,
+		" stops, and its standby on ",
+		nodeName(one.standby),
+		" gets the last changes of ",
+		one.volume,
+		" and takes over."
+	] });
+	const nodes = node.State === "ready" ? targets(store.Nodes.values(), node.ID) : [];
+	return a("div", { children: [a(NodeChoice, {
+		label: `Move ${one.volume} of ${users}${one.idle ? " (no task at present)" : ""} first, to`,
+		none: `Leave it on ${node.Name}`,
+		nodes,
+		value: one.to,
+		onChange
+	}), !one.to && a("p", {
+		class: "waiting",
+		children: [
+			"The files of ",
+			one.volume,
+			" stay on ",
+			node.Name,
+			". The next task of ",
+			users,
+			" waits for them, or starts elsewhere without them."
+		]
+	})] });
+}
+export { Answers, Configs, Drain, Events, Failures, Hosts, ListedTraits, LogsScreen, Networks, NodeScreen, ScaleNote, Secrets, ServiceScreen, StackScreen, StacksScreen, VolumeScreen, Volumes };

@@ -50,6 +50,11 @@ fn screens_with_details_and_actions() {
 }
 
 #[test]
+fn screens_with_host_names_volumes_and_jobs() {
+    run("features");
+}
+
+#[test]
 fn page_is_fast_with_ten_thousand_tasks() {
     run("speed");
 }

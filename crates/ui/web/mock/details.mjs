@@ -1,4 +1,5 @@
 // Routes for the details of services and stacks: why, logs, shell, load, history, forecast and changes of services.
+import { fields, LABELS, mounts } from "./features.mjs";
 import { id, now } from "./tables.mjs";
 
 /** Spec of a service as the Engine API returns it, made from its row. */
@@ -6,14 +7,14 @@ function spec(world, s, image = s.Image, more = []) {
   const mode = s.Mode === "global" ? { Global: {} } : s.Mode === "replicated-job" ? { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } } : { Replicated: { Replicas: s.Replicas } };
   const named = (table, ids) => (ids ?? []).map((i) => world.tables[table].get(i)?.Name);
   return {
-    Name: s.Name, Labels: s.Stack ? { "com.docker.stack.namespace": s.Stack } : {},
+    Name: s.Name, Labels: { ...(s.Stack ? { "com.docker.stack.namespace": s.Stack } : {}), ...LABELS[s.Name] },
     TaskTemplate: {
       ContainerSpec: {
         Image: `${image}@sha256:${"0".repeat(64)}`, Env: ["LOG_LEVEL=info", "PAYMENT_URL=http://shop_pay:8080", ...more], Isolation: "default",
         Secrets: named("Secrets", s.Secrets).map((n) => ({ SecretName: n, File: { Name: n.replace(/^[^_]+_/, "") } })),
         Configs: named("Configs", s.Configs).map((n) => ({ ConfigName: n, File: { Name: `/etc/${n}` } })),
         Healthcheck: { Test: ["CMD-SHELL", "curl -f http://localhost:8080/health"], Interval: 10e9, Timeout: 2e9, Retries: 3 },
-        StopGracePeriod: 30e9,
+        StopGracePeriod: 30e9, ...mounts(s.Name),
       },
       Resources: { Limits: { MemoryBytes: 512 * 2 ** 20 }, Reservations: { NanoCPUs: (s.Cpu ?? 0) * 1e9, MemoryBytes: s.Memory ?? 0 } },
       RestartPolicy: { Condition: "any", Delay: 5e9, MaxAttempts: 0 }, Placement: s.Name === "shop_pay" ? { Constraints: ["node.labels.disk==ssd"] } : {},
@@ -37,9 +38,10 @@ function find(world, key) {
 function inspect({ world, match }) {
   const s = find(world, match[1]);
   const own = changed.get(world)?.get(s.ID);
+  const Spec = own?.now ?? spec(world, s);
   return {
     ID: s.ID, Version: { Index: s.Version }, CreatedAt: new Date(s.Created * 1000).toISOString(), UpdatedAt: new Date(s.Updated * 1000).toISOString(),
-    Spec: own?.now ?? spec(world, s), ...(s.CanRollBack ? { PreviousSpec: own?.before ?? spec(world, s, older(s.Image), ["FEATURE_CART=1"]) } : {}),
+    Spec, ...fields(world, Spec), ...(s.CanRollBack ? { PreviousSpec: own?.before ?? spec(world, s, older(s.Image), ["FEATURE_CART=1"]) } : {}),
   };
 }
 

@@ -24,6 +24,8 @@ const DAY = 86_400;
 export class World {
   tables = { Services: new Map(), Tasks: new Map(), Nodes: new Map(), Networks: new Map(), Secrets: new Map(), Configs: new Map() };
   index = 1;
+  /** Moves, restores and renewals that the page has requested. */
+  requests = [];
   swarm = { State: "active", Role: "manager", ClusterID: "c1", Name: "shop-prod", Managers: [] };
   /** Called with table and row, or with table, `undefined` and an ID. */
   onChange = () => {};
@@ -112,6 +114,7 @@ export function shop() {
   const nets = networks(world, ["shop", "blog", "data", "monitor", "mail", "ci"]);
   const secrets = ["shop_db_password", "shop_stripe_key", "shop_tls_2026", "mail_key", "ci_deploy_key"].map((Name, i) =>
     world.set("Secrets", { ID: id(), Name, Stack: Name.split("_")[0], Created: now() - (i + 1) * 9 * DAY, Updated: now() - i * 5 * DAY }));
+  world.set("Secrets", { ID: "backupkey", Name: "backup-key", Created: now() - 80 * DAY, Updated: now() - 80 * DAY });
   const configs = ["shop_nginx.conf", "monitor_prometheus.yml", "mail_main.cf"].map((Name, i) =>
     world.set("Configs", { ID: id(), Name, Stack: Name.split("_")[0], Created: now() - (i + 2) * 12 * DAY, Updated: now() - i * 3 * DAY }));
   const in_ = (stack, more = {}) => ({ Networks: [nets[stack].ID], ...more });

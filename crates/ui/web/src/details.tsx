@@ -1,8 +1,14 @@
 // Screens that are loaded after the first view: see `later` in screens.tsx.
+export { Answers } from "./cluster/answers.tsx";
+export { Hosts } from "./hosts/screen.tsx";
 export { LogsScreen } from "./logs/screen.tsx";
 export { Configs, Secrets } from "./screens/data.tsx";
 export { Events } from "./screens/events.tsx";
+export { Failures } from "./screens/failures.tsx";
 export { Networks } from "./screens/networks.tsx";
 export { NodeScreen } from "./screens/node.tsx";
 export { ServiceScreen } from "./service/screen.tsx";
+export { ListedTraits, ScaleNote } from "./service/traits.tsx";
 export { StackScreen, StacksScreen } from "./stacks/screen.tsx";
+export { Drain } from "./volumes/drain.tsx";
+export { Volumes, VolumeScreen } from "./volumes/screen.tsx";

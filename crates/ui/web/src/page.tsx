@@ -162,7 +162,7 @@ function Status() {
   return (
     <button type="button" class="status" onClick={showSession}>
       {currentSession()?.Role === "viewer" && <span class="badge">read only</span>}
-      {m && store.manages && <span class="managers">{leader && `leader ${leader} · `}<span class={m.Reachable < m.Total ? "failed" : undefined}>{m.Reachable}/{m.Total} managers</span></span>}
+      {m && store.manages && <span class="managers">{leader && <span class="leader">leader {leader} · </span>}<span class={m.Reachable < m.Total ? "failed" : undefined}>{m.Reachable}/{m.Total} managers</span></span>}
       <span class="dot" data-state={c.state} />
       <span>{c.state}</span>
     </button>

@@ -1,9 +1,8 @@
 // All screens, by the first segment of their path. To add a screen, write a component and add a line here.
 import type { ComponentType } from "preact";
 import { Cluster } from "./cluster/screen.tsx";
-import { again } from "./core/request.ts";
 import { store } from "./core/store.ts";
-import { later } from "./parts/later.tsx";
+import { details, later } from "./parts/later.tsx";
 import { Nodes } from "./screens/nodes.tsx";
 import { Services } from "./screens/services.tsx";
 import { ThisHost } from "./screens/this-host.tsx";
@@ -27,7 +26,6 @@ export interface Screen {
   alone?: boolean;
 }
 
-const details = () => again(() => import("./details.tsx"));
 /** Loads the remaining screens while the user looks at the first one. */
 export const loadDetails = () => void details().catch(() => {});
 const NodeScreen = later(details, (m) => m.NodeScreen);
@@ -39,16 +37,23 @@ const Secrets = later(details, (m) => m.Secrets);
 const Configs = later(details, (m) => m.Configs);
 const Events = later(details, (m) => m.Events);
 const LogsScreen = later(details, (m) => m.LogsScreen);
+const Hosts = later(details, (m) => m.Hosts);
+const Volumes = later(details, (m) => m.Volumes);
+const VolumeScreen = later(details, (m) => m.VolumeScreen);
+const Failures = later(details, (m) => m.Failures);
 
 export const SCREENS: readonly Screen[] = [
   { path: "", title: "Cluster", list: Cluster, key: "c", nav: true, phone: true },
   { path: "services", title: "Services", list: () => <Services />, item: ({ path }) => <ServiceScreen name={path[0] ?? ""} />, key: "s", nav: true, phone: true, count: () => store.Services.size },
   { path: "stacks", title: "Stacks", list: StacksScreen, item: ({ path }) => <StackScreen name={path[0] ?? ""} />, key: "t", nav: true },
   { path: "nodes", title: "Nodes", list: Nodes, item: NodeScreen, key: "n", nav: true, phone: true, count: () => store.Nodes.size },
+  { path: "hosts", title: "Host names", list: Hosts, key: "o", nav: true },
+  { path: "volumes", title: "Volumes", list: Volumes, item: ({ path }) => <VolumeScreen name={path[0] ?? ""} />, key: "v", nav: true },
   { path: "networks", title: "Networks", list: Networks, key: "w", nav: true },
   { path: "secrets", title: "Secrets", list: Secrets, key: "p", nav: true },
   { path: "configs", title: "Configs", list: Configs, key: "f", nav: true },
   { path: "events", title: "Events", list: Events, key: "e", nav: true, phone: true, alone: true },
   { path: "this-host", title: "This host", list: ThisHost, key: "h", nav: true, alone: true },
   { path: "logs", title: "Logs", list: LogsScreen },
+  { path: "failures", title: "Hosts that may not fail", list: Failures },
 ];

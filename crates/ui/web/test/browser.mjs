@@ -1,6 +1,8 @@
 // Opens the built page in Chromium against a mock, and fails on everything that a user would not see: console messages, violations of
 // the page's policy, and controls without a name.
 import assert from "node:assert/strict";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { chromium } from "playwright-core";
 import { start } from "../mock/server.mjs";
 
@@ -49,7 +51,8 @@ export async function visit(page, url) {
   for (let load = () => page.goto(url); load; load = again) {
     again = undefined;
     await load().catch((error) => {
-      if (!INTERRUPTED.test(error.message)) throw error;
+      // The browser's error page for an interrupted attempt can arrive during the next one.
+      if (!INTERRUPTED.test(error.message) && !/another navigation to "chrome-error:/.test(error.message)) throw error;
       again = () => page.goto(url);
     });
   }
@@ -93,4 +96,11 @@ export async function nameless(page) {
 /** Waits until the page shows a text. */
 export function sees(page, text) {
   return page.getByText(text).filter({ visible: true }).first().waitFor({ timeout: LIMIT });
+}
+
+/** With SKEP_SHOTS=DIRECTORY, keeps a screenshot for review. */
+export async function shot(page, name) {
+  if (!process.env.SKEP_SHOTS) return;
+  mkdirSync(process.env.SKEP_SHOTS, { recursive: true });
+  await page.screenshot({ path: join(process.env.SKEP_SHOTS, `${name}.png`) });
 }

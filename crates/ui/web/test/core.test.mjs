@@ -17,6 +17,7 @@ const { latest } = await load("core/latest.ts");
 const { onlyNode, problems } = await load("core/problems.ts");
 const { plainError, shortError } = await load("core/errors.ts");
 const { lines } = await load("core/api.ts");
+const { leaving } = await load("volumes/leaving.ts");
 const { groups } = await load("cluster/groups.ts");
 const { cellAt, hit, layout } = await load("cluster/layout.ts");
 
@@ -44,8 +45,36 @@ test("latest changes come first, with one failure of each service", () => {
   const s = store([task("t1"), task("t2", { ...failed, Since: 300 }), { ...task("t2", { ...failed, Since: 290 }), ID: "t2b" }], { Created: 100, Updated: 200, Update: { State: "completed", Started: 150, Completed: 200 } });
   const texts = (max) => latest(s, max).map((change) => `${change.at} ${change.text}`);
   assert.deepEqual(texts(9), ["300 a task failed on m1: exit 1", "200 updated"]);
-  s.apply({ Set: { Services: [service({ Created: 100, Updated: 400 })], Nodes: [{ ID: "n", Name: "m1", State: "down", Since: 500 }] } });
+  s.apply({ Set: { Services: [service({ Created: 100, Updated: 400, CanRollBack: true })], Nodes: [{ ID: "n", Name: "m1", State: "down", Since: 500 }] } });
   assert.deepEqual(texts(2), ["500 is down", "400 settings changed"]);
+  assert.deepEqual(latest(store([], { Created: 100, Updated: 130 }), 1).map((change) => change.text), ["created"]);
+});
+
+test("only the tasks of a job's present run count", () => {
+  const done = { State: "complete", Desired: "complete" };
+  const state = (tasks, Iteration) => {
+    const { running, target, kind } = store(tasks, { Mode: "replicated-job", Replicas: 1, Iteration }).summary("s");
+    return `${running}/${target} ${kind}`;
+  };
+  assert.equal(state([], 0), "0/0 off");
+  assert.equal(state([task("t1", done), task("t2", { Iteration: 1, Desired: "complete" })], 1), "0/1 starting");
+  assert.equal(state([task("t1", done), task("t2", { ...done, Iteration: 1 }), task("t3", { State: "failed" })], 1), "1/1 done");
+});
+
+test("a drain proposes a node for each volume, unless its task has none", () => {
+  const [from, ...others] = ["a", "b", "c"].map((ID) => ({ ID, Name: ID, State: "ready", Labels: { disk: ID === "c" ? "ssd" : "hdd" } }));
+  const record = (Name, user, more) => ({ Name, NodeID: "a", Services: user ? [user] : [], ...more });
+  const records = [
+    record("pg-1", "db"), record("pg-2", "db"), record("pinned", "old"), record("pages", "wiki", { Constraints: ["node.labels.disk == ssd"] }),
+    record("unused"), record("elsewhere", "db", { NodeID: "b" }),
+  ];
+  const forecast = {
+    Waits: [{ Service: "db", Slot: 1, From: "a", MoveTo: "b" }, { Service: "db", Slot: 2, From: "a", MoveTo: "c" }, { Service: "old", Slot: 1 }],
+    Moves: [{ Service: "cache", From: "a", To: "b", Volumes: ["unrecorded"] }],
+  };
+  const found = (node) => leaving(node, others, records, forecast, (id) => id).map((one) => `${one.volume}>${one.to}${one.idle ? " idle" : ""}`);
+  assert.deepEqual(found(from), ["pg-1>b", "pg-2>c", "pinned>", "pages>c idle", "unrecorded>b"]);
+  assert.deepEqual(found({ ...from, State: "down" }), ["pg-1>", "pg-2>", "pinned>", "pages> idle", "unrecorded>"]);
 });
 
 test("a task that moves leaves its old node", () => {

@@ -1,9 +1,7 @@
 // Every screen and every empty or error state, in a real browser against the mock. With SKEP_SHOTS=DIRECTORY, screenshots are kept for review.
 import assert from "node:assert/strict";
-import { mkdirSync } from "node:fs";
-import { join } from "node:path";
 import { after, test } from "node:test";
-import { nameless, open, quit, sees, visit } from "./browser.mjs";
+import { nameless, open, quit, sees, shot, visit } from "./browser.mjs";
 
 after(quit);
 
@@ -33,12 +31,6 @@ const MODES = {
   phone: { viewport: { width: 390, height: 780 }, deviceScaleFactor: 2, isMobile: true, hasTouch: true },
 };
 
-async function shot(page, name) {
-  if (!process.env.SKEP_SHOTS) return;
-  mkdirSync(process.env.SKEP_SHOTS, { recursive: true });
-  await page.screenshot({ path: join(process.env.SKEP_SHOTS, `${name}.png`) });
-}
-
 for (const [mode, context] of Object.entries(MODES)) {
   test(`every screen works: ${mode}`, async () => {
     const { page, mock, quiet, close } = await open({ context });
@@ -62,7 +54,7 @@ test("lists and the navigation fit narrow windows", async () => {
   for (const [path, text] of [["services", "mail_sync"], ["services/shop_web", "shop_web.7"], ["nodes", "worker-1"], ["nodes/worker-1", "blog_web"], ["stacks", "blog"], ["this-host", "traefik"]]) {
     await visit(page, `${mock.url}/ui/${path}`);
     await sees(page, text);
-    for (const width of [650, 768, 900, 1024]) {
+    for (const width of [650, 768, 900, 1024, 1141, 1221, 1280, 1401, 1601]) {
       await page.setViewportSize({ width, height: 700 });
       // The columns follow in a later frame.
       await page.waitForFunction(() => [".scroll", ".main-nav"].every((name) => {

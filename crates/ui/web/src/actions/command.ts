@@ -9,3 +9,8 @@ export function quote(word: string): string {
 export function docker(...words: readonly string[]): string {
   return ["docker", ...words.map(quote)].join(" ");
 }
+
+/** A command that only Skep's client has. */
+export function skep(...words: readonly string[]): string {
+  return ["skep", ...words.map(quote)].join(" ");
+}

@@ -8,7 +8,8 @@ export interface Forecast {
   Moves?: { Service: string; Slot?: number; From: string; To: string; Volumes?: string[] }[];
   Starts?: { Service: string; Slot?: number; To: string }[];
   Stops?: { Service: string; Slot?: number; From: string }[];
-  Waits?: { Service: string; Slot?: number; Reason?: string }[];
+  /** `MoveTo` is a node to which the volumes of the task can move. */
+  Waits?: { Service: string; Slot?: number; Reason?: string; From?: string; MoveTo?: string }[];
 }
 
 /** Names of objects by ID. */

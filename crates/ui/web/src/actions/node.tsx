@@ -3,7 +3,8 @@ import { call, get } from "../core/api.ts";
 import { count } from "../core/format.ts";
 import type { Node } from "../core/rows.ts";
 import { store } from "../core/store.ts";
-import { confirmAction } from "../parts/dialog.tsx";
+import { confirmAction, openDialog } from "../parts/dialog.tsx";
+import { details, later } from "../parts/later.tsx";
 import { toast } from "../parts/toast.tsx";
 import { docker } from "./command.ts";
 import { Preview } from "./preview.tsx";
@@ -11,7 +12,9 @@ import type { Json } from "./spec.ts";
 
 export type Availability = "active" | "pause" | "drain";
 
-const TEXTS: Record<Availability, { title: string; label: string; note: string; done: string }> = {
+const Drain = later(details, (m) => m.Drain);
+
+export const TEXTS: Record<Availability, { title: string; label: string; note: string; done: string }> = {
   drain: { title: "Drain", label: "Drain", note: "All tasks of services move to other nodes. New ones stay away until the node is active again.", done: "is being drained" },
   pause: { title: "Pause", label: "Pause", note: "The node keeps its tasks and gets no new ones.", done: "gets no new tasks" },
   active: { title: "Activate", label: "Activate", note: "The node gets tasks again. Tasks that run elsewhere stay there.", done: "is active" },
@@ -24,19 +27,23 @@ async function set(node: Node, availability: Availability, expected?: Availabili
   await call("POST", `/nodes/${node.ID}/update?version=${found.Version.Index}`, { ...found.Spec, Availability: availability });
 }
 
-export function setAvailability(node: Node, availability: Availability): void {
+/** Changes the availability, and offers to undo that. */
+export async function applyAvailability(node: Node, availability: Availability): Promise<void> {
   const before = node.Availability ?? "active";
-  const { title, label, note, done } = TEXTS[availability];
   const undo = () => void set(node, before, availability).catch((error) => toast(String(error.message ?? error), { bad: true }));
+  await set(node, availability);
+  toast(`${node.Name} ${TEXTS[availability].done}.`, { action: { label: "Undo", run: undo } });
+}
+
+export function setAvailability(node: Node, availability: Availability): void {
+  if (availability === "drain") return openDialog(`Drain ${node.Name}?`, (close) => <Drain node={node} close={close} />);
+  const { title, label, note } = TEXTS[availability];
   confirmAction({
     title: `${title} ${node.Name}?`,
     label,
     command: docker("node", "update", "--availability", availability, node.Name),
     children: <><p>{note}</p><Preview request={{ Node: node.ID, Availability: availability }} /></>,
-    run: async () => {
-      await set(node, availability);
-      toast(`${node.Name} ${done}.`, { action: { label: "Undo", run: undo } });
-    },
+    run: () => applyAvailability(node, availability),
   });
 }
 

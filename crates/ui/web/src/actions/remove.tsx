@@ -9,8 +9,9 @@ export type Removable = "network" | "secret" | "config";
 
 const FIELDS = { network: "Networks", secret: "Secrets", config: "Configs" } as const;
 
-export function removeObject(kind: Removable, row: { ID: string; Name: string }): void {
-  const users = [...store.Services.values()].filter((s) => s[FIELDS[kind]]?.includes(row.ID));
+/** `named` are the IDs of services whose labels name the object. */
+export function removeObject(kind: Removable, row: { ID: string; Name: string }, named: readonly string[] = []): void {
+  const users = [...store.Services.values()].filter((s) => s[FIELDS[kind]]?.includes(row.ID) || named.includes(s.ID));
   const running = users.some((s) => store.summary(s.ID).running > 0);
   confirmAction({
     title: `Remove the ${kind} ${row.Name}?`,

@@ -6,6 +6,7 @@ import { count } from "../core/format.ts";
 import type { Service } from "../core/rows.ts";
 import { store } from "../core/store.ts";
 import { Confirm, first, openDialog } from "../parts/dialog.tsx";
+import { details, later } from "../parts/later.tsx";
 import { toast } from "../parts/toast.tsx";
 import { Changes } from "../service/changes.tsx";
 import { changes, facts } from "../service/facts.ts";
@@ -16,6 +17,8 @@ import { change, inspect, offerUndo, pinned, rollBackNow } from "./update.ts";
 
 /** The managers compute each step. For more replicas, this takes longer than a user waits, and one more digit is typed quickly. */
 const MAX_FORECAST = 10_000;
+
+const ScaleNote = later(details, (m) => m.ScaleNote, true);
 
 interface Props {
   row: Service;
@@ -53,6 +56,7 @@ function Scale({ row, close, wanted }: Props & { wanted: number }) {
         <button type="button" aria-label="One less" onClick={() => step(-1)}>−</button>
         <button type="button" aria-label="One more" onClick={() => step(1)}>+</button>
       </div>
+      <ScaleNote id={row.ID} />
       {next !== undefined && next > MAX_FORECAST
         ? <p class="soft">There are no forecasts for more than {count(MAX_FORECAST, "replica")}.</p>
         : <Preview request={next === undefined || next === now ? undefined : { Service: row.ID, Replicas: next }} />}

@@ -60,6 +60,12 @@ export function restarted(spec: Json): Json {
   return put(spec, ["TaskTemplate", "ForceUpdate"], Number(at(spec, "TaskTemplate", "ForceUpdate") ?? 0) + 1);
 }
 
+/** Sets a label of the service. An empty value removes it. */
+export function withLabel(spec: Json, name: string, value: string): Json {
+  const { [name]: _, ...others } = (spec["Labels"] ?? {}) as Json;
+  return { ...spec, Labels: value ? { ...others, [name]: value } : others };
+}
+
 /** An image without its digest: `nginx:1.27`. */
 export function shortImage(name: string): string {
   return name.replace(/@sha256:[0-9a-f]+$/, "");

@@ -1,4 +1,4 @@
-// The first screen: present problems in words, then the map of all tasks.
+// The first screen: the answers to three questions, present problems in words, then the map of all tasks.
 import { useRef } from "preact/hooks";
 import { useStore, useThrottled } from "../core/draw.ts";
 import { useKeys } from "../core/keys.ts";
@@ -8,6 +8,7 @@ import { ended, type Kind } from "../core/summary.ts";
 import { href, param, setParams } from "../core/url.ts";
 import { useNow } from "../parts/ago.tsx";
 import { FirstService } from "../parts/first.tsx";
+import { details, later } from "../parts/later.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { COLOURINGS } from "./colour.ts";
 import { CELLS, CELL_WORDS, cellKind, groupings } from "./groups.ts";
@@ -16,10 +17,13 @@ import { TaskMap } from "./map.tsx";
 /** More problems at once have a common cause, which the first ones show. */
 const MAX_PROBLEMS = 4;
 
+const Answers = later(details, (m) => m.Answers, true);
+
 export function Cluster() {
   useStore("Services", "Nodes");
   return (
     <>
+      {store.Services.size > 0 && <div class="answers"><Answers /></div>}
       <Problems />
       {store.Services.size === 0 && <section class="notice alone"><FirstService /></section>}
       <Map />

@@ -51,9 +51,11 @@ function ofService(service: Service): LatestChange {
   const known = UPDATES[update?.State ?? ""];
   const at = service.Updated ?? 0;
   // Changes such as scaling replace no tasks, so they are no updates. The times of one change may differ by a moment.
-  if (at > Math.max(created, updated) + 1) {
+  // The managers also change the row of a service that has only its first settings, for example after a backup.
+  const isJob = service.Mode?.endsWith("job");
+  if (at > Math.max(created, updated) + 1 && (service.CanRollBack || update || isJob)) {
     // Each run of a job also changes its row.
-    const text = service.Mode?.endsWith("job") ? "run started or settings changed" : "settings changed";
+    const text = isJob ? "run started or settings changed" : "settings changed";
     return { kind: "running", subject: { service }, text, at };
   }
   if (known && updated >= created) return { kind: known[0], subject: { service }, text: known[1], at: updated };

@@ -7,6 +7,8 @@ export interface Service {
   Image?: string;
   Mode?: "replicated" | "global" | "replicated-job" | "global-job";
   Replicas?: number;
+  /** Number of earlier runs of a job. */
+  Iteration?: number;
   Ports?: string[];
   Created?: number;
   Updated?: number;
@@ -26,6 +28,8 @@ export interface Task {
   ID: string;
   Service?: string;
   Slot?: number;
+  /** The run of a job to which the task belongs. */
+  Iteration?: number;
   Node?: string;
   State: string;
   Desired: string;

@@ -59,6 +59,11 @@ export function slotOf(task: Task): string {
   return task.Slot ? String(task.Slot) : (task.Node ?? "");
 }
 
+/** True for a task of a job's earlier run. It says nothing about the present one. */
+export function isOfEarlierRun(task: Task, service: Service | undefined): boolean {
+  return (task.Iteration ?? 0) < (service?.Iteration ?? 0);
+}
+
 export function summarize(service: Service | undefined, tasks: Iterable<Task>, now: number): Summary {
   const mode = service?.Mode ?? "replicated";
   const job = mode.endsWith("job");
@@ -72,7 +77,10 @@ export function summarize(service: Service | undefined, tasks: Iterable<Task>, n
   const update = service?.Update;
   const updating = /^(rollback_)?(updating|started|paused)$/.test(update?.State ?? "");
   let done = 0;
+  let hasTasks = false;
   for (const task of tasks) {
+    if (isOfEarlierRun(task, service)) continue;
+    hasTasks = true;
     if (wanted(task)) slots.add(slotOf(task));
     if (task.State === "failed" || task.State === "rejected") failures.push(task);
     if (job ? task.State === "complete" : task.State === "running" && wanted(task)) {
@@ -101,6 +109,8 @@ export function summarize(service: Service | undefined, tasks: Iterable<Task>, n
     const state = update.State ?? "";
     out.update = { done, back: state.startsWith("rollback"), paused: state.endsWith("paused"), message: update.Message ?? "" };
   }
+  // A job with a schedule has no task until its first run.
+  if (job && !hasTasks) out.target = 0;
   out.kind = condition(out, job);
   return out;
 }

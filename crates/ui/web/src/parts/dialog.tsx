@@ -109,7 +109,7 @@ export function Confirm(props: Action & { close: () => void; disabled?: boolean 
       {props.command && <Copy text={props.command} />}
       {error && <p class="error" role="alert">{error}</p>}
       <div class="buttons">
-        <button type="button" onClick={props.close}>Cancel</button>
+        <button type="button" onClick={props.close}>{busy ? "Close" : "Cancel"}</button>
         <button type="submit" class={props.danger ? "main danger" : "main"} disabled={!ready} ref={first}>
           {busy ? "Working…" : props.label}
         </button>

@@ -10,10 +10,13 @@ import { canScale, rollBack, scaleService, updateImage } from "../actions/servic
 import { openTerminal } from "../terminal/open.ts";
 import { Ago } from "../parts/ago.tsx";
 import { FirstService } from "../parts/first.tsx";
+import { details, later } from "../parts/later.tsx";
 import { List, type Column, type RowAction } from "../parts/list.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { Spark } from "../parts/spark.tsx";
 import { toast } from "../parts/toast.tsx";
+
+const Traits = later(details, (m) => m.ListedTraits, true);
 
 const COLUMNS: Column<Service>[] = [
   { id: "state", title: "", width: "16px", cell: (s) => <Mark kind={store.summary(s.ID).kind} />, sort: (s) => SEVERITY.indexOf(store.summary(s.ID).kind) },
@@ -78,12 +81,12 @@ function Memory({ id }: { id: string }) {
   return usage ? <>{bytes(usage[1])}</> : <span class="faint">–</span>;
 }
 
-/** What is wrong with a service, or the progress of its update. Its mark says the rest. */
+/** What is wrong with a service, the progress of its update, or else its host names, schedule and backups. */
 function Condition({ service }: { service: Service }) {
   const s = store.summary(service.ID);
   const reason = trouble(s);
   if (s.update) return <News service={service} />;
-  return reason ? <span class={s.kind} title={reason}>{reason}</span> : null;
+  return reason ? <span class={s.kind} title={reason}>{reason}</span> : <Traits id={service.ID} />;
 }
 
 /** The progress of an update. */
@@ -104,7 +107,7 @@ function Small({ service }: { service: Service }) {
   return (
     <>
       <span class="line1"><Mark kind={s.kind} /><b>{service.Name}</b><Replicas summary={s} /></span>
-      <span class="line2">{s.update ? <News service={service} /> : bad(s.kind) ? <span class={s.kind}>{trouble(s)}</span> : service.Image}</span>
+      <span class="line2">{s.update ? <News service={service} /> : bad(s.kind) ? <span class={s.kind}>{trouble(s)}</span> : <Traits id={service.ID} fallback={service.Image} />}</span>
     </>
   );
 }

@@ -1,4 +1,4 @@
-// One service: its condition, actions, and tabs for tasks, logs, explanation, spec and charts.
+// One service: its condition, actions, and tabs for tasks, runs, logs, explanation, spec, charts and autoscaling.
 import "../details.css";
 import { useStore } from "../core/draw.ts";
 import { useKeys } from "../core/keys.ts";
@@ -15,13 +15,19 @@ import { News, Replicas } from "../screens/services.tsx";
 import { canScale, removeService, restartService, rollBack, scaleService, updateImage } from "../actions/service.tsx";
 import { ServiceLoad } from "../charts/load.tsx";
 import { LogView } from "../logs/view.tsx";
+import { isPaused, scaleRange, type FullService } from "./full.ts";
+import { pauseSchedule, runNow, Runs } from "./runs.tsx";
+import { Scaling } from "./scaling.tsx";
 import { Spec } from "./spec.tsx";
 import { Tasks } from "./tasks.tsx";
+import { Traits, useService } from "./traits.tsx";
 import { Trouble } from "./trouble.tsx";
 import { Why } from "./why.tsx";
 
 /** Tabs and the keys that open them. */
 const KEYS: readonly [key: string, tab: string, title: string][] = [["t", "", "tasks"], ["l", "logs", "logs"], ["w", "why", "why"], ["p", "spec", "spec"], ["h", "charts", "charts"]];
+
+const isJob = (service: Service) => !!service.Mode?.endsWith("job");
 
 export function findService(name: string): Service | undefined {
   const byId = store.Services.get(name);
@@ -46,6 +52,7 @@ export function ServiceScreen({ name }: { name: string }) {
 
 function Details({ service }: { service: Service }) {
   const change = mayChange();
+  const full = useService(service.ID);
   useKeys("This service", [
     ...KEYS.map(([key, tab, label]) => ({ key, label, run: () => setParams({ tab, q: "", sort: "" }) })),
     ...(change ? [
@@ -61,20 +68,23 @@ function Details({ service }: { service: Service }) {
       <span class="d-image" title={service.Image}>{service.Image}</span>
       {summary.update ? <News service={service} /> : <span>updated <Ago time={service.Updated} /></span>}
       {service.Stack && <a href={href("stacks", service.Stack)}>stack {service.Stack}</a>}
+      <Traits service={full} />
     </span>
   );
   return (
     <>
-      <Title kind={summary.kind} name={service.Name} note={note}>{isAdmin() && <Buttons service={service} disabled={!change} />}</Title>
+      <Title kind={summary.kind} name={service.Name} note={note}>{isAdmin() && <Buttons service={service} full={full} disabled={!change} />}</Title>
       <Trouble service={service} />
       <Tabs
         name={`About ${service.Name}`}
         tabs={[
-          { id: "", title: "Tasks", content: () => <Tasks service={service} /> },
+          { id: "", title: "Tasks", content: () => <Tasks service={service} full={full} /> },
+          ...(isJob(service) ? [{ id: "runs", title: "Runs", content: () => <Runs row={service} service={full} /> }] : []),
           { id: "logs", title: "Logs", content: () => <LogView of={[service.ID]} /> },
           { id: "why", title: "Why", content: () => <Why service={service} /> },
           { id: "spec", title: "Spec", content: () => <Spec service={service} /> },
           { id: "charts", title: "Charts", content: () => <ServiceLoad service={service} /> },
+          ...(full && scaleRange(full) ? [{ id: "scaling", title: "Scaling", content: () => <Scaling service={full} /> }] : []),
         ]}
       />
     </>
@@ -82,15 +92,17 @@ function Details({ service }: { service: Service }) {
 }
 
 /** `disabled` while the managers have no quorum, and so cannot change anything. */
-function Buttons({ service, disabled }: { service: Service; disabled: boolean }) {
+function Buttons({ service, full, disabled }: { service: Service; full: FullService | undefined; disabled: boolean }) {
   const narrow = useNarrow();
   const never = service.CanRollBack ? undefined : "The service has not been updated yet";
   const all = () => (
     <>
+      {isJob(service) && <button type="button" onClick={() => runNow(service)}>Run now…</button>}
+      {full?.Schedule && <button type="button" onClick={() => pauseSchedule(service, !isPaused(full))}>{isPaused(full) ? "Resume" : "Pause"}…</button>}
       {canScale(service) && <button type="button" onClick={() => scaleService(service)}>Scale…</button>}
       <button type="button" onClick={() => updateImage(service)}>Update image…</button>
       <button type="button" disabled={!!never} title={never} onClick={() => rollBack(service)}>Roll back…</button>
-      <button type="button" onClick={() => restartService(service)}>Restart…</button>
+      {!isJob(service) && <button type="button" onClick={() => restartService(service)}>Restart…</button>}
       <button type="button" onClick={() => removeService(service, () => go(href("services")))}>Remove…</button>
     </>
   );

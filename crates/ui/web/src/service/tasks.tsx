@@ -7,12 +7,13 @@ import { bytes, percent } from "../core/format.ts";
 import type { Service, Task } from "../core/rows.ts";
 import { mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
-import { bad, ended, kindOf, slotOf, taskName, wanted, WORDS } from "../core/summary.ts";
+import { bad, ended, isOfEarlierRun, kindOf, slotOf, taskName, wanted, WORDS } from "../core/summary.ts";
 import { href, param, setParams } from "../core/url.ts";
 import { Ago } from "../parts/ago.tsx";
 import { List, type Column } from "../parts/list.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { openTerminal } from "../terminal/open.ts";
+import type { FullService } from "./full.ts";
 import { divide, failuresBefore } from "./slots.ts";
 import { OpenTask } from "./task.tsx";
 
@@ -57,13 +58,22 @@ function Links({ task, service, shell }: { task: Task; service: Service; shell: 
   );
 }
 
-export function Tasks({ service }: { service: Service }) {
+function whyNone(service: Service, full: FullService | undefined): string {
+  if (full?.Scale?.Asleep) return "Sleeps; a request starts it.";
+  if (full?.Schedule) return "The job has tasks only for its runs.";
+  return !service.Replicas && service.Mode === "replicated" ? "The service is scaled to 0." : "The managers have not created any yet.";
+}
+
+export function Tasks({ service, full }: { service: Service; full: FullService | undefined }) {
   const version = useStore("Tasks", "Nodes", "Load");
   const showOld = param("old") === "1";
   const shell = mayChange();
   // Dividing thousands of tasks takes longer than a frame has.
   const { rows, old, olds, failures } = useThrottled(() => {
-    const { present, old } = divide(store.tasksOf(service.ID).values(), service.Mode === "replicated" ? service.Replicas : undefined);
+    const all = [...store.tasksOf(service.ID).values()];
+    const isPast = (t: Task) => isOfEarlierRun(t, service) && ended(t);
+    const { present, old: replaced } = divide(all.filter((t) => !isPast(t)), service.Mode === "replicated" ? (service.Replicas ?? 0) : undefined);
+    const old = [...replaced, ...all.filter(isPast)];
     const shown = showOld ? [...present, ...old] : present;
     return { rows: new Map(shown.map((t) => [t.ID, t])), old: new Set(old.map((t) => t.ID)), olds: old.length, failures: failuresBefore(store.tasksOf(service.ID).values(), now() - 60) };
   }, version, [service, showOld]);
@@ -83,7 +93,7 @@ export function Tasks({ service }: { service: Service }) {
             <span class="line2">{t.Err ? <span class={kind(t)}>{word(t)}: {shortError(t.Err)}</span> : `${word(t)} on ${node(t)?.Name ?? "no node"}`}</span>
           </>
         )}
-        empty={<><h2>No tasks</h2><p class="soft">{service.Replicas === 0 ? "The service is scaled to 0." : "The managers have not created any yet."}</p>{button}</>}
+        empty={<><h2>No tasks</h2><p class="soft">{whyNone(service, full)}</p>{button}</>}
         actions={shell ? [{ key: "x", label: "shell", run: (t) => openTerminal(t.ID), when: (t) => word(t) === "running" }] : []}
       />
     </>

@@ -13,6 +13,7 @@ import { Mark } from "../parts/mark.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Title } from "../parts/title.tsx";
 import { Services } from "../screens/services.tsx";
+import { PreviewNote } from "../service/traits.tsx";
 import { History } from "./deploys.tsx";
 import { ownName } from "./history.ts";
 
@@ -45,7 +46,7 @@ function stacks(): Map<string, Stack> {
 const COLUMNS: Column<Stack>[] = [
   { id: "state", title: "", width: "16px", cell: (s) => <Mark kind={s.kind} />, sort: (s) => SEVERITY.indexOf(s.kind) },
   { id: "name", title: "Name", width: "minmax(9rem, 1fr)", cell: (s) => <b>{s.Name}</b>, sort: (s) => s.Name },
-  { id: "trouble", title: "Needs attention", width: "minmax(8rem, 4fr)", cell: (s) => <Trouble stack={s} /> },
+  { id: "trouble", title: "State", width: "minmax(8rem, 4fr)", cell: (s) => <Trouble stack={s} /> },
   { id: "services", title: "Services", width: "5rem", drop: 1, right: true, first: -1, cell: (s) => s.services.length, sort: (s) => s.services.length },
   { id: "tasks", title: "Tasks", width: "6rem", right: true, first: -1, cell: (s) => `${s.running}/${s.target}`, sort: (s) => s.target },
   { id: "updated", title: "Last update", width: "8rem", first: -1, cell: (s) => <Ago time={s.updated} />, sort: (s) => s.updated },
@@ -54,7 +55,7 @@ const COLUMNS: Column<Stack>[] = [
 function Trouble({ stack }: { stack: Stack }) {
   const found = stack.services.map((s) => ({ name: ownName(stack.Name, s.Name), ...store.summary(s.ID) })).filter((s) => bad(s.kind));
   const text = found.map((s) => `${s.name}: ${trouble(s)}`).join("; ");
-  return text ? <span class={stack.kind} title={text}>{text}</span> : null;
+  return text ? <span class={stack.kind} title={text}>{text}</span> : <PreviewNote services={stack.services} />;
 }
 
 export function StacksScreen() {
@@ -79,7 +80,7 @@ export function StackScreen({ name }: { name: string }) {
   }
   return (
     <>
-      <Title kind={stack.kind} name={name} note={`${count(stack.services.length, "service")} · ${stack.running} of ${stack.target} tasks running`} />
+      <Title kind={stack.kind} name={name} note={<span class="d-note"><span>{count(stack.services.length, "service")} · {stack.running} of {stack.target} tasks running</span><PreviewNote services={stack.services} /></span>} />
       <Tabs
         name={`About ${name}`}
         tabs={[

@@ -1,0 +1,75 @@
+// State that the stream of rows does not contain. It is requested again and again while a component shows it.
+import { useEffect, useState } from "preact/hooks";
+import { get } from "./api.ts";
+import { store } from "./store.ts";
+
+/** After a failure, `value` is the last response. */
+export interface Polled<T> {
+  value?: T | undefined;
+  error?: string;
+}
+
+/** Shortest and longest pause between two requests, in milliseconds. */
+const MIN_PAUSE = 2_000;
+const MAX_PAUSE = 30_000;
+/** Lists and simulations cost the managers more in a large swarm, so the pause grows with its services and tasks. */
+const PER_SERVICE = 30;
+const PER_TASK = 3;
+
+interface Source {
+  state: Polled<unknown>;
+  observers: Set<() => void>;
+  timer: number;
+  abort?: AbortController;
+}
+
+/** By path. An entry ends with its last observer. */
+const sources = new Map<string, Source>();
+
+function load(path: string, source: Source): void {
+  clearTimeout(source.timer);
+  source.abort?.abort();
+  const { signal } = (source.abort = new AbortController());
+  const wait = () => {
+    const pause = Math.min(MAX_PAUSE, Math.max(MIN_PAUSE, store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK));
+    source.timer = window.setTimeout(() => (document.hidden ? wait() : load(path, source)), pause);
+  };
+  const show = (state: Polled<unknown>) => {
+    if (signal.aborted) return;
+    source.state = state;
+    for (const draw of source.observers) draw();
+    wait();
+  };
+  get(path, signal).then((value) => show({ value }), (cause) => show({ value: source.state.value, error: String(cause.message ?? cause) }));
+}
+
+/** Requests everything that is shown again, after a change. */
+export function refresh(): void {
+  for (const [path, source] of sources) load(path, source);
+}
+
+/** Returns the latest response to `GET path`. Components with the same path share their requests. */
+export function usePolled<T>(path: string | undefined): Polled<T> {
+  const [, draw] = useState(0);
+  useEffect(() => {
+    if (!path) return;
+    const known = sources.get(path);
+    const source = known ?? { state: {}, observers: new Set<() => void>(), timer: 0 };
+    const observer = () => draw((n) => n + 1);
+    source.observers.add(observer);
+    sources.set(path, source);
+    if (known) observer();
+    else load(path, source);
+    return () => {
+      source.observers.delete(observer);
+      // A list that scrolls replaces all of its rows at once. The next ones continue with this source.
+      setTimeout(() => {
+        if (source.observers.size > 0 || sources.get(path) !== source) return;
+        clearTimeout(source.timer);
+        source.abort?.abort();
+        sources.delete(path);
+      }, MIN_PAUSE);
+    };
+  }, [path]);
+  return (sources.get(path ?? "")?.state ?? {}) as Polled<T>;
+}

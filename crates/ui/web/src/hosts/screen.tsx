@@ -1,0 +1,147 @@
+// Host names of services: their certificates, what stands in the way of requests, maintenance and renewal.
+import { useMemo, useState } from "preact/hooks";
+import { skep } from "../actions/command.ts";
+import { withLabel } from "../actions/spec.ts";
+import { change } from "../actions/update.ts";
+import { call } from "../core/api.ts";
+import { now } from "../core/clock.ts";
+import { refresh, usePolled, type Polled } from "../core/polled.ts";
+import { isAdmin, mayChange } from "../core/session.ts";
+import { store } from "../core/store.ts";
+import { bad, SEVERITY, type Kind } from "../core/summary.ts";
+import { href } from "../core/url.ts";
+import { Copy } from "../parts/copy.tsx";
+import { Confirm, confirmAction, openDialog } from "../parts/dialog.tsx";
+import { List, type Column, type RowAction } from "../parts/list.tsx";
+import { Mark } from "../parts/mark.tsx";
+import { Pending, Stale } from "../parts/pending.tsx";
+import { toast } from "../parts/toast.tsx";
+import { hostsOf, label, MAINTENANCE, nameOf, type FullService } from "../service/full.ts";
+import { useServices } from "../service/traits.tsx";
+import { HostLink } from "./link.tsx";
+import { addressOf, certificate, entryProblems, obstacle, type Entry, type Host } from "./model.ts";
+
+export interface HostRow {
+  address: string;
+  service: string;
+  kind: Kind;
+  /** Why requests do not reach the service. */
+  obstacle: string;
+  asleep: boolean;
+  maintenance: boolean;
+  /** Absent for viewers. */
+  host?: Host;
+  certificate?: { kind: Kind; text: string };
+}
+
+function rowsOf(services: readonly FullService[], entry: Entry | undefined): HostRow[] {
+  const byName = new Map(services.map((s) => [nameOf(s), s]));
+  const stateOf = (s: FullService | undefined) => ({ asleep: !!s?.Scale?.Asleep, maintenance: !!label(s, MAINTENANCE) });
+  if (entry) {
+    return entry.Hosts.map((host) => {
+      const state = stateOf(byName.get(host.Service));
+      const found = certificate(host, entry, now());
+      const text = obstacle(host, entry, state, now());
+      const kind = state.maintenance ? "waiting" : text && found.valid ? "failed" : found.kind;
+      return { address: addressOf(host), service: host.Service, kind, obstacle: text, ...state, host, certificate: found };
+    });
+  }
+  return services.flatMap((s) => hostsOf(s).map((address): HostRow => {
+    const state = stateOf(s);
+    const text = state.maintenance ? "in maintenance" : !state.asleep && store.summary(s.ID).running === 0 ? "no task runs" : "";
+    return { address, service: nameOf(s), kind: state.maintenance ? "waiting" : text ? "failed" : "off", obstacle: text, ...state };
+  }));
+}
+
+/** All host names. The managers refuse the state of the entry to viewers, who get the host names in the labels of services. */
+export function useHosts(): Polled<HostRow[]> & { entry: Entry | undefined } {
+  const services = useServices();
+  const entry = usePolled<Entry>(isAdmin() ? "/skep/v1/entry" : undefined);
+  const value = useMemo(() => (services.value && (entry.value || !isAdmin()) ? rowsOf(services.value, entry.value) : undefined), [services.value, entry.value]);
+  return { value, error: entry.error ?? services.error ?? "", entry: entry.value };
+}
+
+const stateText = (r: HostRow) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : "");
+const State = ({ row }: { row: HostRow }) => <span class={row.obstacle ? row.kind : "soft"}>{stateText(row)}</span>;
+const Certificate = ({ row: { certificate: c } }: { row: HostRow }) => <span class={c && c.kind !== "running" ? c.kind : "soft"}>{c?.text ?? "shown to admins"}</span>;
+const RowMark = ({ row }: { row: HostRow }) => <Mark kind={row.kind} label={row.obstacle || (row.certificate?.text ?? "certificate unknown")} />;
+
+const COLUMNS: Column<HostRow>[] = [
+  { id: "state", title: "", width: "16px", cell: (r) => <RowMark row={r} />, sort: (r) => SEVERITY.indexOf(r.kind) },
+  { id: "name", title: "Host name", width: "minmax(11rem, 3fr)", cell: (r) => <b><HostLink address={r.address} /></b>, sort: (r) => r.address },
+  { id: "service", title: "Service", width: "minmax(8rem, 2fr)", drop: 1, cell: (r) => <a href={href("services", r.service)}>{r.service}</a>, sort: (r) => r.service },
+  { id: "tasks", title: "Tasks", width: "3.5rem", right: true, drop: 2, cell: (r) => r.host?.Tasks },
+  { id: "condition", title: "State", width: "minmax(8rem, 2fr)", cell: (r) => <State row={r} />, sort: stateText },
+  { id: "certificate", title: "Certificate", width: "minmax(11rem, 3fr)", cell: (r) => <Certificate row={r} />, sort: (r) => r.host?.ExpiresAt ?? "" },
+];
+
+const ACTIONS: RowAction<HostRow>[] = [
+  { key: "m", label: "maintenance", run: (r) => openDialog(`Maintenance of ${r.service}`, (close) => <Maintenance row={r} close={close} />) },
+  { key: "r", label: "renew", run: renew, when: (r) => !!r.host?.ExpiresAt && !r.host.OwnCertificate },
+];
+
+export function Hosts() {
+  const { value, error, entry } = useHosts();
+  const rows = useMemo(() => new Map(value?.map((r) => [`${r.address} ${r.service}`, r])), [value]);
+  if (!value) return <Pending error={error} />;
+  const notes = entry ? entryProblems(entry, now()) : [];
+  return (
+    <>
+      <Stale error={error} />
+      {notes.length > 0 && <ul class="notice bad d-notes" aria-label="Problems" tabIndex={0}>{notes.map((note, i) => <li key={i}>{note}</li>)}</ul>}
+      <List
+        name="host names" rows={rows} version={0} columns={COLUMNS} sort="name" urgent={(r) => bad(r.kind)} actions={mayChange() ? ACTIONS : []}
+        fields={(r) => ({ name: r.address, service: r.service, state: bad(r.kind) ? "bad" : "ok" })} hint="Filter: name, service:web, state:bad"
+        small={(r) => <><span class="line1"><RowMark row={r} /><b><HostLink address={r.address} /></b></span><span class="line2">{r.service} · {r.obstacle ? <State row={r} /> : <Certificate row={r} />}</span></>}
+        empty={<><h2>No service has a host name</h2><p>To add one:</p><Copy text="skep service update --label-add skep.host=app.example.com SERVICE" /></>}
+      />
+    </>
+  );
+}
+
+function renew({ host }: HostRow): void {
+  const name = host?.Host ?? "";
+  confirmAction({
+    title: `Renew the certificate of ${name}?`,
+    label: "Renew",
+    command: skep("entry", "renew", name),
+    children: <p>The certificate and its private key are replaced. The former certificate is not revoked.</p>,
+    run: async () => {
+      await call("POST", "/skep/v1/entry/renew", { Hosts: [name] });
+      refresh();
+      toast(`A new certificate for ${name} is requested.`);
+    },
+  });
+}
+
+function Maintenance({ row, close }: { row: HostRow; close: () => void }) {
+  // No config is chosen in advance: its contents become public.
+  const [config, setConfig] = useState("");
+  const run = async () => {
+    await change(row.service, (spec) => withLabel(spec, MAINTENANCE, config));
+    refresh();
+    toast(`The maintenance of ${row.service} has ${config ? "begun" : "ended"}.`);
+  };
+  if (row.maintenance) {
+    return (
+      <Confirm title={`End the maintenance of ${row.service}?`} label="End maintenance" close={close} run={run} command={skep("service", "update", "--label-rm", MAINTENANCE, row.service)}>
+        <p>Requests reach the service again.</p>
+      </Confirm>
+    );
+  }
+  return (
+    <Confirm
+      title={`Begin maintenance of ${row.service}?`} label="Begin maintenance" close={close} run={run} disabled={!config}
+      command={skep("service", "update", "--label-add", `${MAINTENANCE}=${config || "CONFIG"}`, row.service)}
+    >
+      <p>All requests for the host names of {row.service} get status 503 with the contents of a config. The containers continue to run.</p>
+      <label class="field"><span>Config with the page</span>
+        <select value={config} onChange={(e) => setConfig(e.currentTarget.value)}>
+          <option value="">Choose…</option>
+          {[...store.Configs.values()].map((c) => <option key={c.ID} value={c.Name}>{c.Name}</option>)}
+        </select>
+      </label>
+      <p class="soft">To create one: <code>skep config create maintenance page.html</code></p>
+    </Confirm>
+  );
+}

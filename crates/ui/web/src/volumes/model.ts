@@ -1,0 +1,111 @@
+// Volumes of the swarm: the managers' records, joined with the backups, standbys and moves of their services. Pure functions.
+import { at, text } from "../actions/spec.ts";
+import { bytes, duration, seconds } from "../core/format.ts";
+import type { Node } from "../core/rows.ts";
+import type { Kind } from "../core/summary.ts";
+import { label, nameOf, type Backup, type FullService, type Move, type Standby } from "../service/full.ts";
+
+/** Row of `GET /skep/v1/swarm-volumes`. */
+export interface VolumeRecord {
+  Name: string;
+  /** The holder. Empty for viewers. */
+  NodeID: string;
+  Services: string[];
+  Constraints?: string[];
+  Copies?: { NodeID: string }[];
+}
+
+export interface State {
+  kind: Kind;
+  text: string;
+}
+
+export interface Volume extends VolumeRecord, State {
+  backup: Backup | undefined;
+  nextBackup: string | undefined;
+  /** True if the backups contain the output of a command instead of the files. */
+  isDump: boolean;
+  standby: Standby | undefined;
+  /** Only until it has ended. */
+  move: Move | undefined;
+}
+
+export function backupState(backup: Backup | undefined, now: number): State {
+  if (!backup) return { kind: "waiting", text: "none" };
+  const age = backup.Last && `${duration(now - seconds(backup.Last.Time))} ago`;
+  if (backup.Failure) return { kind: "failed", text: `failed, ${age ? `the last good one was ${age}` : "there is none yet"}` };
+  if (backup.IsOverdue) return { kind: "failed", text: `overdue, ${age ? `the last one was ${age}` : "there is none yet"}` };
+  if (!age) return { kind: "waiting", text: backup.StartedAt ? "the first one is running" : "none yet" };
+  if (backup.Warning) return { kind: "waiting", text: `${age}, with a warning` };
+  return { kind: "running", text: backup.IsUnchanged ? `${age}, unchanged since` : age };
+}
+
+export function standbyState(standby: Standby, node: (id: string) => string, now: number): State {
+  const on = `on ${node(standby.Node)}`;
+  if (standby.State === "current") return standby.Error ? { kind: "failed", text: `${on} is not being updated` } : { kind: "running", text: `${on} is up to date` };
+  if (standby.State === "outdated") return { kind: standby.Error ? "failed" : "waiting", text: `${on} has been out of date for ${duration(now - seconds(standby.Since))}` };
+  return standby.Error ? { kind: "failed", text: `${on} does not take over` } : { kind: "starting", text: `${on} is taking over` };
+}
+
+/** Returns records for viewers, to whom the managers refuse theirs. They have the volumes that the services name, and no holder. */
+export function recordsOf(services: readonly FullService[]): VolumeRecord[] {
+  const found = new Map<string, VolumeRecord>();
+  for (const service of services) {
+    const mounts = (at(service.Spec, "TaskTemplate", "ContainerSpec", "Mounts") ?? []) as unknown[];
+    const named = mounts.filter((m) => at(m, "Type") === "volume" && at(m, "Source")).map((m) => text(at(m, "Source")));
+    // The backups know the names that placeholders stand for.
+    const saved = label(service, "skep.backup.dump") ? [] : Object.keys(service.Backup?.Volumes ?? {});
+    for (const Name of new Set([...named.filter((name) => saved.length === 0 || !name.includes("{{")), ...saved])) {
+      found.set(Name, { Name, NodeID: "", Services: [...(found.get(Name)?.Services ?? []), nameOf(service)] });
+    }
+  }
+  return [...found.values()];
+}
+
+export function volumesOf(records: readonly VolumeRecord[], services: readonly FullService[], nodes: ReadonlyMap<string, Node>, now: number): Volume[] {
+  const byName = new Map(services.map((s) => [nameOf(s), s]));
+  return records.map((record) => {
+    const users = record.Services.flatMap((name) => byName.get(name) ?? []);
+    const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
+    const dump = files ? undefined : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
+    const dumps = Object.values(dump?.Backup?.Volumes ?? {});
+    const parts = {
+      backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0],
+      nextBackup: (files ?? dump)?.Backup?.NextRun,
+      isDump: !!dump,
+      standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
+      move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m)),
+    };
+    return { ...record, ...parts, ...condition(record, parts.backup, parts.standby, nodes, now) };
+  });
+}
+
+/** The most serious problem of a volume. A standby is no backup: it also copies mistakes. */
+function condition(record: VolumeRecord, backup: Backup | undefined, standby: Standby | undefined, nodes: ReadonlyMap<string, Node>, now: number): State {
+  if (record.Services.length === 0) return { kind: "off", text: "no service uses it" };
+  const holder = nodes.get(record.NodeID);
+  if (record.NodeID && holder?.State !== "ready") return { kind: "lost", text: holder ? `its node ${holder.Name} is ${holder.State}` : "its node was removed" };
+  const saved = backupState(backup, now);
+  const copy = standby && standbyState(standby, (id) => nodes.get(id)?.Name ?? "a removed node", now);
+  const states = [{ kind: saved.kind, text: backup ? `backup: ${saved.text}` : "no backup" }, ...(copy ? [{ kind: copy.kind, text: `the standby ${copy.text}` }] : [])];
+  return states.find((s) => s.kind === "failed") ?? states.find((s) => s.kind !== "running") ?? { kind: "running", text: "" };
+}
+
+export const hasEnded = (move: Move) => move.Step === "done" || move.Step === "cancelled";
+
+/** Describes the current step of a move or a restore, as the command line does. */
+export function step(move: Move, node: (id: string) => string): string {
+  const [from, to, volumes] = [node(move.From), node(move.To), move.Volumes.join(", ")];
+  const service = move.Service ?? "The service";
+  if (move.Step === "cancelled") return move.IsRestore ? `Nothing was restored: ${move.Error}` : `${volumes} did not move: ${move.Error}. The files stay on ${from}.`;
+  if (move.Step === "done") return move.IsRestore ? `${volumes}: restored on ${to}. Replaced files are kept for a day.` : `${volumes}: moved to ${to}. ${from} keeps its files for a day.`;
+  const amount = move.Size ? `${bytes(move.Size)}${typeof move.Sent === "number" ? ` (${Math.min(100, Math.floor((move.Sent * 100) / move.Size))} %)` : ""}` : volumes;
+  const texts: Record<string, string> = {
+    copying: `Copying ${amount} to ${to}.`,
+    preparing: move.IsRestore ? "Replacing the files." : "Copying the latest changes.",
+    stopping: `${service} is being stopped.`,
+    "last-pass": move.IsRestore ? "Replacing the files." : `Copying the last changes. ${service} is stopped.`,
+    switched: `${service} starts on ${to}.`,
+  };
+  return (texts[move.Step] ?? move.Step) + (move.Error ? ` Trying again after an error: ${move.Error}` : "");
+}

@@ -1,0 +1,117 @@
+// Volumes of the swarm: holder, users, backups, standby and other copies.
+import { useMemo } from "preact/hooks";
+import { now } from "../core/clock.ts";
+import { useStore } from "../core/draw.ts";
+import { bytes, duration, moment, seconds } from "../core/format.ts";
+import { usePolled, type Polled } from "../core/polled.ts";
+import { isAdmin, mayChange } from "../core/session.ts";
+import { store } from "../core/store.ts";
+import { bad, SEVERITY } from "../core/summary.ts";
+import { href } from "../core/url.ts";
+import { Copy } from "../parts/copy.tsx";
+import { List, type Column, type RowAction } from "../parts/list.tsx";
+import { Mark } from "../parts/mark.tsx";
+import { Pending, Stale } from "../parts/pending.tsx";
+import { Facts, Title } from "../parts/title.tsx";
+import { nodeName, useServices } from "../service/traits.tsx";
+import { Progress } from "./follow.tsx";
+import { backupState, recordsOf, standbyState, step, volumesOf, type State, type Volume, type VolumeRecord } from "./model.ts";
+import { moveVolume } from "./move.tsx";
+import { restoreVolume } from "./restore.tsx";
+
+export function useVolumes(): Polled<Volume[]> {
+  const version = useStore("Nodes");
+  const services = useServices();
+  const records = usePolled<VolumeRecord[]>(isAdmin() ? "/skep/v1/swarm-volumes" : undefined);
+  const value = useMemo(() => {
+    const known = isAdmin() ? records.value : services.value && recordsOf(services.value);
+    return known && services.value && volumesOf(known, services.value, store.Nodes, now());
+  }, [services.value, records.value, version]);
+  return { value, error: records.error ?? services.error ?? "" };
+}
+
+const holder = (v: Volume) => (v.NodeID ? nodeName(v.NodeID) : "");
+const canMove = (v: Volume) => v.Services.length > 0 && !v.move;
+const canRestore = (v: Volume) => !!v.backup && !v.isDump && !v.move;
+const stateWord = (v: Volume) => v.text || "backed up";
+
+const Words = ({ state }: { state: State }) => <span class={state.kind === "running" ? undefined : state.kind} title={state.text}>{state.text}</span>;
+const Saved = ({ volume: v }: { volume: Volume }) => (v.Services.length > 0 ? <>{v.isDump && "dump: "}<Words state={backupState(v.backup, now())} /></> : null);
+const Standby = ({ volume: v }: { volume: Volume }) => (v.standby ? <Words state={standbyState(v.standby, nodeName, now())} /> : <span class="faint">none</span>);
+const Users = ({ volume: v }: { volume: Volume }) => (
+  v.Services.length > 0 ? <>{v.Services.map((name, i) => <span key={name}>{i > 0 && ", "}<a href={href("services", name)}>{name}</a></span>)}</> : <span class="faint">no service</span>
+);
+const Holder = ({ volume: v }: { volume: Volume }) => (v.move ? <Words state={{ kind: "starting", text: step(v.move, nodeName) }} /> : v.kind === "lost" ? <Words state={v} /> : <>{holder(v)}</>);
+
+const COLUMNS: Column<Volume>[] = [
+  { id: "state", title: "", width: "16px", cell: (v) => <Mark kind={v.kind} label={stateWord(v)} />, sort: (v) => SEVERITY.indexOf(v.kind) },
+  { id: "name", title: "Name", width: "minmax(9rem, 2fr)", cell: (v) => <b>{v.Name}</b>, sort: (v) => v.Name },
+  { id: "node", title: "Node", width: "minmax(7rem, 2fr)", cell: (v) => <Holder volume={v} />, sort: holder },
+  { id: "services", title: "Used by", width: "minmax(8rem, 2fr)", drop: 1, cell: (v) => <Users volume={v} />, sort: (v) => v.Services.join() },
+  { id: "backup", title: "Last backup", width: "minmax(10rem, 3fr)", cell: (v) => <Saved volume={v} />, sort: (v) => seconds(v.backup?.Last?.Time) },
+  { id: "standby", title: "Standby", width: "minmax(10rem, 3fr)", drop: 2, cell: (v) => <Standby volume={v} /> },
+];
+
+const ACTIONS: RowAction<Volume>[] = [
+  { key: "r", label: "restore", run: restoreVolume, when: canRestore },
+  { key: "m", label: "move", run: moveVolume, when: canMove },
+];
+
+export function Volumes() {
+  const { value, error } = useVolumes();
+  const rows = useMemo(() => new Map(value?.map((v) => [v.Name, v])), [value]);
+  if (!value) return <Pending error={error} />;
+  return (
+    <>
+      <Stale error={error} />
+      <List
+        name="volumes" rows={rows} version={0} columns={COLUMNS} sort="name" urgent={(v) => bad(v.kind)} actions={mayChange() ? ACTIONS : []}
+        href={(v) => href("volumes", v.Name)} label={(v) => v.Name} hint="Filter: name, node:m1, state:bad"
+        fields={(v) => ({ name: v.Name, node: holder(v), service: v.Services, state: bad(v.kind) ? "bad" : "ok" })}
+        small={(v) => <><span class="line1"><Mark kind={v.kind} label={stateWord(v)} /><b>{v.Name}</b>{holder(v)}</span><span class="line2">{v.text ? <Words state={v} /> : <>backup <Saved volume={v} /></>}</span></>}
+        empty={<><h2>No volumes yet</h2><p>The managers record a volume when a task mounts it:</p><Copy text="skep service create --name db --mount src=data,dst=/data IMAGE" /></>}
+      />
+    </>
+  );
+}
+
+export function VolumeScreen({ name }: { name: string }) {
+  useStore("Managers");
+  const { value, error } = useVolumes();
+  if (!value) return <Pending error={error} />;
+  const volume = value.find((v) => v.Name === name);
+  if (!volume) return <div class="empty"><h1>There is no volume {name}</h1><p><a href={href("volumes")}>All volumes</a></p></div>;
+  const { backup, standby, nextBackup } = volume;
+  return (
+    <>
+      <Stale error={error} />
+      <Title kind={volume.kind} state={stateWord(volume)} name={name} note={volume.text}>
+        {isAdmin() && (
+          <fieldset class="buttons" disabled={!mayChange()} aria-label="Actions">
+            <button type="button" disabled={!canRestore(volume)} onClick={() => restoreVolume(volume)}>Restore…</button>
+            <button type="button" disabled={!canMove(volume)} onClick={() => moveVolume(volume)}>Move…</button>
+          </fieldset>
+        )}
+      </Title>
+      <div class="d-page">
+        <Progress move={volume.move} />
+        <Facts
+          facts={[
+            ["Node", holder(volume)],
+            ["Used by", <Users volume={volume} />],
+            ["Last backup", volume.Services.length > 0 && <Saved volume={volume} />],
+            ["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
+            ["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
+            ["Standby", <Standby volume={volume} />],
+            ["Other copies", volume.Copies?.map((copy) => nodeName(copy.NodeID)).join(", ")],
+          ]}
+        />
+        {backup?.Failure && <p class="error">The backup of {moment(seconds(backup.Failure.Time))} failed: {backup.Failure.Error}</p>}
+        {backup?.Warning && <p class="waiting">Warning of the last backup: {backup.Warning}</p>}
+        {standby?.Error && <p class="error">Standby: {standby.Error}</p>}
+        {volume.isDump && <p class="soft">The backups contain the output of a command instead of the files, so the page cannot restore them.</p>}
+        {!backup && volume.Services.length > 0 && <p class="soft">For scheduled backups, give its service the labels <code>skep.backup</code>, <code>skep.backup.to</code> and <code>skep.backup.secret</code>.</p>}
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,162 @@
+// Host names, volumes, jobs, autoscaling and the answers of the first screen, in a browser against the mock.
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { nameless, open, quit, sees, shot, visit } from "./browser.mjs";
+
+after(quit);
+
+const SCREENS = [
+  ["answers", "/ui/", "No: 1 host name and 1 service are unreachable", "No: 3 of 4 volumes need attention", "blog_db would wait"],
+  ["failures", "/ui/failures", "skep.volume.copies=2"],
+  ["hosts", "/ui/hosts", "blog.example.com: DNS has no address for it <img src=x", "valid, renews in 58 days", "own, expires in 37 days"],
+  ["swarm-volumes", "/ui/volumes", "its node worker-3 is down", "failed, the last good one was 2 days ago"],
+  ["volume", "/ui/volumes/blog_data", "the bucket is full <img src=x"],
+  ["traits", "/ui/services?q=shop_", "scales from 2 to 8 tasks", "backup: 11 h ago"],
+  ["runs", "/ui/services/data_nightly?tab=runs", "succeeded", "next run in 15 h"],
+  ["scaling", "/ui/services/shop_images?tab=scaling", "CPU 70%", "Down to 3 tasks in 3 min"],
+  ["sleeping", "/ui/services/old_import", "Sleeps; a request starts it."],
+  ["preview", "/ui/stacks/ci", "preview, ends in 2 days"],
+  ["label-users", "/ui/secrets?q=backup", /shop_db, blog_db/],
+];
+const PHONE = { viewport: { width: 390, height: 780 }, isMobile: true, hasTouch: true, colorScheme: "dark" };
+const button = (page, name) => page.getByRole("button", { name, exact: true });
+const id = (mock, node) => mock.world.find("Nodes", node).ID;
+
+for (const [mode, context] of Object.entries({ wide: { viewport: { width: 1360, height: 800 } }, phone: PHONE })) {
+  test(`the screens show what Skep adds to Docker's objects: ${mode}`, async () => {
+    const { page, mock, quiet, close } = await open({ context });
+    for (const [name, path, ...texts] of SCREENS) {
+      await visit(page, mock.url + path);
+      // Phones have no room for the details of an answer.
+      for (const text of mode === "phone" && name === "answers" ? texts.slice(0, 2) : texts) await sees(page, text);
+      assert.deepEqual(await nameless(page), [], `${name}: controls without a name`);
+      assert.equal(await page.locator("main img").count(), 0, `${name}: an error became markup`);
+      assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), context.viewport.width, `${name}: wider than the window`);
+      await shot(page, `${name}-${mode}`);
+    }
+    quiet();
+    await close();
+  });
+}
+
+test("a drain first moves all volumes, also that of a sleeping service", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/nodes/worker-5" });
+  const availability = () => mock.world.find("Nodes", "worker-5").Availability;
+  await button(page, "Drain…").click();
+  await sees(page, "its standby on m2 gets the last changes of shop_pgdata and takes over");
+  await button(page, "Cancel").click();
+  mock.world.hasNoStandby = true;
+  await button(page, "Drain…").click();
+  const sleeping = page.getByLabel("Move import_files of old_import (no task at present) first");
+  assert.equal(await sleeping.inputValue(), id(mock, "worker-1"), "the proposal fits the constraints");
+  await sleeping.selectOption("");
+  await sees(page, "The files of import_files stay on worker-5.");
+  await shot(page, "drain-volumes");
+
+  // A refused move leaves the node active.
+  await sleeping.selectOption({ label: "worker-6" });
+  await page.getByLabel("Move shop_pgdata of").selectOption({ label: "worker-2" });
+  await button(page, "Move and drain").click();
+  await sees(page, "worker-5 was not drained: worker-6 has a volume import_files");
+  assert.equal(availability(), "active");
+
+  // So does a cancelled one.
+  mock.world.holdsMoves = true;
+  await sleeping.selectOption({ label: "worker-4" });
+  await button(page, "Move and drain").click();
+  await button(page, "Cancel the move").click();
+  await sees(page, "worker-5 was not drained: import_files did not move: a user cancelled it");
+  assert.equal(availability(), "active");
+
+  mock.world.holdsMoves = false;
+  await button(page, "Move and drain").click();
+  await sees(page, "worker-5 is being drained.");
+  assert.equal(availability(), "drain");
+  assert.deepEqual(mock.world.requests.map((r) => [r.move, mock.world.find("Nodes", r.Node).Name]), [["shop_pgdata", "worker-2"], ["import_files", "worker-4"], ["import_files", "worker-4"]]);
+  quiet(/409/);
+  await close();
+});
+
+test("a drain whose dialog is closed during a move leaves the node active", async () => {
+  const { page, mock, close } = await open({ path: "/ui/nodes/worker-5", context: PHONE });
+  mock.world.holdsMoves = true;
+  await button(page, "Drain…").click();
+  await button(page, "Move and drain").click();
+  await sees(page, /Copying 9.3 GiB \(40 %\)/);
+  await shot(page, "drain-phone");
+  await button(page, "Close").click();
+  await sees(page, "worker-5 was not drained. The managers finish the move that has begun.");
+  assert.equal(mock.world.find("Nodes", "worker-5").Availability, "active");
+  assert.equal(mock.world.requests.length, 1);
+  await close();
+});
+
+test("a restore sends the backup of its question, and a move replaces files only with permission", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/volumes/shop_pgdata", context: PHONE });
+  await button(page, "Restore…").click();
+  await sees(page, /on worker-5 gets the files of .*\(11 h ago/);
+  await page.getByLabel(/^Backup/).selectOption({ index: 3 });
+  await sees(page, /on worker-5 gets the files of .*\(2 days ago/);
+  await sees(page, "This restarts shop_db on worker-5. Replaced files are kept for a day.");
+  assert.equal(await button(page, "Restore").isDisabled(), true);
+  await page.getByLabel("Type shop_pgdata to confirm").fill("shop_pgdata");
+  await shot(page, "restore-phone");
+  await button(page, "Restore").click();
+  await sees(page, "shop_pgdata: restored on worker-5.");
+  const [{ Backups, Node }] = mock.world.requests;
+  assert.deepEqual([Node, Backups.map((b) => b.Size)], [id(mock, "worker-5"), [1e10 - 59e7]]);
+
+  await button(page, "Move…").click();
+  await page.getByLabel("From worker-5 to").selectOption({ label: "worker-6" });
+  await button(page, "Move").click();
+  await page.getByLabel(/aside for a day/).check();
+  await sees(page, "skep volume move --replace shop_pgdata worker-6");
+  await shot(page, "move-phone");
+  await button(page, "Move").click();
+  await sees(page, "shop_pgdata: moved to worker-6.");
+  quiet(/409/);
+  await close();
+});
+
+test("maintenance begins and ends, a certificate is renewed, and Scale mentions autoscaling", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/hosts?q=import" });
+  const row = page.locator(".row");
+  await row.getByText("sleeps; a request starts it").click();
+  await page.keyboard.press("m");
+  await page.getByLabel("Config with the page").selectOption("shop_nginx.conf");
+  await button(page, "Begin maintenance").click();
+  await row.getByText("in maintenance", { exact: true }).last().click();
+  await page.keyboard.press("m");
+  await button(page, "End maintenance").click();
+  await row.getByText("sleeps; a request starts it").click();
+  await page.keyboard.press("r");
+  await button(page, "Renew").click();
+  await sees(page, "A new certificate for import.example.com is requested.");
+  assert.deepEqual(mock.world.requests, [{ renew: ["import.example.com"] }]);
+  await visit(page, `${mock.url}/ui/services/shop_images`);
+  await button(page, "Scale…").click();
+  await sees(page, "Autoscaling keeps this service at 2 to 8 tasks");
+  quiet();
+  await close();
+});
+
+test("a viewer sees host names, backups and runs, and has no action", async () => {
+  const { page, mock, quiet, close } = await open({ state: "viewer" });
+  await sees(page, "No: 3 of 4 volumes need attention");
+  for (const [path, text] of [["hosts", "blog.example.com"], ["volumes", "11 h ago"], ["volumes/shop_pgdata", "on m2 is up to date"], ["services/data_nightly?tab=runs", "succeeded"]]) {
+    await visit(page, `${mock.url}/ui/${path}`);
+    await sees(page, text);
+    assert.equal(await page.getByRole("button", { name: /restore|move|maintenance|renew|run now|pause/i }).count(), 0, path);
+  }
+  quiet();
+  await close();
+});
+
+test("an answer is unknown while its request fails", async () => {
+  const { page, close } = await open({ scene: "calm" });
+  await sees(page, "Any single host may fail");
+  await page.route("**/swarm/failures", (route) => route.fulfill({ status: 503, json: { message: "no leader" } }));
+  await sees(page, "Unknown: no leader");
+  assert.equal(await page.getByText("Any single host may fail").count(), 0);
+  await close();
+});
