@@ -4,6 +4,8 @@
 
 #[path = "docs/mirror.rs"]
 mod mirror;
+#[path = "docs/oracle.rs"]
+mod oracle;
 #[path = "docs/page.rs"]
 mod page;
 #[path = "docs/servers.rs"]
@@ -74,14 +76,30 @@ fn cluster() {
 }
 
 #[test]
-fn tutorial() {
+fn services_and_stacks() {
     needs!();
-    let mut bed = Testbed::new("docs/tutorial.md", 1);
+    let mut bed = Testbed::new("docs/services.md", 1);
     if mirror::start(&mut bed, &["nginx:1.27", "nginx:1.28", "wordpress:6", "mysql:8.4"]).is_none() {
         return skep_testkit::skip("needs nginx, wordpress, mariadb and docker-registry");
     }
     install(&mut bed, "node1");
-    bed.follow(&read("docs/tutorial.md"));
+    bed.follow(&read("docs/services.md"));
+}
+
+#[test]
+fn tutorial() {
+    needs!();
+    let mut bed = Testbed::new("docs/tutorial.md", 3);
+    if mirror::start(&mut bed, &["nginx:1.27", "redis:7"])
+        .and_then(|()| ssh::start(&mut bed, "node1", &["node2", "node3"]))
+        .is_none()
+    {
+        return skep_testkit::skip("needs nginx, redis, docker-registry and openssh-server");
+    }
+    install(&mut bed, "node1");
+    // Tests never contact Let's Encrypt. Those of certificates have an authority of their own.
+    let steps = read("docs/tutorial.md").into_iter().filter(|step| !step.command.contains("entry set"));
+    bed.follow(&steps.collect::<Vec<_>>());
 }
 
 #[test]

@@ -17,6 +17,7 @@ fn pack(tag: &str) -> Option<Vec<u8>> {
         "nginx" => images::nginx(tag),
         "mysql" => images::wordpress::mysql(),
         "wordpress" => images::wordpress::wordpress(),
+        "redis" => Some(images::with_program(images::redis()?, &program("redis-cli")?)),
         other => panic!("no image for {other}"),
     };
     Some(images::archive(&image?, &format!("localhost:5000/library/{tag}")))

@@ -18,7 +18,7 @@ use super::page::{Step, missing};
 /// Time limit of one command. The longest one packs the release, which takes minutes on a slow machine.
 const LIMIT: Duration = Duration::from_secs(600);
 /// Commands that only show the state of the swarm. They are repeated until the output matches, as a reader would do.
-const QUERIES: [&str; 2] = [" node ls", " why "];
+const QUERIES: [&str; 4] = [" node ls", " why ", " service ps ", " redis-cli get "];
 /// Lines of output that may wait to be read.
 const LINES: usize = 1024;
 /// The join token that pages show. It stands for the last one that was printed.
