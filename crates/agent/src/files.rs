@@ -247,7 +247,16 @@ mod tests {
             let mut task = Task::new(id, ServiceId(1), "web");
             task.status.state = state;
             let (ports, networks, each_host, service_labels) = Default::default();
-            Assignment { task, spec: TaskSpec::default(), ports, networks, each_host, service_labels, is_server: false }
+            Assignment {
+                task,
+                spec: TaskSpec::default(),
+                ports,
+                networks,
+                each_host,
+                service_labels,
+                trial: None,
+                is_server: false,
+            }
         };
         let disk = Arc::new(Disk::default());
         let files = AgentFiles::new(disk.clone());

@@ -1,6 +1,7 @@
 //! Skep's own calls, below `/skep/v1`.
 
 pub(crate) mod alerts;
+pub(crate) mod deploys;
 pub(crate) mod disk;
 pub(crate) mod drain;
 pub(crate) mod entry;

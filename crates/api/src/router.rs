@@ -16,8 +16,8 @@ use crate::host::{
     system, usage, volumes,
 };
 use crate::own::{
-    alerts, entry, entry_logs, failures, forecast, history, load, netreport, node_volumes, page_access, page_logs, paths,
-    reach, service_load, shell, skep, swarm_backups, swarm_images, swarm_volumes, timeline, url_check, volume_backups,
+    alerts, deploys, entry, entry_logs, failures, forecast, history, load, netreport, node_volumes, page_access, page_logs,
+    paths, reach, service_load, shell, skep, swarm_backups, swarm_images, swarm_volumes, timeline, url_check, volume_backups,
     volume_moves, watch, why,
 };
 use crate::server::admission;
@@ -110,6 +110,8 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/entry/check", post(url_check::check))
         .route("/skep/v1/entry/renew", post(entry::renew))
         .route("/skep/v1/entry/logs", get(entry_logs::logs))
+        .route("/skep/v1/stacks/{name}/deploy", get(deploys::inspect).post(deploys::create).delete(deploys::cancel))
+        .route("/skep/v1/stacks/{name}/rollback", post(deploys::roll_back))
         .route("/skep/v1/stacks/{name}/history", get(history::history))
         .route("/skep/v1/services/{id}/rebalance", post(services::rebalance))
         .route("/skep/v1/services/{id}/scale-trial", get(scale_json::replay))

@@ -23,6 +23,14 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
     by_reason(lacks).into_iter().map(|line| format!("    {line}")).collect()
 }
 
+/// Returns the number of nodes that meet the constraints of a service's spec.
+#[must_use]
+pub fn permitted_nodes(spec: &Value, nodes: &[Value]) -> usize {
+    let constraints = items(spec, "/TaskTemplate/Placement/Constraints").filter_map(Value::as_str);
+    let constraints: Vec<String> = constraints.map(str::to_owned).collect();
+    nodes.iter().filter(|one| skep_plan::constraint::fits_all(&constraints, &node(one))).count()
+}
+
 fn number(v: &Value, path: &str) -> u64 {
     v.pointer(path).and_then(Value::as_u64).unwrap_or(0)
 }

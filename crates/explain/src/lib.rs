@@ -4,9 +4,11 @@
 #![forbid(unsafe_code)]
 
 mod backups;
+pub mod deploy;
 mod describe;
 mod failures;
 mod fit;
+pub mod history;
 mod labels;
 mod names;
 mod problems;
@@ -23,6 +25,7 @@ use skep_units::text::printable;
 pub use backups::not_backed_up;
 pub use describe::{service, task};
 pub use failures::{LossProblem, NodeLoss, SoleNodes, failures};
+pub use fit::permitted_nodes;
 pub use names::{Names, name};
 pub use problems::problems;
 pub use scale::scale_changes;

@@ -20,10 +20,15 @@ pub(crate) async fn on_behalf<T>(client: String, work: impl Future<Output = T>) 
     CLIENT.scope(client, work).await
 }
 
+/// Returns the name of the client. Empty if there is none.
+pub(crate) fn name() -> String {
+    CLIENT.try_with(Clone::clone).unwrap_or_default()
+}
+
 /// Returns the transaction with the name of the client, unless there is none.
 pub(crate) fn signed(transaction: &Transaction) -> Option<Transaction> {
-    let client = CLIENT.try_with(Clone::clone).ok().filter(|client| !client.is_empty())?;
-    Some(Transaction { client, ..transaction.clone() })
+    let client = name();
+    (!client.is_empty()).then(|| Transaction { client, ..transaction.clone() })
 }
 
 /// Returns the call for a request. `host` is the manager that has received it. Leaders of earlier releases get the request without the name.

@@ -30,19 +30,20 @@ pub(crate) use lookup::{network as find_network, node as find_node, service as f
 pub(crate) use moving::follow_constraints;
 pub(crate) use node::removal as node_removal;
 pub(crate) use service::{DecisionError, add as add_service, replace_spec};
-pub(crate) use validate::require_managers;
+pub(crate) use validate::{reads_of_files, require_managers};
 
 use std::sync::Arc;
 
 use skep_state::Store;
-use skep_types::NetworkId;
 use skep_types::alert::AlertRequest;
 use skep_types::control::{ControlError, ControlRequest, ControlResponse, ManagerHealth, NodeView, TaskView};
+use skep_types::deploy::DeployRequest;
 use skep_types::moving::MoveRequest;
 use skep_types::object::{Network, Node, NodeState, Task};
 use skep_types::page::PageRequest;
 use skep_types::restore::BackupGoal;
 use skep_types::site::EntryRequest;
+use skep_types::{Feature, NetworkId};
 
 use crate::alerts;
 use crate::certificates;
@@ -112,6 +113,7 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::UpdateFile { target, version, spec } => file::update(shared, &target, version, &spec).await,
         ControlRequest::RemoveFile { kind, target } => file::remove(shared, kind, &target).await,
         ControlRequest::GetStackHistory { stack } => Ok(history::of_stack(&store, &stack)),
+        ControlRequest::Deploy { stack, request } => crate::deploys::answer(shared, &stack, request).await,
         ControlRequest::TryScale { target, labels } => scale::replay(shared, &store, &target, &labels),
         ControlRequest::GetLoads => {
             let tasks = shared.loads.readings().iter().map(|(task, load)| (task, *load)).collect();
@@ -141,6 +143,7 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
         ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
         ControlRequest::MoveVolume(_) => moving::require_support(store),
         ControlRequest::Backups(_) => restore::require_support(store),
+        ControlRequest::Deploy { .. } => require_managers(store, Feature::Deploys),
         ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
         _ => Ok(()),
     }
@@ -155,6 +158,7 @@ pub(crate) fn addresses(store: &Store, network: NetworkId) -> ControlResponse {
 pub(crate) fn writes(r: &ControlRequest) -> bool {
     match r {
         ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_)),
+        ControlRequest::Deploy { request, .. } => *request != DeployRequest::Get,
         ControlRequest::GetCluster
         | ControlRequest::PageAccess(PageRequest::List)
         | ControlRequest::GetUnlockKey

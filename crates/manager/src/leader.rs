@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use crate::shared::Shared;
 use crate::{
-    alerts, backups, certificates, expiry, ingress, liveness, moving, planner, records, roles, rotation, scale_sources,
-    standby, zones,
+    alerts, backups, certificates, deploys, expiry, ingress, liveness, moving, planner, records, roles, rotation,
+    scale_sources, standby, zones,
 };
 
 /// First and maximum delay after a failed barrier. For about a millisecond after an election, the new leader does not
@@ -62,6 +62,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                 moving::run(&shared),
                 backups::run(&shared),
                 standby::run(&shared),
+                deploys::run(&shared),
                 expiry::run(&shared)
             );
         };

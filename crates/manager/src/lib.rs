@@ -13,6 +13,7 @@ mod certificates;
 mod client;
 mod control;
 mod counts;
+mod deploys;
 mod dispatch;
 mod error;
 mod events;

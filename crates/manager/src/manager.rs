@@ -166,6 +166,7 @@ impl Manager {
             statuses: tx,
             forecasting: Default::default(),
             alerting: Default::default(),
+            deploying: Default::default(),
             certifying: Default::default(),
             moves: Default::default(),
             standbys: Default::default(),

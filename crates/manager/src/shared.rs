@@ -94,6 +94,8 @@ pub(crate) struct Shared {
     pub(crate) alerting: tokio::sync::Mutex<()>,
     /// Held while the certificates of host names change.
     pub(crate) certifying: tokio::sync::Mutex<()>,
+    /// Held while a deploy changes. True if the result of the last change is not known.
+    pub(crate) deploying: tokio::sync::Mutex<bool>,
     /// On the leader: volumes that move to other nodes.
     pub(crate) moves: Moves,
     /// On the leader: the state of the standbys on their nodes.
@@ -185,7 +187,7 @@ impl Shared {
         let (mut last, mut turn) = (None, None);
         for _ in 0..MAX_ATTEMPTS {
             let (t, out) = f(&self.store())?;
-            if t.ops.is_empty() {
+            if t.ops.is_empty() && t.deploys.is_empty() {
                 return Ok(out);
             }
             match self.write(&t).await {

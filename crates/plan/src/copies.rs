@@ -39,10 +39,10 @@ pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
 }
 
 /// Returns the images that services need and that no registry has, with the services' names for them. Services need the image of their current
-/// spec, and that of the previous one for a rollback.
+/// spec, and that of the previous one for a rollback. Deploys need those of their later steps.
 fn pins(store: &Store) -> impl Iterator<Item = (ImagePin, &str)> {
     let specs = store.services().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]);
-    specs.flatten().flat_map(|spec| spec.task.pins())
+    specs.flatten().chain(store.deploys().flat_map(|deploy| deploy.specs())).flat_map(|spec| spec.task.pins())
 }
 
 /// Returns the images of which a manager keeps a copy, with a service's name for each.

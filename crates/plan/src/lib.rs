@@ -26,6 +26,7 @@ pub mod certificates;
 pub mod constraint;
 pub mod copies;
 mod create;
+pub mod deploy;
 mod dirty;
 mod draft;
 mod drain;

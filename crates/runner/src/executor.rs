@@ -463,7 +463,7 @@ impl Executor for TaskRunner {
             return Ok(turn);
         }
         tokio::select! {
-            () = listening::wait(info.pid, listening::targets(&assignment.ports), assignment.is_server) => Ok(ContainerEvent::Healthy),
+            () = listening::wait(info.pid, listening::targets(&assignment.ports), assignment.is_server, assignment.trial) => Ok(ContainerEvent::Healthy),
             ended = self.wait(task) => ended,
         }
     }

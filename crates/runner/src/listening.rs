@@ -24,14 +24,17 @@ pub(crate) fn targets(ports: &[PortConfig]) -> BTreeSet<u16> {
 }
 
 /// Waits until programs in the network namespace of a process listen on all ports, at most until the time limit. A server gets more
-/// time while it listens nowhere.
-pub(crate) async fn wait(pid: i32, ports: BTreeSet<u16>, is_server: bool) {
+/// time while it listens nowhere. Then waits for the time of its `trial`.
+pub(crate) async fn wait(pid: i32, ports: BTreeSet<u16>, is_server: bool, trial: Option<Duration>) {
     // At the limits, the task counts as ready.
     let is_late = tokio::time::timeout(LIMIT, all_listen(pid, ports.clone())).await.is_err();
     if is_late && is_server {
         let _ = tokio::time::timeout(SERVER_LIMIT, any_listens(pid, &ports)).await;
         // The other ports usually follow at once.
         let _ = tokio::time::timeout(LIMIT, all_listen(pid, ports)).await;
+    }
+    if let Some(trial) = trial {
+        tokio::time::sleep(trial).await;
     }
 }
 

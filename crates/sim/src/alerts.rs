@@ -89,27 +89,32 @@ pub(crate) async fn change_leaders(world: &Arc<World>, seed: u64) {
     let mut turn = seed;
     while Instant::now() < end {
         tokio::time::sleep(Duration::from_millis(6_000 + turn * 1_717 % 5_000)).await;
-        let leads = |i: &usize| world.hosts[*i].manager().is_some_and(|m| m.is_leading());
-        let Some(leader) = (0..world.hosts.len()).find(leads) else { continue };
-        match (turn % 3, world.hosts[leader].manager()) {
-            (0, Some(manager)) => manager.hand_over().await,
-            (1, _) => {
-                note(world, &Event::Isolate(leader, true));
-                world.isolate(leader, true);
-                tokio::time::sleep(Duration::from_secs(4)).await;
-                world.isolate(leader, false);
-                note(world, &Event::Isolate(leader, false));
-            }
-            _ => {
-                note(world, &Event::Kill(leader));
-                kill(world, leader, false);
-                tokio::time::sleep(Duration::from_secs(3)).await;
-                start(world, leader);
-                note(world, &Event::Start(leader));
-            }
-        }
-        turn += 1;
+        turn += u64::from(change_leader(world, turn).await);
     }
+}
+
+/// Changes the leader in the way that `turn` selects. Returns false if there is none.
+pub(crate) async fn change_leader(world: &Arc<World>, turn: u64) -> bool {
+    let leads = |i: &usize| world.hosts[*i].manager().is_some_and(|m| m.is_leading());
+    let Some(leader) = (0..world.hosts.len()).find(leads) else { return false };
+    match (turn % 3, world.hosts[leader].manager()) {
+        (0, Some(manager)) => manager.hand_over().await,
+        (1, _) => {
+            note(world, &Event::Isolate(leader, true));
+            world.isolate(leader, true);
+            tokio::time::sleep(Duration::from_secs(4)).await;
+            world.isolate(leader, false);
+            note(world, &Event::Isolate(leader, false));
+        }
+        _ => {
+            note(world, &Event::Kill(leader));
+            kill(world, leader, false);
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            start(world, leader);
+            note(world, &Event::Start(leader));
+        }
+    }
+    true
 }
 
 /// Returns the messages about each object in their order: `+` for a new problem, and `-` for its end. A leader that is killed at the moment at

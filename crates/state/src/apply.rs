@@ -71,6 +71,9 @@ impl Store {
                 }
             }
         }
+        for (stack, deploy) in &transaction.deploys {
+            set(&mut self.deploys, stack.clone(), deploy.clone());
+        }
         self.keep_unknown(transaction);
         self.record(index, &changes, transaction);
         Ok(changes)

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use skep_types::ServiceId;
 use skep_types::alert::Alerts;
+use skep_types::deploy::Deploy;
 use skep_types::file::StoredFile;
 use skep_types::history::ServiceHistory;
 use skep_types::object::{Cluster, Network, Node, Service, Task};
@@ -33,6 +34,8 @@ pub struct Dump {
     files: Vec<SnapshotRecord<StoredFile>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     histories: Vec<Arc<ServiceHistory>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    deploys: Vec<Arc<Deploy>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alerts: Option<Arc<Alerts>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -118,6 +121,7 @@ impl Store {
             tasks: self.tasks.values().map(SnapshotRecord::from).collect(),
             files: self.files.values().map(SnapshotRecord::from).collect(),
             histories: self.histories.values().cloned().collect(),
+            deploys: self.deploys.values().cloned().collect(),
             alerts: self.alerts.clone(),
             issuer: self.issuer.clone(),
             sites: self.sites.values().cloned().collect(),
@@ -169,6 +173,7 @@ impl Store {
             store.files.insert(f.id, f);
         }
         store.histories = dump.histories.into_iter().map(|history| (history.id, history)).collect();
+        store.deploys = dump.deploys.into_iter().map(|deploy| (deploy.stack.clone(), deploy)).collect();
         store.alerts = dump.alerts;
         store.issuer = dump.issuer;
         store.sites = dump.sites.into_iter().map(|site| (site.name.clone(), site)).collect();

@@ -9,6 +9,7 @@ use imbl::OrdMap;
 use skep_options::ServiceOptions;
 use skep_types::alert::Alerts;
 use skep_types::attach::HeldAddress;
+use skep_types::deploy::Deploy;
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::ServiceHistory;
 use skep_types::hosts::HostPath;
@@ -34,6 +35,7 @@ pub struct Store {
     pub(crate) files: OrdMap<FileId, Arc<StoredFile>>,
     pub(crate) revisions: OrdMap<(ServiceId, u64), Arc<TaskSpec>>,
     pub(crate) histories: OrdMap<ServiceId, Arc<ServiceHistory>>,
+    pub(crate) deploys: OrdMap<String, Arc<Deploy>>,
     pub(crate) alerts: Option<Arc<Alerts>>,
     pub(crate) issuer: Option<Arc<Issuer>>,
     pub(crate) sites: OrdMap<String, Arc<Site>>,
@@ -64,6 +66,7 @@ impl Store {
             && self.files == other.files
             && self.revisions == other.revisions
             && self.histories == other.histories
+            && self.deploys == other.deploys
             && self.alerts == other.alerts
             && self.issuer == other.issuer
             && self.sites == other.sites
@@ -135,6 +138,17 @@ impl Store {
     /// Iterates over the recorded changes of all services, including removed ones.
     pub fn histories(&self) -> impl Iterator<Item = &Arc<ServiceHistory>> {
         self.histories.values()
+    }
+
+    /// Returns the latest deploy of a stack.
+    #[must_use]
+    pub fn deploy(&self, stack: &str) -> Option<&Arc<Deploy>> {
+        self.deploys.get(stack)
+    }
+
+    /// The latest deploy of each stack.
+    pub fn deploys(&self) -> impl Iterator<Item = &Arc<Deploy>> {
+        self.deploys.values()
     }
 
     /// The settings and the state of the alerts. `None` if there never were any.

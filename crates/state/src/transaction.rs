@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use skep_types::alert::Alerts;
 use skep_types::control::StatusReport;
+use skep_types::deploy::Deploy;
 use skep_types::file::StoredFile;
 use skep_types::history::ServiceHistory;
 use skep_types::object::{Cluster, Network, Node, NodeState, Service, Task, Version};
@@ -122,13 +123,17 @@ pub struct Transaction {
     /// Name of the client that requested the change, for the timeline. Empty if the managers made it on their own.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub client: String,
+    /// Deploys to write or to delete, by the name of their stack. They are not operations, because version 0.1.0 skips unknown fields, but
+    /// could not read an unknown operation in its log after a downgrade.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deploys: Vec<(String, Option<Arc<Deploy>>)>,
 }
 
 impl Transaction {
     /// Creates a transaction.
     #[must_use]
     pub fn new(time: Time, reads: Vec<(ObjectKey, Version)>, ops: Vec<Op>) -> Self {
-        Self { time, reads, ops, unknown: Vec::new(), client: String::new() }
+        Self { time, reads, ops, ..Self::default() }
     }
 }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::alert::{AlertRequest, Alerts};
 pub use crate::certificate::{CertificateRequest, IssuedCertificate};
+use crate::deploy::{Deploy, DeployRequest};
 use crate::file::{FileKind, FileSpec, StoredFile};
 use crate::history::StackChange;
 use crate::load::TaskLoad;
@@ -191,6 +192,13 @@ pub enum ControlRequest {
         /// Name of the stack.
         stack: String,
     },
+    /// Get, start or cancel the deploy of a stack.
+    Deploy {
+        /// Name of the stack.
+        stack: String,
+        /// The operation.
+        request: DeployRequest,
+    },
     /// Get the latest load of the running tasks.
     GetLoads,
     /// Run the task that uses a volume on another node, which has other files of it.
@@ -300,6 +308,8 @@ pub enum ControlResponse {
     Applied(u64),
     /// Changes of the services of a stack.
     StackHistory(Vec<StackChange>),
+    /// The latest deploy of a stack, without its specs.
+    Deploy(Box<Deploy>),
     /// Result of a replay.
     ScaleTrial(Box<ScaleTrial>),
     /// Load of the tasks. Tasks without a reading are missing.
@@ -384,6 +394,9 @@ pub struct Assignment {
     /// Labels of the service. Set only if the spec contains templates.
     #[serde(default)]
     pub service_labels: crate::spec::Labels,
+    /// Time for which a program without a health check must listen before it gets requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<std::time::Duration>,
     /// The service has a host name or sleeps without clients, so its program is known to be a server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_server: bool,

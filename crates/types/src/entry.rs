@@ -88,7 +88,8 @@ pub struct Rules {
     /// Requests that are logged.
     #[serde(default)]
     pub log: LoggedRequests,
-    /// The service, if it may have no task while it has no work. A request then starts it, and waits for a task.
+    /// The service, if it may have no task while it has no work or is updated. A request then waits for a task, and starts a
+    /// service that sleeps.
     #[serde(default)]
     pub wakes: Option<ServiceId>,
     /// The paths that belong to the route.

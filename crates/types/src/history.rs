@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::deploy::DeployRecord;
 use crate::file::Bytes;
 use crate::spec::ServiceSpec;
 use crate::{ServiceId, Time};
@@ -58,4 +59,7 @@ pub struct StackChange {
     pub kind: ChangeKind,
     /// The spec after the change. For a removal, the last spec.
     pub spec: Box<ServiceSpec>,
+    /// The deploy of the managers that was in progress.
+    #[serde(default)]
+    pub deploy: Option<DeployRecord>,
 }

@@ -1,5 +1,5 @@
 //! `/skep/v1/stacks/{name}/history`: the deploys of a stack. Docker's clients deploy a stack with one call for each service, so
-//! changes that are close in time count as one deploy.
+//! changes that are close in time count as one deploy, unless they belong to a deploy of the managers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
 use skep_types::Time;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
+use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::{ChangeKind, STACK_LABEL, StackChange};
 
@@ -34,12 +35,20 @@ struct ServiceChange {
     kind: ChangeKind,
     /// The spec after the change. For a removal, the last spec.
     spec: Value,
+    deploy: Option<DeployRecord>,
 }
 
 impl From<StackChange> for ServiceChange {
     fn from(change: StackChange) -> Self {
         let spec = spec_write::service(&change.spec, false);
-        Self { time: change.time, id: change.service.to_string(), name: change.spec.name, kind: change.kind, spec }
+        Self {
+            time: change.time,
+            id: change.service.to_string(),
+            name: change.spec.name,
+            kind: change.kind,
+            spec,
+            deploy: change.deploy,
+        }
     }
 }
 
@@ -69,6 +78,7 @@ fn older_changes(records: &[StoredDeploy], known: &[ServiceChange]) -> Vec<Servi
         name: name.to_owned(),
         kind,
         spec: spec.clone(),
+        deploy: None,
     };
     let first = records.first().map(|record| record.number);
     let changes_before = |record: &StoredDeploy| record.number > 1 && Some(record.number) == first;
@@ -103,18 +113,18 @@ fn older_changes(records: &[StoredDeploy], known: &[ServiceChange]) -> Vec<Servi
     changes
 }
 
-/// Groups changes into deploys, oldest first. A deploy changes each service only once.
+/// Groups changes into deploys, oldest first. A deploy of a client changes each service only once.
 fn deploys(mut changes: Vec<ServiceChange>) -> Vec<Vec<ServiceChange>> {
-    changes.sort_by(|a, b| (a.time, &a.name).cmp(&(b.time, &b.name)));
+    // A service that gets another mode is removed and created at the same time.
+    changes.sort_by_cached_key(|change| (change.time, change.name.clone(), change.kind != ChangeKind::Removed));
     let mut deploys: Vec<Vec<ServiceChange>> = Vec::new();
     for change in changes {
+        let continues = |deploy: &[ServiceChange]| {
+            let Some(last) = deploy.last().filter(|last| last.deploy == change.deploy) else { return false };
+            last.deploy.is_some() || change.time.since(last.time) <= GAP && deploy.iter().all(|other| other.name != change.name)
+        };
         match deploys.last_mut() {
-            Some(deploy)
-                if deploy.last().is_some_and(|last| change.time.since(last.time) <= GAP)
-                    && deploy.iter().all(|other| other.name != change.name) =>
-            {
-                deploy.push(change);
-            }
+            Some(deploy) if continues(deploy) => deploy.push(change),
             _ => deploys.push(vec![change]),
         }
     }
@@ -157,24 +167,41 @@ fn list(changes: Vec<StackChange>, records: &[StoredDeploy]) -> Vec<Value> {
 }
 
 fn shown(deploy: &[ServiceChange], number: u64) -> Value {
-    let service = |change: &ServiceChange| {
+    let record = deploy.first().and_then(|change| change.deploy);
+    let has_failed = record.is_some_and(|record| matches!(record.state, DeployState::Reverting | DeployState::Failed));
+    let service = |(first, last): (&ServiceChange, &ServiceChange)| {
+        let is_reverted = has_failed && first.time != last.time;
+        let change = if is_reverted { first } else { last };
         let kind = match change.kind {
             ChangeKind::Created => "created",
             ChangeKind::Updated => "updated",
             ChangeKind::Removed => "removed",
         };
-        json!({"ID": change.id, "Name": change.name, "Change": kind, "Spec": change.spec})
+        json!({"ID": change.id, "Name": change.name, "Change": kind, "Spec": change.spec, "Reverted": is_reverted})
     };
-    let time = deploy.first().map(|change| change.time).unwrap_or_default();
+    let mut services: Vec<(&ServiceChange, &ServiceChange)> = Vec::new();
+    for change in deploy {
+        match services.iter_mut().find(|(first, _)| first.name == change.name) {
+            Some((_, last)) => *last = change,
+            None => services.push((change, change)),
+        }
+    }
+    let time = record.map(|record| record.started).or(deploy.first().map(|change| change.time)).unwrap_or_default();
     // Two deploys cannot begin at the same nanosecond, because all changes pass through one log.
     json!({
         "Time": time.rfc3339(), "ID": time.0.to_string(), "Number": number,
-        "Services": deploy.iter().map(service).collect::<Vec<_>>(),
+        "State": record.map_or(json!(""), |record| json!(record.state)),
+        "Services": services.into_iter().map(service).collect::<Vec<_>>(),
     })
 }
 
 pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<String>) -> Handled {
-    let changes = match app.cluster.call(ControlRequest::GetStackHistory { stack: stack.clone() }).await? {
+    Ok(Json(entries(&app, &stack).await?).into_response())
+}
+
+/// Returns the deploys of a stack, newest first.
+pub(super) async fn entries(app: &ApiState, stack: &str) -> Handled<Vec<Value>> {
+    let changes = match app.cluster.call(ControlRequest::GetStackHistory { stack: stack.to_owned() }).await? {
         ControlResponse::StackHistory(changes) => changes,
         other => return Err(unexpected(&other)),
     };
@@ -182,13 +209,13 @@ pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<Strin
         ControlResponse::Files(files) => files,
         other => return Err(unexpected(&other)),
     };
-    let mut records: Vec<StoredDeploy> = configs.iter().filter_map(|file| StoredDeploy::read(file, &stack)).collect();
+    let mut records: Vec<StoredDeploy> = configs.iter().filter_map(|file| StoredDeploy::read(file, stack)).collect();
     records.sort_by_key(|record| record.number);
     let deploys = list(changes, &records);
     if deploys.is_empty() {
         return Err(ApiError::new(Code::NotFound, format!("nothing found in stack: {stack}")));
     }
-    Ok(Json(deploys).into_response())
+    Ok(deploys)
 }
 
 #[cfg(test)]
@@ -199,7 +226,14 @@ mod tests {
 
     fn change(seconds: i64, name: &str, kind: ChangeKind) -> ServiceChange {
         let spec = json!({"Name": name, "Labels": {"changed": seconds.to_string()}});
-        ServiceChange { time: Time(seconds * 1_000_000_000), id: name.to_owned(), name: name.to_owned(), kind, spec }
+        ServiceChange {
+            time: Time(seconds * 1_000_000_000),
+            id: name.to_owned(),
+            name: name.to_owned(),
+            kind,
+            spec,
+            deploy: None,
+        }
     }
 
     #[test]
@@ -214,6 +248,19 @@ mod tests {
         ];
         let found: Vec<String> = deploys(all).iter().map(|d| d.iter().map(|c| c.name.as_str()).collect()).collect();
         assert_eq!(found, ["ab", "ab", "c"]);
+    }
+
+    #[test]
+    fn failed_deploy_of_the_managers_is_one_entry_with_the_specs_that_it_tried() {
+        let deploy = Some(DeployRecord { started: Time(7), ended: None, state: DeployState::Failed });
+        let managed =
+            [(2, "job"), (100, "web"), (200, "web")].map(|(at, name)| ServiceChange { deploy, ..change(at, name, Updated) });
+        let all = deploys([&[change(1, "web", Created)], &managed[..], &[change(201, "db", Updated)]].concat());
+        assert_eq!(all.iter().map(Vec::len).collect::<Vec<_>>(), [1, 3, 1]);
+        let entry = shown(&all[1], 2);
+        let [job, web] = [0, 1].map(|position| &entry["Services"][position]);
+        assert_eq!(json!([entry["ID"], entry["State"], job["Reverted"], web["Reverted"]]), json!(["7", "failed", false, true]));
+        assert_eq!(web["Spec"], managed[1].spec);
     }
 
     /// A record as older releases stored it, with the value of a label for each service.

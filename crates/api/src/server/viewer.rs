@@ -68,6 +68,7 @@ const CALLS: &[(Method, &str, ViewerContent)] = &[
     (Method::GET, "/skep/v1/timeline", Unchanged),
     (Method::GET, "/skep/v1/load", Hidden),
     (Method::GET, "/skep/v1/load/services", Hidden),
+    (Method::GET, "/skep/v1/stacks/{name}/deploy", Unchanged),
     (Method::GET, "/skep/v1/stacks/{name}/history", Hidden),
     // Writes nothing.
     (Method::POST, "/skep/v1/forecast", Hidden),

@@ -263,7 +263,7 @@ pub(crate) async fn read_update(app: &ApiState, target: &str, body: JsonBody) ->
 }
 
 /// Returns warnings about options that may have no effect, about jobs that run later, and about a different number of tasks.
-async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl ToString) -> Option<Vec<String>> {
+pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl ToString) -> Option<Vec<String>> {
     let labelled = spec.task.container.selinux.as_ref().is_some_and(|s| s.options().iter().any(|o| o != "disable"));
     let selinux = "the SELinux context has no effect on nodes without SELinux, and nodes with SELinux reject it";
     let selinux = labelled.then(|| selinux.to_owned());

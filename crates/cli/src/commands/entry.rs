@@ -277,6 +277,15 @@ pub(super) async fn all_warnings(app: &App) -> String {
     warnings(&status).into_iter().map(|line| line + "\n").collect()
 }
 
+/// Returns the names of the services that answer for a host name, which may be given as a URL.
+pub(super) async fn services_of_host(app: &App, address: &str) -> Result<Vec<Value>, Failure> {
+    let name = address.rsplit("://").next().and_then(|rest| rest.split(['/', ':']).next()).unwrap_or_default().to_lowercase();
+    let Some((_, parent)) = name.split_once('.') else { return Ok(Vec::new()) };
+    let status = call(app, "GET", None).await?;
+    let own = list(&status, "Hosts").iter().filter(|host| host["Host"] == name || host["Host"] == format!("*.{parent}"));
+    Ok(own.map(|host| host["Service"].clone()).collect())
+}
+
 /// Explains the problems of the routes, and what the certificates wait for.
 fn problems(status: &Value, now: i128) -> Vec<String> {
     let (hosts, authority) = (list(status, "Hosts"), text(&status["CA"]));

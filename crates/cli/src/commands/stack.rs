@@ -8,6 +8,7 @@ pub mod fetch;
 pub mod history;
 pub mod host_port;
 pub mod image;
+pub(crate) mod managed;
 pub mod plan;
 pub mod remove;
 mod scale;

@@ -29,7 +29,6 @@ use self::files::ProjectFiles;
 use self::mounts::Surroundings;
 use self::plan::{Details, StackChange};
 use self::preview::PreviewRequest;
-use self::rollout::Rollout;
 use self::send::Uploads;
 use self::start::DeployedServices;
 use self::ties::TieFinder;
@@ -37,6 +36,7 @@ use super::stack::deploy::DeployOptions;
 use super::stack::diff;
 use super::stack::host_port::add_host_ports;
 use super::stack::image::Resolve;
+use super::stack::managed::show_log;
 use super::stack::source;
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
@@ -79,8 +79,6 @@ pub(super) const UP: Command = Command::new(
 
 /// Exit code of `--dry-run` if there is something to change.
 const HAS_CHANGES: u8 = 2;
-/// Lines of the log to show if a service fails.
-const LOG_LINES: &str = "20";
 
 async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     down::check_options(matches)?;
@@ -109,10 +107,14 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     for object in shared {
         print(&format!("{name} shares {object} with others\n"))?;
     }
+    if !matches.on("dry-run") {
+        rollout::await_turn(app, &stack).await?;
+    }
     let manager = text(&info["Swarm"]["NodeID"]);
     let (uploads, notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
     plan::prefer_rollback(&mut stack);
     plan::protect_volumes(&mut stack);
+    plan::permit_slow_starts(&mut stack);
     let outdated = build::all(app, matches, &builds).await?;
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
@@ -216,7 +218,10 @@ async fn deploy(app: &App, matches: &Matches, prepared: PreparedDeploy) -> Resul
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
     uploads.send(app, &stack).await?;
     let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: false };
-    Rollout::new(app, client, &stack, &before).run(&change, options).await?;
+    // An unchanged stack is only a success if it runs.
+    if !change.is_empty() || !stack.services.iter().all(|service| before.is_settled(&service.name)) {
+        rollout::run(app, &stack, &change, options).await?;
+    }
     if let Some(known) = known_losses {
         losses::warn_about_new(app, &stack, &known).await;
     }
@@ -234,7 +239,7 @@ pub(super) async fn run(app: &App, words: &[&str]) -> Result<u8, Failure> {
 }
 
 /// Returns the command with its context.
-fn program(app: &App) -> String {
+pub(super) fn program(app: &App) -> String {
     if app.context == "default" { app.program.clone() } else { format!("{} --context {}", app.program, app.context) }
 }
 
@@ -279,16 +284,9 @@ async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>
     }
     let failed: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::failed_service).collect();
     for service in failed {
-        show_log(app, service).await;
+        show_log(app, service, service).await;
     }
     Ok(())
-}
-
-/// Shows the end of a service's log.
-async fn show_log(app: &App, service: &str) {
-    warn(&format!("Last lines of {service}:"));
-    // The failure of the service is more important than that of its log.
-    let _ = run(app, &["service", "logs", "--tail", LOG_LINES, service]).await;
 }
 
 /// Returns a string of a JSON value.

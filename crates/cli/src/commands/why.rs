@@ -1,6 +1,8 @@
 //! `why`: explains why a service or task is not running, and lists the latest errors, or all problems of the swarm. The explanation is
 //! computed here from the API's responses, so the command also works with daemons of older releases and with Docker.
 
+mod others;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -24,13 +26,13 @@ const MAX_NODES: usize = 10;
 /// `why`.
 pub(super) const WHY: Command = Command::new(
     "why",
-    "[SERVICE|TASK]",
+    "[SERVICE|TASK|STACK|NODE|HOSTNAME]",
     "Explain why a service or task is not running, or list all current problems",
     Arity::AtMost(1),
     &[],
     |a, m| Box::pin(why(a, m)),
 )
-.with_examples(&["why", "why web", "why 0w2wz4cpsnbs"]);
+.with_examples(&["why", "why web", "why shop.example.com", "why 0w2wz4cpsnbs"]);
 
 async fn list(client: &Client, path: &str) -> Result<Vec<Value>, Failure> {
     Ok(client.call("GET", path, None).await?.as_array().cloned().unwrap_or_default())
@@ -101,6 +103,18 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     Ok(0)
 }
 
+async fn explain_service(app: &App, client: &Client, found: &Value) -> Result<(), Failure> {
+    let id = found["ID"].as_str().unwrap_or_default();
+    let tasks = tasks_of(client, id).await?;
+    // The complete service includes default values, such as the number of replicas.
+    let found = service::find(client, id).await.unwrap_or_else(|_| found.clone());
+    let context = WhyContext::of(client, &found, &tasks).await?;
+    print(&skep_explain::service(&found, &tasks, context.swarm(), &context.names, now()).text(now()))?;
+    print(&full_disks(app, &tasks).await)?;
+    print(&entry::problems_of(app, &found).await)?;
+    Ok(())
+}
+
 async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     if matches.args().is_empty() {
@@ -108,25 +122,13 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let argument = matches.arg(0);
     match client.call("GET", &format!("/services/{}", escape(argument)), None).await {
-        Ok(found) => {
-            let id = found["ID"].as_str().unwrap_or_default();
-            let tasks = tasks_of(client, id).await?;
-            // The complete service includes default values, such as the number of replicas.
-            let found = service::find(client, id).await.unwrap_or_else(|_| found.clone());
-            let context = WhyContext::of(client, &found, &tasks).await?;
-            print(&skep_explain::service(&found, &tasks, context.swarm(), &context.names, now()).text(now()))?;
-            print(&full_disks(app, &tasks).await)?;
-            print(&entry::problems_of(app, &found).await)?;
-            return Ok(0);
-        }
+        Ok(found) => return explain_service(app, client, &found).await.map(|()| 0),
         Err(ClientError::Refused { status: 404, .. }) => {}
         Err(e) => return Err(e.into()),
     }
     let task = match client.call("GET", &format!("/tasks/{}", escape(argument)), None).await {
         Ok(task) => task,
-        Err(ClientError::Refused { status: 404, .. }) => {
-            return Err(Failure::new(format!("no such task or service: {argument}")));
-        }
+        Err(ClientError::Refused { status: 404, .. }) => return others::explain(app, client, argument).await.map(|()| 0),
         Err(e) => return Err(e.into()),
     };
     // The service may have been removed.

@@ -234,6 +234,9 @@ fn migration_gates_the_deploy_and_a_failure_returns_the_whole_stack() {
     assert!(crashed.err.contains("shop_web was rolled back") && !crashed.out.contains("shop_web converged"), "{crashed:?}");
     crashed.fails("Changes that shop_migrate has made to data are not undone");
     assert_eq!(versions(), "two two");
+    let states = laptop.skep("stack history --format {{.State}} shop").ok();
+    assert!(states.starts_with("failed\nsucceeded\nfailed"), "{states}");
+    assert!(laptop.skep("why shop").ok().contains("Returned to the previous version: shop_web, shop_worker"));
     let _ = laptop.skep("stack rollback shop").ok();
     for service in ["web", "worker"] {
         let variables =

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use skep_e2e::load::Load;
 use skep_e2e::testbed::Testbed;
-use skep_e2e::{that, wait, web};
+use skep_e2e::{Run, that, wait, web};
 use skep_testkit::images;
 
 use crate::coexist::on;
@@ -114,6 +116,71 @@ fn up_completes_the_stack_after_it_or_the_leader_is_killed() {
     });
     assert!(is_complete);
     check_stack(&bed, host, "no leader");
+}
+
+/// Both servers listen before a bad version crashes, as gunicorn does. The volume of `files` permits only one task at a time.
+const VERSIONED: &str = r#"
+name: shop
+x-app: &app {image: 'busybox:1.28', pull_policy: never, stop_signal: SIGKILL, environment: [V]}
+x-server: &server
+  <<: *app
+  command: sh -c 'mkdir /w; [ $$V = bad ] && { httpd -h /w; sleep 0.5; exit 1; }; echo $$V > /w/index.html; exec httpd -f -h /w'
+  depends_on: &migrated {migrate: {condition: service_completed_successfully}}
+services:
+  migrate: {<<: *app, command: sleep 2}
+  web: {<<: *server, labels: {skep.host: web.test, skep.host.port: 80}}
+  files: {<<: *server, labels: {skep.host: files.test, skep.host.port: 80}, volumes: ['files:/files']}
+  worker: {<<: *app, command: sleep 100000, depends_on: *migrated}
+volumes: {files: {}}
+"#;
+
+#[test]
+fn deploys_lose_no_request_and_end_without_their_client_and_leader() {
+    needs!();
+    let bed = swarm_with_busybox();
+    let write = |name: &str, text: &str| std::fs::write(bed.scratch().join(name), text).expect("written");
+    let deploy = |version: &str| {
+        write(".env", &format!("V={version}"));
+        up(&bed, bed.scratch(), &[])
+    };
+    let check = |state: &str, version: &str| {
+        wait(state, || {
+            let deploy = bed.api("manager", "GET", "/skep/v1/stacks/shop/deploy", None)?;
+            that(deploy["State"] == state, deploy)
+        });
+        for task in ["shop_web.1", "shop_files.1", "shop_worker.1"] {
+            wait(task, || {
+                let found = bed.skep("manager", &["service", "exec", task, "sh", "-c", "echo $V"]);
+                that(found.out.trim() == version, format!("{found:?}"))
+            });
+        }
+    };
+    write("compose.yaml", VERSIONED);
+    let _ = deploy("one").ok();
+    let loads = ["web.test", "files.test"].map(|host| {
+        // The entry holds requests to `files` for the time of a rollback.
+        let request = move |address: &str| {
+            let run = Run::of(Command::new("curl").args(["-fsS", "--noproxy", "*", "-H", &format!("Host: {host}"), address]));
+            if run.code == 0 { Ok(run.out) } else { Err(run.err) }
+        };
+        wait(host, || request(&bed.address("manager")));
+        Load::run(&[bed.address("manager")], 1, Duration::from_millis(100), || request)
+    });
+    let _ = deploy("two").ok();
+    deploy("bad").fails("Returned to the previous version: shop_files, shop_web, shop_worker");
+    for tally in loads.map(Load::stop) {
+        assert!(tally.answered > 0 && tally.failed == 0, "{:#?}", tally.failures);
+    }
+    for (version, state) in [("three", "succeeded"), ("bad", "failed")] {
+        write(".env", &format!("V={version}"));
+        let leader = wait("a leader", || bed.leader("manager"));
+        up_with_fault(&bed, "manager", bed.scratch(), "Updating service shop_migrate", |child| child.kill().expect("killed"));
+        bed.kill_daemon(&leader);
+        bed.start_daemon(&leader);
+        check(state, "three");
+    }
+    assert!(bed.skep("manager", &["why", "https://web.test/"]).ok().contains("shop_web: "));
+    assert!(bed.skep("manager", &["why", "worker1"]).ok().starts_with("Node worker1: "));
 }
 
 /// Returns the problems that are predicted for the loss of each host.

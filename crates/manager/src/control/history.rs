@@ -1,6 +1,6 @@
 //! The history of stacks: the latest specs of each service.
 //!
-//! The managers have no concept of stacks or deploys. Docker's clients deploy a stack with one call for each service, so this module
+//! Docker's clients deploy a stack with one call for each service, so this module
 //! records the changes of single services, and the API combines those that are close in time. Nothing is recorded for services
 //! without a stack, or before the first change. The records of a stack are removed with its last service, because specs can contain
 //! passwords.
@@ -12,6 +12,7 @@ use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use skep_state::{Op, Store};
 use skep_types::control::{ControlError, ControlResponse};
+use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::file::Bytes;
 use skep_types::history::{ChangeKind, RecordedChange, STACK_LABEL, ServiceHistory, StackChange};
 use skep_types::object::Service;
@@ -77,6 +78,25 @@ fn current(store: &Store, service: &Service) -> Vec<ChangeWithSpec> {
     changes
 }
 
+/// Returns the deploy of the managers that was in progress at a time.
+fn deploy_at(store: &Store, stack: &str, time: Time) -> Option<DeployRecord> {
+    store.deploy(stack)?.records().find(|record| record.covers(time))
+}
+
+/// Makes room for a change by dropping the oldest ones that a failed deploy has taken back. Three such deploys would otherwise displace all
+/// versions that have worked.
+fn drop_reverted(store: &Store, stack: &str, changes: &mut Vec<ChangeWithSpec>) {
+    let is_reverted = |[before, tried, after]: &[ChangeWithSpec; 3]| {
+        let deploy = deploy_at(store, stack, tried.0.time);
+        before.1 == after.1 && deploy.is_some_and(|deploy| deploy.state == DeployState::Failed && deploy.covers(after.0.time))
+    };
+    while changes.len() >= MAX_CHANGES
+        && let Some(before) = changes.array_windows().position(is_reverted)
+    {
+        changes.drain(before + 1..before + 3);
+    }
+}
+
 /// Returns the operation that stores the changes of a service. If there are too many, it drops the oldest change of only the number of
 /// replicas, or else the oldest change: frequent scaling would displace all others.
 fn put(service: &Service, stack: &str, mut changes: Vec<ChangeWithSpec>) -> Op {
@@ -116,6 +136,7 @@ pub(super) fn update(store: &Store, old: &Service, new: &ServiceSpec, now: Time)
         return None;
     }
     let mut changes = current(store, old);
+    drop_reverted(store, stack, &mut changes);
     let change = RecordedChange { time: now, kind: ChangeKind::Updated, scaled: is_scaling(&old_spec, &spec) };
     changes.push((change, spec));
     Some(put(old, stack, changes))
@@ -154,6 +175,7 @@ pub(super) fn of_stack(store: &Store, name: &str) -> ControlResponse {
             time: change.time,
             kind: change.kind,
             spec: Box::new(spec),
+            deploy: deploy_at(store, name, change.time),
         };
         changes.into_iter().map(one)
     };

@@ -125,6 +125,7 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
         networks,
         each_host: each_host.collect(),
         service_labels: labels,
+        trial: skep_plan::deploy::trial(store, t),
         is_server: service.is_some_and(|s| hosts::has_host(&s.spec) || skep_options::scales_to_zero(&s.spec.labels)),
     })
 }

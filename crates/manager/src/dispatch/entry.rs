@@ -33,11 +33,16 @@ fn host_labels(labels: &Labels) -> impl PartialEq + '_ {
     labels.iter().filter(|(key, _)| key.starts_with(hosts::HOST) || *key == STACK_LABEL).collect::<Vec<_>>()
 }
 
+/// True if requests wait while the service has no task: it sleeps, or its tasks are being replaced.
+fn holds_requests(service: &Service) -> bool {
+    counts_connections(service) || service.update_status.as_ref().is_some_and(|update| update.state.is_under_way())
+}
+
 /// Whether a changed service can affect the entries.
 pub(super) fn differs(old: &Service, new: &Service) -> bool {
     host_labels(&old.spec.labels) != host_labels(&new.spec.labels)
         || old.spec.traefik != new.spec.traefik
-        || hosts::has_host(&new.spec) && old.spec.endpoint != new.spec.endpoint
+        || hosts::has_host(&new.spec) && (old.spec.endpoint != new.spec.endpoint || holds_requests(old) != holds_requests(new))
 }
 
 fn answers(site: &Site) -> &[ChallengeAnswer] {
@@ -124,7 +129,7 @@ fn rules(store: &Store, service: &Service, host: &str, rules: &HostRules) -> Rul
         // See `Rules::page`.
         pause: find(FileKind::Config, &rules.pause).or(is_recent.then_some(NO_FILE)),
         log: rules.log,
-        wakes: counts_connections(service).then_some(service.id),
+        wakes: holds_requests(service).then_some(service.id),
         path_match: rules.path_match,
         redirect,
         forward: forward.map(Box::new),

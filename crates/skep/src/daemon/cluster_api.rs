@@ -17,6 +17,7 @@ use skep_types::container::Event;
 use skep_types::control::{
     Code, ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, RestoreRequest, SwarmInfo, SwarmStatus,
 };
+use skep_types::deploy::DeployRequest;
 use skep_types::file::{SecretDriverRequest, SecretDriverResponse};
 use skep_types::forecast::{ForecastRequest, TaskForecast};
 use skep_types::host::LogOptions;
@@ -205,12 +206,18 @@ impl skep_api::SwarmBackend for ClusterApi {
     }
 
     async fn call(&self, mut request: ControlRequest) -> ApiResult<ControlResponse> {
-        if let ControlRequest::CreateService { spec } | ControlRequest::UpdateService { spec, rollback: false, .. } =
-            &mut request
-            && let Some(node) = self.node.info().node_id
-        {
+        let specs = match &mut request {
+            ControlRequest::CreateService { spec } | ControlRequest::UpdateService { spec, rollback: false, .. } => {
+                vec![&mut **spec]
+            }
+            ControlRequest::Deploy { request: DeployRequest::Start(order), .. } => {
+                order.services.iter_mut().filter_map(|service| service.spec.as_mut()).collect()
+            }
+            _ => Vec::new(),
+        };
+        for spec in specs {
             // The leader may not know yet that this host has built the image.
-            spec.task.image_pin = self.images.pin(&spec.task.container.image, node);
+            spec.task.image_pin = self.node.info().node_id.and_then(|node| self.images.pin(&spec.task.container.image, node));
         }
         self.node.call_for(&skep_api::current_client(), request).await
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use skep_compose::Stack;
+use skep_explain::deploy::DeployBody;
 
 use super::image::{self, Resolve};
 use super::plan::{self, ContentKind, Current, DeployedObjects, NAMESPACE, ObjectStep};
@@ -130,8 +131,7 @@ async fn prepare(
 ) -> Result<(BTreeMap<String, String>, DeployedObjects), Failure> {
     if prune {
         for (name, id) in plan::leftover(&stack.services.iter().map(|s| s.name.as_str()).collect(), current) {
-            print(&format!("Removing service {name}\n"))?;
-            client.call("DELETE", &format!("/services/{}", escape(&id)), None).await?;
+            remove(client, &name, &id).await?;
         }
     }
     let mut ids = plan::networks(stack, current)?;
@@ -193,8 +193,30 @@ async fn apply_object(client: &Client, kind: ContentKind, step: ObjectStep) -> R
     }
 }
 
+async fn remove(client: &Client, name: &str, id: &str) -> Result<(), Failure> {
+    print(&format!("Removing service {name}\n"))?;
+    Ok(client.call("DELETE", &format!("/services/{}", escape(id)), None).await.map(drop)?)
+}
+
+/// Makes the changes of a deploy with a call for each service, for managers that have no deploys.
+pub(super) async fn apply_unordered(
+    client: &Client,
+    body: &DeployBody,
+    current: &Current,
+) -> Result<Vec<(String, String)>, Failure> {
+    let mut current = current.clone();
+    for name in &body.remove {
+        remove(client, name, name).await?;
+        current.services.retain(|service| service["Spec"]["Name"] != *name);
+    }
+    let bodies = body.services.iter().filter_map(|service| Some((service.name.clone(), service.spec.clone()?))).collect();
+    let headers =
+        body.services.iter().filter_map(|service| Some((service.name.as_str(), service.registry_auth.clone()?))).collect();
+    apply_all(client, &bodies, &headers, &current).await
+}
+
 /// Creates or updates several services at a time. Returns names and IDs of those that were changed.
-pub(crate) async fn apply_all(
+async fn apply_all(
     client: &Client,
     bodies: &Map<String, Value>,
     headers: &BTreeMap<&str, String>,
@@ -316,6 +338,20 @@ pub async fn wait(app: &App, client: &Client, services: Vec<(String, String)>, q
         failures.extend(done.err());
     }
     Failure::all(failures)
+}
+
+/// Like [`wait`], but fails if a service has converged with its previous version.
+pub(super) async fn wait_unless_rolled_back(app: &App, services: Vec<(String, String)>, quiet: bool) -> Result<(), Failure> {
+    let client = app.client().await?;
+    wait(app, client, services.clone(), quiet).await?;
+    for (name, id) in services {
+        if client.call("GET", &format!("/services/{}", escape(&id)), None).await?["UpdateStatus"]["State"]
+            == "rollback_completed"
+        {
+            return Err(Failure::new(format!("{name} was rolled back and runs its previous version")));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the filter for objects of a stack.

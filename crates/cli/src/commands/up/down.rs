@@ -3,6 +3,7 @@
 use super::preview::PreviewRequest;
 use super::{HAS_CHANGES, address, check_manager, files, preview, run};
 use crate::app::{App, Failure};
+use crate::commands::stack::managed::ManagedDeploy;
 use crate::commands::stack::remove::StackObjects;
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::print;
@@ -57,6 +58,8 @@ pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
 
 /// Removes the stack, and the volumes of a preview.
 pub(in crate::commands) async fn remove(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
+    // Its later steps would create services again.
+    ManagedDeploy::of(app, stack).await?.cancel().await?;
     let result = run(app, &["stack", "rm", "--detach=false", stack]).await?;
     if is_preview {
         preview::remove_volumes(app, stack).await?;

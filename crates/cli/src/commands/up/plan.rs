@@ -1,6 +1,7 @@
 //! Decides what `up` will change: the services, the places of their tasks, and the risks to ask about.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep_compose::Stack;
@@ -24,6 +25,10 @@ const PROTECTIONS: [(&str, &str); 4] = [
     ("skep.backup", "it will get no further backups"),
     ("skep.volume.copies", "it will have no standby"),
 ];
+/// Time in which failed health checks do not end a new task with files, unless the service has a deadline.
+const SLOW_START: Duration = Duration::from_secs(300);
+/// Max interval of the health check during that time, as in Docker.
+const START_INTERVAL: Duration = Duration::from_secs(5);
 /// Max nodes to name for a service.
 const MAX_NODES: usize = 5;
 /// Max length of the reason why a task waits.
@@ -44,7 +49,7 @@ pub(super) fn prefer_rollback(stack: &mut Stack) {
         if service.body["UpdateConfig"]["FailureAction"].is_null() {
             service.body["UpdateConfig"]["FailureAction"] = json!("rollback");
         }
-        // The managers count exit code 0 as a failed update. `up` tells success from failure, and rolls back itself.
+        // A rolling update counts exit code 0 as a failure. The deploy distinguishes them, and rolls back itself.
         if may_end(&service.body) && service.body["UpdateConfig"]["MaxFailureRatio"].is_null() {
             service.body["UpdateConfig"]["MaxFailureRatio"] = json!(1);
             if service.body["RollbackConfig"].is_null() {
@@ -91,9 +96,26 @@ fn can_overlap(spec: &Value) -> bool {
         || ["Devices", "DeviceRequests"].iter().any(|field| !task["ContainerSpec"]["HostConfig"][field].is_null())
         || !task["Placement"]["MaxReplicas"].is_null()
         || !task["Resources"]["Reservations"].is_null();
-    let has_files =
-        mounts(spec).any(|mount| matches!(text(&mount["Type"]), "volume" | "bind" | "cluster") && mount["ReadOnly"] != true);
-    is_server(spec) && !holds_node && !has_files && !super::mounts::is_global(spec)
+    is_server(spec) && !holds_node && !writes_files(spec) && !super::mounts::is_global(spec)
+}
+
+fn writes_files(spec: &Value) -> bool {
+    mounts(spec).any(|mount| matches!(text(&mount["Type"]), "volume" | "bind" | "cluster") && mount["ReadOnly"] != true)
+}
+
+/// Gives the health checks of services with files a start period, unless the file has one. Compose never stops an unhealthy container,
+/// and a database that is stopped during its first start stays incomplete.
+pub(super) fn permit_slow_starts(stack: &mut Stack) {
+    let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+    for service in stack.services.iter_mut().filter(|service| writes_files(&service.body)) {
+        let labels = serde_json::from_value(service.body["Labels"].clone()).unwrap_or_default();
+        let check = service.body.pointer_mut("/TaskTemplate/ContainerSpec/Healthcheck");
+        let Some(check) = check.filter(|check| check["StartPeriod"].is_null() && check["Test"][0] != "NONE") else { continue };
+        check["StartPeriod"] = json!(nanoseconds(skep_options::deadline(&labels).unwrap_or(SLOW_START)));
+        if check["StartInterval"].is_null() {
+            check["StartInterval"] = json!(check["Interval"].as_u64().unwrap_or(u64::MAX).min(nanoseconds(START_INTERVAL)));
+        }
+    }
 }
 
 /// Lets services wait for their volumes without a limit, unless the file chooses a time: on one host, a volume is always there. Tasks that
@@ -220,19 +242,22 @@ impl StackChange {
         };
         let nodes = app.client().await?.call("GET", "/nodes", None).await?;
         let hostname = |node: &Value| (text(&node["ID"]).to_owned(), text(&node["Description"]["Hostname"]).to_owned());
-        let nodes = nodes.as_array().into_iter().flatten().map(hostname).collect();
-        let effects = effects(&forecast, &preview, &nodes);
+        let nodes = nodes.as_array().map(Vec::as_slice).unwrap_or_default();
+        let mut effects = effects(&forecast, &preview, &nodes.iter().map(hostname).collect());
+        for service in &preview.services {
+            // Where the managers have a choice, it depends on the order and the timing of the steps.
+            if let Some(effects) = effects.get_mut(&service.name)
+                && skep_explain::permitted_nodes(&service.body, nodes) > effects.starts.len()
+            {
+                effects.starts.clear();
+            }
+        }
         Ok(Self { preview, effects, outdated, details })
     }
 
     /// Returns names and IDs of the services to remove.
     pub(super) fn removed(&self) -> &[(String, String)] {
         &self.preview.leftover
-    }
-
-    /// True if a service is created or gets another spec.
-    pub(super) fn changes(&self, name: &str) -> bool {
-        self.preview.services.iter().any(|service| service.name == name && service.is_changed())
     }
 
     /// True if a service gets new tasks with its current spec.
@@ -357,9 +382,21 @@ fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
         (Some((_, send::DIGEST)), _) => "files".to_owned(),
         (Some((_, label)), _) => format!("label {}{label}", if change.new.is_none() { "-" } else { "" }),
         (None, Some(variable)) => format!("env {variable}"),
-        (None, None) => change.path.rsplit('.').next().unwrap_or_default().to_lowercase(),
+        (None, None) => words(change.path.rsplit('.').next().unwrap_or_default()),
     };
     changes.iter().map(name).collect()
+}
+
+/// Turns the name of a field into words: `start period`.
+fn words(field: &str) -> String {
+    let mut out = String::new();
+    for letter in field.chars() {
+        if letter.is_uppercase() && out.ends_with(char::is_lowercase) {
+            out.push(' ');
+        }
+        out.push(letter);
+    }
+    out.to_lowercase()
 }
 
 #[cfg(test)]

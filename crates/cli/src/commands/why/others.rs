@@ -1,0 +1,65 @@
+//! `why` for a stack, a node or a host name: its own state, and that of its services.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use skep_explain::deploy::DeployState;
+
+use super::{explain_service, list};
+use crate::app::{App, Failure};
+use crate::client::Client;
+use crate::commands::stack::managed::{DeployAnswer, ManagedDeploy};
+use crate::commands::stack::plan::NAMESPACE;
+use crate::output::human::ago_text;
+use crate::output::print;
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Explains an object that is neither a service nor a task.
+pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<(), Failure> {
+    let (mut services, nodes) = (list(client, "/services").await?, list(client, "/nodes").await?);
+    let is_in_stack = |service: &Value| service["Spec"]["Labels"][NAMESPACE] == name;
+    if services.iter().any(is_in_stack) {
+        services.retain(is_in_stack);
+        print_deploy(app, name).await?;
+    } else if let Some(node) = nodes.iter().find(|node| node["ID"] == name || node["Description"]["Hostname"] == name) {
+        let (status, tasks) = (&node["Status"], list(client, "/tasks").await?);
+        let facts =
+            [&status["State"], &node["Spec"]["Availability"], &node["ManagerStatus"]["Reachability"], &status["Message"]];
+        let facts: Vec<&str> = facts.into_iter().map(text).filter(|fact| !fact.is_empty()).collect();
+        print(&format!("Node {name}: {}.\n", facts.join(", ")))?;
+        let own: BTreeSet<&str> =
+            tasks.iter().filter(|task| task["NodeID"] == node["ID"]).map(|task| text(&task["ServiceID"])).collect();
+        services.retain(|service| own.contains(text(&service["ID"])));
+    } else {
+        let owners = crate::commands::entry::services_of_host(app, name).await?;
+        services.retain(|service| owners.contains(&service["Spec"]["Name"]));
+        if services.is_empty() {
+            return Err(Failure::new(format!(
+                "no such task or service: {name}. No stack, node or host name has this name either"
+            )));
+        }
+    }
+    services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
+    for service in &services {
+        explain_service(app, client, service).await?;
+    }
+    Ok(())
+}
+
+async fn print_deploy(app: &App, stack: &str) -> Result<(), Failure> {
+    let DeployAnswer::Found(deploy) = ManagedDeploy::of(app, stack).await?.latest().await? else { return Ok(()) };
+    let state = match deploy.state {
+        DeployState::Running => "is in progress",
+        DeployState::Succeeded => "has made all its changes",
+        DeployState::Reverting => "is being taken back",
+        DeployState::Failed => "has failed",
+    };
+    let details: String = deploy.summary().iter().map(|line| format!("  {line}\n")).collect();
+    print(&format!(
+        "The latest deploy of {stack} began {}, and {state}.\n{details}",
+        ago_text(&deploy.started_at).to_lowercase()
+    ))
+}

@@ -1,0 +1,159 @@
+//! Starts deploys, and advances them while this manager is the leader. `skep_plan::deploy` decides the steps.
+
+mod writer;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use skep_plan::deploy::{self, ServiceWrite};
+use skep_raft::MAX_PROPOSAL_BYTES;
+use skep_state::Store;
+use skep_types::Time;
+use skep_types::control::{Code, ControlError, ControlResponse};
+use skep_types::deploy::{Deploy, DeployOrder, DeployRecord, DeployRequest, DeployState, DeployStep, StepChange};
+use skep_types::spec::ServiceSpec;
+
+use self::writer::{BATCH_BYTES, Batch};
+use crate::client;
+use crate::control::DecisionError;
+use crate::shared::Shared;
+
+/// Interval at which a deploy in progress is compared with its tasks.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// Earlier deploys whose result is kept. The specs of a service reach back less far.
+const MAX_EARLIER: usize = 50;
+/// Room in a log entry for the state and the errors of a step.
+const STEP_BYTES: usize = 1 << 10;
+/// Copies of a spec in the change of its service: current and previous spec, revision and history.
+const COPIES: usize = 4;
+
+/// Advances the deploys in progress.
+pub(crate) async fn run(shared: &Arc<Shared>) {
+    let mut changed = shared.tables.watch();
+    loop {
+        changed.mark_unchanged();
+        let open: Vec<Arc<Deploy>> =
+            shared.store().deploys().filter(|deploy| !deploy.record.state.is_final()).cloned().collect();
+        for deploy in &open {
+            let next = advance(shared, &deploy.stack, |store, now| latest(store, &deploy.stack, now));
+            if let Err(error) = client::on_behalf(deploy.client.clone(), next).await {
+                tracing::warn!(stack = deploy.stack, error = error.message, "deploys: a step was not written; trying again");
+                tokio::time::sleep(10 * INTERVAL).await;
+            }
+        }
+        if open.is_empty() && changed.changed().await.is_err() {
+            return;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Answers a request with the deploy of the stack.
+pub(crate) async fn answer(shared: &Shared, stack: &str, request: DeployRequest) -> Result<ControlResponse, ControlError> {
+    let cancel = |store: &Store, now| {
+        let mut deploy = latest(store, stack, now)?;
+        deploy.is_cancelled |= deploy.record.state == DeployState::Running;
+        Ok(deploy)
+    };
+    let mut deploy = match request {
+        DeployRequest::Get => latest(&shared.store(), stack, shared.clock.now())?,
+        DeployRequest::Cancel => advance(shared, stack, cancel).await?,
+        DeployRequest::Start(order) => advance(shared, stack, |store, now| start(shared, store, stack, &order, now)).await?,
+    };
+    // Clients request the state several times a second, and need no specs.
+    deploy.drop_specs();
+    Ok(ControlResponse::Deploy(Box::new(deploy)))
+}
+
+fn latest(store: &Store, stack: &str, now: Time) -> Result<Deploy, ControlError> {
+    let found = store.deploy(stack).filter(|deploy| !deploy::is_obsolete(store, deploy, now));
+    found
+        .map(|deploy| Deploy::clone(deploy))
+        .ok_or_else(|| ControlError::new(Code::NotFound, format!("stack {stack} has no deploy")))
+}
+
+/// Writes the deploy that `read` returns in one transaction with its next steps.
+async fn advance(
+    shared: &Shared,
+    stack: &str,
+    read: impl Fn(&Store, Time) -> Result<Deploy, ControlError>,
+) -> Result<Deploy, ControlError> {
+    let mut is_unsure = shared.deploying.lock().await;
+    let _hosts = shared.host_turns.lock().await;
+    // Deploys have no version, so a write that may still be committed must be in the tables before the next decision.
+    if std::mem::replace(&mut *is_unsure, true) {
+        shared.write_ops(vec![]).await.map_err(DecisionError::Write)?;
+    }
+    let decide = |store: &Store| -> Result<_, DecisionError> {
+        let now = shared.clock.now();
+        let (mut next, mut batch) = (read(store, now)?, Batch::new(shared, store, now));
+        deploy::advance(&mut next, &mut batch, now);
+        let mut transaction = batch.transaction;
+        if store.deploy(stack).is_none_or(|old| **old != next) {
+            let obsolete = store.deploys().filter(|old| deploy::is_obsolete(store, old, now));
+            transaction.deploys = obsolete.map(|old| (old.stack.clone(), None)).collect();
+            transaction.deploys.push((stack.to_owned(), Some(Arc::new(next.clone()))));
+        }
+        Ok((transaction, next))
+    };
+    let result = shared.decide(decide).await;
+    *is_unsure = matches!(result, Err(DecisionError::Write(_)));
+    Ok(result?)
+}
+
+/// Returns the deploy for a request, if the managers would accept all of its changes.
+fn start(shared: &Shared, store: &Store, stack: &str, order: &DeployOrder, now: Time) -> Result<Deploy, ControlError> {
+    let refuse = |code, cause: &str| ControlError::new(code, format!("deploy stack {stack}: {cause}"));
+    let mut earlier = Vec::new();
+    if let Ok(mut old) = latest(store, stack, now) {
+        if !order.key.is_empty() && old.key == order.key {
+            return Ok(old);
+        }
+        if !old.record.state.is_final() {
+            if !order.replaces {
+                let remedy = format!("wait for its end, or take it back with `skep stack rollback {stack}`");
+                return Err(refuse(Code::Conflict, &format!("another deploy is in progress: {remedy}")));
+            }
+            deploy::end(&mut old, DeployState::Failed, now);
+        }
+        let is_empty = old.steps.iter().all(|step| step.change == StepChange::Keep);
+        earlier = old.records().skip(usize::from(is_empty)).take(MAX_EARLIER).collect();
+    }
+    let mut order = order.clone();
+    // Later steps use the images of this moment, also if their names get another meaning.
+    for spec in order.services.iter_mut().filter_map(|service| service.spec.as_mut()) {
+        let old = store.service_by_name(&spec.name).map(|old| &**old);
+        shared.images.pin(store, old, &mut spec.task);
+        spec.task.registry_auth = spec.task.registry_auth.take().or_else(|| old?.spec.task.registry_auth.clone());
+    }
+    let steps = deploy::steps(store, stack, &order).map_err(|cause| refuse(Code::InvalidArgument, &cause))?;
+    check_size(store, &steps).map_err(|cause| refuse(Code::InvalidArgument, &cause))?;
+    let mut trial = Batch::new(shared, store, now);
+    for (step, change) in steps.iter().filter_map(|step| Some((step, ServiceWrite::of(step)?))) {
+        trial.add(change).map_err(|error| refuse(error.code, &format!("service {}: {}", step.service, error.message)))?;
+    }
+    let record = DeployRecord { started: now, ..DeployRecord::default() };
+    Ok(Deploy { stack: stack.to_owned(), key: order.key, client: client::name(), record, is_cancelled: false, steps, earlier })
+}
+
+/// Checks that each transaction of a deploy fits into an entry of the log.
+fn check_size(store: &Store, steps: &[DeployStep]) -> Result<(), String> {
+    let size = |spec: &ServiceSpec| skep_msgpack::to_vec(spec).map_or(0, |bytes| bytes.len());
+    let larger_spec = |step: &DeployStep| {
+        let old = store.service_by_name(&step.service).filter(|_| step.change != StepChange::Keep).map(|old| &old.spec);
+        old.into_iter().chain(step.spec.as_deref()).map(size).max().unwrap_or(0)
+    };
+    let sizes: Vec<usize> = steps.iter().map(larger_spec).collect();
+    let total = sizes.iter().sum::<usize>() + COPIES * sizes.iter().max().unwrap_or(&0) + STEP_BYTES * steps.len();
+    let limit = MAX_PROPOSAL_BYTES - BATCH_BYTES;
+    if total > limit {
+        let remedy = "split the stack, or use `skep stack deploy`";
+        return Err(format!(
+            "its {} services need {} KiB, and the limit is {} KiB: {remedy}",
+            steps.len(),
+            total >> 10,
+            limit >> 10
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,271 @@
+//! The next steps of a deploy. All state is in the tables, so a new leader continues where the old one stopped.
+//!
+//! ```text
+//!                          dependencies ready          tasks stable or complete
+//! Running:       Waiting ──────────────────► Applied ──────────────────────────► Done      all done: Succeeded
+//!                   │                           ├─────────────────────────────────┘
+//! a step fails      ▼                           ├──► Kept (cannot or must not return)
+//! Reverting:     Skipped                        └──► Reverting ──► Reverted                all ended: Failed
+//! ```
+
+mod order;
+mod readiness;
+mod revert;
+mod trial;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skep_state::Store;
+use skep_types::Time;
+use skep_types::deploy::{Deploy, DeployState, DeployStep, StepChange, StepDependency, StepState};
+use skep_types::object::{Service, TaskState, UpdateState};
+use skep_types::spec::ServiceSpec;
+use skep_units::text::brief;
+
+pub use self::order::{is_obsolete, steps};
+use self::readiness::{Outlook, Readiness, Trouble};
+pub use self::trial::trial;
+use crate::slot::ended_on_its_own;
+
+/// Time for which a service may fail, unless its monitor period is longer. Many programs exit until their database is ready.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Max characters of an error. Nodes choose a part of the text, and each step stores its own.
+const MAX_ERROR: usize = 700;
+
+/// A change of a service.
+#[derive(Debug, Clone, Copy)]
+pub enum ServiceWrite<'a> {
+    /// Create a service.
+    Create(&'a ServiceSpec),
+    /// Give the service with this name another spec.
+    Update(&'a ServiceSpec),
+    /// The same, with the settings and the status of a rollback.
+    RollBack(&'a ServiceSpec),
+    /// Remove the service with this name.
+    Remove(&'a str),
+}
+
+impl<'a> ServiceWrite<'a> {
+    /// Returns the change of a waiting step.
+    #[must_use]
+    pub fn of(step: &'a DeployStep) -> Option<Self> {
+        match step.change {
+            StepChange::Keep => None,
+            StepChange::Create => step.spec.as_deref().map(Self::Create),
+            StepChange::Update => step.spec.as_deref().map(Self::Update),
+            StepChange::Remove => Some(Self::Remove(&step.service)),
+        }
+    }
+}
+
+/// Collects changes of services for one transaction, with the checks that apply to clients.
+pub trait ServiceWriter {
+    /// Returns the tables with the changes so far.
+    fn tables(&self) -> &Store;
+    /// True if further changes must wait for the next transaction.
+    fn is_full(&self) -> bool;
+    /// Adds a change.
+    ///
+    /// # Errors
+    /// The reason why it is refused.
+    fn write(&mut self, change: ServiceWrite<'_>) -> Result<(), String>;
+}
+
+/// Makes all steps that are possible now.
+pub fn advance(deploy: &mut Deploy, writer: &mut dyn ServiceWriter, now: Time) {
+    if deploy.record.state == DeployState::Running {
+        observe(deploy, writer.tables(), now);
+        if !has_failed(deploy) {
+            apply(deploy, writer, now);
+        }
+        if has_failed(deploy) {
+            deploy.record.state = DeployState::Reverting;
+        } else if deploy.steps.iter().all(|step| step.state == StepState::Done || !step.error.is_empty()) {
+            end(deploy, DeployState::Succeeded, now);
+        }
+    }
+    if deploy.record.state == DeployState::Reverting && revert::advance(deploy, writer, now) {
+        end(deploy, DeployState::Failed, now);
+    }
+}
+
+/// Ends a deploy where it is. Its specs are dropped, because they can contain passwords.
+pub fn end(deploy: &mut Deploy, state: DeployState, now: Time) {
+    deploy.record.state = state;
+    deploy.record.ended = Some(now.max(deploy.record.started));
+    deploy.drop_specs();
+}
+
+fn set_state(step: &mut DeployStep, state: StepState, now: Time) {
+    (step.state, step.since, step.troubled) = (state, now, None);
+}
+
+fn add_error(step: &mut DeployStep, error: &str) {
+    let separator = if step.error.is_empty() { "" } else { "\n" };
+    step.error = format!("{}{separator}{}", step.error, brief(error, MAX_ERROR));
+}
+
+/// An unchanged service that does not run only stops the changes that wait for it. Otherwise it would block the repair of any other.
+fn has_failed(deploy: &Deploy) -> bool {
+    let blocks = |failed: &DeployStep| {
+        let mut waiting = deploy.steps.iter().filter(|step| step.state == StepState::Waiting);
+        failed.change != StepChange::Keep || waiting.any(|step| step.after.iter().any(|one| one.service == failed.service))
+    };
+    deploy.is_cancelled || deploy.steps.iter().any(|step| !step.error.is_empty() && blocks(step))
+}
+
+fn is_rolled_back(service: &Service) -> bool {
+    use UpdateState::{RollbackCompleted, RollbackPaused, RollbackStarted};
+    matches!(
+        service.update_status.as_ref().map(|update| update.state),
+        Some(RollbackStarted | RollbackPaused | RollbackCompleted)
+    )
+}
+
+/// True if a client has removed the service of a step.
+fn is_gone(store: &Store, step: &DeployStep) -> bool {
+    let should_exist = match step.change {
+        StepChange::Keep | StepChange::Update => true,
+        StepChange::Create => matches!(step.state, StepState::Applied | StepState::Done | StepState::Kept),
+        StepChange::Remove => false,
+    };
+    should_exist && store.service_by_name(&step.service).is_none()
+}
+
+/// Records the error of a step whose service no longer has its change, or has stopped its update.
+fn check_update(store: &Store, step: &mut DeployStep) {
+    let name = step.service.clone();
+    if is_gone(store, step) {
+        return add_error(step, &format!("{name} was removed during the deploy"));
+    }
+    let is_written = step.state != StepState::Waiting && matches!(step.change, StepChange::Create | StepChange::Update);
+    let Some(service) = store.service_by_name(&name).filter(|_| is_written) else { return };
+    let outcome = match &service.update_status {
+        _ if is_rolled_back(service) => "was rolled back and runs its previous version",
+        Some(update) if update.state == UpdateState::Paused => "has paused its update",
+        _ if service.revision == step.revision => return,
+        _ => return add_error(step, &format!("{name} was changed by another client during the deploy")),
+    };
+    let own = store.tasks_of_service(service.id).filter(|task| task.revision == step.revision);
+    let failed = own.filter(|task| ended_on_its_own(task) || task.status.err.is_some());
+    let task = failed.max_by_key(|task| (ended_on_its_own(task), task.meta.created_at));
+    let message = service.update_status.as_ref().map_or("", |update| &update.message);
+    step.task = task.filter(|task| ended_on_its_own(task)).map(|task| task.id);
+    add_error(step, &format!("{name} {outcome}: {}", task.map_or(message, |task| readiness::cause(task))));
+}
+
+/// Compares the applied steps with their tasks.
+fn observe(deploy: &mut Deploy, store: &Store, now: Time) {
+    deploy.steps.iter_mut().filter(|step| step.error.is_empty()).for_each(|step| check_update(store, step));
+    let is_open = |step: &DeployStep| step.state == StepState::Applied && step.error.is_empty();
+    for (step, result) in results(deploy, store, is_open, now) {
+        match result {
+            Ok(()) => set_state(step, StepState::Done, now),
+            Err(Trouble { reason, task, .. }) => {
+                let name = &step.service;
+                let subject = if step.is_job { format!("job {name} has failed") } else { format!("{name} does not start") };
+                step.task = task;
+                add_error(step, &format!("{subject}: {reason}"));
+            }
+        }
+    }
+}
+
+/// Returns those of the open steps whose wait is over, with the result.
+fn results<'a>(
+    deploy: &'a mut Deploy,
+    store: &Store,
+    is_open: impl Fn(&DeployStep) -> bool,
+    now: Time,
+) -> Vec<(&'a mut DeployStep, Result<(), Trouble>)> {
+    let mut open = Vec::new();
+    let mut progressed = Time::default();
+    for step in &mut deploy.steps {
+        progressed = progressed.max(step.since);
+        let Some(service) = store.service_by_name(&step.service).filter(|_| is_open(step)) else { continue };
+        let readiness = readiness::of_service(store, service, now);
+        if matches!(readiness, Readiness::Troubled(_)) {
+            step.troubled.get_or_insert(now);
+        } else {
+            // The others may fail only because this one does not run yet.
+            progressed = progressed.max(now);
+        }
+        progressed = progressed.max(step.troubled.unwrap_or_default());
+        open.push((step, service, readiness));
+    }
+    let result = |(step, service, readiness): (&'a mut DeployStep, &Arc<Service>, Readiness)| {
+        let limit = progressed.after(PATIENCE.max(readiness::monitor(service)));
+        let result = match readiness {
+            Readiness::Complete | Readiness::Stable => Ok(()),
+            Readiness::Troubled(trouble) => match trouble.outlook {
+                Outlook::Retrying(created) if created < limit => return None,
+                Outlook::Waiting if now < limit => return None,
+                _ => Err(trouble),
+            },
+            Readiness::Up => return None,
+            Readiness::Started | Readiness::Preparing => {
+                // A rolling update applies the deadline itself, to each of its tasks.
+                let is_updating = service.update_status.as_ref().is_some_and(|update| update.state.is_under_way());
+                let deadline = skep_options::deadline(&service.spec.labels)?;
+                if is_updating || now < step.since.after(deadline) {
+                    return None;
+                }
+                Err(Trouble { outlook: Outlook::Final, reason: format!("no progress within {deadline:?}"), task: None })
+            }
+        };
+        Some((step, result))
+    };
+    open.into_iter().filter_map(result).collect()
+}
+
+/// True if a step no longer has to wait for an earlier one.
+fn is_met(store: &Store, dependency: &StepDependency, earlier: &DeployStep, now: Time) -> bool {
+    let Some(service) = store.service_by_name(&earlier.service).filter(|_| earlier.state == StepState::Applied) else {
+        return earlier.state == StepState::Done;
+    };
+    // While a database restarts, new tasks of its clients would crash, and fail their update.
+    if dependency.is_start_enough && (earlier.change != StepChange::Update || earlier.is_job) {
+        let mut tasks = store.tasks_of_service(service.id).filter(|task| task.iteration == service.iteration());
+        return tasks.any(|task| (TaskState::Starting..=TaskState::Failed).contains(&task.status.state));
+    }
+    readiness::of_service(store, service, now) <= Readiness::Up
+}
+
+/// Makes the changes whose dependencies are ready.
+fn apply(deploy: &mut Deploy, writer: &mut dyn ServiceWriter, now: Time) {
+    let mut earlier: BTreeMap<&str, &DeployStep> = BTreeMap::new();
+    let mut is_in_order = true;
+    for step in &mut deploy.steps {
+        let is_met =
+            |one: &StepDependency| earlier.get(&*one.service).is_some_and(|other| is_met(writer.tables(), one, other, now));
+        if step.state == StepState::Waiting && !writer.is_full() && step.after.iter().all(is_met) {
+            match apply_step(step, writer, now) {
+                Err(cause) if is_in_order => return add_error(step, &format!("{} cannot be changed: {cause}", step.service)),
+                // The steps were checked in their order, so an earlier one may still release a port or a host name.
+                Err(_) | Ok(()) => {}
+            }
+        }
+        is_in_order &= step.state != StepState::Waiting;
+        earlier.insert(&step.service, step);
+    }
+}
+
+fn apply_step(step: &mut DeployStep, writer: &mut dyn ServiceWriter, now: Time) -> Result<(), String> {
+    if let Some(change) = ServiceWrite::of(step) {
+        let store = writer.tables();
+        // A return to the previous spec would run a program again that has done its work.
+        let can_return = |old: &&Arc<Service>| !step.is_job && readiness::of_service(store, old, now) != Readiness::Complete;
+        let previous = store.service_by_name(&step.service).filter(can_return).map(|old| Arc::new(old.spec.clone()));
+        writer.write(change)?;
+        (step.spec, step.previous) = (None, previous);
+    }
+    let service = writer.tables().service_by_name(&step.service);
+    step.revision = service.map_or(0, |service| service.revision);
+    let is_done = service.is_none_or(|service| {
+        step.change == StepChange::Keep && readiness::of_service(writer.tables(), service, now) <= Readiness::Stable
+    });
+    set_state(step, if is_done { StepState::Done } else { StepState::Applied }, now);
+    Ok(())
+}

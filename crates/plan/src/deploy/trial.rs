@@ -1,0 +1,30 @@
+//! Keeps requests away from a new task that may still crash. Servers such as gunicorn listen first, and load their application afterwards.
+
+use std::time::Duration;
+
+use skep_state::Store;
+use skep_types::deploy::DeployState;
+use skep_types::history::STACK_LABEL;
+use skep_types::object::{Task, UpdateState};
+use skep_types::spec::{FailureAction, UpdateOrder};
+
+/// Max time if the old task has stopped, because requests wait in the entry meanwhile.
+const MAX_HELD: Duration = Duration::from_secs(5);
+
+/// Returns the time for which a task must listen before it counts as running. Only updates by a deploy have one.
+#[must_use]
+pub fn trial(store: &Store, task: &Task) -> Option<Duration> {
+    let service = store.service(task.service)?;
+    let (status, config) = (service.update_status.as_ref()?, service.spec.update.as_ref()?);
+    let deploy = store.deploy(service.spec.labels.get(STACK_LABEL)?)?;
+    let is_new = status.state == UpdateState::Updating && task.update == Some(status.started_at);
+    if !is_new || deploy.record.state != DeployState::Running || config.failure_action != FailureAction::Rollback {
+        return None;
+    }
+    let (has_host, has_ports) = (!store.options(service.id).hosts().is_empty(), !service.ports.is_empty());
+    match config.order {
+        UpdateOrder::StartFirst => (has_host || has_ports).then_some(config.monitor),
+        // A published port would refuse connections for longer.
+        UpdateOrder::StopFirst => (has_host && !has_ports).then(|| config.monitor.min(MAX_HELD)),
+    }
+}

@@ -1,0 +1,224 @@
+//! Deploys: their order, how long they wait for a service, and what returns after a failure.
+
+use std::time::Duration;
+
+use skep_types::deploy::{Deploy, DeployOrder, DeployState, OrderedService, StepDependency, StepState};
+use skep_types::history::STACK_LABEL;
+use skep_types::object::UpdateStatus;
+use skep_types::spec::{FailureAction, RestartCondition, RestartPolicy, UpdateConfig};
+
+use super::*;
+use crate::deploy::{self, ServiceWrite, ServiceWriter};
+
+impl ServiceWriter for Testbed {
+    fn tables(&self) -> &Store {
+        &self.store
+    }
+
+    fn is_full(&self) -> bool {
+        false
+    }
+
+    fn write(&mut self, change: ServiceWrite<'_>) -> Result<(), String> {
+        match change {
+            ServiceWrite::Create(spec) => self.service_of(ServiceId(1000 + u128::from(self.index)), spec.clone()),
+            ServiceWrite::Remove(name) => {
+                Self::write(self, vec![Op::DeleteService(self.store.service_by_name(name).unwrap().id)])
+            }
+            ServiceWrite::Update(spec) | ServiceWrite::RollBack(spec) => {
+                let mut service = Service::clone(self.store.service_by_name(&spec.name).unwrap());
+                service.revision = crate::next_revision(&self.store, &service, true, None);
+                service.previous_spec = Some(Box::new(std::mem::replace(&mut service.spec, spec.clone())));
+                service.job.iter_mut().for_each(|job| job.iteration += 1);
+                let (state, started_at) = (UpdateState::RollbackStarted, self.now);
+                let rollback = UpdateStatus { state, started_at, completed_at: None, message: String::new(), slots: 0 };
+                service.update_status = matches!(change, ServiceWrite::RollBack(_)).then_some(rollback);
+                let revision =
+                    Op::PutRevision { service: service.id, revision: service.revision, spec: Arc::new(spec.task.clone()) };
+                Self::write(self, vec![revision, Op::PutService(Box::new(service))]);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads a service from `NAME IMAGE OPTION…`. The image `crash` fails, `exit` succeeds, and `slow` needs 100 s to become healthy.
+fn ordered(text: &str) -> OrderedService {
+    let words: Vec<&str> = text.split(' ').collect();
+    let mut spec = ServiceSpec { name: words[0].to_owned(), mode: ServiceMode::Replicated { replicas: 1 }, ..empty_spec() };
+    spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+    spec.task.container.image = words[1].to_owned();
+    let mut update = UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() };
+    let (mut restart, mut after) = (RestartPolicy::default(), Vec::new());
+    for option in &words[2..] {
+        match *option {
+            "job" => spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 1 },
+            "global" => spec.mode = ServiceMode::Global,
+            "once" => restart.condition = RestartCondition::None,
+            "eager" => restart.delay = Duration::ZERO,
+            "patient" => update.monitor = Duration::from_secs(90),
+            "deadline" => drop(spec.labels.insert(skep_options::DEADLINE.to_owned(), "20s".to_owned())),
+            "nowhere" => spec.task.placement.constraints.push("node.labels.none==1".to_owned()),
+            other => after.push(StepDependency { service: other.to_owned(), is_start_enough: false }),
+        }
+    }
+    (spec.update, spec.task.restart) = (Some(update), Some(restart));
+    OrderedService { name: spec.name.clone(), spec: Some(spec), after }
+}
+
+impl Testbed {
+    fn begin_deploy(&mut self, services: &[&str], removals: &[&str]) -> Deploy {
+        let (services, removals) = (services.iter().map(|text| ordered(text)), removals.iter().map(|name| (*name).to_owned()));
+        let order = DeployOrder { services: services.collect(), removals: removals.collect(), ..DeployOrder::default() };
+        let mut deploy = Deploy { steps: deploy::steps(&self.store, "shop", &order).unwrap(), ..Deploy::default() };
+        self.deploy_for_a_second(&mut deploy);
+        deploy
+    }
+
+    fn deploy_for_a_second(&mut self, deploy: &mut Deploy) {
+        let now = self.now;
+        deploy::advance(deploy, self, now);
+        self.plan();
+        let is_on_node = |task: &&Arc<Task>| (TaskState::Assigned..=TaskState::Running).contains(&task.status.state);
+        for task in self.store.tasks().filter(is_on_node).cloned().collect::<Vec<_>>() {
+            let image = self.store.revision(task.service, task.revision).map_or("", |spec| &spec.container.image);
+            let state = match (image, task.status.state) {
+                _ if !task.is_desired() => TaskState::Shutdown,
+                ("crash", TaskState::Running) => TaskState::Failed,
+                ("exit", TaskState::Running) => TaskState::Complete,
+                ("slow", _) if now.0 < task.meta.created_at.0 + 100 * SECOND => task.desired.min(TaskState::Starting),
+                _ => task.desired.min(TaskState::Running),
+            };
+            if state > task.status.state {
+                let err = (state == TaskState::Failed).then(|| "exit (1)".to_owned());
+                let report =
+                    StatusReport { task: task.id, status: TaskStatus { state, err, timestamp: now, ..TaskStatus::default() } };
+                Self::write(self, vec![Op::Status { node: task.node.unwrap(), report }]);
+            }
+        }
+        self.now = Time(now.0 + SECOND);
+    }
+
+    /// Returns the seconds until the end of a deploy, and its errors.
+    fn finish_deploy(&mut self, deploy: &mut Deploy) -> (u32, String) {
+        let end = (1..300).find(|_| {
+            self.deploy_for_a_second(deploy);
+            deploy.record.state.is_final()
+        });
+        assert!(end.is_some() && deploy.specs().next().is_none(), "{deploy:#?}");
+        (end.unwrap(), deploy.steps.iter().map(|step| step.error.as_str()).collect())
+    }
+
+    fn deploy(&mut self, services: &[&str]) -> (u32, String) {
+        let mut deploy = self.begin_deploy(services, &[]);
+        self.finish_deploy(&mut deploy)
+    }
+
+    /// Returns service and image of the running tasks.
+    fn images(&self) -> String {
+        let running = self.store.tasks().filter(|task| task.is_desired() && task.status.state == TaskState::Running);
+        let image = |task: &Task| self.store.revision(task.service, task.revision).unwrap().container.image.clone();
+        let all: BTreeSet<String> = running.map(|task| format!("{}:{}", task.service_name, image(task))).collect();
+        Vec::from_iter(all).join(" ")
+    }
+}
+
+#[test]
+fn service_without_progress_ends_the_deploy_with_its_reason() {
+    for (service, seconds, reason) in [
+        ("web crash", 30..40, "tasks ended: exit (1)"),
+        ("web crash eager", 30..40, "tasks ended: exit (1)"),
+        ("web crash patient", 90..100, "tasks ended: exit (1)"),
+        ("web crash once", 1..5, "its task ended: exit (1)"),
+        ("web exit", 30..40, "tasks ended: the program exited with code 0"),
+        ("web one nowhere", 30..40, "no suitable node"),
+        ("web one global nowhere", 30..40, "it has no task: no node meets its constraints"),
+        ("web slow deadline", 20..22, "no progress within 20s"),
+    ] {
+        let (end, error) = Testbed::new(2).deploy(&[service]);
+        assert!(
+            seconds.contains(&end) && error.starts_with("web does not start: ") && error.contains(reason),
+            "{service}: {end} {error}"
+        );
+    }
+}
+
+#[test]
+fn slow_start_and_planned_end_are_no_failures() {
+    for service in ["web slow", "web exit once", "web exit job", "web one global"] {
+        assert_eq!(Testbed::new(2).deploy(&[service]).1, "", "{service}");
+    }
+}
+
+#[test]
+fn time_for_failures_begins_when_the_other_services_run() {
+    let (end, _) = Testbed::new(2).deploy(&["db slow", "web crash"]);
+    assert!((130..145).contains(&end), "{end}");
+}
+
+#[test]
+fn failed_migration_leaves_the_old_version_running() {
+    let mut bed = Testbed::new(2);
+    assert_eq!(bed.deploy(&["db one", "migrate exit job once db", "web one migrate"]).1, "");
+    let mut deploy = bed.begin_deploy(&["db two", "migrate crash job once db", "web two migrate"], &[]);
+    assert_eq!(bed.finish_deploy(&mut deploy).1, "job migrate has failed: its task ended: exit (1)");
+    let states: Vec<StepState> = deploy.steps.iter().map(|step| step.state).collect();
+    assert_eq!(states, [StepState::Reverted, StepState::Kept, StepState::Skipped]);
+    assert_eq!(bed.images(), "db:one web:one");
+}
+
+#[test]
+fn failure_restores_changed_and_removed_services_and_removes_new_ones() {
+    for restart in ["eager", "once"] {
+        let mut bed = Testbed::new(2);
+        bed.deploy(&[&format!("web one {restart}"), "worker one", "old one", "agent one"]);
+        let mut deploy =
+            bed.begin_deploy(&[&format!("web crash {restart}"), "worker two", "new two", "agent two global"], &["old"]);
+        assert!(bed.finish_deploy(&mut deploy).1.ends_with("exit (1)"), "{deploy:#?}");
+        assert_eq!(bed.images(), "agent:one old:one web:one worker:one", "{restart}");
+    }
+}
+
+#[test]
+fn unchanged_service_that_fails_blocks_only_the_changes_that_wait_for_it() {
+    let mut bed = Testbed::new(2);
+    bed.deploy(&["db one nowhere", "web one", "report one"]);
+    let mut deploy = bed.begin_deploy(&["db one nowhere", "web two", "report one db"], &[]);
+    assert!(bed.finish_deploy(&mut deploy).1.starts_with("db does not start"));
+    assert_eq!((deploy.record.state, bed.images().as_str()), (DeployState::Succeeded, "report:one web:two"));
+    bed.deploy(&["db one nowhere", "web three", "report two db"]);
+    assert_eq!(bed.images(), "report:one web:two");
+}
+
+#[test]
+fn users_can_cancel_remove_or_change_during_a_deploy() {
+    let other = ordered("web other").spec.unwrap();
+    for (change, error, images) in [
+        (None, "", "old:one web:one"),
+        (Some(ServiceWrite::Remove("web")), "web was removed during the deploy", ""),
+        (Some(ServiceWrite::Update(&other)), "web was changed by another client during the deploy", "old:one web:other"),
+    ] {
+        let mut bed = Testbed::new(2);
+        bed.deploy(&["web one", "old one"]);
+        let mut deploy = bed.begin_deploy(&["web slow", "later one web"], &["old"]);
+        match change {
+            Some(change) => ServiceWriter::write(&mut bed, change).unwrap(),
+            None => deploy.is_cancelled = true,
+        }
+        assert_eq!(bed.finish_deploy(&mut deploy).1, error);
+        assert_eq!((deploy.record.state, bed.images().as_str()), (DeployState::Failed, images));
+    }
+}
+
+#[test]
+fn invalid_requests_have_no_steps() {
+    let store = Store::default();
+    for (stack, services, error) in [
+        ("shop", ["a one b", "b one a"], "must come before"),
+        ("shop", ["a one", "a two"], "once"),
+        ("other", ["a one", "b one"], "lacks the label"),
+    ] {
+        let order = DeployOrder { services: services.map(ordered).into(), ..DeployOrder::default() };
+        assert!(deploy::steps(&store, stack, &order).unwrap_err().contains(error), "{error}");
+    }
+}
