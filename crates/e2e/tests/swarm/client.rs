@@ -153,7 +153,7 @@ fn skep_runs_a_swarm_and_a_service() {
 fn skep_runs_a_container() {
     needs!();
     let bed = Testbed::bare(1, &[]);
-    bed.load_demo("box:1", "1.0");
+    bed.load(skep_e2e::images::demo_of(&bed.playground.place.binary, "box:1", "1.0"));
     let m = |args: &str| s(&bed, "manager", args);
     // The image contains the program at the same path as this machine.
     let program = bed.playground.place.binary.display().to_string();
