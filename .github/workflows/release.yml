@@ -1,4 +1,4 @@
-# Builds the packages for x86-64 and arm64 for each tag and publishes them with their checksums, so that users need no compiler.
+# Runs `.ci/release` for each tag, and publishes its packages for x86-64 and arm64 with their checksums, so that users need no compiler.
 #
 # To try it without publishing, on Skep or Docker: `act push --platform ubuntu-24.04=IMAGE`, with an image of Debian or Ubuntu.
 name: release
@@ -13,7 +13,7 @@ permissions:
 jobs:
   packages:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     env:
       CARGO_TERM_COLOR: always
       # Registries are sometimes busy for a moment.
@@ -41,13 +41,15 @@ jobs:
             exit 1
           fi
 
-      - name: Build the packages for x86-64
-        run: cargo xtask package
-
-      - name: Build the packages for arm64
+      - name: Run the checks, and build the packages
         run: |
           rustup target add aarch64-unknown-linux-gnu
-          cargo xtask package --target aarch64
+          if [ "$(id -u)" = 0 ]; then
+            .ci/release
+          else
+            sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release
+            sudo chown --recursive "$(id -u)" target/package
+          fi
 
       - name: Write the checksums
         working-directory: target/package

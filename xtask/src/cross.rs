@@ -10,7 +10,10 @@ use crate::workspace::{Workspace, call, cargo};
 use crate::{package, packages};
 
 /// Part of the usage of `cargo xtask`.
-pub(crate) const USAGE: &str = "  cross ARCH             package an unoptimised binary for another architecture, and run its `skep version` in an emulator\n";
+pub(crate) const USAGE: &str =
+    "  cross ARCH [--check]   package an unoptimised binary for another architecture, and run its `skep version` in an emulator
+                         --check     only check that the code compiles
+";
 
 /// Options for the shortest build. Unlike a profile, they do not apply to macros and build scripts, which therefore remain those of
 /// `cargo build`.
@@ -21,12 +24,15 @@ const STATIC: &str = "-Ctarget-feature=+crt-static";
 
 /// Builds the binary and runs it.
 pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
-    let [name] = options else { return Err(format!("usage: cargo xtask TASK\n\n{USAGE}")) };
+    let ([name] | [name, "--check"]) = options else { return Err(format!("usage: cargo xtask TASK\n\n{USAGE}")) };
     let architecture = Architecture::parse(name)?;
     if architecture == Architecture::HOST {
         return Err(format!("cross-compile for {name}: this machine has that architecture: use `cargo build`"));
     }
     let workspace = Workspace::read()?;
+    if options.contains(&"--check") {
+        return check(&workspace, architecture);
+    }
     let binary = build(&workspace, architecture, BuildProfile::Debug)?;
     let binary = unpack_package(&workspace, &binary)?;
     // The daemon needs a kernel of its architecture. Without a daemon, the command describes the client and then fails.
@@ -53,8 +59,17 @@ fn unpack_package(workspace: &Workspace, binary: &Path) -> Result<PathBuf, Strin
     Ok(output.join("usr/bin/skep"))
 }
 
-/// Builds a statically linked binary, and returns its path.
-pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: BuildProfile) -> Result<PathBuf, String> {
+/// Checks the types of the program for an architecture, without generating code.
+fn check(workspace: &Workspace, architecture: Architecture) -> Result<ExitCode, String> {
+    let flags = provide_tools(workspace, architecture)?;
+    let mut command = cargo_for("check", architecture);
+    command.args(["--package", "skep"]).current_dir(&workspace.root).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+    let status = command.status().map_err(|e| format!("run cargo check: {e}"))?;
+    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Installs the C compiler and the standard library for an architecture. Returns the options with which rustc finds the library.
+fn provide_tools(workspace: &Workspace, architecture: Architecture) -> Result<Vec<String>, String> {
     if architecture != Architecture::HOST {
         packages::for_cross_builds(architecture)?;
     }
@@ -63,7 +78,14 @@ pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: 
     if !toolchain()?.join("lib/rustlib").join(target).exists() {
         flags.push(format!("--sysroot={}", standard_library(workspace, architecture)?.display()));
     }
-    let mut command = cargo_rustc(architecture);
+    Ok(flags)
+}
+
+/// Builds a statically linked binary, and returns its path.
+pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: BuildProfile) -> Result<PathBuf, String> {
+    let target = architecture.target();
+    let mut flags = provide_tools(workspace, architecture)?;
+    let mut command = cargo_for("rustc", architecture);
     command.args(["--package", "skep", "--bin", "skep"]).current_dir(&workspace.root);
     let dir = match profile {
         BuildProfile::Debug => {
@@ -104,12 +126,12 @@ fn toolchain() -> Result<PathBuf, String> {
     Ok(PathBuf::from(call(Command::new("rustc").args(["--print", "sysroot"]))?.trim()))
 }
 
-/// Returns a `cargo rustc` that compiles and links for an architecture.
-fn cargo_rustc(architecture: Architecture) -> Command {
+/// Returns a command of cargo that compiles and links for an architecture.
+fn cargo_for(subcommand: &str, architecture: Architecture) -> Command {
     let mut command = cargo();
     let (target, machine) = (architecture.target(), architecture.kernel());
     // With a target, options in `RUSTFLAGS` do not apply to macros and build scripts.
-    command.args(["rustc", "--target", target]);
+    command.args([subcommand, "--target", target]);
     if architecture != Architecture::HOST {
         command.args(["--config", &format!("target.{target}.linker='{machine}-linux-gnu-gcc'")]);
     }
@@ -156,7 +178,7 @@ fn compile_library(work: &Path, version: &str, architecture: Architecture) -> Re
     download.args(["create", "--quiet", "--yes", "--no-deps", "--channel", "conda-forge", &format!("rust-src={version}")]);
     // With the cache below `work`, the downloads are removed with it.
     call(download.arg("--prefix").arg(&source).env("MAMBA_ROOT_PREFIX", work.join("cache")))?;
-    let mut command = cargo_rustc(architecture);
+    let mut command = cargo_for("rustc", architecture);
     command.args(["--quiet", "--locked", "--release", "--package", "std", "--crate-type", "rlib"]);
     command.args(["--features", "backtrace,panic-unwind", "--target-dir"]).arg(&output);
     command.arg("--manifest-path").arg(source.join("lib/rustlib/src/rust/library/Cargo.toml"));

@@ -26,7 +26,8 @@ use std::process::ExitCode;
 const USAGE: &str = "usage: cargo xtask TASK
 
   house                  check the code's layout, dependencies and comments
-  test [ARGS…]           install the tools for the tests, build skep, run all tests; ARGS go to `cargo nextest run`
+  test [ARGS…]           install the tools for the tests, build skep, run the tests; ARGS go to `cargo nextest run`
+  test --long            run the long loads, which `test` without arguments leaves out
 ";
 
 fn main() -> ExitCode {

@@ -15,7 +15,8 @@ pub(crate) fn run(extra: &[&str]) -> Result<ExitCode, String> {
 
 /// Runs the tests with additional environment variables.
 pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<ExitCode, String> {
-    let selection = Selection::read(extra)?;
+    let is_long = extra == ["--long"];
+    let selection = Selection::read(if is_long { &["--profile", "long"] } else { extra })?;
     let workspace = Workspace::read()?;
     if selection.needs_clients() {
         packages::for_tests()?;
@@ -50,9 +51,9 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
     // With a selection, all tests are compiled alike: that is faster for a few of them.
     let is_full = matches!(extra, [] | ["--no-run"]);
     let has_simulated = !is_full || sim::tests(&workspace, extra)?;
-    let filter: &[&str] = if is_full { &[] } else { &["--ignore-default-filter"] };
+    let filter: &[&str] = if is_full || is_long { &[] } else { &["--ignore-default-filter"] };
     // Create the copy only after getting the lock, because another run may still be using the old one.
-    let binary = stripped(binary);
+    let binary = std::env::var_os("SKEP_BIN").map_or_else(|| stripped(binary), PathBuf::from);
     let skipped = workspace.target.join("skipped");
     std::fs::write(&skipped, "").map_err(|e| format!("write {}: {e}", skipped.display()))?;
     let status = cargo()
@@ -74,6 +75,9 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
         .map_err(|e| format!("run cargo nextest: {e}"))?;
     let reasons = std::fs::read_to_string(&skipped).map_err(|e| format!("read {}: {e}", skipped.display()))?;
     print!("{}", not_run(&reasons));
+    if extra.is_empty() {
+        println!("The long loads (profile `long` in .config/nextest.toml) did not run: `cargo xtask test --long` runs them");
+    }
     Ok(if status.success() && has_simulated { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
