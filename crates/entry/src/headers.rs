@@ -97,7 +97,10 @@ pub(crate) fn items(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterat
 
 /// Removes the headers that `Connection` names, and those for which `is_unwanted` is true.
 fn remove(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
-    let named = items(headers, CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
+    // The usual value names a header that is always unwanted.
+    let named = items(headers, CONNECTION)
+        .filter(|name| !name.eq_ignore_ascii_case(b"keep-alive"))
+        .filter_map(|name| HeaderName::from_bytes(name).ok());
     let unwanted = headers.keys().filter(|name| is_unwanted(name.as_str())).cloned();
     for name in named.chain(unwanted).collect::<Vec<HeaderName>>() {
         headers.remove(name);
@@ -112,29 +115,31 @@ pub(crate) fn remove_of_connection(headers: &mut HeaderMap) {
 /// Adds the headers that describe the origin of a request.
 fn add_origin(headers: &mut HeaderMap, origin: Origin<'_>) {
     let (client, host) = (origin.client.to_canonical(), origin.first_host.unwrap_or(origin.host));
-    let node = |address: IpAddr| if address.is_ipv6() { format!("\"[{address}]\"") } else { address.to_string() };
     let real_ip = client.to_string();
-    let mut forwarded = ["for=", &node(client), ";host=\"", host, "\";proto=", origin.scheme].concat();
-    let mut addresses = real_ip.clone();
+    let node = if client.is_ipv6() { ["\"[", "]\""] } else { ["", ""] };
+    let mut forwarded = ["for=", node[0], &real_ip, node[1], ";host=\"", host, "\";proto=", origin.scheme].concat();
+    let mut addresses = Cow::Borrowed(real_ip.as_str());
     for proxy in origin.proxies {
-        forwarded = format!("{forwarded}, for={}", node(*proxy));
-        addresses = format!("{addresses}, {proxy}");
+        forwarded += &if proxy.is_ipv6() { format!(", for=\"[{proxy}]\"") } else { format!(", for={proxy}") };
+        *addresses.to_mut() += &format!(", {proxy}");
     }
     let given_port = host.rsplit_once(':').map(|(_, port)| port).filter(|port| port.parse::<u16>().is_ok());
+    let usual_port = || HeaderValue::from_static(if origin.scheme == "https" { "443" } else { "80" });
+    let value = |text: &str| HeaderValue::from_str(text).ok();
     let all = [
-        (HOST, Some(origin.host)),
-        (FORWARDED, Some(forwarded.as_str())),
-        (FORWARDED_FOR, Some(addresses.as_str())),
-        (FORWARDED_HOST, Some(host)),
-        (FORWARDED_PORT, given_port.or(Some(if origin.scheme == "https" { "443" } else { "80" }))),
-        (FORWARDED_PROTO, Some(origin.scheme)),
-        (REAL_IP, Some(real_ip.as_str())),
-        (FORWARDED_PREFIX, origin.prefix),
-        (FORWARDED_USER, origin.user),
+        (HOST, value(origin.host)),
+        (FORWARDED, HeaderValue::try_from(forwarded).ok()),
+        (FORWARDED_FOR, value(&addresses)),
+        (FORWARDED_HOST, value(host)),
+        (FORWARDED_PORT, Some(given_port.and_then(value).unwrap_or_else(usual_port))),
+        (FORWARDED_PROTO, Some(HeaderValue::from_static(origin.scheme))),
+        (REAL_IP, value(&real_ip)),
+        (FORWARDED_PREFIX, origin.prefix.and_then(value)),
+        (FORWARDED_USER, origin.user.and_then(value)),
     ];
     headers.reserve(all.len());
     for (name, value) in all {
-        if let Some(Ok(value)) = value.map(HeaderValue::from_str) {
+        if let Some(value) = value {
             headers.insert(name, value);
         }
     }

@@ -6,6 +6,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -237,9 +238,11 @@ impl Server {
 
 /// Runs a connection until it ends. When `last_moment` returns, the client is asked to leave, and gets that much time for its requests.
 async fn run<C: Future>(mut served: Pin<&mut C>, last_moment: impl Future<Output = Duration>, shut_down: fn(Pin<&mut C>)) {
+    // The set polls it only after its own events. Each request would otherwise check a timer, and a lock that all threads share.
+    let mut last_moment = FuturesUnordered::from_iter([last_moment]);
     let limit = tokio::select! {
         biased;
-        limit = last_moment => limit,
+        Some(limit) = last_moment.next() => limit,
         // Errors are those of the client.
         _ = served.as_mut() => return,
     };
