@@ -130,14 +130,13 @@ impl JsonFields {
     }
 
     fn value<T: DeserializeOwned>(&mut self, key: &str) -> Handled<Option<T>> {
-        let full = self.full(key);
         match self.raw(key) {
             None | Some(Value::Null) => Ok(None),
             Some(value) => {
                 let what = kind(&value);
                 serde_json::from_value(value)
                     .map(Some)
-                    .map_err(|e| ApiError::invalid(format!("invalid JSON: cannot read {what} as {full}: {e}")))
+                    .map_err(|e| ApiError::invalid(format!("invalid JSON: cannot read {what} as {}: {e}", self.full(key))))
             }
         }
     }

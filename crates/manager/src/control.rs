@@ -56,10 +56,13 @@ use crate::tokens;
 ///
 /// # Errors
 /// Fails if there is no quorum.
-pub(crate) async fn catch_up(shared: &Shared) -> Result<bool, ControlError> {
+pub(crate) async fn catch_up(shared: &Shared, request: &ControlRequest) -> Result<bool, ControlError> {
+    let own = async { shared.raft.read_barrier().await.is_ok() };
+    // Reads may run on busy threads of the daemon, where they would hold up the shared barrier.
+    let barrier = async { if writes(request) { shared.barrier.pass(own).await } else { own.await } };
     tokio::select! {
         biased;
-        b = shared.raft.read_barrier() => Ok(b.is_ok()),
+        is_current = barrier => Ok(is_current),
         () = shared.quorum_lost() => Err(shared.no_leader()),
     }
 }
@@ -89,7 +92,11 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::UpdateNode { target, version, spec } => node::update(shared, &target, version, &spec).await,
         ControlRequest::RemoveNode { target, force } => node::remove(shared, &target, force).await,
         ControlRequest::NodeLeaves { node } => node::leaves(shared, node).await,
-        ControlRequest::CreateService { spec } => service::create(shared, &spec).await,
+        ControlRequest::CreateService { spec } => {
+            // While a snapshot is held, each write copies the parts of the tables that it changes.
+            drop(store);
+            service::create(shared, &spec).await
+        }
         ControlRequest::ListServices => Ok(ControlResponse::Services(store.services().cloned().collect())),
         ControlRequest::GetService { target } => lookup::service(&store, &target).map(|x| ControlResponse::Services(vec![x])),
         ControlRequest::UpdateService { target, version, spec, rollback } => {
@@ -152,7 +159,8 @@ pub(crate) fn addresses(store: &Store, network: NetworkId) -> ControlResponse {
 }
 
 /// Whether a request can change the tables.
-pub(crate) fn writes(r: &ControlRequest) -> bool {
+#[must_use]
+pub fn writes(r: &ControlRequest) -> bool {
     match r {
         ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_)),
         ControlRequest::GetCluster

@@ -67,7 +67,7 @@ impl Shared {
             return ControlAnswer::NotLeader { leader: self.leader_addr() };
         }
         let result = match call {
-            ControlCall::Request(r) => match control::catch_up(self).await {
+            ControlCall::Request(r) => match control::catch_up(self, &r).await {
                 Ok(true) => {
                     let answer = client::on_behalf(client, control::answer(self, *r)).await;
                     answer.map(|r| ControlAnswer::Response(Box::new(r)))

@@ -7,6 +7,7 @@
 
 mod alerts;
 mod backups;
+mod barrier;
 mod ca;
 mod callers;
 mod certificates;
@@ -55,7 +56,7 @@ pub use scale_sources::NumberSources;
 
 pub use alerts::AlertSender;
 pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};
-pub use control::shown;
+pub use control::{shown, writes};
 pub use dispatch::SecretDrivers;
 pub use error::ManagerError;
 pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};

@@ -18,6 +18,7 @@ use skep_types::spec::{Availability, ClusterSpec, NetworkSpec, Role};
 use skep_types::watch::ManagerGroup;
 use skep_types::{ClusterId, Ipv4Net, NetworkId, NodeId, Secret};
 use skep_wire::{ControlAnswer, ControlCall, Handler};
+use tokio::runtime::Handle;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
@@ -97,6 +98,7 @@ pub struct Bootstrap {
 /// A running manager. Stops when dropped.
 pub struct Manager {
     pub(crate) shared: Arc<Shared>,
+    runtime: Handle,
 }
 
 impl std::fmt::Debug for Manager {
@@ -158,6 +160,7 @@ impl Manager {
             measurements: Default::default(),
             planes,
             progress: Default::default(),
+            barrier: Default::default(),
             turns: Default::default(),
             host_turns: Default::default(),
             logs: Default::default(),
@@ -187,7 +190,7 @@ impl Manager {
         if let Some(out) = shared.config.events.clone() {
             spawn(reachability::run(shared.clone(), out));
         }
-        Ok(Self { shared })
+        Ok(Self { shared, runtime: Handle::current() })
     }
 
     /// Creates a new swarm with this node as its first manager.
@@ -311,6 +314,12 @@ impl Manager {
             Ok(ControlAnswer::Error(e)) | Err(e) => Err(ManagerError::Join(e)),
             Ok(_) => Err(ManagerError::Join(rpc(Code::Internal, "unexpected answer from the leader"))),
         }
+    }
+
+    /// Returns the runtime in which this manager was started.
+    #[must_use]
+    pub fn runtime(&self) -> &Handle {
+        &self.runtime
     }
 
     /// Returns the handler for the wire server.

@@ -12,6 +12,7 @@ use skep_types::{NodeId, ServiceId, Time};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::barrier::SharedBarrier;
 use crate::client;
 use crate::counts::Measurements;
 use crate::dispatch::{DataPlanes, NetworkProgress};
@@ -78,6 +79,8 @@ pub(crate) struct Shared {
     pub(crate) planes: DataPlanes,
     /// Progress of the agents in applying network changes.
     pub(crate) progress: NetworkProgress,
+    /// The read barrier of requests that write.
+    pub(crate) barrier: SharedBarrier,
     /// Held while a decision is retried.
     pub(crate) turns: tokio::sync::Mutex<()>,
     /// Held while a request changes a service with host names.

@@ -17,6 +17,8 @@ use crate::running::RunningNode;
 
 /// Delay before writing the keys is retried.
 const RETRY: Duration = Duration::from_secs(1);
+/// Minimum time between two checks. Otherwise, each transaction would wake a thread of the daemon.
+const GATHER: Duration = Duration::from_millis(10);
 
 pub(crate) async fn unlock(shared: &Arc<NodeContext>, key: &str) -> Result<(), ControlError> {
     let view = shared.view();
@@ -56,8 +58,12 @@ pub(crate) fn follow(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
             };
             match pause {
                 Some(pause) => tokio::time::sleep(pause).await,
-                None if changed.changed().await.is_err() => return,
-                None => {}
+                None => {
+                    tokio::time::sleep(GATHER).await;
+                    if changed.changed().await.is_err() {
+                        return;
+                    }
+                }
             }
         }
     });

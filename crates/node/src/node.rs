@@ -27,7 +27,7 @@ use crate::error::{
 use crate::files::NodeFiles;
 use crate::local::LocalSlot;
 use crate::running::RunningNode;
-use crate::{address, backup, join, leave, lock, repair, resume};
+use crate::{address, backup, join, leave, lock, repair, resume, runtime};
 
 /// Max swarm events buffered for a receiver. A slower receiver misses events.
 const EVENTS: usize = 1024;
@@ -315,6 +315,12 @@ impl SwarmNode {
         info
     }
 
+    /// Returns the ID of this node, if it is in a swarm.
+    #[must_use]
+    pub fn id(&self) -> Option<NodeId> {
+        self.shared.view().node
+    }
+
     /// Returns the number of objects in the swarm, if this host is a manager.
     #[must_use]
     pub fn counts(&self) -> Option<SwarmCounts> {
@@ -336,7 +342,11 @@ impl SwarmNode {
     #[boxed]
     pub async fn call_for(&self, client: &str, r: ControlRequest) -> Result<ControlResponse, ControlError> {
         let manager = self.manager()?;
-        manager.call_for(client, r).await.map_err(|e| if manager.is_demotion(&e) { no_manager_worker() } else { e })
+        let answer = match skep_manager::writes(&r) {
+            true => runtime::write(Arc::clone(&manager), client.to_owned(), r).await,
+            false => manager.call_for(client, r).await,
+        };
+        answer.map_err(|e| if manager.is_demotion(&e) { no_manager_worker() } else { e })
     }
 
     /// Returns the timeline of the swarm after the transaction `after`, and the index of the last transaction that it contains.

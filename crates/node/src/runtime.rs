@@ -2,11 +2,13 @@
 //! run in time while the other threads of the daemon start containers.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::thread::available_parallelism;
 
-use skep_manager::Turns;
-use skep_types::control::ControlError;
+use skep_manager::{Manager, Turns};
+use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use tokio::runtime::{Builder, EnterGuard, Runtime};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::error::internal;
@@ -64,6 +66,27 @@ impl ManagerRuntime {
         match &self.runtime {
             Some(runtime) => runtime.spawn(work).await.map_err(|e| internal("start the manager", e))?,
             None => Err(internal("start the manager", "its threads have stopped")),
+        }
+    }
+}
+
+/// Executes a request on the threads of the manager. A write has several steps there, and each would otherwise wake a thread of the
+/// caller and one of the manager. Long lists stay with the caller, where they delay no heartbeat.
+pub(crate) async fn write(
+    manager: Arc<Manager>,
+    client: String,
+    request: ControlRequest,
+) -> Result<ControlResponse, ControlError> {
+    let runtime = manager.runtime().clone();
+    // Cancels the request if the caller is cancelled.
+    let mut call = JoinSet::new();
+    call.spawn_on(async move { manager.call_for(&client, request).await }, &runtime);
+    match call.join_next().await {
+        Some(Ok(answer)) => answer,
+        Some(Err(error)) if error.is_panic() => Err(internal("execute the request", error)),
+        _ => {
+            let text = "this manager has stopped during the request: check on another manager whether it took effect";
+            Err(ControlError::new(Code::Unavailable, text))
         }
     }
 }

@@ -346,8 +346,7 @@ pub(crate) async fn answer(
     }
     headers.insert("Ostype", HeaderValue::from_static("linux"));
     headers.insert("Docker-Experimental", HeaderValue::from_static("false"));
-    let server = HeaderValue::from_str(&format!("Docker/{} (linux)", app.host.info().version));
-    headers.insert("Server", server.unwrap_or(HeaderValue::from_static("Docker (linux)")));
+    headers.insert("Server", HeaderValue::from_static(concat!("Docker/", env!("CARGO_PKG_VERSION"), " (linux)")));
     response
 }
 

@@ -75,6 +75,9 @@ fn take<T: serde::de::DeserializeOwned + Default>(fields: &mut Map<String, Value
 
 /// Reads the settings. Returns `None` if all have their default values.
 pub(crate) fn read(sent: Map<String, Value>) -> Handled<Option<Box<HostSettings>>> {
+    if sent.is_empty() {
+        return Ok(None);
+    }
     let mut fields = known_fields(sent)?;
     let domainname = take(&mut fields, "Domainname")?;
     let security_options: Vec<String> = take(&mut fields, "SecurityOpt")?;

@@ -207,7 +207,7 @@ impl skep_api::SwarmBackend for ClusterApi {
     async fn call(&self, mut request: ControlRequest) -> ApiResult<ControlResponse> {
         if let ControlRequest::CreateService { spec } | ControlRequest::UpdateService { spec, rollback: false, .. } =
             &mut request
-            && let Some(node) = self.node.info().node_id
+            && let Some(node) = self.node.id()
         {
             // The leader may not know yet that this host has built the image.
             spec.task.image_pin = self.images.pin(&spec.task.container.image, node);
