@@ -2,11 +2,12 @@
 //! this host to the managers as one complete list and stores the addresses that they assign.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use skep_types::NetworkId;
 use skep_types::attach::{AttachmentRequest, AttachmentRequests, AttachmentResponse, HeldAddress};
 use skep_types::control::{Code, ControlError};
+use skep_types::sync::lock;
 use tokio::sync::{Notify, oneshot};
 
 /// Attachment of a container to a network.
@@ -44,7 +45,7 @@ pub struct Attachments {
 impl Attachments {
     fn lock(&self) -> MutexGuard<'_, AttachmentState> {
         // After a panic, at most one entry lacks its response. It is requested again.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     /// Requests an address for a container. An existing attachment is returned immediately, even without managers.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::repository::Repository;
 use crate::seal::MasterKey;
 use crate::storage::{Part, Storage};
-use crate::{hex, random, unhex};
+use crate::{random, unhex};
 
 /// Version of the format.
 const FORMAT: u32 = 1;
@@ -63,7 +63,7 @@ impl Repository {
             None => (Self::with_salt(storage, volume, key, &random::<16>()?)?, Fault::Missing),
         };
         let name = format!("{volume}/format");
-        let check = hex(&repository.key.check()?);
+        let check = hex::encode(repository.key.check()?);
         let bytes = serde_json::to_vec(&Format { format: FORMAT, salt: repository.salt.clone(), check })?;
         // A malformed object is replaced only by the salt that has just opened a backup.
         let written = if fault == Fault::Missing { storage.create(&name, &bytes) } else { storage.write(&name, &bytes) };
@@ -77,7 +77,12 @@ impl Repository {
     }
 
     fn with_salt(storage: &Arc<dyn Storage>, volume: &str, key: &str, salt: &[u8]) -> io::Result<Self> {
-        Ok(Self { storage: Arc::clone(storage), volume: volume.to_owned(), key: MasterKey::new(key, salt)?, salt: hex(salt) })
+        Ok(Self {
+            storage: Arc::clone(storage),
+            volume: volume.to_owned(),
+            key: MasterKey::new(key, salt)?,
+            salt: hex::encode(salt),
+        })
     }
 
     fn from_format(storage: &Arc<dyn Storage>, volume: &str, key: &str) -> io::Result<Result<Self, Fault>> {
@@ -93,7 +98,7 @@ impl Repository {
         }
         let Some(salt) = unhex(&salt).filter(|salt| !salt.is_empty()) else { return Ok(Err(Fault::Malformed)) };
         let repository = Self::with_salt(storage, volume, key, &salt)?;
-        Ok(if hex(&repository.key.check()?) == check { Ok(repository) } else { Err(Fault::Mismatch) })
+        Ok(if hex::encode(repository.key.check()?) == check { Ok(repository) } else { Err(Fault::Mismatch) })
     }
 
     /// Returns the backups, with the fault of `format` if they were opened without it. `None` if there is neither.

@@ -64,10 +64,6 @@ fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
 
-fn hex(bytes: &[u8]) -> String {
-    hex::encode(bytes)
-}
-
 /// Decodes hexadecimal text. Returns `None` for any other text.
 fn unhex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
@@ -78,7 +74,7 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
 /// Returns the name of a new object. Names are in the order of their times.
 fn new_name() -> io::Result<String> {
     let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.6fZ");
-    Ok(format!("{time}-{}", hex(&random::<8>()?)))
+    Ok(format!("{time}-{}", hex::encode(random::<8>()?)))
 }
 
 /// Returns the time in the name of an object in seconds since 1970, or 0 if it has none.

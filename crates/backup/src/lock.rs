@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::storage::{Part, Storage};
-use crate::{hex, now, random};
+use crate::{now, random};
 
 /// Interval at which a writer renews its lock.
 const RENEWAL: Duration = Duration::from_secs(60);
@@ -65,7 +65,7 @@ impl<'a> Lock<'a> {
                 return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
             }
         }
-        let content = Content { id: hex(&random::<16>()?), writer: writer.clone(), renewed: now() };
+        let content = Content { id: hex::encode(random::<16>()?), writer: writer.clone(), renewed: now() };
         held().insert(content.id.clone());
         let mut lock = Self { storage, name, content, renewed: Instant::now() };
         lock.write()?;

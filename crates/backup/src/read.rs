@@ -12,8 +12,8 @@ use crate::blocks::{self, HASHES, Item};
 use crate::index::BlockIndex;
 use crate::lost::Losses;
 use crate::repository::{Backup, Repository};
+use crate::unhex;
 use crate::write::Counters;
-use crate::{hex, unhex};
 
 fn malformed(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the backup cannot be restored: {text}"))
@@ -83,7 +83,7 @@ fn file_list(index: &mut BlockIndex, backup: &Backup) -> io::Result<(FileList, L
             list.entries.insert(path, entry);
         }
     }
-    if losses.is_empty() && hex(&list.digest()) != backup.digest {
+    if losses.is_empty() && hex::encode(list.digest()) != backup.digest {
         return Err(malformed("its list of files has another digest"));
     }
     Ok((list, losses))

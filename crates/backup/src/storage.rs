@@ -120,7 +120,7 @@ impl DirectoryStorage {
         let (parent, name) = split(name);
         let dir = self.root.create_below(parent)?;
         // Two hosts may write the lock at the same time, and other users cannot occupy a name that they do not know.
-        let partial = format!("{name}.{}{PARTIAL}", crate::hex(&crate::random::<8>()?));
+        let partial = format!("{name}.{}{PARTIAL}", hex::encode(crate::random::<8>()?));
         let mut file = dir.create_file(&partial)?;
         let written = file.write_all(bytes).and_then(|()| file.sync_all()).and_then(|()| dir.rename(&partial, name));
         if written.is_err() {

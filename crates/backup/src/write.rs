@@ -16,7 +16,7 @@ use crate::pack::{self, PackWriter};
 use crate::repository::{Backup, Repository};
 use crate::reuse::{Known, KnownPack};
 use crate::storage::Storage;
-use crate::{blocks, hex, new_name, read};
+use crate::{blocks, new_name, read};
 
 /// Max number of blocks of a tree before it gets larger ones. Then all files are stored again.
 const MAX_TREE: u64 = 8 << 20;
@@ -222,8 +222,8 @@ impl<'a> BackupWriter<'a> {
             size: list.entries.values().map(|entry| size(&entry.kind)).sum(),
             sent: self.sent,
             block: list.block,
-            digest: hex(&list.digest()),
-            list: hex(hashes.as_flattened()),
+            digest: hex::encode(list.digest()),
+            list: hex::encode(hashes.as_flattened()),
             sizes: packs.values().map(|(_, size)| *size).collect(),
             packs: packs.into_iter().map(|(name, (share, _))| (name, share)).collect(),
             checked: Some(self.known.checked),

@@ -4,7 +4,7 @@
 
 use std::io::{BufReader, Read};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use skep_raft::{
 use skep_state::{Dump, Op, Store, Transaction};
 use skep_types::object::{Attachment, Node, Service, Task, TaskState, TaskStatus};
 use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec};
+use skep_types::sync::lock;
 use skep_types::{Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 const TASKS_OF_A_SERVICE: u128 = 1000;
@@ -27,7 +28,7 @@ struct Tables(Mutex<Store>);
 
 impl Tables {
     fn lock(&self) -> MutexGuard<'_, Store> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

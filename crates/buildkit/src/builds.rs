@@ -2,11 +2,12 @@
 //! connects them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use skep_build::{Gathered, PlannedBuild, Reporter};
 use skep_engine_api::BuildProgress;
+use skep_types::sync::lock;
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
@@ -42,11 +43,6 @@ impl RunningBuilds {
         all.insert(id.to_owned(), Arc::downgrade(&build));
         Ok(build)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // The values stay usable after a panic: each change is a single assignment.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The part of `Control/Solve` that the other calls need.

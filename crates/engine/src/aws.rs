@@ -27,13 +27,9 @@ pub(crate) struct Signed<'a> {
     pub(crate) time: &'a str,
 }
 
-fn hex(bytes: &[u8]) -> String {
-    hex::encode(bytes)
-}
-
 /// Returns a SHA-256 digest in hexadecimal.
 pub(crate) fn sha256(bytes: &[u8]) -> String {
-    hex(digest::digest(&digest::SHA256, bytes).as_ref())
+    hex::encode(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 
 fn mac(key: &[u8], text: &str) -> hmac::Tag {
@@ -52,7 +48,7 @@ pub(crate) fn authorization(keys: &AccessKeys, s: &Signed<'_>) -> String {
     for part in [s.region, s.service, "aws4_request"] {
         key = mac(key.as_ref(), part);
     }
-    let signature = hex(mac(key.as_ref(), &text).as_ref());
+    let signature = hex::encode(mac(key.as_ref(), &text).as_ref());
     format!("AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}", keys.id)
 }
 

@@ -44,7 +44,7 @@ pub use defaults::ContainerDefaults;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use skep_engine_api::{ContainerImages, OverlayAttachments};
@@ -52,6 +52,7 @@ use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::OciRuntime;
 use skep_types::Time;
 use skep_types::container::ContainerInfo;
+use skep_types::sync::lock;
 
 use container::{Container, ExecTable};
 use error::{Result, internal};
@@ -217,12 +218,6 @@ pub(crate) async fn uninterrupted<T: Send + 'static>(operation: impl Future<Outp
 /// Returns the current time.
 pub(crate) fn now() -> Time {
     Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
-}
-
-/// Locks a mutex even if it is poisoned. Each change under our locks is a single assignment or insertion, so the data
-/// is valid even after a panic.
-pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns random bytes from the kernel.

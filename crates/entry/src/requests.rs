@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hyper::header::{HOST, HeaderValue};
@@ -11,6 +11,7 @@ use hyper::{Method, StatusCode, Uri};
 use serde::{Deserialize, Serialize};
 use skep_types::entry::LoggedRequests;
 use skep_types::host::{LogOptions, LogRecord};
+use skep_types::sync::lock;
 use skep_types::{TaskId, Time};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -91,7 +92,7 @@ pub(crate) struct RequestLog {
 impl RequestLog {
     fn lock(&self) -> MutexGuard<'_, Records> {
         // Each operation leaves the records consistent, so a poisoned lock can be used.
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.records)
     }
 
     /// Adds records, and drops the oldest if there are too many.

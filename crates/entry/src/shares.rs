@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use skep_types::sync::lock;
 
 use crate::client::Activity;
 
@@ -116,7 +118,7 @@ impl Clients {
 impl Shares {
     fn lock(&self) -> MutexGuard<'_, Clients> {
         // All changes are complete before a possible panic.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Counts a new connection, for which another one may be closed. Returns `None` if there is no room for it.

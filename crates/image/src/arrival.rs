@@ -18,6 +18,7 @@ use std::time::{Duration, SystemTime};
 use skep_archive::{MAX_LAYER, decompress_within};
 use skep_engine_api::{MAX_LAYER_PIECE, MissingLayer};
 use skep_types::reference::{Reference, valid_digest};
+use skep_types::sync::lock;
 
 use crate::archive::descriptor;
 use crate::blobs::unsupported;
@@ -26,7 +27,6 @@ use crate::config::{DOCKER_CONFIG, ImageConfig, ImageManifest};
 use crate::error::{ImageError, Result};
 use crate::intake::Intake;
 use crate::layers::read_bounded;
-use crate::lock::lock;
 use crate::registry::MAX_LAYERS;
 use crate::store::{ImageStore, tag_of};
 

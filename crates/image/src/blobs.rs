@@ -15,10 +15,10 @@ use crate::collect::Lease;
 use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::files::{remove, rename};
-use crate::lock::lock;
 use skep_archive::Compression;
 use skep_types::Time;
 use skep_types::reference::valid_digest;
+use skep_types::sync::lock;
 
 /// Blobs of an image store.
 #[derive(Debug)]

@@ -13,12 +13,12 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use skep_types::Time;
+use skep_types::sync::lock;
 
 use crate::config::clock;
 use crate::error::{ImageError, Result};
 use crate::files::rename;
 use crate::keep::ImageLayer;
-use crate::lock::lock;
 use crate::store::ImageStore;
 
 /// Max number of results. The index then has about 4 MB, which take a few milliseconds to write. Beyond it, the result that

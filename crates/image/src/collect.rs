@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use skep_types::sync::lock;
+
 use crate::error::Result;
 use crate::files::{remove, take_out};
 use crate::index::StoredImage;
-use crate::lock::lock;
 use crate::store::ImageStore;
 
 /// Number of leases by digest.

@@ -15,12 +15,12 @@ use std::thread::Builder;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use skep_types::sync::lock;
 
 use crate::digest::digest_stream;
 use crate::error::Result;
 use crate::files::remove;
 use crate::index::{LayerDigests, StoredImage};
-use crate::lock::lock;
 use crate::store::ImageStore;
 
 /// Delay before new content is written to disk. The kernel itself writes most of it within 30 seconds, without slowing other

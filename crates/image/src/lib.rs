@@ -29,7 +29,6 @@ mod intake;
 mod keep;
 mod layers;
 mod layout;
-mod lock;
 mod neighbours;
 mod outage;
 mod pace;

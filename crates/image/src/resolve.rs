@@ -10,13 +10,13 @@ use skep_types::file::Bytes;
 use skep_types::host::RegistryAuth;
 use skep_types::image::{ImageDocuments, ImageHolder, ImagePin};
 use skep_types::reference::Reference;
+use skep_types::sync::lock;
 use skep_types::{NodeId, Time};
 
 use crate::config::ImageConfig;
 use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, full_tag};
-use crate::lock::lock;
 use crate::receive::verify;
 use crate::store::ImageStore;
 

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_types::image::LayerRequest;
+use skep_types::sync::lock;
 use tokio::sync::watch;
 
 use crate::blobs::GrowingBlob;
 use crate::config::ImageManifest;
 use crate::error::{ImageError, Result};
-use crate::lock::lock;
 use crate::store::ImageStore;
 
 /// Time for which a node waits for the start of a layer. All nodes fetch the layers of an image in the same order, so it begins soon. If not,

@@ -10,6 +10,7 @@ use skep_dockerfile::Platform;
 use skep_engine_api::SwarmImages;
 use skep_types::host::{ImageInfo, ManifestInfo};
 use skep_types::image::HeldImage;
+use skep_types::sync::lock;
 use tokio::sync::watch;
 
 use crate::blobs::Blobs;
@@ -20,7 +21,6 @@ use crate::durable::boot;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, LayerDigests, StoredImage, familiar_full, full_tag};
 use crate::layers::LayerStore;
-use crate::lock::lock;
 use crate::platform::is_native;
 use crate::registry::{Clients, RegistryOptions, Uploads};
 use crate::resolve::ResolvedImages;

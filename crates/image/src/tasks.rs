@@ -11,11 +11,11 @@ use skep_types::control::{Code, ControlError};
 use skep_types::host::{ImageInfo, RegistryAuth};
 use skep_types::image::{ImageDocuments, ImagePin, LayerRequest};
 use skep_types::reference::Reference;
+use skep_types::sync::lock;
 use tokio::sync::mpsc;
 
 use crate::config::clock;
 use crate::error::ImageError;
-use crate::lock::lock;
 use crate::registry::RegistryOptions;
 use crate::store::ImageStore;
 

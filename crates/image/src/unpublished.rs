@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use skep_types::image::{HeldImage, MAX_REPORTED};
 use skep_types::reference::Reference;
+use skep_types::sync::lock;
 
 use crate::clean::REQUESTED;
 use crate::collect::Lease;
@@ -18,7 +19,6 @@ use crate::config::{Document, clock};
 use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, StoredImage};
-use crate::lock::lock;
 use crate::store::ImageStore;
 
 /// Start of the full names of images without a registry in their name.

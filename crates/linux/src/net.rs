@@ -30,7 +30,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use nix::sys::socket::SockProtocol;
@@ -42,6 +42,7 @@ use skep_netplan::nft::{Family, NftOp};
 use skep_netplan::state::{Link, LinkKind};
 use skep_netplan::{Instance, Mac, NetnsState, NetworkStep, Ns};
 use skep_types::spec::Protocol;
+use skep_types::sync::lock;
 use skep_types::wireguard::PublicKey;
 
 use crate::wireguard::WireGuard;
@@ -320,11 +321,6 @@ fn bound(addr: SocketAddr, kind: SocketType) -> io::Result<OwnedFd> {
     }
     bind(&socket, &addr)?;
     Ok(socket)
-}
-
-/// Locks data that is consistent even after a panic: entries are only added and removed as a whole.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Sockets of one namespace.

@@ -9,7 +9,7 @@ mod list;
 mod sources;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use skep_plan::transfers::Fetches;
 use skep_state::Store;
@@ -18,6 +18,7 @@ use skep_types::image::{HeldImage, ImageHolder, ImagePin, MAX_REPORTED};
 use skep_types::object::{Node, NodeState, Service, TaskState};
 use skep_types::reference::{Reference, is_same_image};
 use skep_types::spec::TaskSpec;
+use skep_types::sync::lock;
 use skep_types::{Feature, NodeId};
 use skep_wire::{ControlAnswer, ControlCall, FindImages};
 
@@ -49,11 +50,6 @@ pub(crate) struct Images {
     all: Mutex<Arc<BTreeMap<NodeId, Arc<Vec<HeldImage>>>>>,
     /// On the leader: large images that nodes get from registries, by the digest in the tasks' specs.
     fetches: Mutex<BTreeMap<String, Fetches>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Lists are replaced as a whole.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Images that the leader does not have yet, by node.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,17 +11,13 @@ use skep_raft::{MemberAddress, MessageKind, Transport, TransportError};
 use skep_types::NodeId;
 use skep_types::gossip::PORT;
 use skep_types::moving::{VolumeOrder, VolumeReport};
+use skep_types::sync::lock;
 use skep_wire::{ControlAnswer, ControlCall, ManagerClient, Payload, RaftMessage, Tls, WireError};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 /// Maximum number of entries; more than any swarm has managers. Beyond it, all entries are dropped.
 const MAX_ENTRIES: usize = 64;
-
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Each operation leaves the map consistent, so a poisoned lock can be used.
-    m.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The error text for raft messages from a member that was permanently removed.
 pub(crate) const REMOVED: &str = "this manager was removed from the swarm";

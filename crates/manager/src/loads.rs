@@ -2,7 +2,7 @@
 //! tasks. A new leader begins without readings and has all of them after one interval of the agents.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_plan::Dirty;
@@ -11,6 +11,7 @@ use skep_types::control::ControlError;
 use skep_types::load::{LoadReadings, LoadReport, MAX_REPORTED, SourceReading, TaskLoad};
 use skep_types::object::TaskState;
 use skep_types::spec::Protocol;
+use skep_types::sync::lock;
 use skep_types::{Feature, NodeId, ServiceId, TaskId, Time};
 
 use crate::control::require_managers;
@@ -38,11 +39,6 @@ pub(crate) struct Loads {
     /// Services without tasks for which requests wait, for the leader.
     waiting_services: Mutex<BTreeSet<ServiceId>>,
     leader: Mutex<LeaderReadings>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Readings are added and removed as a whole.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Checks that each manager keeps the load of tasks.

@@ -5,11 +5,12 @@
 mod stream;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_types::host::LogRecord;
 use skep_types::logs::{LogMessage, LogRequest};
+use skep_types::sync::lock;
 use skep_types::{NodeId, StreamId, TaskId};
 use skep_wire::{ControlCall, LogStream};
 use tokio::sync::{broadcast, mpsc};
@@ -58,7 +59,7 @@ impl Default for Broker {
 impl Broker {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, OpenStream>> {
         // Each operation leaves the map consistent, so a poisoned lock can be used.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 
     /// Subscribes to the requests for agents.

@@ -2,7 +2,7 @@
 //! continues from the tables, because nodes can get each order several times.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -14,6 +14,7 @@ use skep_state::{Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::moving::{MoveStep, OrderState, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::{Service, Task, TaskState};
+use skep_types::sync::lock;
 use skep_types::{MoveId, NodeId, ServiceId};
 use skep_wire::WireError;
 use tokio::sync::Notify;
@@ -54,7 +55,7 @@ pub(crate) struct Moves {
 impl Moves {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<MoveId, u64>> {
         // Each change is a single insertion or removal.
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sent)
     }
 
     /// Lets the leader look for new moves.

@@ -3,13 +3,14 @@
 //! them down, and they would receive no updates. Only actual messages count as signs of life.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::control::Code;
 use skep_types::object::NodeState;
+use skep_types::sync::lock;
 use skep_wire::{ControlAnswer, ControlCall};
 use tokio::time::Instant;
 
@@ -41,7 +42,7 @@ pub(crate) struct LastHeard(Mutex<BTreeMap<NodeId, Instant>>);
 impl LastHeard {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
         // Each operation leaves the map consistent, so a poisoned lock can be used.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn note(&self, node: NodeId) {

@@ -2,12 +2,13 @@
 //! starts a new record.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use skep_plan::scale::{LoadRecord, measure, next_evaluation};
 use skep_state::Store;
 use skep_types::ServiceId;
 use skep_types::object::Service;
+use skep_types::sync::lock;
 
 use crate::shared::Shared;
 
@@ -23,7 +24,7 @@ pub(crate) struct LoadRecords(Mutex<BTreeMap<ServiceId, LoadRecord>>);
 impl LoadRecords {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceId, LoadRecord>> {
         // Each change leaves the records usable.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Returns the record of a service. It is empty if there is none.

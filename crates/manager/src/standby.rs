@@ -2,7 +2,7 @@
 //! continues from the tables, because nodes can get each order several times.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -12,6 +12,7 @@ use skep_state::{Store, Transaction};
 use skep_types::moving::{VolumeAction, VolumeOrder};
 use skep_types::object::{NodeState, Service};
 use skep_types::standby::{CopyAge, Standby, StandbyOrders, StandbyReport, StandbyStep};
+use skep_types::sync::lock;
 use skep_types::{MoveId, NodeId};
 use tokio::time::Instant;
 
@@ -36,7 +37,7 @@ pub(crate) struct ReportedStandbys(Mutex<StandbyReports>);
 impl ReportedStandbys {
     fn lock(&self) -> MutexGuard<'_, StandbyReports> {
         // Each change is a single insertion or removal.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Returns the complete copy of a standby. `None` if it has none, or its node does not answer.

@@ -1,7 +1,7 @@
 //! The tables as raft's state machine. The result of `apply` depends only on the log.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use skep_raft::{SnapshotFn, StateMachine};
 use skep_state::{Change, Dump, ObjectKey, Rejection, Store, Transaction};
 use skep_types::object::{Service, Version};
 use skep_types::spec::{ServiceMode, ServiceSpec};
+use skep_types::sync::lock;
 use tokio::sync::{Notify, watch};
 
 use crate::Observer;
@@ -138,11 +139,6 @@ fn only_state_changed<'a>(changes: impl Iterator<Item = &'a Change>, key: Object
     };
     let mut versions = changes.filter_map(before);
     versions.next() == Some(Some(version)) && versions.all(|version| version.is_some())
-}
-
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Values are replaced as a whole, so a poisoned lock can be used.
-    m.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Default for Tables {

@@ -2,11 +2,12 @@
 //! node's session, and the agent opens the stream. Streams are accepted only from the node that received the request.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_types::control::{Code, ControlError};
 use skep_types::object::{NodeState, TaskState};
+use skep_types::sync::lock;
 use skep_types::tunnel::{TunnelMessage, TunnelRequest};
 use skep_types::{NodeId, StreamId, TaskId};
 use skep_wire::{ControlCall, TunnelStream, tunnel};
@@ -46,7 +47,7 @@ impl Default for Tunnels {
 impl Tunnels {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, (NodeId, oneshot::Sender<AgentEnd>)>> {
         // Each operation leaves the map consistent, so a poisoned lock can be used.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 
     /// Subscribes to the requests for agents.

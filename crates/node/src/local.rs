@@ -2,7 +2,7 @@
 //! processor time of an idle manager.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use skep_types::gossip::Gossip;
 use skep_types::logs::LogMessage;
 use skep_types::object::TlsInfo;
 use skep_types::session::AgentMessage;
+use skep_types::sync::lock;
 use skep_types::tunnel::TunnelMessage;
 use skep_wire::{Handler, SessionStream, TunnelStream, WireError};
 use tokio::runtime::Handle;
@@ -37,7 +38,7 @@ pub(crate) struct LocalSlot(Mutex<Weak<LocalManager>>);
 impl LocalSlot {
     fn lock(&self) -> MutexGuard<'_, Weak<LocalManager>> {
         // The value is replaced as a whole.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Accepts sessions for the manager at `addr` (`ip:port`) until the returned value is dropped. Returns `None` if the address

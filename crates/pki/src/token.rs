@@ -20,7 +20,7 @@ pub struct JoinToken {
 impl std::fmt::Debug for JoinToken {
     /// Shows only the digest, because the secret must not appear in logs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "JoinToken({})", hex(&self.digest))
+        write!(f, "JoinToken({})", hex::encode(self.digest))
     }
 }
 
@@ -63,7 +63,11 @@ impl JoinToken {
     /// # Errors
     /// Returns [`PkiError::Fingerprint`], or [`PkiError::Parse`] if it is not exactly one certificate.
     pub fn check_root(&self, root_pem: &str) -> Result<(), PkiError> {
-        if root_digest(root_pem)? == self.digest { Ok(()) } else { Err(PkiError::Fingerprint { expected: hex(&self.digest) }) }
+        if root_digest(root_pem)? == self.digest {
+            Ok(())
+        } else {
+            Err(PkiError::Fingerprint { expected: hex::encode(self.digest) })
+        }
     }
 }
 
@@ -84,10 +88,6 @@ pub fn root_digest(root_pem: &str) -> Result<[u8; 32], PkiError> {
 #[must_use]
 pub fn token_digest(text: &str) -> [u8; 32] {
     Sha256::digest(text).into()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    hex::encode(bytes)
 }
 
 #[cfg(test)]

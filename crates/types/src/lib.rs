@@ -58,6 +58,7 @@ pub mod spec;
 pub mod stamp;
 pub mod standby;
 pub mod stored_backup;
+pub mod sync;
 pub mod task;
 pub mod template;
 pub mod time;

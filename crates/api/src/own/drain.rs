@@ -3,12 +3,13 @@
 //! If the connection closes while the client is still sending, the client reports "broken pipe" and not the error.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
+use skep_types::sync::lock;
 use tokio::sync::mpsc;
 
 /// Max bytes that are read and discarded. It covers the archives and images that users upload.
@@ -33,7 +34,7 @@ impl<B: Body<Data = Bytes> + Unpin> SharedBody<B> {
 
     fn lock(&self) -> MutexGuard<'_, B> {
         // After a panic, the body returns an error or its next frame.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Reads and discards the rest of the body, up to the limits.

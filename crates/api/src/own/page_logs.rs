@@ -4,7 +4,7 @@
 //! oldest waiting lines are dropped, and a line in the stream contains their number.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use axum::extract::{Request, State};
@@ -14,6 +14,7 @@ use skep_engine_api::AgentConnection;
 use skep_types::control::Code;
 use skep_types::host::LogOptions;
 use skep_types::logs::{LogItem, LogTarget};
+use skep_types::sync::lock;
 use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::Instant;
@@ -127,7 +128,7 @@ fn encode(item: LogItem) -> (String, String) {
 impl LogView {
     fn lock(&self) -> MutexGuard<'_, WaitingLines> {
         // Each operation leaves the lines consistent, so a poisoned lock can be used.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 
     /// Receives the lines of the nodes. While following, this never waits for the browser.

@@ -19,6 +19,7 @@ use serde::{Serialize, Serializer};
 use serde_json::json;
 use skep_types::Time;
 use skep_types::control::SwarmInfo;
+use skep_types::sync::lock;
 use skep_types::watch::{ManagerGroup, SwarmMoment, SwarmObjects};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -189,7 +190,7 @@ impl FeedLines {
 impl Ring {
     fn lock(&self) -> MutexGuard<'_, FeedLines> {
         // Each operation leaves the lines consistent, so a poisoned lock can be used.
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.lines)
     }
 
     fn push(&self, line: Bytes) {

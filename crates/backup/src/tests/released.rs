@@ -28,7 +28,7 @@ fn released_backups_are_restored_and_continued() {
     }
     let large = |backup: &Backup| {
         let restored = bed.restore(backup).expect("restored");
-        hex(digest(&SHA256, &fs::read(restored.join("large")).expect("a file")).as_ref())
+        hex::encode(digest(&SHA256, &fs::read(restored.join("large")).expect("a file")).as_ref())
     };
     let expected = [
         "b2bc7d3f8b652d2ec96865b68ad8f80e22cca174abe1aed7889e242a747d590f",

@@ -1,9 +1,10 @@
 //! The networks as clients see them. Reading them does not wait for the network manager, which may be connecting many containers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use skep_types::dataplane::DataPlane;
+use skep_types::sync::lock;
 
 use super::core::Core;
 use super::{LocalNetwork, NetError};
@@ -23,7 +24,7 @@ pub(super) struct Shown(Mutex<NetworkSnapshot>);
 impl Shown {
     fn lock(&self) -> MutexGuard<'_, NetworkSnapshot> {
         // Fields are replaced whole.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(super) fn get(&self) -> NetworkSnapshot {

@@ -10,12 +10,12 @@ use reqwest::{Client, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 use skep_types::host::RegistryAuth;
 use skep_types::reference::Reference;
+use skep_types::sync::lock;
 
 use super::auth::{Challenge, token};
 use super::connect::{Clients, RegistryTimeout, causes};
 use super::{MAX_DOCUMENT, RegistryOptions};
 use crate::error::{ImageError, Result};
-use crate::lock::lock;
 
 /// Longest `Retry-After` that is honoured. Docker Hub's rate limit lasts for hours, so the client gets the error
 /// instead.

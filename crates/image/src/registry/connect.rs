@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use reqwest::{Certificate, Client, ClientBuilder, Identity};
 use skep_types::net::{Ipv4Net, Ipv6Net};
+use skep_types::sync::lock;
 
 use super::RegistryOptions;
 use super::client::HUB;
 use crate::error::{ImageError, Result};
-use crate::lock::lock;
 
 /// Timeouts for registries. The second one applies whenever no data moves.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

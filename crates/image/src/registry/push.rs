@@ -13,6 +13,7 @@ use reqwest::header::CONTENT_TYPE;
 use skep_dockerfile::Platform;
 use skep_types::host::{Progress, RegistryAuth};
 use skep_types::reference::Reference;
+use skep_types::sync::lock;
 use tokio::sync::mpsc;
 
 use super::client::{Access, RepositoryClient};
@@ -21,7 +22,6 @@ use super::fetch::pause;
 use super::report;
 use crate::config::{Descriptor, ImageManifest};
 use crate::error::{ImageError, Result};
-use crate::lock::lock;
 use crate::store::ImageStore;
 
 /// Number of layers that are uploaded in parallel by default, as in Docker.

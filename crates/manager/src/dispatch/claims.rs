@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::object::{Node, NodeDescription, NodeState};
 use skep_types::stamp::NodeVolumes;
+use skep_types::sync::lock;
 use tokio::time::Instant;
 
 use crate::callers::is_manager;
@@ -36,7 +37,7 @@ struct Known {
 impl KnownNodes {
     fn lock(&self) -> MutexGuard<'_, Known> {
         // Each operation leaves the set consistent, so a poisoned lock can be used.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(super) fn contains(&self, node: NodeId) -> bool {

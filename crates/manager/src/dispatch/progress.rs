@@ -4,11 +4,12 @@
 //! connected agent has not applied it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_state::Change;
 use skep_types::NodeId;
+use skep_types::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -90,7 +91,7 @@ impl Default for NetworkProgress {
 impl NetworkProgress {
     fn lock(&self) -> MutexGuard<'_, ProgressState> {
         // Each operation leaves the state consistent, so a poisoned lock can be used.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     /// Registers the session of a new agent.
