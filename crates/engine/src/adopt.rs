@@ -130,7 +130,7 @@ impl Engine {
             load: LoadTable::default(),
             task_counters: TaskCounters::default(),
             execs: Arc::new(ExecTable::default()),
-            shippers: crate::logdriver::Shippers::default(),
+            shippers: skep_logdriver::Shippers::default(),
             registry: Mutex::default(),
             each_host: tokio::sync::Mutex::default(),
             plugin_networks: tokio::sync::Mutex::default(),

@@ -53,7 +53,6 @@ pub(crate) use stop::DEFAULT_STOP_TIMEOUT;
 pub(crate) use connect::named_networks;
 pub(crate) use docker_paths::sync as sync_docker_paths;
 pub(crate) use driver::{ContainerDriver, DriverCall};
-pub(crate) use launch::parse_size;
 pub(crate) use lifecycle::{FoundProcess, Intent};
 pub use log::has_readable_log;
 pub(crate) use network::request_of;

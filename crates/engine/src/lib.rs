@@ -10,7 +10,6 @@
 mod adopt;
 pub mod api;
 mod attachments;
-mod aws;
 mod backups;
 mod cdi;
 pub mod container;
@@ -20,11 +19,8 @@ mod each_host;
 pub mod error;
 pub mod events;
 mod exec_root;
-pub mod fetch;
 pub mod files;
-mod http;
 mod load;
-mod logdriver;
 pub mod logs;
 mod lookup;
 pub mod metrics;
@@ -117,7 +113,7 @@ pub struct Engine {
     /// Processes that were started with `docker exec`.
     pub execs: Arc<ExecTable>,
     /// Background tasks that send container logs to remote servers.
-    pub(crate) shippers: logdriver::Shippers,
+    pub(crate) shippers: skep_logdriver::Shippers,
     registry: Mutex<lookup::ContainerRegistry>,
     /// Serialises the creation and removal of swarm networks that each host creates for itself.
     each_host: tokio::sync::Mutex<()>,
@@ -207,7 +203,7 @@ fn without_device_filter(why: &str) -> String {
 /// 400 for an unknown driver or option, 501 for an option that is not supported yet.
 pub fn check_log_driver(driver: &str, options: &BTreeMap<String, String>) -> Result<()> {
     let driver = if driver.is_empty() { skep_types::logdriver::DEFAULT } else { driver };
-    logdriver::check(driver, options).map(drop)
+    skep_logdriver::check(driver, options).map(drop)
 }
 
 /// Runs an operation to its end, even if the caller is cancelled, for example because its client disconnects.

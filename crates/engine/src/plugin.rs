@@ -17,12 +17,12 @@ use hyper::header::{ACCEPT, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use skep_http::{HttpResponse, LIMIT};
 
 pub use discovery::PluginDirs;
 use discovery::PluginLocation;
 
 use crate::error::{Code, EngineError};
-use crate::http::{HttpResponse, LIMIT};
 
 /// Interface name of volume drivers.
 const VOLUMES: &str = "VolumeDriver";

@@ -207,7 +207,7 @@ impl CertificateAuthority for Acme {
         // The request looks the name up again.
         let limit = CHECK_TIMEOUT + begin.elapsed();
         let url = format!("http://{name}{CHALLENGE}{}", expected.token);
-        let fetched = tokio::time::timeout(limit, skep_engine::fetch::fetch(&url, MAX_ANSWER)).await;
+        let fetched = tokio::time::timeout(limit, skep_http::fetch(&url, MAX_ANSWER)).await;
         let reason = match fetched.unwrap_or_else(|_| Err(late(limit))) {
             Ok(body) if body.trim_ascii() == expected.answer.as_bytes() => return Ok(()),
             Ok(_) => "another server answers".to_owned(),

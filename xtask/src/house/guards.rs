@@ -26,10 +26,11 @@ const GUARDS: &[Guard] = &[
             "crates/host-api/",
             "crates/image/",
             "crates/linux/",
+            "crates/logdriver/",
             "crates/skep/",
         ],
         // Only tests.
-        except: &["crates/engine/src/logdriver/collectors.rs"],
+        except: &["crates/logdriver/src/collectors.rs"],
         instead: "`skep_archive::remove_tree`, which deletes trees of any depth",
     },
     Guard {

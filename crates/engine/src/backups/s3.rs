@@ -15,9 +15,9 @@ use rusty_s3::UrlStyle;
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use skep_backup::{Part, Storage};
 use skep_engine_api::S3Access;
+use skep_http::HttpResponse;
 use tokio::runtime::Handle;
 
-use crate::http::HttpResponse;
 use client::{BucketClient, Call, code, invalid};
 
 /// Max number of names below a path: the packs of 64 TiB.

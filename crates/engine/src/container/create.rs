@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use skep_engine_api::merge_with_image;
+use skep_logdriver::with_defaults;
 use skep_types::container::{ContainerInfo, ContainerState, CreateContainer, EngineRestart, HostConfig, PortMap};
 use skep_types::host::ImageInfo;
 use skep_types::sharing::other_container;
@@ -14,7 +15,6 @@ use skep_types::{names, resources};
 use super::mounts::Mounts;
 use super::{Container, ContainerDriver, ContainerRecord, FoundProcess, docker_paths};
 use crate::error::{Code, EngineError, Result, conflict, internal, invalid};
-use crate::logdriver::{self, with_defaults};
 use crate::oci::{capabilities, default_paths};
 use crate::{Engine, uninterrupted};
 
@@ -45,7 +45,7 @@ impl Engine {
         }
         self.oci_runtime(&host.runtime.name)?;
         with_defaults(&mut host.log_driver, &mut host.log_opts, &self.config.log_driver, &self.config.log_opts);
-        logdriver::check(&host.log_driver, &host.log_opts)?;
+        skep_logdriver::check(&host.log_driver, &host.log_opts)?;
         self.check_host(&request.host, &request.config.hostname)?;
         let image = self.images.image(request.image_id.as_ref().unwrap_or(&request.config.image))?;
         let mut lower = self.images.lower(&image.id)?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use skep_host_api::shim::{CONFIG_FILE, CopyUp, EXIT_FILE, Launch, Response, ShimConfig, ShimRequest};
+use skep_logdriver::Shipper;
 use skep_types::container::{ContainerState, HostConfig, MountPoint};
 use skep_types::file::Bytes;
 use skep_types::health::Health;
@@ -22,7 +23,6 @@ use crate::Engine;
 use crate::dns::HostDns;
 use crate::error::{Result, conflict, internal, invalid};
 use crate::files::write_json;
-use crate::logdriver::Shipper;
 use crate::net::Sandbox;
 use crate::oci::{self, Namespace, Namespaces};
 use crate::shim_client::ShimConnection;
@@ -307,13 +307,4 @@ impl Engine {
             _ => internal("keep the seccomp filter", e),
         })
     }
-}
-
-/// Parses a size such as `10m` and returns the number of bytes.
-///
-/// # Errors
-/// 400 for an invalid size.
-pub(crate) fn parse_size(text: &str) -> Result<u64> {
-    let bytes = skep_units::size::parse(text).map_err(invalid)?;
-    Ok(u64::try_from(bytes).unwrap_or_default())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use skep_host_api::logfiles;
 use skep_host_api::shim::LogConfig;
+use skep_logdriver::{LogSettings, Shipper, about, attributes, check, with_defaults};
 use skep_types::container::ContainerInfo;
 use skep_types::logdriver;
 use tokio::time::MissedTickBehavior;
@@ -13,7 +14,6 @@ use tokio::time::MissedTickBehavior;
 use super::Container;
 use crate::Engine;
 use crate::error::Result;
-use crate::logdriver::{LogSettings, Shipper, about, attributes, check, with_defaults};
 
 /// Max time for sending the last records of a container that is being removed.
 const FINISH_LIMIT: Duration = Duration::from_secs(3);

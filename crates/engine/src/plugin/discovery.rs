@@ -6,9 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-
-use crate::http::{HttpClient, Url};
-use crate::logdriver::tls::LogTls;
+use skep_http::tls::TlsSettings;
+use skep_http::{HttpClient, Url};
 
 /// Maximum number of plugins; a host has a handful.
 const MAX_PLUGINS: usize = 100;
@@ -35,7 +34,7 @@ impl Default for PluginDirs {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum PluginAddress {
     Unix(PathBuf),
-    Tcp(Url, LogTls),
+    Tcp(Url, TlsSettings),
 }
 
 /// Location of a plugin.
@@ -104,7 +103,10 @@ fn address(text: &str, tls: Option<JsonTls>) -> Result<PluginAddress, String> {
     let path = |p: String| (!p.is_empty()).then(|| PathBuf::from(p));
     let tls = tls.unwrap_or_default();
     let own = path(tls.cert).zip(path(tls.key));
-    Ok(PluginAddress::Tcp(url, LogTls { ca: path(tls.ca), own, skip_verify: tls.insecure_skip_verify, ..LogTls::default() }))
+    Ok(PluginAddress::Tcp(
+        url,
+        TlsSettings { ca: path(tls.ca), own, skip_verify: tls.insecure_skip_verify, ..TlsSettings::default() },
+    ))
 }
 
 impl PluginDirs {

@@ -10,7 +10,7 @@ pub(super) struct Numbers;
 #[async_trait]
 impl NumberSources for Numbers {
     async fn get(&self, url: &str, max_bytes: usize) -> Result<Vec<u8>, String> {
-        skep_engine::fetch::fetch(url, max_bytes).await.map(Vec::from)
+        skep_http::fetch(url, max_bytes).await.map(Vec::from)
     }
 
     async fn run(&self, connections: [DuplexStream; 2], command: &str, max_bytes: usize) -> Result<Vec<u8>, String> {

@@ -18,10 +18,9 @@ use rustls_pki_types::pem::PemObject;
 use rusty_s3::{Bucket, UrlStyle};
 use skep_backup::MAX_OBJECT;
 use skep_engine_api::S3Access;
-
-use crate::aws::{self, AccessKeys};
-use crate::http::{HttpClient, HttpResponse, Url};
-use crate::logdriver::tls::LogTls;
+use skep_http::aws::{self, AccessKeys};
+use skep_http::tls::TlsSettings;
+use skep_http::{HttpClient, HttpResponse, Url};
 
 /// Time limit for a request. A pack has 16 MiB, which a connection with 1 Mbit/s sends in this time.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -79,7 +78,7 @@ struct Route {
 pub(super) struct BucketClient {
     name: String,
     keys: AccessKeys,
-    tls: LogTls,
+    tls: TlsSettings,
     route: Mutex<Arc<Route>>,
     pub(super) retries: [Duration; 3],
 }
@@ -104,7 +103,7 @@ fn authorities(bundle: &str) -> io::Result<Vec<CertificateDer<'static>>> {
 }
 
 impl Route {
-    fn new(address: Address, name: &str, tls: &LogTls) -> io::Result<Self> {
+    fn new(address: Address, name: &str, tls: &TlsSettings) -> io::Result<Self> {
         let wrong = |e: &dyn std::fmt::Display| invalid(format!("address of the bucket {name}: {e}"));
         let Address { endpoint, style, region } = address.clone();
         let of_aws = || format!("https://s3.{region}.{}", aws::domain(&region)).parse::<reqwest::Url>().map_err(|e| wrong(&e));
@@ -211,7 +210,7 @@ impl BucketClient {
         let read = |text| Url::read(text)?.to_string().parse::<reqwest::Url>().map_err(|e| e.to_string());
         let endpoint =
             (!endpoint.is_empty()).then(|| read(endpoint)).transpose().map_err(|e| invalid(format!("endpoint: {e}")))?;
-        let tls = LogTls { authorities: authorities(ca_bundle)?, ..LogTls::default() };
+        let tls = TlsSettings { authorities: authorities(ca_bundle)?, ..TlsSettings::default() };
         let route = Route::new(Address { endpoint, style: UrlStyle::Path, region: region.to_owned() }, name, &tls)?;
         let keys = AccessKeys { id: id.clone(), secret: secret.clone(), token: (!token.is_empty()).then(|| token.clone()) };
         Ok(Self { name: name.to_owned(), keys, tls, route: Mutex::new(Arc::new(route)), retries: RETRIES })

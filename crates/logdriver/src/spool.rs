@@ -213,9 +213,9 @@ fn part(unfinished: &mut Option<(String, u32)>, last: bool) -> Option<RecordPart
     Some(RecordPart { id, ordinal, last })
 }
 
-/// Draws the ID of a long line. Without random numbers, all lines have the same one.
+/// Draws the ID of a long line.
 fn line_id() -> String {
-    crate::random_hex::<32>().unwrap_or_default()
+    hex::encode(crate::random_id::<32>())
 }
 
 #[cfg(test)]

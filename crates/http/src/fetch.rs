@@ -4,8 +4,8 @@ use bytes::Bytes;
 use http_body_util::{Full, LengthLimitError};
 use hyper::Request;
 
-use crate::http::{HttpClient, Url};
-use crate::logdriver::tls::LogTls;
+use crate::client::{HttpClient, Url};
+use crate::tls::TlsSettings;
 
 /// Returns the document at a URL, which may have a query. Redirects are not followed, so that the URL names the only server that is
 /// contacted.
@@ -17,7 +17,7 @@ pub async fn fetch(url: &str, max_bytes: usize) -> Result<Bytes, String> {
     let request = Request::get(url.path.as_str()).header("Accept", "application/json, text/plain");
     let request = request.header("User-Agent", concat!("skep/", env!("CARGO_PKG_VERSION"))).body(Full::default());
     let request = request.map_err(|e| format!("invalid URL: {e}"))?;
-    let client = HttpClient::new(url, LogTls::default()).at_most(max_bytes);
+    let client = HttpClient::new(url, TlsSettings::default()).at_most(max_bytes);
     let answer = client.ask(request).await.map_err(|e| match e.get_ref() {
         Some(cause) if cause.is::<LengthLimitError>() => format!("the response has more than {max_bytes} bytes"),
         _ => e.to_string(),

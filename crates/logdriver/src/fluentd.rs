@@ -51,7 +51,7 @@ impl Fluentd {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logdriver::RecordPart;
+    use crate::RecordPart;
 
     #[test]
     fn message_is_valid_messagepack() {

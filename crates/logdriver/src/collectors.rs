@@ -17,6 +17,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use skep_types::sync::lock;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -84,7 +85,7 @@ impl Server {
     }
 
     fn respond_with(&self, status: u16, body: &Value) {
-        crate::lock(&self.answers).push_back((status, body.to_string()));
+        lock(&self.answers).push_back((status, body.to_string()));
     }
 
     async fn next(&mut self) -> Received {
@@ -101,7 +102,7 @@ async fn answer(
     let body = body.collect().await.map(|b| b.to_bytes().to_vec()).unwrap_or_default();
     let headers = head.headers.iter().map(|(n, v)| (n.to_string(), v.to_str().unwrap_or_default().to_owned())).collect();
     let _ = requests.send(Received { method: head.method.to_string(), path: head.uri.to_string(), headers, body }).await;
-    let (status, body) = crate::lock(&answers).pop_front().unwrap_or((200, String::new()));
+    let (status, body) = lock(&answers).pop_front().unwrap_or((200, String::new()));
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status.try_into().expect("a status");
     Ok(response)

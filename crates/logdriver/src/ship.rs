@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use skep_types::control::{Code, ControlError};
+use skep_types::sync::lock;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -14,8 +16,7 @@ use super::settings::RemoteLog;
 use super::spool::{Spool, SpoolPosition};
 use super::wire::Wire;
 use super::{ContainerFacts, LogLine};
-use crate::error::{Result, internal};
-use crate::files::{read_json, write_json};
+use crate::Result;
 
 /// File with the position up to which records were sent, next to the log.
 const POSITION_FILE: &str = "shipped.json";
@@ -39,7 +40,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(300);
 
 /// A log that is ready to be sent.
 #[derive(Debug)]
-pub(crate) struct Shipper {
+pub struct Shipper {
     remote: RemoteLog,
     about: ContainerFacts,
     wire: Option<Wire>,
@@ -50,21 +51,21 @@ impl Shipper {
     ///
     /// # Errors
     /// Docker's error text if the server is unreachable.
-    pub(crate) async fn open(remote: RemoteLog, about: ContainerFacts) -> Result<Self> {
+    pub async fn open(remote: RemoteLog, about: ContainerFacts) -> Result<Self> {
         let wire = match Wire::connect(&remote.target, &about).await {
             Ok(wire) => Some(wire),
             Err(_) if remote.lazy => None,
             Err(e) => {
                 let text =
                     format!("failed to create task for container: failed to initialize logging driver: {}", remote.driver);
-                return Err(internal(&text, e));
+                return Err(ControlError::new(Code::Internal, format!("{text}: {e}")));
             }
         };
         Ok(Self { remote, about, wire })
     }
 
     /// Creates a sender that connects later, for a container that is already running.
-    pub(crate) fn later(remote: RemoteLog, about: ContainerFacts) -> Self {
+    pub fn later(remote: RemoteLog, about: ContainerFacts) -> Self {
         Self { remote, about, wire: None }
     }
 }
@@ -80,16 +81,16 @@ struct RunningShipper {
 
 /// Running senders by container ID.
 #[derive(Debug, Default)]
-pub(crate) struct Shippers {
+pub struct Shippers {
     tasks: Mutex<BTreeMap<String, RunningShipper>>,
 }
 
 impl Shippers {
     /// Sends a container's log from the last position. `running` returns false when no more records will follow.
-    pub(crate) async fn start(&self, shipper: Shipper, log: &Path, running: impl Fn() -> bool + Send + Sync + 'static) {
+    pub async fn start(&self, shipper: Shipper, log: &Path, running: impl Fn() -> bool + Send + Sync + 'static) {
         let id = shipper.about.id.clone();
         let file = log.with_file_name(POSITION_FILE);
-        let before = crate::lock(&self.tasks).remove(&id);
+        let before = lock(&self.tasks).remove(&id);
         let position = match before {
             Some(mut old) => {
                 let _ = old.stop.send(true);
@@ -98,10 +99,10 @@ impl Shippers {
                     old.task.abort();
                     let _ = old.task.await;
                 }
-                *crate::lock(&old.position)
+                *lock(&old.position)
             }
             // The file is missing if nothing was sent yet.
-            None => read_json(&file).ok(),
+            None => read_position(&file),
         };
         let (stop, stopped) = watch::channel(false);
         let shared = Arc::new(Mutex::new(position));
@@ -116,12 +117,12 @@ impl Shippers {
             warned: None,
         };
         let task = tokio::spawn(work.run(running));
-        crate::lock(&self.tasks).insert(id, RunningShipper { stop, task, position: shared });
+        lock(&self.tasks).insert(id, RunningShipper { stop, task, position: shared });
     }
 
     /// Waits until all records of an ended container are sent, or until the limit, and removes its sender.
-    pub(crate) async fn finish(&self, id: &str, limit: Duration) {
-        let Some(handle) = crate::lock(&self.tasks).remove(id) else { return };
+    pub async fn finish(&self, id: &str, limit: Duration) {
+        let Some(handle) = lock(&self.tasks).remove(id) else { return };
         let mut task = handle.task;
         if tokio::time::timeout(limit, &mut task).await.is_err() {
             let _ = handle.stop.send(true);
@@ -204,8 +205,7 @@ impl ShippingWork {
     /// Sends records and retries until it succeeds. Returns false if it gave up.
     async fn deliver(&mut self, lines: &[LogLine], running: &impl Fn() -> bool, ended: &mut Option<Instant>) -> bool {
         let Shipper { remote, about, .. } = &self.shipper;
-        let messages: Vec<Vec<u8>> =
-            lines.iter().flat_map(|l| remote.format.encode(about, l, crate::random().unwrap_or_default())).collect();
+        let messages: Vec<Vec<u8>> = lines.iter().flat_map(|l| remote.format.encode(about, l, crate::random_id())).collect();
         let (mut sent, mut wait) = (0, remote.retry);
         while sent < messages.len() {
             match self.send(&messages[sent..]).await {
@@ -274,16 +274,27 @@ impl ShippingWork {
     }
 
     fn note(&self) {
-        *crate::lock(&self.position) = self.spool.position();
+        *lock(&self.position) = self.spool.position();
     }
 
     fn save(&self) {
-        let Some(position) = *crate::lock(&self.position) else { return };
+        let Some(position) = *lock(&self.position) else { return };
         // If the position cannot be stored, the next daemon sends the records again.
-        if read_json::<SpoolPosition>(&self.file).ok() != Some(position) {
-            let _ = write_json(&self.file, &position, false);
+        if read_position(&self.file) != Some(position) {
+            let _ = write_position(&self.file, position);
         }
     }
+}
+
+fn read_position(file: &Path) -> Option<SpoolPosition> {
+    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
+}
+
+/// Replaces the file as a whole. It is not synced: an older position only repeats records.
+fn write_position(file: &Path, position: SpoolPosition) -> std::io::Result<()> {
+    let temporary = file.with_extension("tmp");
+    std::fs::write(&temporary, serde_json::to_vec(&position)?)?;
+    std::fs::rename(temporary, file)
 }
 
 #[cfg(test)]
@@ -295,8 +306,8 @@ pub(super) mod tests {
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
     use tokio::net::{TcpListener, TcpSocket, UdpSocket, UnixDatagram};
 
-    use super::super::LogSettings;
     use super::*;
+    use crate::LogSettings;
 
     /// Waits for an expected event. The timeout is long enough for a busy machine.
     pub(crate) async fn soon<T>(work: impl Future<Output = T>) -> T {
@@ -448,7 +459,7 @@ pub(super) mod tests {
 
         let log = Log::new("journal");
         let journal = UnixDatagram::bind(log.dir.join("socket")).expect("bound");
-        let target = super::super::wire::ServerAddress::Unixgram(log.dir.join("socket"));
+        let target = crate::wire::ServerAddress::Unixgram(log.dir.join("socket"));
         log.write(&["hello", "again"]);
         let to = RemoteLog { target, ..remote("journald", &[]) };
         log.start(Shipper::open(to, Log::about()).await.expect("reached")).await;
@@ -491,7 +502,7 @@ pub(super) mod tests {
         }
         log.start(Shipper::open(to(), Log::about()).await.expect("reached")).await;
         let (stuck, _) = soon(listener.accept()).await.expect("accepted");
-        let position = || crate::lock(&log.shippers.tasks).values().find_map(|h| *crate::lock(&h.position));
+        let position = || lock(&log.shippers.tasks).values().find_map(|h| *lock(&h.position));
         let stands = async {
             let mut before = None;
             while before.is_none() || position() != before {

@@ -11,12 +11,12 @@ use hyper::header::{AUTHORIZATION, CONTENT_ENCODING};
 use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use skep_http::tls::TlsSettings;
+use skep_http::{HttpClient, HttpResponse, Url};
 use skep_types::Secret;
 
 use super::settings::DriverOptions;
-use super::tls::LogTls;
 use super::{ContainerFacts, LogLine};
-use crate::http::{HttpClient, HttpResponse, Url};
 
 /// Path of the collector.
 const PATH: &str = "/services/collector/event/1.0";
@@ -98,7 +98,7 @@ impl Splunk {
 pub(crate) struct Collector {
     url: Url,
     token: Secret,
-    tls: LogTls,
+    tls: TlsSettings,
     /// gzip compression level; `None` for uncompressed requests.
     gzip: Option<u32>,
     /// True to test the connection before the container starts.
@@ -131,7 +131,7 @@ impl Collector {
         Ok(Self {
             url,
             token: token.to_owned().into(),
-            tls: LogTls { ca, skip_verify, name, ..LogTls::default() },
+            tls: TlsSettings { ca, skip_verify, name, ..TlsSettings::default() },
             gzip,
             verify,
         })

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use skep_http::tls::TlsSettings;
 use skep_types::logdriver;
 
 use super::aws::CloudWatchStream;
@@ -13,9 +14,7 @@ use super::format::Format;
 use super::gelf::{Gelf, GelfCompression};
 use super::splunk::{Collector, Splunk};
 use super::syslog::Syslog;
-use super::tls::LogTls;
 use super::wire::ServerAddress;
-use crate::container::parse_size;
 
 /// Default size of a log file for drivers that keep a local copy, as in Docker.
 const CACHE_SIZE: u64 = 20 << 20;
@@ -32,22 +31,22 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// Log settings of a container.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct LogSettings {
+pub struct LogSettings {
     /// Maximum size of a log file in bytes; 0 for no limit.
-    pub(crate) max_size: u64,
+    pub max_size: u64,
     /// Maximum number of log files.
-    pub(crate) max_files: u32,
+    pub max_files: u32,
     /// True to compress rotated files.
-    pub(crate) compress: bool,
+    pub compress: bool,
     /// True if `docker logs` is disabled.
-    pub(crate) unreadable: bool,
+    pub unreadable: bool,
     /// Destination, for remote drivers.
-    pub(crate) remote: Option<RemoteLog>,
+    pub remote: Option<RemoteLog>,
 }
 
 /// Destination of a remote log driver.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct RemoteLog {
+pub struct RemoteLog {
     /// Driver name.
     pub(crate) driver: String,
     /// Server address.
@@ -85,7 +84,9 @@ impl<'a> DriverOptions<'a> {
         match self.get(key) {
             None => Ok(default),
             Some("-1") => Ok(0),
-            Some(text) => parse_size(text).map_err(|e| format!("invalid value for log option {key}: {}", e.message)),
+            Some(text) => skep_units::size::parse(text)
+                .map(|bytes| u64::try_from(bytes).unwrap_or_default())
+                .map_err(|e| format!("invalid value for log option {key}: {e}")),
         }
     }
 
@@ -103,7 +104,7 @@ impl<'a> DriverOptions<'a> {
     }
 
     /// Parses the TLS options.
-    fn tls(&self) -> Result<LogTls, String> {
+    fn tls(&self) -> Result<TlsSettings, String> {
         let file = |key: &str| self.get(key).map(PathBuf::from);
         let own = match (file("syslog-tls-cert"), file("syslog-tls-key")) {
             (Some(cert), Some(key)) => Some((cert, key)),
@@ -112,7 +113,7 @@ impl<'a> DriverOptions<'a> {
         };
         // As in Docker, the value does not matter.
         let skip_verify = self.get("syslog-tls-skip-verify").is_some();
-        Ok(LogTls { ca: file("syslog-tls-ca-cert"), own, skip_verify, ..LogTls::default() })
+        Ok(TlsSettings { ca: file("syslog-tls-ca-cert"), own, skip_verify, ..TlsSettings::default() })
     }
 
     /// Parses a Go duration such as `100ms` or `1m30s`.
@@ -127,7 +128,7 @@ impl LogSettings {
     ///
     /// # Errors
     /// A message with the name of the option.
-    pub(crate) fn read(driver: &str, options: &BTreeMap<String, String>) -> Result<Self, String> {
+    pub fn read(driver: &str, options: &BTreeMap<String, String>) -> Result<Self, String> {
         let o = DriverOptions(options);
         let remote = logdriver::is_remote(driver);
         let (size_key, files_key) = if remote { ("cache-max-size", "cache-max-file") } else { ("max-size", "max-file") };

@@ -10,12 +10,12 @@ use hyper::{Method, Request};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use skep_http::aws;
+use skep_http::tls::TlsSettings;
+use skep_http::{HttpClient, HttpResponse, Url};
 
 use super::settings::DriverOptions;
-use super::tls::LogTls;
 use super::{ContainerFacts, LogLine};
-use crate::aws;
-use crate::http::{HttpClient, HttpResponse, Url};
 use keys::{AwsCredentials, CredentialSources};
 
 /// Maximum number of events in a call.
@@ -138,7 +138,7 @@ impl CloudWatchConnection {
         // Names of streams cannot contain colons or asterisks.
         let stream = to.stream.clone().unwrap_or_else(|| about.tag.replace([':', '*'], "_"));
         let credentials = to.sources.find().await?;
-        let client = HttpClient::new(to.url.clone(), LogTls::default()).through_proxy();
+        let client = HttpClient::new(to.url.clone(), TlsSettings::default()).through_proxy();
         let mut link = Self { to: to.clone(), stream, client, credentials };
         if to.create_stream {
             link.create().await?;

@@ -53,7 +53,7 @@ pub(super) fn encode(about: &ContainerFacts, line: &LogLine) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logdriver::RecordPart;
+    use crate::RecordPart;
 
     #[test]
     fn record_has_dockers_fields() {

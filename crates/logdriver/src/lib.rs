@@ -6,6 +6,8 @@
 //! server that hangs cannot block a container. After a crash or a broken connection, a record may be sent twice.
 //! Records are lost only if the file is rotated before they are sent.
 
+#![forbid(unsafe_code)]
+
 mod aws;
 mod fluentd;
 mod format;
@@ -17,30 +19,32 @@ mod splunk;
 mod spool;
 mod syslog;
 mod tag;
-pub(crate) mod tls;
 mod wire;
 
 #[cfg(test)]
 mod collectors;
+#[cfg(test)]
+mod tls_tests;
 
 use std::collections::BTreeMap;
 
 use regex::{Regex, RegexBuilder};
 use skep_host_api::runtime::HostFacts;
 use skep_types::container::ContainerInfo;
+use skep_types::control::{Code, ControlError};
 use skep_types::logdriver::{self, LogDriverError};
 
-pub(crate) use settings::LogSettings;
-pub(crate) use ship::{Shipper, Shippers};
+pub use settings::{LogSettings, RemoteLog};
+pub use ship::{Shipper, Shippers};
 
-use crate::error::{Code, EngineError, Result, invalid};
+type Result<T> = std::result::Result<T, ControlError>;
 
 /// Maximum size of a compiled regular expression in bytes. Usual ones need a thousandth of it.
 const MAX_EXPRESSION: usize = 1 << 20;
 
 /// Properties of a container that are sent with each record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ContainerFacts {
+pub struct ContainerFacts {
     /// Container ID: 64 hexadecimal digits.
     pub(crate) id: String,
     /// Container name, without the leading slash.
@@ -99,6 +103,10 @@ impl ContainerFacts {
     }
 }
 
+fn invalid(message: String) -> ControlError {
+    ControlError::new(Code::InvalidArgument, message)
+}
+
 /// Compiles the regular expression in a log option. The syntax is RE2, as in Go.
 fn expression(options: &BTreeMap<String, String>, key: &str) -> Result<Option<Regex>> {
     let Some(text) = options.get(key).filter(|t| !t.is_empty()) else { return Ok(None) };
@@ -127,7 +135,7 @@ fn extra(info: &ContainerInfo) -> Result<BTreeMap<String, String>> {
 ///
 /// # Errors
 /// 400 for an invalid tag template or regular expression.
-pub(crate) fn about(info: &ContainerInfo, facts: &HostFacts) -> Result<ContainerFacts> {
+pub fn about(info: &ContainerInfo, facts: &HostFacts) -> Result<ContainerFacts> {
     let command: Vec<&str> = std::iter::once(info.path.as_str()).chain(info.args.iter().map(String::as_str)).collect();
     let mut about = ContainerFacts {
         id: info.id.clone(),
@@ -149,7 +157,7 @@ pub(crate) fn about(info: &ContainerInfo, facts: &HostFacts) -> Result<Container
 }
 
 /// Returns the attributes that the log file contains in each record: a JSON object, or an empty string.
-pub(crate) fn attributes(info: &ContainerInfo, about: &ContainerFacts) -> String {
+pub fn attributes(info: &ContainerInfo, about: &ContainerFacts) -> String {
     let mut all = about.extra.clone();
     if info.host.log_opts.get("tag").is_some_and(|t| !t.is_empty()) {
         all.insert("tag".to_owned(), about.tag.clone());
@@ -162,10 +170,10 @@ pub(crate) fn attributes(info: &ContainerInfo, about: &ContainerFacts) -> String
 ///
 /// # Errors
 /// 400 for invalid options, 501 for unsupported ones.
-pub(crate) fn check(driver: &str, options: &BTreeMap<String, String>) -> Result<LogSettings> {
+pub fn check(driver: &str, options: &BTreeMap<String, String>) -> Result<LogSettings> {
     logdriver::check(driver, options).map_err(|fault| match fault {
         LogDriverError::Unknown(name) => invalid(format!("logger: no log driver named '{name}' is registered")),
-        LogDriverError::Unsupported(what) => EngineError::new(Code::Unimplemented, format!("{what} is not built yet in Skep")),
+        LogDriverError::Unsupported(what) => ControlError::new(Code::Unimplemented, format!("{what} is not built yet in Skep")),
         LogDriverError::Invalid(text) => invalid(text),
     })?;
     let template = options.get("tag").map(String::as_str).unwrap_or_default();
@@ -177,7 +185,7 @@ pub(crate) fn check(driver: &str, options: &BTreeMap<String, String>) -> Result<
 }
 
 /// Adds the daemon's defaults. As in Docker, its options apply only to its default driver.
-pub(crate) fn with_defaults(
+pub fn with_defaults(
     driver: &mut String,
     options: &mut BTreeMap<String, String>,
     default_driver: &str,
@@ -192,6 +200,12 @@ pub(crate) fn with_defaults(
             options.entry(key.clone()).or_insert_with(|| value.clone());
         }
     }
+}
+
+/// Draws an ID for the parts of one message. Without random numbers, all messages have the same one.
+fn random_id<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_or([0; N], |()| bytes)
 }
 
 #[cfg(test)]

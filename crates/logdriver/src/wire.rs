@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use skep_http::tls::{self, TlsSettings};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpStream, UdpSocket, UnixDatagram, UnixStream};
 use tokio_rustls::client::TlsStream;
@@ -13,7 +14,6 @@ use tokio_rustls::client::TlsStream;
 use super::ContainerFacts;
 use super::aws::{self, CloudWatchStream};
 use super::splunk::{self, Collector};
-use super::tls::{self, LogTls};
 
 /// Timeout for connecting and for sending.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ pub(crate) enum ServerAddress {
     /// TCP to `host:port`.
     Tcp(String),
     /// TCP with TLS to `host:port`.
-    Tls(String, LogTls),
+    Tls(String, TlsSettings),
     /// A Unix stream socket.
     Unix(PathBuf),
     /// A Unix datagram socket.
@@ -70,7 +70,7 @@ impl ServerAddress {
         Ok(match proto {
             "udp" => Self::Udp(whole),
             "tcp" => Self::Tcp(whole),
-            _ => Self::Tls(whole, LogTls::default()),
+            _ => Self::Tls(whole, TlsSettings::default()),
         })
     }
 }
@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(of("udp://10.0.0.1"), Ok(ServerAddress::Udp("10.0.0.1:514".into())));
         assert_eq!(of("tcp://[fd00::1]:99"), Ok(ServerAddress::Tcp("[fd00::1]:99".into())));
         assert_eq!(of("tcp://[fd00::1]"), Ok(ServerAddress::Tcp("[fd00::1]:514".into())));
-        assert_eq!(of("tcp+tls://h"), Ok(ServerAddress::Tls("h:514".into(), LogTls::default())));
+        assert_eq!(of("tcp+tls://h"), Ok(ServerAddress::Tls("h:514".into(), TlsSettings::default())));
         assert_eq!(of("unixgram:///dev/log"), Ok(ServerAddress::Unixgram("/dev/log".into())));
         for bad in ["10.0.0.1", "udp://", "udp://h:port", "unix://log", "http://h", "tls://h:1"] {
             assert!(of(bad).is_err(), "{bad}");

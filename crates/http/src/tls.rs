@@ -20,17 +20,17 @@ const AUTHORITIES: [&str; 3] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/
 
 /// TLS settings for a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct LogTls {
+pub struct TlsSettings {
     /// File with an additional certificate authority.
-    pub(crate) ca: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
     /// Further certificate authorities.
-    pub(crate) authorities: Vec<CertificateDer<'static>>,
+    pub authorities: Vec<CertificateDer<'static>>,
     /// Files with the client's certificate and key.
-    pub(crate) own: Option<(PathBuf, PathBuf)>,
+    pub own: Option<(PathBuf, PathBuf)>,
     /// True to accept any certificate.
-    pub(crate) skip_verify: bool,
+    pub skip_verify: bool,
     /// Expected name in the server's certificate, if it differs from the address.
-    pub(crate) name: Option<String>,
+    pub name: Option<String>,
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
@@ -39,7 +39,7 @@ fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     found.collect::<Result<Vec<_>, _>>().map_err(|e| fail(&e))
 }
 
-fn roots(tls: &LogTls) -> io::Result<RootCertStore> {
+fn roots(tls: &TlsSettings) -> io::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     if let Some(host) = AUTHORITIES.iter().find(|p| Path::new(p).exists()) {
         // Ignore invalid certificates among the host's authorities.
@@ -98,7 +98,7 @@ pub(crate) fn without_authorities() -> io::Result<ClientConfig> {
 }
 
 /// Returns the settings of a client.
-pub(crate) fn config(tls: &LogTls) -> io::Result<ClientConfig> {
+pub(crate) fn config(tls: &TlsSettings) -> io::Result<ClientConfig> {
     let provider = skep_tls::provider();
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let builder = builder.map_err(io::Error::other)?;
@@ -122,66 +122,8 @@ pub(crate) fn config(tls: &LogTls) -> io::Result<ClientConfig> {
 }
 
 /// Starts TLS on a connection to `host:port`.
-pub(crate) async fn connect(tls: &LogTls, address: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+pub async fn connect(tls: &TlsSettings, address: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(tls.name.as_deref().unwrap_or(host).to_owned()).map_err(io::Error::other)?;
     TlsConnector::from(Arc::new(config(tls)?)).connect(name, stream).await
-}
-
-#[cfg(test)]
-mod tests {
-    use rustls::ServerConfig;
-    use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
-    use tokio_rustls::TlsAcceptor;
-
-    use super::super::ContainerFacts;
-    use super::super::wire::{ServerAddress, Wire};
-    use super::*;
-
-    #[tokio::test]
-    async fn server_certificate_is_verified() {
-        let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).expect("a certificate");
-        let ca = std::env::temp_dir().join(format!("skep-tls-{}.pem", std::process::id()));
-        std::fs::write(&ca, made.cert.pem()).expect("written");
-        let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("a key");
-        let provider = skep_tls::provider();
-        let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().expect("versions");
-        let config = config.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key).expect("a server");
-        let acceptor = TlsAcceptor::from(Arc::new(config));
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
-        let address = format!("localhost:{}", listener.local_addr().expect("address").port());
-        let (heard, mut hear) = tokio::sync::mpsc::channel(4);
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                // The client rejects the certificate and disconnects.
-                let Ok(mut stream) = acceptor.accept(stream).await else { continue };
-                let mut bytes = vec![0; 100];
-                let n = stream.read(&mut bytes).await.unwrap_or(0);
-                let _ = heard.send(bytes[..n].to_vec()).await;
-            }
-        });
-        let unknown = Wire::connect(&ServerAddress::Tls(address.clone(), LogTls::default()), &ContainerFacts::default())
-            .await
-            .expect_err("unknown certificate authority");
-        assert!(unknown.to_string().contains("dial tcp localhost:"), "{unknown}");
-        let known = LogTls { ca: Some(ca.clone()), ..LogTls::default() };
-        let any = LogTls { skip_verify: true, ..LogTls::default() };
-        for tls in [known, any] {
-            let mut wire =
-                Wire::connect(&ServerAddress::Tls(address.clone(), tls), &ContainerFacts::default()).await.expect("known");
-            assert!(wire.send(&[b"hello".to_vec()]).await.1.is_ok());
-            assert_eq!(hear.recv().await.expect("heard"), b"hello");
-        }
-        // The server sends no answer, but gets the request only if its certificate has the expected name.
-        let url = crate::http::Url::read(&format!("https://{}", address.replace("localhost", "127.0.0.1"))).expect("a URL");
-        for (name, is_accepted) in [(None, false), (Some("other.test"), false), (Some("localhost"), true)] {
-            let tls = LogTls { ca: Some(ca.clone()), name: name.map(str::to_owned), ..LogTls::default() };
-            let error =
-                crate::http::HttpClient::new(url.clone(), tls).ask(hyper::Request::default()).await.expect_err("no answer");
-            assert_eq!(!error.to_string().contains("invalid peer certificate"), is_accepted, "{name:?}: {error}");
-        }
-        assert!(hear.recv().await.expect("heard").starts_with(b"GET / HTTP/1.1"));
-        std::fs::remove_file(&ca).expect("removed");
-    }
 }

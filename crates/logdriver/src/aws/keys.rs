@@ -10,11 +10,10 @@ use hyper::header::{ACCEPT, AUTHORIZATION};
 use hyper::{Method, Request};
 use jiff::Timestamp;
 use serde::Deserialize;
+use skep_http::aws::AccessKeys;
+use skep_http::tls::TlsSettings;
+use skep_http::{HttpClient, Url};
 use skep_types::Secret;
-
-use crate::aws::AccessKeys;
-use crate::http::{HttpClient, Url};
-use crate::logdriver::tls::LogTls;
 
 /// The container credentials service of Amazon ECS.
 const CREDENTIALS_SERVICE: &str = "http://169.254.170.2";
@@ -143,7 +142,7 @@ async fn request(uri: &str, token: Option<&str>) -> io::Result<AwsCredentials> {
         request = request.header(AUTHORIZATION, token);
     }
     let request = request.body(Full::default()).map_err(|e| fail(&e))?;
-    let answer = HttpClient::new(url, LogTls::default()).ask(request).await.map_err(|e| fail(&e))?;
+    let answer = HttpClient::new(url, TlsSettings::default()).ask(request).await.map_err(|e| fail(&e))?;
     if !answer.status.is_success() {
         return Err(fail(&answer.words()));
     }

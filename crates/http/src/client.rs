@@ -14,21 +14,21 @@ use hyper::{HeaderMap, Request, Response, StatusCode};
 use reqwest::Client;
 use reqwest::redirect::Policy;
 
-use crate::logdriver::tls::{self, LogTls};
+use crate::tls::{self, TlsSettings};
 
 /// Time limit for establishing a connection, and for an answer unless the caller sets another one.
-pub(crate) const LIMIT: Duration = Duration::from_secs(10);
+pub const LIMIT: Duration = Duration::from_secs(10);
 /// Max size of an answer in bytes. The longest valid answers are secrets and lists of a plugin's volumes.
 const MAX_ANSWER: usize = 8 << 20;
 
 /// Address of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Url {
+pub struct Url {
     tls: bool,
     host: String,
     port: u16,
     /// Path of the request; begins with a slash.
-    pub(crate) path: String,
+    pub path: String,
 }
 
 impl Url {
@@ -36,7 +36,7 @@ impl Url {
     ///
     /// # Errors
     /// A description of the error for the user.
-    pub(crate) fn read(text: &str) -> Result<Self, String> {
+    pub fn read(text: &str) -> Result<Self, String> {
         let bad = || format!("{text:?} is not of the form https://host[:port]");
         let (tls, rest) = match text.split_once("://") {
             Some(("https", rest)) => (true, rest),
@@ -65,7 +65,7 @@ impl Url {
     ///
     /// # Errors
     /// A description of the error for the user.
-    pub(crate) fn with_query(text: &str) -> Result<Self, String> {
+    pub fn with_query(text: &str) -> Result<Self, String> {
         let (text, _) = text.split_once('#').unwrap_or((text, ""));
         let (base, query) = text.split_once('?').map_or((text, None), |(base, query)| (base, Some(query)));
         let mut url = Self::read(&encode(base))?;
@@ -76,7 +76,7 @@ impl Url {
     }
 
     /// Returns the value for the `Host` header.
-    pub(crate) fn authority(&self) -> String {
+    pub fn authority(&self) -> String {
         if self.port == (if self.tls { 443 } else { 80 }) { self.host.clone() } else { self.address() }
     }
 
@@ -129,20 +129,22 @@ fn encode_query(text: &str) -> String {
 
 /// An answer.
 #[derive(Debug)]
-pub(crate) struct HttpResponse {
-    pub(crate) status: StatusCode,
+pub struct HttpResponse {
+    /// HTTP status.
+    pub status: StatusCode,
     headers: HeaderMap,
-    pub(crate) body: Bytes,
+    /// The complete body.
+    pub body: Bytes,
 }
 
 impl HttpResponse {
     /// Returns a header, if it is text.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 
     /// Returns the status and the first 300 characters of the body, for error messages.
-    pub(crate) fn words(&self) -> String {
+    pub fn words(&self) -> String {
         let said: String = String::from_utf8_lossy(&self.body).chars().take(300).collect();
         format!("{} {}", self.status, said.trim())
     }
@@ -151,13 +153,13 @@ impl HttpResponse {
 /// How to connect to a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum HttpTransport {
-    Tcp(Url, LogTls),
+    Tcp(Url, TlsSettings),
     Unix(PathBuf),
 }
 
 /// A client for one server.
 #[derive(Debug)]
-pub(crate) struct HttpClient {
+pub struct HttpClient {
     way: HttpTransport,
     limit: Duration,
     /// Max size of an answer in bytes.
@@ -178,29 +180,29 @@ impl HttpClient {
     }
 
     /// Creates a client for a server on the network. It connects directly.
-    pub(crate) fn new(url: Url, tls: LogTls) -> Self {
+    pub fn new(url: Url, tls: TlsSettings) -> Self {
         Self::of(HttpTransport::Tcp(url, tls))
     }
 
     /// Creates a client for a unix socket of this host.
-    pub(crate) fn unix(path: PathBuf) -> Self {
+    pub fn unix(path: PathBuf) -> Self {
         Self::of(HttpTransport::Unix(path))
     }
 
     /// Returns the client with the daemon's proxy settings, for servers that may be on the Internet.
-    pub(crate) fn through_proxy(mut self) -> Self {
+    pub fn through_proxy(mut self) -> Self {
         self.uses_proxy = matches!(&self.way, HttpTransport::Tcp(url, _) if !url.is_loopback());
         self
     }
 
     /// Returns the client with another time limit for answers.
-    pub(crate) fn within(mut self, limit: Duration) -> Self {
+    pub fn within(mut self, limit: Duration) -> Self {
         self.limit = limit;
         self
     }
 
     /// Returns the client with another limit for the size of answers.
-    pub(crate) fn at_most(mut self, bytes: usize) -> Self {
+    pub fn at_most(mut self, bytes: usize) -> Self {
         self.max_answer = bytes;
         self
     }
@@ -214,7 +216,7 @@ impl HttpClient {
         let (builder, tls) = match &self.way {
             HttpTransport::Tcp(url, tls) if url.tls => (builder, tls::config(tls)?),
             // The proxy may use TLS.
-            HttpTransport::Tcp(..) if self.uses_proxy => (builder, tls::config(&LogTls::default())?),
+            HttpTransport::Tcp(..) if self.uses_proxy => (builder, tls::config(&TlsSettings::default())?),
             HttpTransport::Tcp(..) => (builder, tls::without_authorities()?),
             HttpTransport::Unix(path) => (builder.unix_socket(path.as_path()), tls::without_authorities()?),
         };
@@ -245,7 +247,7 @@ impl HttpClient {
     }
 
     /// Sends a request and waits for the complete answer. The URI of the request is a path.
-    pub(crate) async fn ask(&self, request: Request<Full<Bytes>>) -> io::Result<HttpResponse> {
+    pub async fn ask(&self, request: Request<Full<Bytes>>) -> io::Result<HttpResponse> {
         let origin = match &self.way {
             HttpTransport::Tcp(url, _) => url.origin(),
             HttpTransport::Unix(_) => "http://localhost".to_owned(),

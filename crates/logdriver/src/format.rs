@@ -44,7 +44,7 @@ impl Format {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::logdriver::gelf::GelfCompression;
+    use crate::gelf::GelfCompression;
 
     #[test]
     fn empty_lines_are_not_sent_to_gelf_and_syslog() {

@@ -4,31 +4,37 @@ use ring::{digest, hmac};
 
 /// Access keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct AccessKeys {
-    pub(crate) id: String,
-    pub(crate) secret: skep_types::Secret,
+pub struct AccessKeys {
+    /// ID of the key.
+    pub id: String,
+    /// The key itself.
+    pub secret: skep_types::Secret,
     /// Session token of temporary keys.
-    pub(crate) token: Option<skep_types::Secret>,
+    pub token: Option<skep_types::Secret>,
 }
 
 /// The parts of a request that are signed.
-pub(crate) struct Signed<'a> {
-    pub(crate) method: &'a str,
-    pub(crate) path: &'a str,
+pub struct Signed<'a> {
+    /// HTTP method.
+    pub method: &'a str,
+    /// Encoded path.
+    pub path: &'a str,
     /// Canonical query string.
-    pub(crate) query: &'a str,
+    pub query: &'a str,
     /// Headers, sorted by name in lower case.
-    pub(crate) headers: &'a [(&'a str, &'a str)],
+    pub headers: &'a [(&'a str, &'a str)],
     /// SHA-256 of the body in hexadecimal.
-    pub(crate) digest: &'a str,
-    pub(crate) region: &'a str,
-    pub(crate) service: &'a str,
+    pub digest: &'a str,
+    /// Region, such as `eu-west-1`.
+    pub region: &'a str,
+    /// Name of the AWS service, such as `s3`.
+    pub service: &'a str,
     /// Time in the form `20150830T123600Z`.
-    pub(crate) time: &'a str,
+    pub time: &'a str,
 }
 
 /// Returns a SHA-256 digest in hexadecimal.
-pub(crate) fn sha256(bytes: &[u8]) -> String {
+pub fn sha256(bytes: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 
@@ -37,7 +43,7 @@ fn mac(key: &[u8], text: &str) -> hmac::Tag {
 }
 
 /// Returns the value of the header `Authorization`.
-pub(crate) fn authorization(keys: &AccessKeys, s: &Signed<'_>) -> String {
+pub fn authorization(keys: &AccessKeys, s: &Signed<'_>) -> String {
     let names = s.headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
     let headers: String = s.headers.iter().map(|(name, value)| format!("{name}:{}\n", value.trim())).collect();
     let request = format!("{}\n{}\n{}\n{headers}\n{names}\n{}", s.method, s.path, s.query, s.digest);
@@ -53,7 +59,7 @@ pub(crate) fn authorization(keys: &AccessKeys, s: &Signed<'_>) -> String {
 }
 
 /// Returns the domain of a region's services. AWS has separate domains for China and for isolated regions.
-pub(crate) fn domain(region: &str) -> &'static str {
+pub fn domain(region: &str) -> &'static str {
     const SEPARATE: [(&str, &str); 5] = [
         ("cn-", "amazonaws.com.cn"),
         ("us-iso-", "c2s.ic.gov"),
@@ -65,7 +71,7 @@ pub(crate) fn domain(region: &str) -> &'static str {
 }
 
 /// True if a text can be the name of a region.
-pub(crate) fn is_region(text: &str) -> bool {
+pub fn is_region(text: &str) -> bool {
     !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
