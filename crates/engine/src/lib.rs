@@ -10,7 +10,6 @@
 mod adopt;
 pub mod api;
 mod attachments;
-mod backups;
 mod cdi;
 pub mod container;
 mod defaults;
@@ -24,16 +23,14 @@ mod load;
 pub mod logs;
 mod lookup;
 pub mod metrics;
-pub mod moving;
 pub mod net;
 pub mod oci;
 pub mod plugin;
 mod plugin_networks;
 mod shim_client;
-pub mod standby;
 mod task_load;
+pub mod volume_data;
 pub mod volumes;
-mod writes;
 
 pub use defaults::ContainerDefaults;
 
@@ -100,7 +97,7 @@ pub struct Engine {
     /// Volumes of this host.
     pub volumes: Arc<VolumeStore>,
     /// The volumes whose containers need a lease of their standby.
-    pub(crate) leases: standby::Leases,
+    pub(crate) leases: volume_data::standby::Leases,
     /// Plugins that were found on this host.
     pub plugins: Arc<Plugins>,
     /// Events of this host, for `docker events`.

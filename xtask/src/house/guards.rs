@@ -65,7 +65,7 @@ const GUARDS: &[Guard] = &[
 ];
 
 /// Modules in which root works among files that other users or hosts can create.
-const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/engine/src/backups/"];
+const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/engine/src/volume_data/backups/"];
 
 /// Calls that follow symlinks in a path, or can be told to. `fs::` stands for all functions of `std::fs` and `tokio::fs`.
 const FOLLOWING: &[&str] = &[
@@ -193,7 +193,8 @@ mod tests {
             "fn f(path: &Path) { crate::root::open_root(path) }",
         ];
         for line in refused {
-            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/engine/src/backups/a.rs"] {
+            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/engine/src/volume_data/backups/a.rs"]
+            {
                 assert_eq!(count(name, line), 1, "{name}: {line}");
             }
             assert_eq!(count("crates/cli/src/a.rs", line) + count("crates/backup/src/tests/a.rs", line), 0, "{line}");

@@ -12,7 +12,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::LocalObjects;
-use crate::{backups, standby, volumes};
+use crate::volume_data::{backups, standby};
+use crate::volumes;
 
 #[async_trait]
 impl Volumes for LocalObjects {

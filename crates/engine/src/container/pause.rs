@@ -99,7 +99,9 @@ impl Engine {
         }
         let paused = self.runtime.is_frozen(&self.cgroup(container));
         // The shim freezes containers with a lease, too.
-        if paused != container.info().paused && !(paused && crate::standby::is_primary_of(&self.volumes, container)) {
+        if paused != container.info().paused
+            && !(paused && crate::volume_data::standby::is_primary_of(&self.volumes, container))
+        {
             // If writing fails, the next change writes the record again.
             let _ = container.update(false, |r| r.info.paused = paused);
         }

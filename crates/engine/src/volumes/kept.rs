@@ -24,7 +24,7 @@ use crate::files::{read_json, write_json};
 
 /// Directory of received files.
 const MOVING: &str = ".moving";
-/// Directory of the standbys; see [`crate::standby`].
+/// Directory of the standbys; see [`crate::volume_data::standby`].
 const STANDBY: &str = ".standby";
 /// Directory of replaced files.
 pub(super) const KEPT: &str = ".kept";

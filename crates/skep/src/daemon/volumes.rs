@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use rustix::fs::statvfs;
 use skep_agent::MovingVolumes;
-use skep_engine::moving::VolumeMoves;
+use skep_engine::volume_data::moving::VolumeMoves;
 use skep_engine_api::{Result, SwarmVolumes, VolumeLink};
 use skep_node::{NodeVolumeLink, SwarmNode};
 use skep_types::NodeId;

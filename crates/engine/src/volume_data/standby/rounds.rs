@@ -26,7 +26,7 @@ use super::leases::tell;
 use crate::Engine;
 use crate::container::Container;
 use crate::error::{Code, EngineError, Result, conflict, internal};
-use crate::moving::{MAX_PASSES, blocking, is_short_enough, send_pass};
+use crate::volume_data::moving::{MAX_PASSES, blocking, is_short_enough, send_pass};
 
 /// Max size of a list of files in bytes: that of the most files and blocks that a copy can have, with short names.
 const MAX_LIST: usize = 1 << 30;

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use super::copy::{self, VolumeCopies};
 use super::{StoredDuty, Surroundings};
 use crate::error::{Result, conflict, internal};
-use crate::moving::{ImageFetch, PieceReader, RESERVE, blocking};
+use crate::volume_data::moving::{ImageFetch, PieceReader, RESERVE, blocking};
 
 /// Interval at which the image is checked, and fetched again after a failure. Unused images are deleted after a day.
 const IMAGE_CHECK: Duration = Duration::from_secs(60);

@@ -33,7 +33,7 @@ use crate::Engine;
 use crate::container::Container;
 use crate::error::{Code, EngineError, Result, internal};
 use crate::files::{read_json, write_json};
-use crate::moving::FreeSpace;
+use crate::volume_data::moving::FreeSpace;
 use crate::volumes::{VolumeStore, check_name};
 use keeper::Keeper;
 pub(crate) use leases::Leases;

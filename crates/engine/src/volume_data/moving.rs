@@ -21,9 +21,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::Engine;
-use crate::backups::{HostedBackups, OrderedBackups};
 use crate::error::{Code, EngineError, Result, internal, invalid};
-use crate::standby::Standbys;
+use crate::volume_data::backups::{HostedBackups, OrderedBackups};
+use crate::volume_data::standby::Standbys;
 use cancelled::CancelledMoves;
 pub(crate) use channel::{PieceReader, send_pass};
 pub(crate) use image::ImageFetch;
@@ -254,7 +254,7 @@ impl VolumeMoves {
     async fn install(&self, id: MoveId, volumes: Vec<String>) -> Result<()> {
         if let Some(backups) = self.backups.fetched(id) {
             let engine = Arc::clone(&self.engine);
-            return blocking(move || crate::backups::install(&engine, id, &backups)).await;
+            return blocking(move || crate::volume_data::backups::install(&engine, id, &backups)).await;
         }
         let incoming = crate::lock(&self.incoming).get(&id).cloned();
         let store = Arc::clone(&self.engine.volumes);

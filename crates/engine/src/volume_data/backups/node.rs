@@ -20,7 +20,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::error::{Code, EngineError, Result};
-use crate::moving::{FreeSpace, RESERVE, blocking};
+use crate::volume_data::moving::{FreeSpace, RESERVE, blocking};
 use crate::volumes::check_name;
 
 /// Max backups that this host accepts at the same time. Each may have an object in memory.

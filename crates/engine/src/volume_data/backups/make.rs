@@ -18,7 +18,7 @@ use super::locked::Locked;
 use super::{find, open, origin_text, stored};
 use crate::Engine;
 use crate::error::{EngineError, Result, invalid};
-use crate::moving::{MAX_PASSES, is_short_enough};
+use crate::volume_data::moving::{MAX_PASSES, is_short_enough};
 
 /// A directory to back up.
 pub(super) struct Tree {
