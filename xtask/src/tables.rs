@@ -18,7 +18,7 @@ mod daemon;
 #[path = "../../crates/cli/src/grammar/flags.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the program uses all of it")]
 mod flags;
-#[path = "../../crates/cli/src/commands/install/flags.rs"]
+#[path = "../../crates/install/src/install/flags.rs"]
 #[allow(dead_code, reason = "the program uses all of it")]
 mod install;
 #[path = "../../crates/options/src/table.rs"]

@@ -15,7 +15,7 @@ const LOOK_UP_LIMIT: Duration = Duration::from_secs(2);
 const MAX_NAMES: usize = 3;
 
 /// Parts of error texts, each with a remedy.
-const NEXT_STEPS: [(&str, &str); 14] = [
+pub const NEXT_STEPS: [(&str, &str); 14] = [
     (
         "name conflicts with an existing object: service",
         "To change the existing service, use `skep service update`. To replace it, remove it first: `skep service rm`",
@@ -264,13 +264,9 @@ mod tests {
     }
 
     #[test]
-    fn next_steps_name_existing_commands() {
+    fn errors_get_their_next_step() {
         for (part, step) in NEXT_STEPS {
             assert_eq!(next_step(&part.to_uppercase()), Some(step));
-            for command in step.split('`').skip(1).step_by(2) {
-                let words: Vec<String> = command.split(' ').skip(1).map(str::to_owned).collect();
-                assert!(find(crate::commands::TREE, &words).is_some(), "{command}");
-            }
         }
         assert_eq!(next_step("No space left on device; 'skep system df' shows what takes the space"), None);
         assert_eq!(next_step("No space left on device; 'docker system df' shows what takes the space"), None);

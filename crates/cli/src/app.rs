@@ -125,7 +125,7 @@ pub struct BuildOrigin {
 }
 
 /// Set when the program starts.
-pub(crate) static BUILD: OnceLock<BuildOrigin> = OnceLock::new();
+pub static BUILD: OnceLock<BuildOrigin> = OnceLock::new();
 
 /// State that all commands share.
 #[derive(Debug)]
@@ -136,6 +136,8 @@ pub struct App {
     pub config: ClientConfig,
     /// Name of the current context.
     pub context: String,
+    /// All commands of the program.
+    pub(crate) commands: &'static [Command],
     unversioned: Client,
     client: OnceCell<Client>,
 }
@@ -146,7 +148,14 @@ impl App {
     pub fn new(program: &str, config: ClientConfig, endpoint: DaemonAddress) -> Self {
         let texts = if program == "docker" { ErrorStyle::Docker } else { ErrorStyle::Skep };
         let unversioned = Client::new(endpoint, config.headers(), texts);
-        Self { program: program.to_owned(), config, context: "default".to_owned(), unversioned, client: OnceCell::new() }
+        Self {
+            program: program.to_owned(),
+            config,
+            context: "default".to_owned(),
+            commands: TREE,
+            unversioned,
+            client: OnceCell::new(),
+        }
     }
 
     /// Returns the same state for the container of a task, which may run on any node of the swarm.
@@ -369,27 +378,27 @@ fn version(program: &str) -> String {
     }
 }
 
-fn help_text(program: &str, words: &[String]) -> Result<String, Failure> {
+fn help_text(program: &str, tree: &'static [Command], words: &[String]) -> Result<String, Failure> {
     if words.is_empty() {
         return Ok(help::program(
             program,
             "Container engine and cluster manager, compatible with Docker and Docker Swarm",
-            TREE,
+            tree,
             &[GLOBALS],
         ));
     }
-    let (command, path, _) = find(TREE, words).ok_or_else(|| unknown_command(program, TREE, words))?;
+    let (command, path, _) = find(tree, words).ok_or_else(|| unknown_command(program, tree, words))?;
     Ok(help::command(program, command, &path))
 }
 
-fn show_help(program: &str, words: &[String]) -> Result<u8, Failure> {
-    print(&help_text(program, words)?)?;
+fn show_help(program: &str, tree: &'static [Command], words: &[String]) -> Result<u8, Failure> {
+    print(&help_text(program, tree, words)?)?;
     Ok(0)
 }
 
 /// Prints the help text to standard error.
-fn print_hint(program: &str, words: &[String]) -> Result<u8, Failure> {
-    note(&help_text(program, words)?);
+fn print_hint(program: &str, tree: &'static [Command], words: &[String]) -> Result<u8, Failure> {
+    note(&help_text(program, tree, words)?);
     Ok(0)
 }
 
@@ -401,10 +410,10 @@ fn set_log_level(globals: &Matches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn run(program: &str, words: &[String]) -> Result<u8, Failure> {
+fn run(program: &str, tree: &'static [Command], words: &[String]) -> Result<u8, Failure> {
     let (globals, used) = match read::leading(&[GLOBALS], words) {
         Ok(read) => read,
-        Err(ParseError::Help) => return show_help(program, &[]),
+        Err(ParseError::Help) => return show_help(program, tree, &[]),
         Err(
             ParseError::Flag(text) | ParseError::Value(text, _) | ParseError::UnknownFlag(text, _) | ParseError::Arity(text),
         ) => {
@@ -419,28 +428,28 @@ fn run(program: &str, words: &[String]) -> Result<u8, Failure> {
         return Ok(0);
     }
     match words.first().map(String::as_str) {
-        None => return print_hint(program, &[]),
-        Some("help") => return show_help(program, &words[1..]),
+        None => return print_hint(program, tree, &[]),
+        Some("help") => return show_help(program, tree, &words[1..]),
         Some("__complete") => {
-            let found = crate::grammar::complete::words(TREE, &[GLOBALS], &words[1..]);
+            let found = crate::grammar::complete::words(tree, &[GLOBALS], &words[1..]);
             print(&found.iter().map(|w| format!("{w}\n")).collect::<String>())?;
             return Ok(0);
         }
         _ => {}
     }
-    let (mut command, mut path, mut length) = find(TREE, words).ok_or_else(|| unknown_command(program, TREE, words))?;
+    let (mut command, mut path, mut length) = find(tree, words).ok_or_else(|| unknown_command(program, tree, words))?;
     if program == "docker" && path == "import docker" {
         // Docker's client imports a file of this name.
-        (command, path, length) = find(TREE, &words[..1]).ok_or_else(|| unknown_command(program, TREE, words))?;
+        (command, path, length) = find(tree, &words[..1]).ok_or_else(|| unknown_command(program, tree, words))?;
     }
     let handler = match command.body {
         Body::Run(handler) => handler,
         Body::Group(_) => {
             return match read::read(command, &path, &words[length..]) {
-                Err(ParseError::Help) => show_help(program, &words[..length]),
+                Err(ParseError::Help) => show_help(program, tree, &words[..length]),
                 Err(error) => Err(usage_failure(program, command, &path, error)),
                 // A group without a command: print its help to standard error.
-                Ok(_) => print_hint(program, &words[..length]),
+                Ok(_) => print_hint(program, tree, &words[..length]),
             };
         }
         Body::External => {
@@ -449,7 +458,7 @@ fn run(program: &str, words: &[String]) -> Result<u8, Failure> {
     };
     let matches = match read::read(command, &path, &words[length..]) {
         Ok(matches) => matches,
-        Err(ParseError::Help) => return show_help(program, &words[..length]),
+        Err(ParseError::Help) => return show_help(program, tree, &words[..length]),
         Err(error) => return Err(usage_failure(program, command, &path, error)),
     };
     let (config, warning) = ClientConfig::load(globals.text("config").map_or_else(config::default_dir, PathBuf::from));
@@ -468,6 +477,7 @@ fn run(program: &str, words: &[String]) -> Result<u8, Failure> {
     };
     let mut app = App::new(program, config, endpoint);
     app.context = context;
+    app.commands = tree;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -484,12 +494,12 @@ fn run(program: &str, words: &[String]) -> Result<u8, Failure> {
     result
 }
 
-/// Runs a command line. `program` is the name that the program was called by, `words` are its arguments.
+/// Runs a command line. `program` is the name that the program was called by, `tree` has its commands, and `words` are its arguments.
 #[must_use]
-pub fn main(program: &str, build: BuildOrigin, words: &[String]) -> ExitCode {
+pub fn main(program: &str, tree: &'static [Command], build: BuildOrigin, words: &[String]) -> ExitCode {
     // Fails only if it is already set.
     let _ = BUILD.set(build);
-    let code = run(program, words).unwrap_or_else(|failure| {
+    let code = run(program, tree, words).unwrap_or_else(|failure| {
         if !failure.message.is_empty() {
             warn(&failure.message);
         }
@@ -525,7 +535,7 @@ mod tests {
 
     #[test]
     fn invalid_command_lines_are_reported_as_by_docker() {
-        let error = |program: &str, text: &str| run(program, &words(text)).unwrap_err();
+        let error = |program: &str, text: &str| run(program, TREE, &words(text)).unwrap_err();
         assert_eq!(error("skep", "foo").message, "skep: 'foo' is not a skep command.\n\nSee 'skep --help'");
         assert_eq!(
             error("skep", "swrm ls").message,

@@ -9,11 +9,8 @@ mod each;
 mod entry;
 mod entry_logs;
 pub mod files;
-mod host;
 pub mod image;
-mod import;
 pub mod inspect;
-mod install;
 mod login;
 pub mod network;
 pub mod node;
@@ -29,19 +26,18 @@ mod top;
 mod ui;
 mod up;
 pub mod volume;
-mod why;
+pub mod why;
 
 use crate::app::Failure;
 use crate::grammar::read::{self, ParseError};
 use crate::grammar::{Command, Matches, find};
 
 /// Flags that many commands share.
-pub(crate) const FORMAT: &str =
-    "--format string Format output using 'table', 'table TEMPLATE', 'json' or a Go template for each row";
+pub const FORMAT: &str = "--format string Format output using 'table', 'table TEMPLATE', 'json' or a Go template for each row";
 pub(crate) const FILTER: &str = "-f --filter filter* Filter output based on conditions provided";
 pub(crate) const INSPECT_FORMAT: &str = "-f --format string Format output using 'json' or a Go template";
 
-/// All commands.
+/// The commands of this crate. The binary adds those of `install` and `migrate`.
 pub static TREE: &[Command] = &[
     container::RUN,
     container::CREATE,
@@ -74,7 +70,6 @@ pub static TREE: &[Command] = &[
     image::PUSH,
     image::LOAD_CMD,
     image::IMPORT_CMD,
-    import::DOCKER,
     image::TAG,
     image::RM_CMD.renamed("rmi"),
     image::HISTORY_CMD,
@@ -88,7 +83,6 @@ pub static TREE: &[Command] = &[
     network::GROUP,
     volume::GROUP,
     node::GROUP,
-    host::GROUP,
     service::GROUP,
     stack::GROUP,
     up::UP,
@@ -103,8 +97,6 @@ pub static TREE: &[Command] = &[
     ui::LINK,
     ui::SESSIONS,
     ui::RM,
-    install::INSTALL,
-    install::UNINSTALL,
     shell::COMPLETION,
     shell::MAN,
     swarm::GROUP,

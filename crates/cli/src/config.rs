@@ -56,7 +56,7 @@ pub(crate) fn read_json(path: &Path) -> Result<Value, String> {
 ///
 /// # Errors
 /// Fails if the file cannot be written; the old content is then unchanged.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), String> {
+pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), String> {
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let fail = |e: std::io::Error| format!("write {}: {e}", path.display());
     let dir = path.parent().unwrap_or(Path::new("."));

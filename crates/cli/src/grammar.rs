@@ -195,32 +195,3 @@ pub fn find(tree: &'static [Command], words: &[String]) -> Option<(&'static Comm
     }
     Some((command, command.name.to_owned(), 1))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::flags::{Flag, of};
-    use super::{Body, Command};
-
-    #[test]
-    fn all_commands_have_valid_flag_tables() {
-        fn walk(commands: &'static [Command]) {
-            for c in commands {
-                for table in c.flags {
-                    let lines = table.lines().filter(|l| !l.trim().is_empty()).count();
-                    assert_eq!(Flag::table(table).len(), lines, "{}: invalid flag definition", c.name);
-                }
-                let all = of(c.flags);
-                for pair in all.windows(2) {
-                    assert_ne!(pair[0].name, pair[1].name, "{}", c.name);
-                }
-                let mut letters: Vec<char> = all.iter().filter_map(|f| f.letter).collect();
-                letters.sort_unstable();
-                assert!(letters.windows(2).all(|w| w[0] != w[1]), "{}: duplicate shorthand: {letters:?}", c.name);
-                if let Body::Group(members) = c.body {
-                    walk(members);
-                }
-            }
-        }
-        walk(crate::commands::TREE);
-    }
-}

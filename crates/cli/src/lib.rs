@@ -24,3 +24,5 @@ pub mod terminal;
 #[cfg(test)]
 mod testing;
 pub mod whoami;
+
+pub use advice::NEXT_STEPS;

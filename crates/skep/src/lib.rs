@@ -10,6 +10,7 @@
 
 mod commands;
 mod daemon;
+mod tree;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -44,7 +45,7 @@ pub fn main(is_static: bool) -> ExitCode {
     }
     let program = if name.as_deref() == Some("docker") { "docker" } else { "skep" };
     let build = skep_cli::app::BuildOrigin { commit: env!("SKEP_COMMIT"), time: env!("SKEP_BUILD_TIME") };
-    skep_cli::app::main(program, build, args.get(1..).unwrap_or_default())
+    skep_cli::app::main(program, &tree::TREE, build, args.get(1..).unwrap_or_default())
 }
 
 fn hidden(path: Option<&String>, run: impl FnOnce(&Path) -> i32) -> ExitCode {

@@ -56,6 +56,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("cli", &["options", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
     ("http", &["tls", "types"]),
     ("logdriver", &["host-api", "http", "types", "units"]),
+    ("migrate", &["archive", "cli"]),
+    ("install", &["cli", "units"]),
     ("ui", &["units"]),
     ("rust-criu", &[]),
     ("libcgroups", &[]),

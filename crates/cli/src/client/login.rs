@@ -45,7 +45,7 @@ impl SharedLogin {
 }
 
 /// Returns the path of a directory for control sockets of this process. The caller creates it.
-pub(crate) fn socket_directory(purpose: &str) -> PathBuf {
+pub fn socket_directory(purpose: &str) -> PathBuf {
     usable_directory(&std::env::temp_dir(), &format!("skep-{purpose}-{}", std::process::id()))
 }
 

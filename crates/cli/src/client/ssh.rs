@@ -71,7 +71,7 @@ fn split_port(address: &str) -> Option<(&str, Option<u16>)> {
 
 impl SshAddress {
     /// Parses an address without its scheme.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let invalid = |cause: &str| format!("invalid SSH URL \"ssh://{text}\": {cause}");
         let (authority, path) = text.split_at(text.find('/').unwrap_or(text.len()));
         let (user, address) = match authority.rsplit_once('@') {
@@ -102,17 +102,17 @@ impl SshAddress {
     }
 
     /// Returns the host name or address.
-    pub(crate) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         &self.host
     }
 
     /// Returns the port, unless it is the default of `ssh`.
-    pub(crate) fn port(&self) -> Option<u16> {
+    pub fn port(&self) -> Option<u16> {
         self.port
     }
 
     /// Returns the arguments with which users reach this host with `ssh` or `ssh-copy-id`: `-p 2222 root@node1`.
-    pub(crate) fn arguments(&self) -> String {
+    pub fn arguments(&self) -> String {
         let port = self.port.map(|port| format!("-p {port} ")).unwrap_or_default();
         let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
         format!("{port}{user}{}", self.host)
@@ -125,7 +125,7 @@ impl SshAddress {
     }
 
     /// Returns the same address for the connection of a running `ssh` process with this control socket.
-    pub(crate) fn shared(&self, control: &Path) -> Self {
+    pub fn shared(&self, control: &Path) -> Self {
         Self { shared: Some(SharedConnection { control: control.to_owned(), sudo: false }), ..self.clone() }
     }
 
@@ -140,13 +140,13 @@ impl SshAddress {
     }
 
     /// Returns the same address for a user who needs `sudo`. Only for shared connections.
-    pub(crate) fn with_sudo(&self) -> Self {
+    pub fn with_sudo(&self) -> Self {
         let shared = self.shared.clone().map(|connection| SharedConnection { sudo: true, ..connection });
         Self { shared, ..self.clone() }
     }
 
     /// Returns the `ssh` command for this host. The caller adds options, `--`, [`SshAddress::host`] and a remote command.
-    pub(crate) fn command(&self) -> Command {
+    pub fn command(&self) -> Command {
         let mut command = Command::new("ssh");
         // The user's configuration may name a command for interactive logins, and `ssh` accepts only one.
         command.args(["-o", "ConnectTimeout=30", "-o", "RemoteCommand=none", "-T"]);

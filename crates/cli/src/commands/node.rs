@@ -2,7 +2,7 @@
 
 mod offer;
 mod pretty;
-pub(in crate::commands) mod volumes;
+pub mod volumes;
 
 use serde_json::{Value, json};
 use skep_explain::notices;
@@ -279,7 +279,7 @@ fn apply_flags(spec: &mut Value, matches: &Matches) -> Result<(), Failure> {
 }
 
 /// Sets a field of a node's spec. Returns false if it has this value already.
-pub(in crate::commands) fn set_field(spec: &mut Value, field: &str, value: &str) -> bool {
+pub fn set_field(spec: &mut Value, field: &str, value: &str) -> bool {
     let is_new = spec[field] != value;
     spec[field] = value.into();
     is_new
@@ -288,7 +288,7 @@ pub(in crate::commands) fn set_field(spec: &mut Value, field: &str, value: &str)
 /// Updates a node's spec with `change`, which returns false if there is nothing to do. If the swarm has modified the
 /// node in the meantime, for example its address, the change is applied again to the current spec. Returns the node and
 /// whether it was changed.
-pub(in crate::commands) async fn update_spec(
+pub async fn update_spec(
     client: &Client,
     name: &str,
     change: impl Fn(&mut Value) -> Result<bool, Failure>,
@@ -333,7 +333,7 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
 }
 
 /// Label of a node. With the value `return`, tasks with volumes wait until the drained node is active again.
-pub(in crate::commands) const DRAIN: &str = "skep.drain";
+pub const DRAIN: &str = "skep.drain";
 
 const TWO_MANAGERS: &str = "WARNING: The swarm now has two managers. If either of them fails, the swarm cannot be changed until it is back. Use one, three or five managers.";
 

@@ -47,6 +47,6 @@ fn write(app: &App, dir: &Path, commands: &'static [Command], before: &str) -> R
 async fn pages(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let dir = Path::new(matches.arg(0));
     std::fs::create_dir_all(dir).map_err(|e| Failure::new(format!("create {}: {e}", dir.display())))?;
-    write(app, dir, super::TREE, "")?;
+    write(app, dir, app.commands, "")?;
     Ok(0)
 }

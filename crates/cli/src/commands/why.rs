@@ -77,7 +77,7 @@ async fn full_disks(app: &App, tasks: &[Value]) -> String {
 }
 
 /// Returns the warning of a node about its full disk.
-pub(super) fn full_disk(info: &Value) -> Option<String> {
+pub fn full_disk(info: &Value) -> Option<String> {
     let mut warnings = info["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let warning = warnings.find(|warning| warning.starts_with(FULL_DISK))?;
     Some(format!("{}: {}", info["Name"].as_str().unwrap_or_default(), warning.trim_start_matches("WARNING: ")))

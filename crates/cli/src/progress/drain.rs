@@ -14,7 +14,7 @@ use crate::output::print;
 const POLL: Duration = Duration::from_millis(200);
 
 /// Counts the tasks that have not ended.
-pub(crate) fn active_tasks(tasks: &[Value]) -> usize {
+pub fn active_tasks(tasks: &[Value]) -> usize {
     let ended = ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"];
     tasks.iter().filter(|t| !ended.iter().any(|e| t["Status"]["State"] == *e)).count()
 }

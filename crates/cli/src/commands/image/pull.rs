@@ -1,5 +1,7 @@
 //! `pull` and `push`, and parsing of image names.
 
+use tokio::io::AsyncRead;
+
 use super::show::show;
 use crate::app::{App, Failure};
 use crate::client::{Client, escape, query};
@@ -122,6 +124,17 @@ pub(super) async fn push(app: &App, matches: &Matches) -> Result<u8, Failure> {
         print(&format!("{}\n", canonical(image)))?;
     }
     Ok(0)
+}
+
+/// Loads an archive of images into Skep.
+pub async fn load(client: &Client, archive: impl AsyncRead + Send + Unpin + 'static) -> Result<(), Failure> {
+    let mut response = client.send_from("/images/load?quiet=1", archive).await?;
+    while let Some(message) = response.json().await? {
+        if let Some(error) = message["error"].as_str() {
+            return Err(Failure::new(error));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -15,21 +15,24 @@ use crate::output::warn;
 use crate::terminal::confirm;
 
 /// Flag of all commands that drain nodes.
-pub(in crate::commands) const VOLUMES: &str = "--volumes string What to do if services would start elsewhere without the files of their volumes (ask, leave, move, refuse) (default ask)";
+pub const VOLUMES: &str = "--volumes string What to do if services would start elsewhere without the files of their volumes (ask, leave, move, refuse) (default ask)";
 
 /// Value of the flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands) enum Policy {
+pub enum Policy {
     /// Ask on a terminal. Without one, continue with a warning, so that unattended maintenance does not stop.
     Ask,
+    /// Leave the volumes on the node.
     Leave,
     /// Move the volumes first.
     Move,
+    /// Do not drain the node.
     Refuse,
 }
 
 impl Policy {
-    pub(in crate::commands) fn of(matches: &Matches) -> Result<Self, Failure> {
+    /// Reads the flag.
+    pub fn of(matches: &Matches) -> Result<Self, Failure> {
         match matches.text("volumes").unwrap_or("ask") {
             "ask" => Ok(Self::Ask),
             "leave" => Ok(Self::Leave),
@@ -41,11 +44,11 @@ impl Policy {
 }
 
 /// Services that lose their files, by the name of the node on which these are.
-pub(in crate::commands) type Left = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
+pub type Left = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 /// Returns the services that would start elsewhere without their files if these nodes were drained. If the nodes will return, services
 /// wait for them.
-pub(in crate::commands) async fn services_at_risk(app: &App, nodes: &[&Value], will_return: bool) -> Result<Left, Failure> {
+pub async fn services_at_risk(app: &App, nodes: &[&Value], will_return: bool) -> Result<Left, Failure> {
     Ok(affected(app, nodes, will_return).await?.0)
 }
 
@@ -83,7 +86,7 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
 }
 
 /// Describes the services. Returns an empty text if there are none.
-pub(in crate::commands) fn describe(left: &Left) -> String {
+pub fn describe(left: &Left) -> String {
     list(left, "start on other nodes, but the files of their volumes stay on")
 }
 
@@ -111,12 +114,7 @@ fn advice(left: &Left) -> String {
 }
 
 /// Reports the services that would start elsewhere without their files. Returns true if the nodes may be drained.
-pub(in crate::commands) async fn may_drain(
-    app: &App,
-    policy: Policy,
-    nodes: &[&Value],
-    will_return: bool,
-) -> Result<bool, Failure> {
+pub async fn may_drain(app: &App, policy: Policy, nodes: &[&Value], will_return: bool) -> Result<bool, Failure> {
     // Docker's client neither asks nor warns.
     if policy == Policy::Leave || app.program == "docker" {
         return Ok(true);

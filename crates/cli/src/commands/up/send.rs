@@ -14,7 +14,7 @@ use super::start::DeployedServices;
 use super::{text, ties};
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape, query};
-use crate::commands::import::images;
+use crate::commands::image::pull;
 use crate::output::print;
 
 /// Label of a service with the digest of its sent files.
@@ -141,7 +141,7 @@ fn pack_volume(volume: &ProjectVolume) -> std::io::Result<Option<PackedFiles>> {
 
 async fn load(app: &App, tag: &str, packed: &PackedFiles) -> Result<(), Failure> {
     let archive = packed.archive(tag).map_err(|e| Failure::new(e.to_string()))?;
-    images::load(app.client().await?, std::io::Cursor::new(archive)).await
+    pull::load(app.client().await?, std::io::Cursor::new(archive)).await
 }
 
 /// Returns the name of the container that fills a volume. As long as it exists, the volume is incomplete.

@@ -1,0 +1,373 @@
+//! `host add`: makes hosts members of the swarm. Each step first checks whether it is already done.
+
+use std::cell::Cell;
+use std::io::IsTerminal;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream};
+use serde_json::{Value, json};
+use skep_cli::app::{App, Failure};
+use skep_cli::client::{Client, escape};
+use skep_cli::commands::node::update_spec;
+use skep_cli::grammar::Matches;
+use skep_cli::options;
+use skep_cli::output::{print, time, warn};
+use skep_cli::terminal::confirm;
+use tokio::sync::Semaphore;
+
+use super::program::{ANSWERS, OwnBinary};
+use super::report::{self, HostOutcome, HostReport};
+use super::session::{SocketDir, SshSession};
+use super::target::{Logins, TargetHost, targets};
+use super::{finish_steps, health, probe, text, wait_until, with_leader};
+
+/// Hosts that are set up at the same time, unless the user chooses another number.
+const PARALLEL: u64 = 16;
+/// Lifetime of a host's join token in nanoseconds. Copying and installing are done before the token is created.
+const TOKEN_LIFETIME: i64 = 300_000_000_000;
+/// Time limit for a new node to become ready.
+const READY_LIMIT: Duration = Duration::from_secs(180);
+/// Number of nodes above which the ingress network should be enlarged: its default subnet has 253 addresses.
+const MANY_NODES: usize = 200;
+
+/// A change that makes a host a member of the swarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum JoinStep {
+    Install,
+    Leave,
+    Migrate,
+    Join,
+}
+
+impl JoinStep {
+    /// All steps in their order.
+    const ALL: [Self; 4] = [Self::Install, Self::Leave, Self::Migrate, Self::Join];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Install => "install Skep",
+            Self::Leave => "leave the other swarm",
+            Self::Migrate => "migrate from Docker",
+            Self::Join => "join the swarm",
+        }
+    }
+}
+
+/// Returns the steps that are left for a host without problems. With `from_docker`, containers move from Docker to Skep.
+fn remaining(facts: &probe::ProbeFacts, swarm: &probe::SwarmRequirements, from_docker: bool) -> Vec<JoinStep> {
+    let is_left = |step: &JoinStep| match step {
+        JoinStep::Install => facts.membership == probe::Membership::NoDaemon,
+        JoinStep::Leave => facts.is_elsewhere(swarm),
+        JoinStep::Migrate => from_docker && facts.has_docker,
+        JoinStep::Join => facts.member(swarm).is_none(),
+    };
+    JoinStep::ALL.into_iter().filter(is_left).collect()
+}
+
+/// Returns advice about the size of the swarm.
+fn advice(nodes: &[Value]) -> Vec<String> {
+    let managers = nodes.iter().filter(|n| n["Spec"]["Role"] == "manager").count();
+    let mut advice = Vec::new();
+    if managers > 0 && managers % 2 == 0 {
+        advice.push(format!(
+            "WARNING: The swarm has {managers} managers, which survive no more failures than {} would. Use an odd number.",
+            managers - 1
+        ));
+    }
+    if nodes.len() >= MANY_NODES {
+        advice.push(format!(
+            "WARNING: The swarm has {} nodes. For more than 253, create the ingress network again with a larger subnet.",
+            nodes.len()
+        ));
+    }
+    advice
+}
+
+/// Returns the result for a host that was already a member. `labeled` is true if its labels have changed.
+fn member_outcome(node: &Value, desired: Option<&str>, labeled: bool) -> Result<HostOutcome, String> {
+    let role = text(&node["Spec"]["Role"]);
+    if desired.is_some_and(|desired| desired != role) {
+        let change = if role == "worker" { "promote" } else { "demote" };
+        return Err(format!("is already a {role}: run 'skep node {change} {}'", text(&node["Description"]["Hostname"])));
+    }
+    if labeled {
+        return Ok(HostOutcome::Changed("updated the labels".to_owned()));
+    }
+    Ok(HostOutcome::Unchanged(format!("is already a {role}")))
+}
+
+/// Everything that the hosts of one command share.
+struct Adding<'a> {
+    app: &'a App,
+    client: &'a Client,
+    nodes: Vec<Value>,
+    /// Difference between the manager's clock and this host's, in seconds.
+    clock_offset: i64,
+    /// Addresses of the reachable managers.
+    managers: Vec<String>,
+    /// The requested role, if the user has chosen one.
+    role: Option<&'a str>,
+    advertise: &'a str,
+    dry_run: bool,
+    from_docker: bool,
+    leave_other: bool,
+    program: OwnBinary,
+    sockets: SocketDir,
+    /// Limits the number of hosts that join at the same time.
+    joins: Semaphore,
+    /// True if the user sees each step when it begins. Copying the program takes minutes on a slow connection.
+    is_watched: bool,
+    /// Set by Ctrl-C: running steps are completed, but no others begin.
+    stop: Cell<bool>,
+}
+
+fn array(value: Value) -> Vec<Value> {
+    if let Value::Array(all) = value { all } else { Vec::new() }
+}
+
+pub(super) async fn add(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let file = matches.text("file").map(std::fs::read_to_string).transpose();
+    let file = file.map_err(|e| Failure::new(format!("read {}: {e}", matches.text_or_empty("file"))))?;
+    let targets = targets(matches.args(), &file.unwrap_or_default(), matches.list("label"))?;
+    let format = matches.text("format");
+    if format.is_some_and(|f| f != "json") {
+        return Err(Failure::new("invalid --format: the only format is json"));
+    }
+    let warning = "WARNING! Hosts that belong to another swarm leave it, and the tasks that it runs there end.";
+    if matches.on("leave-other") && !matches.on("dry-run") && !confirm(matches.on("force"), warning)? {
+        return Ok(0);
+    }
+    let adding = &Adding::prepare(app, matches, &targets).await?;
+    let parallel = usize::try_from(matches.uint("parallel").unwrap_or(PARALLEL)).unwrap_or(usize::MAX).max(1);
+    let hosts = stream::iter(targets.iter().enumerate())
+        .map(|(number, target)| async move { (number, adding_host(adding, number, target).await) });
+    let all = hosts.buffer_unordered(parallel).collect::<Vec<_>>();
+    let mut reports = finish_steps(&adding.stop, all).await?;
+    reports.sort_by_key(|(number, _)| *number);
+    let mut reports: Vec<HostReport> = reports.into_iter().map(|(_, report)| report).collect();
+    if !adding.dry_run && !adding.stop.get() {
+        health::check(app, &mut reports).await;
+    }
+    print(&if format.is_some() { report::json_lines(&reports) } else { report::text(&reports) })?;
+    if reports.iter().any(|r| matches!(r.outcome, HostOutcome::Changed(_))) {
+        let nodes = array(adding.client.call("GET", "/nodes", None).await?);
+        advice(&nodes).iter().for_each(|text| warn(text));
+    }
+    Ok(u8::from(reports.iter().any(HostReport::has_problems)))
+}
+
+/// Adds one host and reports the result.
+async fn adding_host(adding: &Adding<'_>, number: usize, target: &TargetHost) -> HostReport {
+    let begin = Instant::now();
+    let mut node = None;
+    let outcome = adding.host(number, target, &mut node).await.unwrap_or_else(HostOutcome::Failed);
+    HostReport { host: target.name.clone(), node, outcome, faults: Vec::new(), duration: begin.elapsed() }
+}
+
+impl<'a> Adding<'a> {
+    async fn prepare(app: &'a App, matches: &'a Matches, targets: &[TargetHost]) -> Result<Self, Failure> {
+        let role = matches.text("role");
+        if role.is_some_and(|role| !matches!(role, "worker" | "manager")) {
+            return Err(Failure::new("invalid --role: expected worker or manager"));
+        }
+        let advertise = matches.text_or_empty("advertise-addr");
+        if targets.len() > 1 && advertise.parse::<std::net::IpAddr>().is_ok() {
+            return Err(Failure::new("--advertise-addr is an address of one host: for several hosts, name their interface"));
+        }
+        let client = app.client().await?;
+        let nodes = array(client.call("GET", "/nodes", None).await?);
+        let info = client.call("GET", "/info", None).await?;
+        let now = i64::try_from(time::now() / 1_000_000_000).unwrap_or(0);
+        let manager_now = time::parse(text(&info["SystemTime"])).and_then(|at| i64::try_from(at / 1_000_000_000).ok());
+        let reachable = nodes.iter().map(|n| &n["ManagerStatus"]).filter(|m| m["Reachability"] == "reachable");
+        Ok(Self {
+            app,
+            client,
+            clock_offset: manager_now.map_or(0, |manager| manager - now),
+            managers: reachable.map(|m| text(&m["Addr"]).to_owned()).collect(),
+            nodes,
+            role,
+            advertise,
+            dry_run: matches.on("dry-run"),
+            from_docker: matches.on("from-docker"),
+            leave_other: matches.on("leave-other"),
+            program: OwnBinary::running()?,
+            sockets: SocketDir::create()?,
+            // Each new manager changes the quorum.
+            joins: Semaphore::new(if role == Some("manager") { 1 } else { Semaphore::MAX_PERMITS }),
+            is_watched: std::io::stderr().is_terminal(),
+            stop: Cell::new(false),
+        })
+    }
+
+    fn swarm(&self) -> probe::SwarmRequirements {
+        let now = i64::try_from(time::now() / 1_000_000_000).unwrap_or(0);
+        let nodes = self.nodes.iter().map(|n| text(&n["ID"]).to_owned()).collect();
+        probe::SwarmRequirements {
+            clock: now + self.clock_offset,
+            machine: std::env::consts::ARCH,
+            nodes,
+            leave_other: self.leave_other,
+        }
+    }
+
+    /// Ports that a host must be able to connect to: those of the managers, and the port for task states.
+    fn manager_ports(&self) -> Vec<String> {
+        let states = self.managers.iter().filter_map(|manager| Some(format!("{}:7946", manager.rsplit_once(':')?.0)));
+        self.managers.iter().cloned().chain(states).collect()
+    }
+
+    /// Makes a host a member of the swarm. `node` is set to its ID.
+    async fn host(&self, number: usize, target: &TargetHost, node: &mut Option<String>) -> Result<HostOutcome, Vec<String>> {
+        let one = |e: String| vec![e];
+        let mut session = SshSession::open(&target.login, &self.sockets, number).await.map_err(one)?;
+        let report = session.run(&probe::script(&self.manager_ports())).await.map_err(one)?;
+        let (facts, swarm) = (probe::parse(&report), self.swarm());
+        let problems = facts.problems(&swarm);
+        if !problems.is_empty() {
+            return Err(problems);
+        }
+        if facts.rights == probe::Rights::Sudo {
+            session.use_sudo();
+        }
+        let steps = remaining(&facts, &swarm, self.from_docker);
+        if self.dry_run {
+            return Ok(HostOutcome::Planned(steps.into_iter().map(JoinStep::name).collect()));
+        }
+        for step in &steps {
+            if self.stop.get() {
+                return Err(vec![format!("stopped before this step: {}", step.name())]);
+            }
+            if self.is_watched {
+                warn(&format!("{}: {} ...", target.name, step.name()));
+            }
+            self.run(*step, &session, facts.installed.is_some()).await.map_err(|e| vec![format!("{}: {e}", step.name())])?;
+        }
+        let id = match facts.member(&swarm) {
+            Some(id) => id.to_owned(),
+            None => node_id(&session.client()).await.map_err(one)?,
+        };
+        let (found, labeled) = self.finish(&id, target).await.map_err(one)?;
+        *node = Some(id);
+        if !steps.contains(&JoinStep::Join) {
+            if steps.contains(&JoinStep::Migrate) {
+                return Ok(HostOutcome::Changed("migrated from Docker".to_owned()));
+            }
+            return member_outcome(&found, self.role, labeled).map_err(one);
+        }
+        Ok(HostOutcome::Changed(format!("joined as {} ({})", text(&found["Spec"]["Role"]), facts.summary())))
+    }
+
+    async fn run(&self, step: JoinStep, session: &SshSession, is_installed: bool) -> Result<(), String> {
+        match step {
+            JoinStep::Install if is_installed => session.run(&format!("skep install < /dev/null && {ANSWERS}")).await.map(drop),
+            JoinStep::Install => self.program.install(session, "").await,
+            JoinStep::Leave => {
+                let left = session.client().call("POST", "/swarm/leave?force=1", None).await;
+                left.map(drop).map_err(|e| e.to_string())
+            }
+            JoinStep::Migrate => session.run("skep import docker --yes --replace < /dev/null").await.map(drop),
+            JoinStep::Join => {
+                let _turn = self.joins.acquire().await.map_err(|e| e.to_string())?;
+                let host = session.client();
+                with_leader(READY_LIMIT, async || {
+                    // A failed attempt can use up the token.
+                    let token = join_token(self.app, self.role.unwrap_or("worker"), TOKEN_LIFETIME, 1).await?;
+                    let body = json!({
+                        "ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": self.advertise, "RemoteAddrs": self.managers, "JoinToken": token,
+                    });
+                    host.call("POST", "/swarm/join", Some(&body)).await.map_err(|e| e.to_string())
+                })
+                .await?;
+                self.await_ready(&node_id(&host).await?).await
+            }
+        }
+    }
+
+    async fn await_ready(&self, id: &str) -> Result<(), String> {
+        let path = format!("/nodes/{}", escape(id));
+        let is_ready = async || {
+            let node = self.client.call("GET", &path, None).await.map_err(|e| e.to_string())?;
+            let state = text(&node["Status"]["State"]).to_owned();
+            if state == "ready" {
+                Ok(())
+            } else {
+                Err(format!("the node joined, but it is {state}; see its log: journalctl -u skep"))
+            }
+        };
+        wait_until(READY_LIMIT, is_ready).await
+    }
+
+    /// Sets the labels and records the login. Returns the node, and whether its labels have changed.
+    async fn finish(&self, id: &str, target: &TargetHost) -> Result<(Value, bool), String> {
+        let desired = options::map(&target.labels);
+        let add = |spec: &mut Value| {
+            let before = spec["Labels"].clone();
+            if !before.is_object() {
+                spec["Labels"] = json!({});
+            }
+            for (key, value) in desired.as_object().into_iter().flatten() {
+                spec["Labels"][key] = value.clone();
+            }
+            Ok(desired.as_object().is_some_and(|labels| labels.iter().any(|(key, value)| before.get(key) != Some(value))))
+        };
+        let found = with_leader(READY_LIMIT, async || update_spec(self.client, id, &add).await.map_err(|e| e.message)).await?;
+        Logins::load(self.app).set(id, Some(target.text()))?;
+        Ok(found)
+    }
+}
+
+/// Returns the node ID of a daemon.
+async fn node_id(daemon: &Client) -> Result<String, String> {
+    let info = daemon.call("GET", "/info", None).await.map_err(|e| e.to_string())?;
+    Ok(text(&info["Swarm"]["NodeID"]).to_owned())
+}
+
+/// Creates a join token that expires.
+pub(super) async fn join_token(app: &App, role: &str, lifetime: i64, uses: u64) -> Result<String, String> {
+    let body = json!({"Role": role, "Lifetime": lifetime, "Uses": uses});
+    let created = app.unversioned().call("POST", "/skep/v1/join-tokens", Some(&body)).await;
+    Ok(text(&created.map_err(|e| e.to_string())?["JoinToken"]).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_missing_steps_remain() {
+        let swarm = probe::SwarmRequirements { clock: 0, machine: "x86_64", nodes: vec!["a".to_owned()], leave_other: true };
+        let steps = |report: &str| remaining(&probe::parse(report), &swarm, false);
+        assert_eq!(steps("rights root"), [JoinStep::Install, JoinStep::Join]);
+        assert_eq!(steps("installed skep\nswarm "), [JoinStep::Install, JoinStep::Join]);
+        assert_eq!(steps("installed skep\nswarm inactive "), [JoinStep::Join]);
+        assert_eq!(steps("installed skep\nswarm active a\ndocker running"), []);
+        assert_eq!(steps("installed skep\nswarm active b"), [JoinStep::Leave, JoinStep::Join]);
+        assert_eq!(
+            remaining(&probe::parse("docker running"), &swarm, true),
+            [JoinStep::Install, JoinStep::Migrate, JoinStep::Join]
+        );
+    }
+
+    #[test]
+    fn role_of_member_is_compared_also_if_its_labels_change() {
+        let node = json!({"Spec": {"Role": "worker"}, "Description": {"Hostname": "a"}});
+        let outcome = |desired, labeled| member_outcome(&node, desired, labeled);
+        assert_eq!(outcome(Some("worker"), true), Ok(HostOutcome::Changed("updated the labels".to_owned())));
+        assert_eq!(outcome(None, false), Ok(HostOutcome::Unchanged("is already a worker".to_owned())));
+        for labeled in [true, false] {
+            assert!(outcome(Some("manager"), labeled).unwrap_err().contains("skep node promote a"));
+        }
+    }
+
+    #[test]
+    fn even_number_of_managers_and_large_swarms_give_advice() {
+        let nodes = |managers: usize, workers: usize| {
+            let node = |role: &str| json!({"Spec": {"Role": role}});
+            [vec![node("manager"); managers], vec![node("worker"); workers]].concat()
+        };
+        assert!(advice(&nodes(3, 100)).is_empty());
+        assert!(advice(&nodes(2, 0))[0].contains("2 managers, which survive no more failures than 1 would"));
+        assert!(advice(&nodes(1, 199))[0].contains("200 nodes"));
+    }
+}

@@ -1,0 +1,52 @@
+//! All commands of the client, from the crates that implement them.
+
+use std::sync::LazyLock;
+
+use skep_cli::grammar::Command;
+
+pub(crate) static TREE: LazyLock<Vec<Command>> =
+    LazyLock::new(|| [skep_cli::commands::TREE, skep_install::COMMANDS, &[skep_migrate::DOCKER]].concat());
+
+#[cfg(test)]
+mod tests {
+    use skep_cli::grammar::flags::{Flag, of};
+    use skep_cli::grammar::{Body, complete, find};
+
+    use super::*;
+
+    #[test]
+    fn all_commands_have_valid_flag_tables() {
+        fn walk(commands: &'static [Command]) {
+            for c in commands {
+                for table in c.flags {
+                    let lines = table.lines().filter(|l| !l.trim().is_empty()).count();
+                    assert_eq!(Flag::table(table).len(), lines, "{}: invalid flag definition", c.name);
+                }
+                let all = of(c.flags);
+                for pair in all.windows(2) {
+                    assert_ne!(pair[0].name, pair[1].name, "{}", c.name);
+                }
+                let mut letters: Vec<char> = all.iter().filter_map(|f| f.letter).collect();
+                letters.sort_unstable();
+                assert!(letters.windows(2).all(|w| w[0] != w[1]), "{}: duplicate shorthand: {letters:?}", c.name);
+                if let Body::Group(members) = c.body {
+                    walk(members);
+                }
+            }
+        }
+        walk(&TREE);
+    }
+
+    #[test]
+    fn next_steps_name_existing_commands() {
+        for command in skep_cli::NEXT_STEPS.iter().flat_map(|(_, step)| step.split('`').skip(1).step_by(2)) {
+            let words: Vec<String> = command.split(' ').skip(1).map(str::to_owned).collect();
+            assert!(find(&TREE, &words).is_some(), "{command}");
+        }
+    }
+
+    #[test]
+    fn import_is_completed_with_files() {
+        assert!(complete::words(&TREE, &[], &["import".to_owned(), String::new()]).is_empty());
+    }
+}
