@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::array_text::ArrayText;
 use axum::body::Body;
 use axum::extract::FromRequest;
-use axum::http::{HeaderMap, Request, header};
+use axum::http::{HeaderMap, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
@@ -155,6 +155,11 @@ pub(crate) fn progress(receiver: mpsc::Receiver<Progress>) -> Response {
         }
         Value::Object(out)
     }))
+}
+
+/// Returns an empty response with status 204.
+pub(crate) fn no_content() -> Response {
+    StatusCode::NO_CONTENT.into_response()
 }
 
 #[cfg(test)]

@@ -200,6 +200,14 @@ fn kind(value: &Value) -> &'static str {
     }
 }
 
+/// Parses an address or subnet. Returns `None` if the text is empty.
+pub(crate) fn parse_address<T: std::str::FromStr>(kind: &str, text: &str) -> Handled<Option<T>> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    text.parse().map(Some).map_err(|_| ApiError::invalid(format!("invalid {kind} address: {text}: unable to parse IP")))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

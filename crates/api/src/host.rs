@@ -16,6 +16,7 @@ pub(crate) mod exec;
 pub(crate) mod files;
 pub(crate) mod health_json;
 pub(crate) mod image_json;
+pub(crate) mod image_names;
 pub(crate) mod image_uploads;
 pub(crate) mod images;
 pub(crate) mod inspect_json;

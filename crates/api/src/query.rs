@@ -31,6 +31,11 @@ fn without_repetitions(uri: &Uri) -> Uri {
     format!("/?{}", pairs.join("&")).parse().unwrap_or_else(|_| uri.clone())
 }
 
+/// Parses a boolean query parameter the way Docker does.
+pub(crate) fn truth(value: Option<&String>) -> bool {
+    value.is_some_and(|v| !matches!(v.trim(), "" | "0" | "no" | "false" | "none" | "False" | "FALSE"))
+}
+
 #[cfg(test)]
 mod tests {
     use axum::http::Request;

@@ -1,6 +1,6 @@
 //! Times in query parameters and filters.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -37,6 +37,11 @@ pub(crate) fn bound(text: Option<&String>) -> Handled<Option<Time>> {
         "" | "0" => Ok(None),
         text => until(text).map(Some),
     }
+}
+
+/// Returns a duration as the API shows it.
+pub(crate) fn nanos(d: Duration) -> i64 {
+    i64::try_from(d.as_nanos()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -18,13 +18,12 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::build_events::BuildEvents;
 use super::build_text::BuildText;
-use super::containers::truth;
 use super::{auth, buildkit};
 use crate::body::{json_lines, upload};
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
 use crate::own::drain::{SharedBody, drain_after};
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::{ApiState, time};
 
 /// Header with the secrets of a build.

@@ -144,7 +144,7 @@ fn find<'a>(containers: &'a [ContainerInfo], target: &str) -> Handled<&'a Contai
 
 /// Returns the IDs of an image and of all images that are based on it. A name refers to the image that currently has it.
 fn descendants(images: &[ImageInfo], ancestor: &str) -> Vec<String> {
-    let Some(image) = super::images::find(images, ancestor) else { return Vec::new() };
+    let Some(image) = super::image_names::find(images, ancestor) else { return Vec::new() };
     // With the same layers, either image may be based on the other one. The parent is known only for images that were built here.
     let has_more = |other: &ImageInfo| {
         !image.layers.is_empty() && other.layers.len() > image.layers.len() && other.layers.starts_with(&image.layers)

@@ -20,22 +20,18 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::container_filters::ContainerFilters;
 use super::detach::DetachKeys;
+use super::exec::ResizeQuery;
 use super::image_json::platform_descriptor;
 use super::inspect_json::{add_old_fields, detail, row};
 use super::{create_checks, create_json, health_json};
 use crate::array_text::ArrayText;
-use crate::body::JsonBody;
+use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled, PlainText, status};
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::server::hijack::{FrameSource, Hijack, Opening, ProcessStreams, carry, frame};
 use crate::server::websocket;
 use crate::version::ApiVersion;
 use crate::{ApiState, schema, time};
-
-/// Parses a boolean query parameter the way Docker does.
-pub(crate) fn truth(value: Option<&String>) -> bool {
-    value.is_some_and(|v| !matches!(v.trim(), "" | "0" | "no" | "false" | "none" | "False" | "FALSE"))
-}
 
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
@@ -235,27 +231,6 @@ pub(crate) async fn wait(
     Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(stream)).into_response())
 }
 
-#[derive(Deserialize)]
-pub(crate) struct ResizeQuery {
-    h: Option<String>,
-    w: Option<String>,
-}
-
-impl ResizeQuery {
-    /// Returns the height and width. Errors have the text of Go's number parser.
-    pub(crate) fn size(&self) -> Handled<(u16, u16)> {
-        let parse = |name: &str, text: &Option<String>| -> Handled<u16> {
-            let text = text.as_deref().unwrap_or_default();
-            text.parse().map_err(|e: std::num::ParseIntError| {
-                let is_large = *e.kind() == std::num::IntErrorKind::PosOverflow;
-                let reason = if is_large { "value out of range" } else { "invalid syntax" };
-                ApiError::invalid(format!("invalid resize {name} {text:?}: {reason}"))
-            })
-        };
-        Ok((parse("height", &self.h)?, parse("width", &self.w)?))
-    }
-}
-
 pub(crate) async fn resize(
     State(app): State<ApiState>,
     Path(id): Path<String>,
@@ -445,9 +420,4 @@ fn escape(text: &str) -> String {
         }
     }
     out
-}
-
-/// Returns an empty response with status 204.
-pub(crate) fn no_content() -> Response {
-    StatusCode::NO_CONTENT.into_response()
 }

@@ -12,11 +12,10 @@ use skep_types::runtime::{DeviceRequest, RuntimeOptions};
 use skep_types::sharing::{ContainerLink, Sharing};
 use skep_types::spec::{Protocol, Ulimit};
 
-use super::network_create::parse_address;
 use super::security_json::Security;
 use super::{create_checks, limits_json, mount_json};
 use crate::error::{ApiError, Handled};
-use crate::fields::JsonFields;
+use crate::fields::{JsonFields, parse_address};
 use crate::version::ApiVersion;
 
 pub(crate) fn read(mut body: JsonFields, version: ApiVersion) -> Handled<CreateContainer> {
@@ -448,7 +447,7 @@ mod tests {
                 json!({"Mounts": [{"Type": "bind", "Source": "/x", "Target": "/x", "VolumeOptions": {}}]}),
                 "invalid mount config for type \"bind\": field VolumeOptions must not be specified",
             ),
-            (json!({"SecurityOpt": ["credentialspec=file://a.json"]}), crate::swarm::spec_read::NO_CREDENTIAL_SPECS),
+            (json!({"SecurityOpt": ["credentialspec=file://a.json"]}), crate::host::security_json::NO_CREDENTIAL_SPECS),
             (
                 json!({"Mounts": [{"Type": "volume", "Target": "/x", "VolumeOptions": {"DriverConfig": {"Options": {"type": "nfs"}}}}]}),
                 "invalid mount config: missing required option: \"device\"",

@@ -6,14 +6,15 @@ use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use serde_json::{Value, json};
-use skep_types::container::{ContainerInfo, VolumeInfo};
 use skep_types::host::ImageInfo;
 
-use super::containers::{add_size, truth};
+use super::containers::add_size;
 use super::inspect_json::row;
+use super::volumes::users;
 use super::{builds, image_json, volumes};
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
+use crate::query::truth;
 use crate::version::ApiVersion;
 
 /// Disk usage of one kind of object.
@@ -121,12 +122,6 @@ async fn cache_usage(app: &ApiState) -> Handled<KindUsage> {
         usage.items.push(builds::row(&record));
     }
     Ok(usage)
-}
-
-/// Returns the number of containers that use a volume.
-pub(crate) fn users(containers: &[ContainerInfo], volume: &VolumeInfo) -> usize {
-    let has = |c: &&ContainerInfo| c.mounts.iter().any(|m| m.kind == "volume" && m.name == volume.name);
-    containers.iter().filter(has).count()
 }
 
 /// Handles `GET /system/df`. `type` can be repeated.

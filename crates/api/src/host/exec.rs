@@ -10,12 +10,11 @@ use skep_engine_api::AgentConnection;
 use skep_types::container::{ExecConfig, ExecInfo};
 use tokio::io::AsyncWriteExt;
 
-use super::containers::{ResizeQuery, truth};
 use super::detach::DetachKeys;
 use crate::body::JsonBody;
-use crate::error::Handled;
+use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::server::hijack::{FrameSource, Hijack, ProcessStreams, carry, frame};
 use crate::{ApiState, schema};
 
@@ -145,4 +144,25 @@ pub(crate) async fn inspect(State(app): State<ApiState>, Path(id): Path<String>)
         },
     }))
     .into_response())
+}
+
+#[derive(Deserialize)]
+pub(crate) struct ResizeQuery {
+    h: Option<String>,
+    w: Option<String>,
+}
+
+impl ResizeQuery {
+    /// Returns the height and width. Errors have the text of Go's number parser.
+    pub(crate) fn size(&self) -> Handled<(u16, u16)> {
+        let parse = |name: &str, text: &Option<String>| -> Handled<u16> {
+            let text = text.as_deref().unwrap_or_default();
+            text.parse().map_err(|e: std::num::ParseIntError| {
+                let is_large = *e.kind() == std::num::IntErrorKind::PosOverflow;
+                let reason = if is_large { "value out of range" } else { "invalid syntax" };
+                ApiError::invalid(format!("invalid resize {name} {text:?}: {reason}"))
+            })
+        };
+        Ok((parse("height", &self.h)?, parse("width", &self.w)?))
+    }
 }

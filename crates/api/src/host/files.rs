@@ -15,9 +15,8 @@ use serde_json::{Value, json};
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::file::{Bytes, FileDriver, FileKind, FileSpec, StoredFile};
 
-use super::containers::no_content;
 use crate::ApiState;
-use crate::body::{self, JsonBody};
+use crate::body::{self, JsonBody, no_content};
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
 use crate::filters::Filters;

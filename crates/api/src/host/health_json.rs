@@ -7,7 +7,7 @@ use skep_types::health::{Health, HealthConfig};
 
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
-use crate::swarm::membership::nanos;
+use crate::time::nanos;
 
 /// Shortest interval or timeout that Docker accepts.
 const SHORTEST: Duration = Duration::from_millis(1);

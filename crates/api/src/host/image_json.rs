@@ -89,7 +89,7 @@ fn is_empty(value: &Value) -> bool {
 
 /// Returns the repositories from which an image was pulled, or to which it was pushed.
 fn identity(i: &ImageInfo) -> Option<Value> {
-    let name = |digest: &String| super::images::canonical(digest.split('@').next().unwrap_or_default());
+    let name = |digest: &String| super::image_names::canonical(digest.split('@').next().unwrap_or_default());
     let repositories: Vec<Value> = i.repo_digests.iter().map(|digest| json!({"Repository": name(digest)})).collect();
     (!repositories.is_empty()).then(|| json!({"Pull": repositories}))
 }

@@ -13,14 +13,14 @@ use skep_types::control::Code;
 use skep_types::host::{ImageInfo, Removed};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::containers::truth;
 use super::disk_usage::shared_size;
+use super::image_names::{canonical, familiar, find};
 use super::{auth, image_json};
 use crate::body::{progress, upload};
 use crate::error::{ApiError, Handled};
 use crate::filters::{Filters, Patterns};
 use crate::own::drain::{SharedBody, drain_after};
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::server::admission;
 use crate::version::{ApiVersion, FieldsOf};
 use crate::{ApiState, time};
@@ -37,21 +37,6 @@ pub(crate) struct ListQuery {
 
 const FILTERS: [&str; 6] = ["before", "dangling", "label", "reference", "since", "until"];
 
-/// Removes Docker Hub's default domain and namespace.
-fn familiar(name: &str) -> &str {
-    let name = name.strip_prefix("docker.io/").unwrap_or(name);
-    name.strip_prefix("library/").unwrap_or(name)
-}
-
-/// Adds Docker Hub's default domain and namespace to a name without them.
-pub(crate) fn canonical(name: &str) -> String {
-    match name.split_once('/') {
-        Some((domain, _)) if domain.contains(['.', ':']) || domain == "localhost" => name.to_owned(),
-        Some(_) => format!("docker.io/{name}"),
-        None => format!("docker.io/library/{name}"),
-    }
-}
-
 /// Returns the repository of a name such as `web:1` or `web@sha256:…`.
 fn repository(name: &str) -> &str {
     name.split_once('@').or_else(|| name.rsplit_once(':')).map_or(name, |(repository, _)| repository)
@@ -60,16 +45,6 @@ fn repository(name: &str) -> &str {
 /// True if an image name, or its repository, matches one of the patterns in its short or its full form.
 pub(crate) fn matches_reference(name: &str, patterns: &Patterns) -> bool {
     [name, repository(name)].iter().any(|n| patterns.matches(familiar(n)) || patterns.matches(&canonical(n)))
-}
-
-/// Finds the image that a name with an optional tag, a digest, or a prefix of an ID refers to.
-pub(crate) fn find<'a>(images: &'a [ImageInfo], reference: &str) -> Option<&'a ImageInfo> {
-    let name = familiar(reference);
-    let has_tag = name.contains('@') || name.rsplit('/').next().is_some_and(|n| n.contains(':'));
-    let name = if has_tag { name.to_owned() } else { format!("{name}:latest") };
-    let by_name = images.iter().find(|i| i.repo_tags.iter().chain(&i.repo_digests).any(|n| familiar(n) == name));
-    let id = reference.trim_start_matches("sha256:");
-    by_name.or_else(|| images.iter().find(|i| !id.is_empty() && i.id.trim_start_matches("sha256:").starts_with(id)))
 }
 
 /// Parsed filters of the image list.

@@ -10,8 +10,7 @@ use skep_types::host::ImageInfo;
 use skep_types::runtime::DeviceRequest;
 use skep_types::sharing::other_container;
 
-use super::{images, limits_json, mount_json, security_json};
-use crate::swarm::spec_write;
+use super::{limits_json, mount_json, security_json};
 use crate::time::now;
 use crate::version::ApiVersion;
 
@@ -158,7 +157,7 @@ fn command(info: &ContainerInfo) -> String {
 
 /// Returns the name of a container's image, or the image's ID if the name now refers to another image.
 fn image_name<'a>(info: &'a ContainerInfo, images: &[ImageInfo]) -> &'a str {
-    let is_current = images::find(images, &info.config.image).is_some_and(|i| i.id == info.image_id);
+    let is_current = super::image_names::find(images, &info.config.image).is_some_and(|i| i.id == info.image_id);
     if is_current { &info.config.image } else { &info.image_id }
 }
 
@@ -241,7 +240,7 @@ fn host_config(info: &ContainerInfo) -> Value {
     let more = json!({
         "Devices": devices, "DeviceCgroupRules": list(&h.device_rules), "DeviceRequests": requests,
         "MemorySwap": memory_swap, "MemorySwappiness": h.memory_swappiness,
-        "PidsLimit": if h.pids_limit == 0 && !h.has_removed_pids_limit { Value::Null } else { json!(h.pids_limit) }, "Ulimits": spec_write::ulimits(&h.ulimits), "CpuCount": 0,
+        "PidsLimit": if h.pids_limit == 0 && !h.has_removed_pids_limit { Value::Null } else { json!(h.pids_limit) }, "Ulimits": limits_json::ulimits(&h.ulimits), "CpuCount": 0,
         "CpuPercent": 0, "IOMaximumIOps": 0, "IOMaximumBandwidth": 0, "MaskedPaths": h.masked_paths,
         "ReadonlyPaths": h.readonly_paths,
     });

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use skep_types::resources::{DeviceLimit, Limits};
+use skep_types::spec::Ulimit;
 
 use crate::error::Handled;
 use crate::fields::JsonFields;
@@ -43,4 +44,9 @@ pub(crate) fn shown(limits: &Limits) -> Value {
         "BlkioDeviceReadBps": disks(&limits.read_bps, "Rate"), "BlkioDeviceWriteBps": disks(&limits.write_bps, "Rate"),
         "BlkioDeviceReadIOps": disks(&limits.read_iops, "Rate"), "BlkioDeviceWriteIOps": disks(&limits.write_iops, "Rate"),
     })
+}
+
+/// Returns the ulimits of a container.
+pub(crate) fn ulimits(all: &[Ulimit]) -> Value {
+    all.iter().map(|u| json!({"Name": u.name, "Soft": u.soft, "Hard": u.hard})).collect()
 }

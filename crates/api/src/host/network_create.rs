@@ -14,6 +14,7 @@ use skep_types::net::Subnet;
 use skep_types::spec::{FurtherSubnet, Labels, NetworkSpec, NodeLocalDriver};
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, wireguard};
 
+use super::networks::VXLAN_ID;
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
@@ -21,8 +22,6 @@ use crate::fields::JsonFields;
 use crate::schema::NETWORK_CREATE;
 use crate::version::ApiVersion;
 
-/// Option that contains the VXLAN ID of an overlay network.
-pub(crate) const VXLAN_ID: &str = "com.docker.network.driver.overlay.vxlanid_list";
 /// Option for the MTU, which every driver supports.
 const MTU: &str = "com.docker.network.driver.mtu";
 /// Further options that every driver for networks of a single host supports.
@@ -187,14 +186,6 @@ fn ip_range(text: &str, subnet: IpNet, faults: &mut Vec<String>) -> Option<IpNet
         faults.push(format!("invalid ip-range {text}: parent subnet {subnet} doesn't contain ip-range"));
     }
     (faults.len() == before).then_some(range)
-}
-
-/// Parses an address or subnet. Returns `None` if the text is empty.
-pub(crate) fn parse_address<T: std::str::FromStr>(kind: &str, text: &str) -> Handled<Option<T>> {
-    if text.is_empty() {
-        return Ok(None);
-    }
-    text.parse().map(Some).map_err(|_| ApiError::invalid(format!("invalid {kind} address: {text}: unable to parse IP")))
 }
 
 /// Returns the spec of a network of swarm scope.

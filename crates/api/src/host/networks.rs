@@ -16,17 +16,18 @@ use skep_types::net::Subnet;
 use skep_types::object::Network;
 use skep_types::{IpNet, Ipv4Net, NetworkId};
 
-use super::containers::{no_content, truth};
-use super::network_create::VXLAN_ID;
 use super::network_status;
 use super::prune::PruneFilter;
-use crate::body::JsonBody;
+use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::server::admission;
 use crate::version::ApiVersion;
 use crate::{ApiState, schema};
+
+/// Option that contains the VXLAN ID of an overlay network.
+pub(crate) const VXLAN_ID: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 

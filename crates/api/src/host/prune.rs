@@ -13,7 +13,7 @@ use skep_types::control::ControlRequest;
 use skep_types::host::{ImageInfo, Removed};
 use skep_types::spec::Labels;
 
-use super::disk_usage::users;
+use super::volumes::users;
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
 use crate::query::QueryFields;

@@ -8,6 +8,10 @@ use skep_types::spec::Seccomp;
 
 use crate::error::{ApiError, Handled};
 
+/// Error text for credential specs, which exist only for Windows containers.
+pub(crate) const NO_CREDENTIAL_SPECS: &str =
+    "credential specs are only supported for Windows containers: remove --credential-spec";
+
 /// Options of `--security-opt`.
 #[derive(Default)]
 pub(crate) struct Security {
@@ -45,7 +49,7 @@ impl Security {
                     }
                     out.selinux.push(label.to_owned());
                 }
-                ("credentialspec", _) => return Err(ApiError::invalid(crate::swarm::spec_read::NO_CREDENTIAL_SPECS)),
+                ("credentialspec", _) => return Err(ApiError::invalid(NO_CREDENTIAL_SPECS)),
                 _ => return Err(invalid()),
             }
         }

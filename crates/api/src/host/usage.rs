@@ -13,13 +13,12 @@ use serde_json::{Map, Value, json};
 use skep_types::container::{ContainerInfo, EngineRestart};
 use skep_types::usage::{CpuUsage, NetworkUsage, NewLimits, Process, ProcessTable, Usage};
 
-use super::containers::{no_content, truth};
 use super::limits_json;
 use crate::ApiState;
-use crate::body::JsonBody;
+use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::schema::CONTAINER_UPDATE;
 use crate::version::ApiVersion;
 

@@ -7,17 +7,15 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_engine_api::NewVolume;
-use skep_types::container::VolumeInfo;
+use skep_types::container::{ContainerInfo, VolumeInfo};
 use skep_types::control::Code;
 
-use super::containers::{no_content, truth};
-use super::disk_usage::users;
 use crate::ApiState;
-use crate::body::JsonBody;
+use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
 use crate::filters::Filters;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::schema::VOLUME_CREATE;
 use crate::server::admission;
 
@@ -115,4 +113,10 @@ pub(crate) async fn remove(
 ) -> Handled {
     app.volumes.remove(&name, truth(query.force.as_ref())).await?;
     Ok(no_content())
+}
+
+/// Returns the number of containers that use a volume.
+pub(crate) fn users(containers: &[ContainerInfo], volume: &VolumeInfo) -> usize {
+    let has = |c: &&ContainerInfo| c.mounts.iter().any(|m| m.kind == "volume" && m.name == volume.name);
+    containers.iter().filter(has).count()
 }

@@ -22,8 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
-use crate::host::containers::truth;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 
 /// Earlier requests that are sent unless the client wants another number.
 const TAIL: usize = 100;

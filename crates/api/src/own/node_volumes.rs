@@ -16,9 +16,8 @@ use skep_types::volume::is_on_disk;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ApiState;
-use crate::body::JsonBody;
+use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
-use crate::host::containers::no_content;
 use crate::host::volumes::{ListQuery, find, select};
 use crate::query::QueryFields;
 use crate::schema::VOLUME_USE;

@@ -12,13 +12,13 @@ use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::page::{PageAccess, PageRequest, PageRole};
 
 use crate::ApiState;
-use crate::body::JsonBody;
+use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
-use crate::host::containers::no_content;
 use crate::router::router;
 use crate::schema::PAGE_LINK;
-use crate::server::authorize::{ClientIdentity, ConnectionOrigin};
+use crate::server::authorize::ClientIdentity;
 use crate::server::listen::serve_connection;
+use crate::server::origin::ConnectionOrigin;
 use crate::server::viewer;
 use crate::swarm::cluster::unexpected;
 

@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use super::why;
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
-use crate::host::containers::{log_time, truth};
-use crate::query::QueryFields;
+use crate::host::containers::log_time;
+use crate::query::{QueryFields, truth};
 use crate::server::websocket::{self, HEARTBEAT, STALLED, closed};
 use crate::swarm::service_logs::join_lines;
 

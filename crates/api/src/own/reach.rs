@@ -17,9 +17,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::ApiState;
 use crate::body::{JsonBody, upload};
 use crate::error::{ApiError, Handled};
-use crate::host::containers::truth;
 use crate::host::create_json;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::schema::COMMIT;
 
 /// Response header with the metadata of the requested path.

@@ -168,7 +168,7 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use super::*;
-    use crate::server::authorize::ConnectionOrigin;
+    use crate::server::origin::ConnectionOrigin;
     use crate::test_app::{CONTAINER, Daemon, app};
 
     /// Opens a shell on behalf of a session of the web page, and returns the error.

@@ -10,9 +10,7 @@ use serde_json::{Value, json};
 use skep_options::volume::{is_protected, recorded_names};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
-use skep_types::spec::ServiceSpec;
 use skep_types::stamp::NodeVolumes;
-use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord};
 
 use crate::ApiState;
@@ -84,19 +82,6 @@ fn copies(nodes: &[NodeView]) -> BTreeMap<&String, Vec<Value>> {
         }
     }
     copies
-}
-
-/// Returns the warnings for a service that has got this spec. `None` if the managers do not answer: the change is made anyway.
-pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec) -> Option<Vec<String>> {
-    on_node(&spec.task.container).next()?;
-    let services = services::fetch(app, ControlRequest::ListServices).await.ok()?;
-    let nodes = match spec.task.placement.constraints.is_empty() {
-        true => Vec::new(),
-        false => nodes::fetch(app, ControlRequest::ListNodes).await.ok()?,
-    };
-    let services: Vec<&Service> = services.iter().map(|service| &**service).collect();
-    let service = services.iter().find(|service| service.spec.name == spec.name)?;
-    Some(skep_explain::volume_warnings(service, &services, &nodes.iter().map(|view| &*view.node).collect::<Vec<_>>()))
 }
 
 /// Describes what ends the wait of a task.

@@ -17,6 +17,7 @@ use serde_json::{Map, Value, json};
 use skep_types::control::Code;
 
 use super::origin;
+use super::origin::ConnectionOrigin;
 use crate::ApiResult;
 use crate::body::{is_json, read_json};
 use crate::error::{ApiError, Handled};
@@ -38,22 +39,6 @@ pub trait AuthorizationPlugins: Send + Sync + 'static {
     /// # Errors
     /// 403 with Docker's text if the plugin denies the request, and 500 if it does not answer.
     async fn ask(&self, plugin: &str, call: &str, question: &Value) -> ApiResult<()>;
-}
-
-/// How a connection reached the daemon. [`super::origin`] uses it for requests of browsers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum ConnectionOrigin {
-    /// A unix socket, or a connection within the daemon.
-    #[default]
-    Local,
-    /// TCP without TLS.
-    Tcp,
-    /// TLS without a client certificate.
-    Tls,
-    /// TLS with a client certificate.
-    Certificate,
-    /// The web page of this daemon, which has already checked the browser's session.
-    Page,
 }
 
 impl ConnectionOrigin {

@@ -2,7 +2,8 @@
 
 use axum::http::{HeaderMap, header};
 
-use super::authorize::{ClientIdentity, ConnectionOrigin};
+use super::authorize::ClientIdentity;
+use super::origin::ConnectionOrigin;
 
 tokio::task_local! {
     static CLIENT: String;

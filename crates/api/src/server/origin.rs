@@ -10,8 +10,23 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, Method, Uri, header};
 use skep_types::control::Code;
 
-use super::authorize::ConnectionOrigin;
 use crate::error::{ApiError, Handled};
+
+/// How a connection reached the daemon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum ConnectionOrigin {
+    /// A unix socket, or a connection within the daemon.
+    #[default]
+    Local,
+    /// TCP without TLS.
+    Tcp,
+    /// TLS without a client certificate.
+    Tls,
+    /// TLS with a client certificate.
+    Certificate,
+    /// The web page of this daemon, which has already checked the browser's session.
+    Page,
+}
 
 /// Relation between the page that sends a request and the server. Missing in requests to other computers without TLS.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");

@@ -15,7 +15,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::authorize::{ClientIdentity, ConnectionOrigin};
+use super::authorize::ClientIdentity;
+use super::origin::ConnectionOrigin;
 
 /// Time that a client has for the handshake. It is generous for slow networks.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(15);

@@ -10,32 +10,23 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_types::control::{AdvertiseFrom, ControlRequest, ControlResponse, InitRequest, JoinRequest};
-use skep_types::object::{Cluster, TlsInfo};
+use skep_types::object::Cluster;
 use skep_types::spec::{Availability, ClusterSpec};
 use skep_types::{Ipv4Net, Secret, hostport};
 
 use super::cluster::{unexpected, version};
-use super::nodes::read_availability;
+use super::nodes::{read_availability, tls_json};
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
-use crate::host::containers::truth;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
+use crate::time::nanos;
 use crate::{ApiState, schema};
 
 /// Default port of managers.
 const DEFAULT_PORT: u16 = 2377;
 /// Default pool for the subnets of overlay networks.
 const DEFAULT_POOL: &str = "10.0.0.0/8";
-
-pub(crate) fn nanos(d: Duration) -> i64 {
-    i64::try_from(d.as_nanos()).unwrap_or(i64::MAX)
-}
-
-/// Returns the root certificate that a node or the swarm trusts, and the issuer of certificates.
-pub(crate) fn tls_json(t: &TlsInfo) -> Value {
-    json!({"TrustRoot": t.trust_root, "CertIssuerSubject": t.issuer_subject, "CertIssuerPublicKey": t.issuer_public_key})
-}
 
 /// Returns the swarm's spec.
 pub(crate) fn spec_json(spec: &ClusterSpec) -> Value {

@@ -7,18 +7,17 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView};
+use skep_types::object::TlsInfo;
 use skep_types::spec::{Availability, NodeSpec, Role};
 
 use super::cluster::{unexpected, version};
-use super::membership::tls_json;
 use super::spec_write;
 use crate::ApiState;
 use crate::body::{self, JsonBody};
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
 use crate::filters::Filters;
-use crate::host::containers::truth;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::schema::NODE_SPEC;
 
 const FILTERS: [&str; 6] = ["id", "label", "node.label", "membership", "name", "role"];
@@ -166,4 +165,9 @@ pub(crate) async fn remove(
     let target = own(&app, target).await;
     app.cluster.call(ControlRequest::RemoveNode { target, force }).await?;
     Ok(StatusCode::OK.into_response())
+}
+
+/// Returns the root certificate that a node or the swarm trusts, and the issuer of certificates.
+pub(crate) fn tls_json(t: &TlsInfo) -> Value {
+    json!({"TrustRoot": t.trust_root, "CertIssuerSubject": t.issuer_subject, "CertIssuerPublicKey": t.issuer_public_key})
 }

@@ -13,7 +13,6 @@ use skep_types::scale::{ScaleChange, ScaleNote, ScaleStatus, ScaleTrial, ScaleUs
 use skep_types::spec::{ServiceMode, ServiceSpec};
 
 use super::cluster::unexpected;
-use super::services;
 use crate::ApiState;
 use crate::error::Handled;
 use crate::query::QueryFields;
@@ -83,17 +82,7 @@ pub(crate) async fn replay(
 }
 
 /// Returns a warning if load determines the number of tasks instead of the submitted spec.
-pub(crate) async fn warning(app: &ApiState, spec: &ServiceSpec, service: &str) -> Option<String> {
-    if !spec.labels.keys().any(|key| key.starts_with(SCALE)) {
-        return None;
-    }
-    let request = ControlRequest::GetService { target: service.to_string() };
-    // The service was written, so a failure of this request must not become the response.
-    let found = services::fetch(app, request).await.ok()?;
-    notice(spec, found.first()?)
-}
-
-fn notice(requested: &ServiceSpec, service: &Service) -> Option<String> {
+pub(crate) fn notice(requested: &ServiceSpec, service: &Service) -> Option<String> {
     let (ServiceMode::Replicated { replicas: requested }, ServiceMode::Replicated { replicas }) =
         (&requested.mode, &service.spec.mode)
     else {

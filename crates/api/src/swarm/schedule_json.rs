@@ -1,16 +1,9 @@
 //! The schedule of a job as JSON. Docker has no such field; its clients ignore it.
 
 use serde_json::{Value, json};
-use skep_options::SCHEDULE;
 use skep_types::Time;
-use skep_types::control::ControlRequest;
-use skep_types::object::Service;
 use skep_types::schedule::{JobSchedule, NextRun, Run};
-use skep_types::spec::ServiceSpec;
 use skep_units::date::split;
-
-use super::services;
-use crate::{ApiState, time};
 
 /// Formats the local time in the zone of the schedule: `2027-03-28T03:00:00+02:00`.
 pub(crate) fn local(next: &NextRun) -> String {
@@ -59,31 +52,22 @@ pub(crate) fn end_wait(shown: &mut Value) {
     shown["UpdateStatus"] = json!({"State": state, "Message": message});
 }
 
-/// Returns a warning that says when a job runs. Users may expect it to run at once.
-pub(crate) async fn warning(app: &ApiState, spec: &ServiceSpec, service: impl ToString) -> Option<String> {
-    if !spec.labels.keys().any(|key| key.starts_with(SCHEDULE)) {
-        return None;
-    }
-    let request = ControlRequest::GetService { target: service.to_string() };
-    // The service was written, so a failure of this request must not become the response.
-    let found = services::fetch(app, request).await.ok()?;
-    notice(found.first()?, time::now())
-}
-
-fn notice(service: &Service, now: Time) -> Option<String> {
-    let shown = services::shown(service, &[], false);
+/// Returns a warning that says when a job runs. Users may expect it to run at once. `shown` is the JSON of the service.
+pub(crate) fn notice(shown: &Value, now: Time) -> Option<String> {
     // A client that waits for a current run gets its result soon. A pause is confirmed in any case.
-    let is_needed = skep_explain::is_idle(&shown) || skep_explain::is_paused(&shown);
-    if is_needed { skep_explain::next_run(&shown, now.0.into()) } else { None }
+    let is_needed = skep_explain::is_idle(shown) || skep_explain::is_paused(shown);
+    if is_needed { skep_explain::next_run(shown, now.0.into()) } else { None }
 }
 
 #[cfg(test)]
 mod tests {
     use skep_types::ServiceId;
+    use skep_types::object::Service;
     use skep_types::schedule::{RunCause, RunOutcome};
-    use skep_types::spec::ServiceMode;
+    use skep_types::spec::{ServiceMode, ServiceSpec};
 
     use super::*;
+    use crate::swarm::services;
 
     #[test]
     fn schedule_is_shown_in_local_time() {
@@ -106,9 +90,9 @@ mod tests {
 
         let spec = ServiceSpec { name: "backup".into(), mode: ServiceMode::GlobalJob, ..ServiceSpec::default() };
         let mut service = Service::new(ServiceId(1), spec, Time(1));
-        assert_eq!(notice(&service, Time(1)), None);
+        assert_eq!(notice(&services::shown(&service, &[], false), Time(1)), None);
         service.schedule = Some(Box::new(state));
-        let text = notice(&service, Time(due.0 - 7_200_000_000_000)).unwrap_or_default();
+        let text = notice(&services::shown(&service, &[], false), Time(due.0 - 7_200_000_000_000)).unwrap_or_default();
         assert_eq!(text, "backup: next run at 03:00 UTC, in 2 hours");
     }
 
@@ -119,9 +103,9 @@ mod tests {
         let spec = ServiceSpec { name: "backup".into(), mode: ServiceMode::GlobalJob, ..ServiceSpec::default() };
         let mut service = Service::new(ServiceId(1), spec, Time(1));
         service.schedule = Some(Box::new(JobSchedule { runs: vec![run], ..Default::default() }));
-        assert_eq!(notice(&service, Time(2)), None);
+        assert_eq!(notice(&services::shown(&service, &[], false), Time(2)), None);
         service.spec.labels.insert("skep.schedule.pause".to_owned(), "true".to_owned());
-        let text = notice(&service, Time(2)).unwrap_or_default();
+        let text = notice(&services::shown(&service, &[], false), Time(2)).unwrap_or_default();
         assert!(text.starts_with("backup: the schedule is paused"), "{text}");
     }
 }

@@ -18,8 +18,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::cluster::unexpected;
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
-use crate::host::containers::{LogsQuery, attributes, truth};
-use crate::query::QueryFields;
+use crate::host::containers::{LogsQuery, attributes};
+use crate::query::{QueryFields, truth};
 use crate::server::hijack::{FrameSource, frame};
 
 /// Max size in bytes of a line that is joined from several records.

@@ -9,10 +9,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use skep_options::{SCALE, SCHEDULE};
 use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
 use skep_types::moving::MoveStep;
 use skep_types::object::{Network, Service, TaskState, VirtualIp};
 use skep_types::spec::{EndpointMode, ServiceMode, ServiceSpec};
+use skep_types::volume::on_node;
 use skep_types::{NetworkId, ServiceId};
 
 use super::cluster::{unexpected, version};
@@ -23,9 +25,8 @@ use crate::body::{self, JsonBody};
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
 use crate::host::auth;
-use crate::host::containers::truth;
 use crate::own::volume_moves;
-use crate::query::QueryFields;
+use crate::query::{QueryFields, truth};
 use crate::schema::SERVICE_SPEC;
 
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
@@ -267,13 +268,31 @@ async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl ToString) ->
     let labelled = spec.task.container.selinux.as_ref().is_some_and(|s| s.options().iter().any(|o| o != "disable"));
     let selinux = "the SELinux context has no effect on nodes without SELinux, and nodes with SELinux reject it";
     let selinux = labelled.then(|| selinux.to_owned());
-    let service = service.to_string();
-    let schedule = schedule_json::warning(app, spec, &service).await;
-    let scale = scale_json::warning(app, spec, &service).await;
-    let volumes = crate::own::swarm_volumes::warnings(app, spec).await.unwrap_or_default();
+    let has = |start| spec.labels.keys().any(|key| key.starts_with(start));
+    let stored = match has(SCHEDULE) || has(SCALE) {
+        // The service was written, so a failure of this request must not become the response.
+        true => fetch(app, ControlRequest::GetService { target: service.to_string() }).await.unwrap_or_default(),
+        false => Vec::new(),
+    };
+    let schedule = stored.first().and_then(|stored| schedule_json::notice(&shown(stored, &[], false), crate::time::now()));
+    let scale = stored.first().and_then(|stored| scale_json::notice(spec, stored));
+    let volumes = volume_warnings(app, spec).await.unwrap_or_default();
     let all = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).chain(volumes);
     let all: Vec<String> = all.collect();
     (!all.is_empty()).then_some(all)
+}
+
+/// Returns the warnings for a service that has got this spec. `None` if the managers do not answer: the change is made anyway.
+async fn volume_warnings(app: &ApiState, spec: &ServiceSpec) -> Option<Vec<String>> {
+    on_node(&spec.task.container).next()?;
+    let services = fetch(app, ControlRequest::ListServices).await.ok()?;
+    let nodes = match spec.task.placement.constraints.is_empty() {
+        true => Vec::new(),
+        false => super::nodes::fetch(app, ControlRequest::ListNodes).await.ok()?,
+    };
+    let services: Vec<&Service> = services.iter().map(|service| &**service).collect();
+    let service = services.iter().find(|service| service.spec.name == spec.name)?;
+    Some(skep_explain::volume_warnings(service, &services, &nodes.iter().map(|view| &*view.node).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn create(State(app): State<ApiState>, headers: HeaderMap, body: JsonBody) -> Handled {

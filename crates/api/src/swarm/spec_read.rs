@@ -18,7 +18,7 @@ use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
 use crate::host::create_json::{swappiness, ulimits};
 use crate::host::mount_json;
-use crate::host::security_json::custom_seccomp;
+use crate::host::security_json::{NO_CREDENTIAL_SPECS, custom_seccomp};
 
 /// Network of a service as named by the client. The name is resolved to an ID later.
 pub(crate) struct NamedNetwork {
@@ -26,10 +26,6 @@ pub(crate) struct NamedNetwork {
     aliases: Vec<String>,
     driver_opts: BTreeMap<String, String>,
 }
-
-/// Error text for credential specs, which exist only for Windows containers.
-pub(crate) const NO_CREDENTIAL_SPECS: &str =
-    "credential specs are only supported for Windows containers: remove --credential-spec";
 
 fn invalid(message: impl std::fmt::Display) -> ApiError {
     ApiError::invalid(format!("rpc error: code = InvalidArgument desc = {message}"))

@@ -8,11 +8,12 @@ use serde_json::{Map, Value, json};
 use skep_types::file::{FileKind, FileRef};
 use skep_types::spec::{
     ContainerSpec, DnsConfig, EndpointMode, EndpointSpec, FailureAction, GenericResource, PortConfig, PublishMode, Resources,
-    RestartCondition, RestartPolicy, Seccomp, ServiceMode, ServiceSpec, TaskSpec, Ulimit, UpdateConfig, UpdateOrder,
+    RestartCondition, RestartPolicy, Seccomp, ServiceMode, ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder,
 };
 
-use super::membership::nanos;
+use crate::host::limits_json::ulimits;
 use crate::host::mount_json;
+use crate::time::nanos;
 
 /// Adds a field unless its value is empty.
 fn put(out: &mut Map<String, Value>, key: &str, value: Value) {
@@ -95,11 +96,6 @@ fn container(c: &ContainerSpec, defaults: bool) -> Value {
     put(&mut out, "Configs", files(c, FileKind::Config));
     out.insert("Isolation".to_owned(), json!("default"));
     Value::Object(out)
-}
-
-/// Returns the ulimits of a container.
-pub(crate) fn ulimits(all: &[Ulimit]) -> Value {
-    all.iter().map(|u| json!({"Name": u.name, "Soft": u.soft, "Hard": u.hard})).collect()
 }
 
 fn files(c: &ContainerSpec, kind: FileKind) -> Value {
