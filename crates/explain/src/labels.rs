@@ -29,6 +29,14 @@ mod tests {
     use crate::{Names, Swarm, problems};
 
     #[test]
+    fn invalid_stored_label_is_a_problem() {
+        let spec = json!({"Name": "web", "Mode": {"Replicated": {"Replicas": 0}}});
+        let service = json!({"Spec": spec, "InvalidLabels": ["label skep.backup=often: invalid"]});
+        let text = problems(&[service], Swarm::default(), &Names::new([], &[]), 0)[0].text(0);
+        assert!(text.contains("skep.backup=often: invalid. Until it is corrected, it has no effect"), "{text}");
+    }
+
+    #[test]
     fn labels_that_are_rejected_now_are_problems() {
         let explain = |labels| {
             let service = json!({"Spec": {"Name": "web\x1b[2J", "Labels": labels, "Mode": {"Replicated": {"Replicas": 0}}}});

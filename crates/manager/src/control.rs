@@ -11,6 +11,7 @@ mod lookup;
 mod moving;
 mod network;
 mod node;
+mod options;
 mod rebalance;
 mod restore;
 mod scale;

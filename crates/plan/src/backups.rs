@@ -69,13 +69,10 @@ fn options(labels: &Labels) -> impl Iterator<Item = (&String, &String)> {
 }
 
 /// Sets the state of a service that was created or has a new spec. `zone` contains the changes of its time zone.
-///
-/// # Errors
-/// Returns a text that names the wrong label.
-pub fn revise(old: Option<&Service>, service: &mut Service, zone: Vec<OffsetChange>, now: Time) -> Result<(), String> {
-    let Some(settings) = ServiceOptions::parse(&service.spec).backup? else {
+pub fn revise(settings: Option<&Backup>, old: Option<&Service>, service: &mut Service, zone: Vec<OffsetChange>, now: Time) {
+    let Some(settings) = settings else {
         service.backup = None;
-        return Ok(());
+        return;
     };
     let known = old.and_then(|old| Some((ServiceOptions::parse(&old.spec).backup.ok()??, old.backup.as_deref()?.clone())));
     let mut state = match known {
@@ -86,7 +83,7 @@ pub fn revise(old: Option<&Service>, service: &mut Service, zone: Vec<OffsetChan
     let has_changed = old.is_none_or(|old| !options(&old.spec.labels).eq(options(&service.spec.labels)));
     if has_changed || state.zone != zone || state.next.is_none() {
         state.zone = zone;
-        plan_next(&mut state, &settings, None, now);
+        plan_next(&mut state, settings, None, now);
         for item in state.items.values_mut() {
             let last = item.last.map_or(now, |last| last.at);
             (item.overdue_at, item.is_overdue) = (settings.overdue(&state.zone, last), false);
@@ -98,7 +95,6 @@ pub fn revise(old: Option<&Service>, service: &mut Service, zone: Vec<OffsetChan
         state.items.values_mut().for_each(|item| item.unchanged = None);
     }
     service.backup = Some(Box::new(state));
-    Ok(())
 }
 
 /// Replaces the changes of a service's time zone. Returns `None` if they are the same.

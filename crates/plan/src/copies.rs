@@ -41,8 +41,7 @@ pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
 /// Returns the images that services need and that no registry has, with the services' names for them. Services need the image of their current
 /// spec, and that of the previous one for a rollback.
 fn pins(store: &Store) -> impl Iterator<Item = (ImagePin, &str)> {
-    let specs = store.services().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]);
-    specs.flatten().flat_map(|spec| spec.task.pins())
+    store.services().flat_map(|service| service.pins())
 }
 
 /// Returns the images of which a manager keeps a copy, with a service's name for each.

@@ -41,20 +41,16 @@ const MAX_AGE: Duration = Duration::from_secs(45);
 ///
 /// Load determines the number from then on: a spec that is submitted later, for example in a stack file, does not change it. The only
 /// exceptions are 0, which stops the service together with its autoscaling, and the number with which it is started again.
-///
-/// # Errors
-/// Returns a text that names the wrong label.
-pub fn revise(old: Option<&Service>, service: &mut Service, is_rollback: bool) -> Result<(), String> {
-    let settings = ServiceOptions::parse(&service.spec).scale?;
+pub fn revise(settings: Option<&Scale>, old: Option<&Service>, service: &mut Service, is_rollback: bool) {
     let ServiceMode::Replicated { replicas: requested } = service.spec.mode else {
         service.scale = None;
-        return Ok(());
+        return;
     };
     // The number of a service that was already scaled by its load.
     let current = old.filter(|old| old.scale.is_some() && !is_watched(old)).map(|old| old.spec.mode.replicas());
     let was_asleep = old.and_then(|old| old.scale.as_ref()).is_some_and(|scale| scale.is_asleep);
-    let may_sleep = settings.as_ref().is_some_and(|settings| settings.idle.is_some() && !settings.is_watching);
-    let number = match (current, &settings) {
+    let may_sleep = settings.is_some_and(|settings| settings.idle.is_some() && !settings.is_watching);
+    let number = match (current, settings) {
         // Without tasks, clients submit the present number, 0, with other changes.
         _ if was_asleep && !may_sleep => requested.max(1),
         (Some(current), _) if is_rollback => current,
@@ -64,7 +60,7 @@ pub fn revise(old: Option<&Service>, service: &mut Service, is_rollback: bool) -
     let Some(settings) = settings else {
         service.scale = None;
         service.spec.mode = ServiceMode::Replicated { replicas: number };
-        return Ok(());
+        return;
     };
     let is_scaled = !settings.is_watching && number > 0;
     let number = if is_scaled { number.clamp(settings.min, settings.max) } else { number };
@@ -78,7 +74,6 @@ pub fn revise(old: Option<&Service>, service: &mut Service, is_rollback: bool) -
     }
     status.is_asleep = was_asleep && may_sleep && number == 0;
     service.scale = Some(status);
-    Ok(())
 }
 
 /// True if autoscaling only reports what it would do, so that users set the number of tasks.

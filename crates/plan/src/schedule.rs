@@ -18,7 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::ServiceOptions;
 use skep_options::calendar::offset_at;
 use skep_options::schedule::{Overlap, Schedule, Times, Trigger};
 use skep_state::{ObjectKey, Store};
@@ -86,17 +85,18 @@ fn end(schedule: &mut JobSchedule, outcome: RunOutcome, at: Time) {
 /// Returns a text that names the wrong label.
 pub fn revise(
     store: &Store,
+    settings: Option<&Schedule>,
     old: Option<&Service>,
     service: &mut Service,
     zone: Vec<OffsetChange>,
     is_requested: bool,
     now: Time,
 ) -> Result<(), String> {
-    let Some(settings) = ServiceOptions::parse(&service.spec).schedule? else {
+    let Some(settings) = settings else {
         service.schedule = None;
         return Ok(());
     };
-    dependencies::check(&settings, store, &service.spec)?;
+    dependencies::check(settings, store, &service.spec)?;
     service.job = Some(old.and_then(|old| old.job).unwrap_or_default());
     let mut schedule = match old {
         Some(Service { schedule: Some(schedule), .. }) => JobSchedule::clone(schedule),
@@ -117,7 +117,7 @@ pub fn revise(
     };
     if schedule.zone != zone || old.is_none_or(|old| labels(&old.spec) != labels(&service.spec)) {
         schedule.zone = zone;
-        plan_next(&mut schedule, &settings, now);
+        plan_next(&mut schedule, settings, now);
     }
     if let Trigger::After(names) = &settings.trigger {
         // Only later successes count. Those of jobs that do not exist yet are all later.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::file::Bytes;
+use crate::object::Service;
 use crate::spec::{Mount, MountKind, TaskSpec};
 use crate::{NodeId, Time};
 
@@ -42,6 +43,13 @@ impl TaskSpec {
     pub fn pins(&self) -> impl Iterator<Item = (ImagePin, &str)> {
         let own = self.image_pin.clone().map(|pin| (pin, self.container.image.as_str()));
         own.into_iter().chain(self.container.mounts.iter().filter_map(ImagePin::of_mount).map(|pin| (pin, ImagePin::MOUNTED)))
+    }
+}
+
+impl Service {
+    /// Returns the images of the current spec, and those of the previous one for a rollback, as in [`TaskSpec::pins`].
+    pub fn pins(&self) -> impl Iterator<Item = (ImagePin, &str)> {
+        std::iter::once(&self.spec).chain(self.previous_spec.as_deref()).flat_map(|spec| spec.task.pins())
     }
 }
 

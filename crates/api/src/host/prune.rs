@@ -109,12 +109,14 @@ pub(crate) async fn images(State(app): State<ApiState>, QueryFields(query): Quer
 /// Returns the IDs of the images that services need and that no registry has. A job between its runs has no container that would protect
 /// its image, and a manager may have the only copy.
 async fn needed_by_services(app: &ApiState) -> Handled<BTreeSet<String>> {
-    if app.cluster.counts().await.is_none() {
+    if !app.cluster.info().await.control_available {
         return Ok(BTreeSet::new());
     }
-    let services = fetch(app, ControlRequest::ListServices).await?;
-    let specs = services.iter().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]);
-    Ok(specs.flatten().flat_map(|spec| spec.task.pins()).map(|(pin, _)| pin.id).collect())
+    // A full disk can be the reason why there is no quorum, so the local tables must suffice then.
+    let local =
+        |error| app.cluster.objects(None).filter(|(moment, _)| moment.index > 0).map(|(_, all)| all.services).ok_or(error);
+    let services = fetch(app, ControlRequest::ListServices).await.or_else(local)?;
+    Ok(services.iter().flat_map(|service| service.pins()).map(|(pin, _)| pin.id).collect())
 }
 
 async fn layer_bytes(app: &ApiState) -> u64 {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use skep_options::ServiceOptions;
 use skep_options::backup::{Backup, SECRET, TO, ZONE};
 use skep_plan::backups;
 use skep_state::Store;
@@ -71,20 +70,21 @@ fn check_key(store: &Store, old: &Service, settings: &Backup, new: &BackupAccess
 pub(super) fn set(
     store: &Store,
     zones: &dyn TimeZones,
+    settings: Option<&Backup>,
     old: Option<&Service>,
     service: &mut Service,
     now: Time,
 ) -> Result<(), ControlError> {
-    let zone = match ServiceOptions::parse(&service.spec).backup.map_err(invalid)? {
+    let zone = match settings {
         Some(settings) => {
-            let keys = access(store, &settings).map_err(invalid)?;
-            old.map_or(Ok(()), |old| check_key(store, old, &settings, &keys)).map_err(invalid)?;
+            let keys = access(store, settings).map_err(invalid)?;
+            old.map_or(Ok(()), |old| check_key(store, old, settings, &keys)).map_err(invalid)?;
             if settings.lock.is_some() {
                 require_managers(store, Feature::BackupLocks)?;
             }
             // A service can still be changed after the node with its backups was removed.
             if old.is_none_or(|old| old.spec.labels.get(TO) != service.spec.labels.get(TO))
-                && keeper(store, &settings).map_err(invalid)?.is_some()
+                && keeper(store, settings).map_err(invalid)?.is_some()
             {
                 require_managers(store, Feature::NodeBackups)?;
             }
@@ -92,11 +92,13 @@ pub(super) fn set(
         }
         None => Vec::new(),
     };
-    backups::revise(old, service, zone, now).map_err(invalid)
+    backups::revise(settings, old, service, zone, now);
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use skep_options::ServiceOptions;
     use skep_options::backup::BACKUP;
     use skep_state::{Op, Transaction};
     use skep_types::backup::LastBackup;
@@ -128,7 +130,7 @@ mod tests {
         let mut store = Store::default();
         store.apply(1, &Transaction::new(Time(1), vec![], secrets.collect())).expect("applied");
         let mut old = Service::new(ServiceId(1), spec("old", "/nas"), Time(1));
-        backups::revise(None, &mut old, Vec::new(), Time(1)).expect("valid");
+        backups::revise(ServiceOptions::parse(&old.spec).backup.expect("valid").as_ref(), None, &mut old, Vec::new(), Time(1));
         store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(old.clone()))])).expect("applied");
         let check = |old: &Service, secret, to| {
             let settings = ServiceOptions::parse(&spec(secret, to)).backup.expect("valid").expect("scheduled");

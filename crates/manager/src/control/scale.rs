@@ -1,5 +1,6 @@
 //! Autoscaling: checks the labels of a service, decides whose number of tasks counts, and replays recorded load with other settings.
 
+use skep_options::scale::Scale;
 use skep_options::{SCALE, SCALE_VALUE, ServiceOptions};
 use skep_plan::scale;
 use skep_state::Store;
@@ -12,11 +13,17 @@ use crate::error::{invalid, rpc};
 use crate::shared::Shared;
 
 /// Sets the number of tasks and the state of autoscaling for a service with a new spec. `old` is the service before an update.
-pub(super) fn set(old: Option<&Service>, service: &mut Service, is_rollback: bool) -> Result<(), ControlError> {
+pub(super) fn set(
+    settings: Option<&Scale>,
+    old: Option<&Service>,
+    service: &mut Service,
+    is_rollback: bool,
+) -> Result<(), ControlError> {
     if !is_rollback {
         skep_options::scale::check_targets(old.map(|old| &old.spec), &service.spec).map_err(invalid)?;
     }
-    scale::revise(old, service, is_rollback).map_err(invalid)
+    scale::revise(settings, old, service, is_rollback);
+    Ok(())
 }
 
 /// Returns what autoscaling would have done to a service if it had had these labels in addition to its own. An empty value removes a label.
@@ -29,7 +36,7 @@ pub(super) fn replay(shared: &Shared, store: &Store, target: &str, labels: &Labe
 }
 
 /// Returns the settings of a service with some other labels.
-fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<skep_options::scale::Scale, String> {
+fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<Scale, String> {
     let (old, mut spec) = (spec, spec.clone());
     for (key, value) in labels {
         if !key.starts_with(SCALE) {

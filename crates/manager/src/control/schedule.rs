@@ -1,6 +1,6 @@
 //! Schedules of jobs: checks the labels of a service, and calculates its next run.
 
-use skep_options::ServiceOptions;
+use skep_options::schedule::Schedule;
 use skep_plan::schedule;
 use skep_state::Store;
 use skep_types::Time;
@@ -15,15 +15,16 @@ use crate::zones::{TimeZones, changes_for};
 pub(super) fn set(
     store: &Store,
     zones: &dyn TimeZones,
+    settings: Option<&Schedule>,
     old: Option<&Service>,
     service: &mut Service,
     is_rollback: bool,
     now: Time,
 ) -> Result<(), ControlError> {
-    let zone = match ServiceOptions::parse(&service.spec).schedule.map_err(invalid)? {
-        Some(settings) => changes_for(zones, &settings, now)?,
+    let zone = match settings {
+        Some(settings) => changes_for(zones, settings, now)?,
         None => Vec::new(),
     };
     let is_forced = old.is_some_and(|old| old.spec.task.force_update != service.spec.task.force_update);
-    schedule::revise(store, old, service, zone, is_forced && !is_rollback, now).map_err(invalid)
+    schedule::revise(store, settings, old, service, zone, is_forced && !is_rollback, now).map_err(invalid)
 }

@@ -12,7 +12,7 @@ use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceSpec, TaskSpec}
 use skep_types::{ServiceId, Time, names};
 use tokio::sync::MutexGuard;
 
-use super::{backup, expiry, history, lookup, scale, schedule, traefik, validate};
+use super::{expiry, history, lookup, options, traefik, validate};
 use crate::error::{WriteError, rpc};
 use crate::shared::Shared;
 use crate::zones::TimeZones;
@@ -109,9 +109,7 @@ pub(crate) fn add(
         return Err(rpc(Code::AlreadyExists, text));
     }
     let mut service = Service::new(id, spec.clone(), now);
-    schedule::set(store, zones, None, &mut service, false, now)?;
-    backup::set(store, zones, None, &mut service, now)?;
-    scale::set(None, &mut service, false)?;
+    options::apply(store, zones, None, &mut service, false, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
@@ -188,9 +186,7 @@ pub(crate) fn replace_spec(
     expiry::check(store, &requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, rollback, now);
     ops.extend(revision);
-    schedule::set(store, zones, Some(old), &mut service, rollback, now)?;
-    backup::set(store, zones, Some(old), &mut service, now)?;
-    scale::set(Some(old), &mut service, rollback)?;
+    options::apply(store, zones, Some(old), &mut service, rollback, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     // Load may determine the number of tasks, instead of the request.
     ops.extend(history::update(store, old, &service.spec, now));

@@ -99,7 +99,6 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
         networks.push(Arc::clone(net));
     }
     hosts::check(store, spec, id)?;
-    skep_options::ServiceOptions::parse(spec).standby.map_err(invalid)?;
     ports_are_free(store, spec, id)?;
     if (publishes || is_routed) && store.ingress().is_none() {
         let text = "service needs ingress network, but no ingress network is present";

@@ -56,8 +56,11 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
     });
     let certificates = super::certificates::problems(store, now);
     let services = store.services().filter_map(|service| {
-        let (since, text) =
-            service_problem(store, service, now).or_else(|| Some((None, certificates.get(&service.id)?.clone())))?;
+        // Last, because it lasts until the next update, and would hide all other problems.
+        let label = || Some((None, format!("a label has no effect: {}", store.options(service.id).errors().next()?)));
+        let (since, text) = service_problem(store, service, now)
+            .or_else(|| Some((None, certificates.get(&service.id)?.clone())))
+            .or_else(label)?;
         let text = format!("service {}: {text}", service.spec.name);
         Some(Problem { subject: AlertSubject::Service(service.id), since, text })
     });
@@ -147,9 +150,6 @@ fn error(task: &Task) -> String {
 
 /// Returns what is wrong with a service, and since when if the tables contain it.
 fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Option<Time>, String)> {
-    if let Some(error) = store.options(service.id).errors().next() {
-        return Some((None, format!("a label has no effect: {error}")));
-    }
     if let Some(update) = &service.update_status
         && matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
     {

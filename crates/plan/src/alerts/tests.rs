@@ -132,6 +132,20 @@ impl Tables {
 const TWO: ServiceMode = ServiceMode::Replicated { replicas: 2 };
 
 #[test]
+fn invalid_stored_label_is_a_problem_that_hides_no_other() {
+    let mut tables = Tables::new(ServiceMode::Replicated { replicas: 1 });
+    let mut service = (**tables.0.service(SERVICE).expect("exists")).clone();
+    service.spec.labels.insert("skep.scale.max".into(), "many".into());
+    tables.write(0, Op::PutService(Box::new(service)));
+    tables.task(0, 1, 1, TaskState::Running);
+    assert!(tables.problems(0)[0].1.starts_with("service web: a label has no effect: "));
+    tables.task(5, 1, 1, TaskState::Failed);
+    tables.task(10, 2, 1, TaskState::Failed);
+    tables.task(15, 3, 1, TaskState::Running);
+    assert_eq!(tables.problems(15), [(None, "service web: its task cannot keep running: non-zero exit (3)".into())]);
+}
+
+#[test]
 fn crashing_service_is_a_problem_also_while_it_runs() {
     let mut tables = Tables::new(TWO);
     tables.task(0, 1, 1, TaskState::Running);

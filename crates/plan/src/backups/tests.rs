@@ -51,7 +51,7 @@ impl Tables {
 
     fn service(&mut self, id: u128, spec: ServiceSpec, now: i64) {
         let mut service = Service::new(ServiceId(id), spec, at(now));
-        revise(None, &mut service, Vec::new(), at(now)).expect("valid");
+        revise(ServiceOptions::parse(&service.spec).backup.expect("valid").as_ref(), None, &mut service, Vec::new(), at(now));
         let revision = Arc::new(service.spec.task.clone());
         let mut task = Task { slot: 1, node: Some(NodeId(id)), revision: 1, ..Task::new(TaskId(id), ServiceId(id), "s") };
         (task.status.state, task.desired) = (TaskState::Running, TaskState::Running);
@@ -326,7 +326,13 @@ fn new_target_begins_without_backups() {
     let old = Arc::clone(tables.store.service(ServiceId(1)).expect("exists"));
     let revised = |labels: &[(&str, &str)]| {
         let mut new = Service { spec: spec("db", labels), ..(*old).clone() };
-        revise(Some(&old), &mut new, Vec::new(), at(4 * HOUR)).expect("valid");
+        revise(
+            ServiceOptions::parse(&new.spec).backup.expect("valid").as_ref(),
+            Some(&old),
+            &mut new,
+            Vec::new(),
+            at(4 * HOUR),
+        );
         new.backup.expect("backups")
     };
     assert_eq!(revised(&[]).items, old.backup.clone().expect("backups").items);
@@ -427,7 +433,7 @@ fn tasks_with_equal_names_of_volumes_need_one_node() {
 #[test]
 fn damage_that_a_check_finds_in_the_last_backup_is_stored() {
     let mut service = Service::new(ServiceId(1), spec("db", &[]), at(0));
-    revise(None, &mut service, Vec::new(), at(0)).expect("valid");
+    revise(ServiceOptions::parse(&service.spec).backup.expect("valid").as_ref(), None, &mut service, Vec::new(), at(0));
     let last = Some(LastBackup { at: at(DAY), node: NodeId(1), size: 1, sent: 1 });
     let item = BackupItem { last, unchanged: Some(1), ..BackupItem::default() };
     service.backup.as_mut().expect("scheduled").items.insert("db-data".into(), item);

@@ -148,8 +148,9 @@ fn roll_back(draft: &mut Draft<'_>, service: &mut Service) {
     service.spec = *previous;
     skep_options::keep_end(&updated.spec.labels, &mut service.spec.labels);
     // The update may have added or removed the settings for autoscaling. Those of a former spec were valid.
-    if scale::revise(Some(&updated), service, true).is_err() {
-        service.scale = None;
+    match skep_options::ServiceOptions::parse(&service.spec).scale {
+        Ok(settings) => scale::revise(settings.as_ref(), Some(&updated), service, true),
+        Err(_) => service.scale = None,
     }
     if known != Some(revision) {
         draft.put_revision(service.id, revision, Arc::new(service.spec.task.clone()));

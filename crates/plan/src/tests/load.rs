@@ -22,13 +22,13 @@ impl Testbed {
         let old = self.store.service(S).cloned();
         let Some(old) = old else {
             let mut service = Service::new(S, spec, self.now);
-            revise(None, &mut service, false).unwrap();
+            revise(ServiceOptions::parse(&service.spec).scale.expect("valid").as_ref(), None, &mut service, false);
             let spec = Arc::new(service.spec.task.clone());
             return self.write(vec![Op::PutService(Box::new(service)), Op::PutRevision { service: S, revision: 1, spec }]);
         };
         self.update(|now| *now = spec);
         let mut service = Service::clone(self.store.service(S).unwrap());
-        revise(Some(&old), &mut service, is_rollback).unwrap();
+        revise(ServiceOptions::parse(&service.spec).scale.expect("valid").as_ref(), Some(&old), &mut service, is_rollback);
         self.write(vec![Op::PutService(Box::new(service))]);
     }
 

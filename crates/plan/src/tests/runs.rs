@@ -44,7 +44,15 @@ impl Testbed {
         if let Some(job) = service.job.as_mut().filter(|_| old.is_some()) {
             job.iteration += 1;
         }
-        revise(&self.store, old.as_deref(), &mut service, vec![], is_forced, self.now)?;
+        revise(
+            &self.store,
+            ServiceOptions::parse(&service.spec).schedule?.as_ref(),
+            old.as_deref(),
+            &mut service,
+            vec![],
+            is_forced,
+            self.now,
+        )?;
         let mut ops = Vec::new();
         if old.as_ref().is_none_or(|old| old.spec.task != service.spec.task) {
             service.revision += u64::from(old.is_some());
