@@ -40,7 +40,7 @@ mod stack;
 mod strict;
 mod volumes;
 mod warn;
-mod words;
+pub mod words;
 mod yaml;
 
 pub use builds::ServiceBuild;

@@ -5,7 +5,7 @@
 ///
 /// # Errors
 /// Returns the error text of Docker's client for an unterminated quote or escape sequence.
-pub(crate) fn split(line: &str) -> Result<Vec<String>, &'static str> {
+pub fn split(line: &str) -> Result<Vec<String>, &'static str> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut chars = line.chars();

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{HeaderMap, Request, Response, StatusCode};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use reqwest::Client;
 use reqwest::redirect::Policy;
 
@@ -102,14 +103,9 @@ impl std::fmt::Display for Url {
 
 /// Encodes the characters that must not be in a URL.
 fn encode(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'"' | b'<' | b'>' | b'\\' | b'^' | b'`' | b'{' | b'|' | b'}' | ..=b' ' | 0x7f.. => out += &format!("%{byte:02X}"),
-            _ => out.push(char::from(byte)),
-        }
-    }
-    out
+    const INVALID: &AsciiSet =
+        &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+    utf8_percent_encode(text, INVALID).to_string()
 }
 
 /// Encodes a query that users have written as plain text, so that the server decodes it to this text. Escapes such as `%2B` stay. A query that

@@ -1,44 +1,6 @@
 //! Splitting of text into words by the quoting rules of a shell, and into comma-separated fields by those of CSV.
 
-/// Splits a command line into words at unquoted whitespace. Supports quotes and backslashes, but no expansion.
-///
-/// # Errors
-/// Fails if a quote is not closed.
-pub fn split(line: &str) -> Result<Vec<String>, String> {
-    let mut out = Vec::new();
-    let mut word = String::new();
-    let mut inside = false;
-    let mut quote: Option<char> = None;
-    let mut chars = line.chars();
-    while let Some(c) = chars.next() {
-        match (quote, c) {
-            (None, c) if c.is_whitespace() => {
-                if inside {
-                    out.push(std::mem::take(&mut word));
-                }
-                inside = false;
-                continue;
-            }
-            (None, '"' | '\'') => quote = Some(c),
-            (Some(q), c) if q == c => quote = None,
-            (None, '\\') => word.extend(chars.next()),
-            (Some('"'), '\\') => match chars.next() {
-                Some(c @ ('"' | '\\' | '$' | '`')) => word.push(c),
-                Some(c) => word.extend(['\\', c]),
-                None => {}
-            },
-            (_, c) => word.push(c),
-        }
-        inside = true;
-    }
-    if quote.is_some() {
-        return Err("EOF found when expecting closing quote".to_owned());
-    }
-    if inside {
-        out.push(word);
-    }
-    Ok(out)
-}
+pub use skep_compose::words::split;
 
 /// Splits a line at commas. A field in double quotes can contain commas; `""` inside it stands for a quote.
 ///

@@ -11,6 +11,7 @@ use std::io;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rusty_s3::UrlStyle;
 use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use skep_backup::{Part, Storage};
@@ -35,8 +36,8 @@ pub(super) struct S3Storage {
 
 /// Encodes a text for a query, as signatures require it.
 fn encode(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes().map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// Returns a part of a whole object.
