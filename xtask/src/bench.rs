@@ -36,9 +36,10 @@ use crate::workspace::Workspace;
 
 /// Usage text of all benchmarks.
 pub(crate) const USAGE: &str = "\
-  bench swarm [--smoke] [--rounds N] [--skep-only] [--skep-bin FILE] [--sockets A,B,C]…
+  bench swarm [--smoke] [--rounds N] [--skep-only] [--skep-bin FILE] [--against FILE] [--sockets A,B,C]…
                          time a swarm of three hosts: Skep's, and the peer's if dockerd is installed; needs root
                          --smoke     Skep alone, a debug build, one round of a few steps
+                         --against   compare with another program of Skep, such as the previous release, instead of dockerd
                          --sockets   three daemons of your own instead, a manager first; each SOCKET or SOCKET=ADDRESS,
                                      the address to advertise if they are in no swarm yet; what the benchmark creates is
                                      removed, except for the swarm
@@ -95,6 +96,7 @@ struct Options {
     skep_only: bool,
     rounds: Option<u32>,
     binary: Option<PathBuf>,
+    against: Option<PathBuf>,
     sockets: Vec<Vec<Daemon>>,
 }
 
@@ -111,9 +113,13 @@ fn parse(words: &[&str]) -> Result<Options, String> {
                 options.rounds = Some(text.parse().map_err(|e| format!("--rounds {text}: {e}"))?);
             }
             "--skep-bin" => options.binary = Some(value()?.into()),
+            "--against" => options.against = Some(value()?.into()),
             "--sockets" => options.sockets.push(value()?.split(',').map(daemon).collect()),
             other => return Err(format!("bench swarm: unknown word {other}\n\n{USAGE}")),
         }
+    }
+    if options.against.is_some() && (options.skep_only || !options.sockets.is_empty()) {
+        return Err("--against cannot be combined with --skep-only or --sockets".to_owned());
     }
     Ok(options)
 }
@@ -171,14 +177,12 @@ pub(crate) fn run(script: Script, words: &[&str]) -> Result<ExitCode, String> {
         contestants.push(Box::new(given::Given::new(daemons)));
     }
     if contestants.is_empty() {
-        let said = run_program(&binary, &["--version"])?;
-        let label = said.trim().split(',').next().unwrap_or_default().to_owned();
-        contestants.push(if script.has_one_host() {
-            Box::new(single::Single::skep(binary, label)?)
-        } else {
-            Box::new(skep::Skep::new(binary, label))
-        });
-        if !options.smoke && !options.skep_only {
+        contestants.push(skep_hosts(script, binary, "")?);
+        if let Some(other) = options.against {
+            let other = other.canonicalize().map_err(|e| format!("find {}: {e}", other.display()))?;
+            let suffix = format!(" ({})", other.file_name().unwrap_or_default().display());
+            contestants.push(skep_hosts(script, other, &suffix)?);
+        } else if !options.smoke && !options.skep_only {
             match peer::DockerHosts::find() {
                 Some(peer) => {
                     packages::for_peer()?;
@@ -197,6 +201,17 @@ pub(crate) fn run(script: Script, words: &[&str]) -> Result<ExitCode, String> {
     let race_of = Race { script, plan: &plan, skep: &skep };
     let rounds = options.rounds.unwrap_or(if options.smoke { 1 } else { script.rounds() });
     race(&mut contestants, &archive, &race_of, rounds, &machine)
+}
+
+/// Returns the hosts of a program of Skep. `suffix` distinguishes it from another one with the same version.
+fn skep_hosts(script: Script, binary: PathBuf, suffix: &str) -> Result<Box<dyn Contestant>, String> {
+    let version = run_program(&binary, &["--version"])?;
+    let label = format!("{}{suffix}", version.trim().split(',').next().unwrap_or_default());
+    Ok(if script.has_one_host() {
+        Box::new(single::Single::skep(binary, label)?)
+    } else {
+        Box::new(skep::Skep::new(binary, label))
+    })
 }
 
 /// Steps of one round.
@@ -262,6 +277,8 @@ mod tests {
         let daemons = &options.sockets[0];
         assert_eq!((daemons[0].socket.to_str(), daemons[0].address.as_str()), (Some("/a.sock"), "10.0.0.1"));
         assert_eq!((daemons[1].socket.to_str(), daemons[1].address.as_str()), (Some("/b.sock"), ""));
+        assert_eq!(parse(&["--against", "old"]).unwrap().against, Some("old".into()));
+        assert!(parse(&["--against", "old", "--skep-only"]).is_err());
         assert!(parse(&["--round"]).is_err());
         assert!(parse(&["--rounds"]).is_err());
     }
