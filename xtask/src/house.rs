@@ -3,6 +3,7 @@
 
 mod edges;
 mod guards;
+mod labels;
 mod links;
 mod manifest;
 mod page;
@@ -27,6 +28,7 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     findings.extend(tables::check(&workspace.root)?);
     findings.extend(links::check(&workspace.root)?);
     let files = rust_files(&workspace.root)?;
+    let literals = labels::literals(&workspace.root)?;
     let mut lengths = Vec::new();
     for file in &files {
         let text = std::fs::read_to_string(file).map_err(|e| format!("read {}: {e}", file.display()))?;
@@ -34,6 +36,7 @@ pub(crate) fn run() -> Result<ExitCode, String> {
         findings.extend(source::check(&name.to_string_lossy(), &text));
         findings.extend(guards::check(&name.to_string_lossy(), &text));
         findings.extend(prose::check(&name.to_string_lossy(), &text));
+        findings.extend(labels::check(&literals, &name.to_string_lossy(), &text));
         lengths.push(text.lines().count());
     }
     lengths.sort_unstable();

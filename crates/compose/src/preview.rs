@@ -5,6 +5,8 @@ mod traefik;
 
 use std::collections::BTreeMap;
 
+use skep_options::{SCALE, backup, hosts};
+
 use self::shared::shared_objects;
 use self::traefik::TraefikNames;
 use crate::load::Project;
@@ -13,9 +15,9 @@ use crate::report::{FileErrors, ProblemReport};
 use crate::stack::FILE_LABELS;
 
 /// Labels with host names of a service.
-const HOSTS: [&str; 2] = ["skep.host", "skep.host.redirect"];
+const HOSTS: [&str; 2] = [hosts::HOST, hosts::REDIRECT];
 /// Starts of the labels that a preview does not get: autoscaling, and backups, which would go to the target of the first stack.
-const DROPPED: [&str; 2] = ["skep.scale.", "skep.backup"];
+const DROPPED: [&str; 2] = [SCALE, backup::BACKUP];
 /// Sections whose objects can have a name of their own in the swarm.
 const SECTIONS: [&str; 4] = ["networks", "volumes", "secrets", "configs"];
 

@@ -4,17 +4,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::Value;
+use skep_options::{backup, hosts};
 
 use crate::dependencies::Dependency;
 use crate::report::{ComposeWarning, SourcePosition};
 
 /// Labels of services whose value is the name of a secret or config, each with the section that defines such objects.
-pub const FILE_LABELS: [(&str, &str); 4] = [
-    ("skep.backup.secret", "secrets"),
-    ("skep.host.auth", "secrets"),
-    ("skep.host.certificate", "secrets"),
-    ("skep.host.pause", "configs"),
-];
+pub const FILE_LABELS: [(&str, &str); 4] =
+    [(backup::SECRET, "secrets"), (hosts::AUTH, "secrets"), (hosts::CERTIFICATE, "secrets"), (hosts::PAUSE, "configs")];
 
 /// A stack: all objects that are deployed under one name, as JSON for the Engine API.
 #[derive(Debug, Clone)]

@@ -1,7 +1,7 @@
 //! Scheduled backups of a service: the last one, the next one, and failures.
 
 use serde_json::Value;
-use skep_options::backup::{BACKUP, DUMP};
+use skep_options::backup::{BACKUP, DUMP, ZONE};
 use skep_units::date::{Moment, parse};
 
 use crate::schedule::next_time;
@@ -91,7 +91,7 @@ pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
     }
     let mut lines: Vec<String> = items(service).map(|(name, item)| line(name, item, now)).collect();
     lines.extend(not_backed_up(&service["Spec"]).iter().map(|text| format!("  Not in the backups: {text}")));
-    let zone = service["Spec"]["Labels"]["skep.backup.zone"].as_str().unwrap_or("UTC");
+    let zone = service["Spec"]["Labels"][ZONE].as_str().unwrap_or("UTC");
     lines.extend(next_time(text(service, "/Backup/NextRun"), zone, now).map(|next| format!("  Next backup {next}")));
     lines
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_options::{SCALE_MAX, SCALE_MIN, SCALE_MODE};
 use skep_units::date::{Moment, parse, span, split};
 use skep_units::duration;
 
@@ -17,9 +18,9 @@ fn label<'a>(service: &'a Value, name: &str) -> Option<&'a str> {
 
 /// Describes the limits after the number of running tasks: `; scaled by load, 2 to 10`. Empty for other services.
 pub(crate) fn limits(service: &Value) -> String {
-    let Some(max) = label(service, "skep.scale.max").filter(|_| service["Scale"].is_object()) else { return String::new() };
-    let min = label(service, "skep.scale.min").unwrap_or("1");
-    match label(service, "skep.scale.mode") {
+    let Some(max) = label(service, SCALE_MAX).filter(|_| service["Scale"].is_object()) else { return String::new() };
+    let min = label(service, SCALE_MIN).unwrap_or("1");
+    match label(service, SCALE_MODE) {
         Some(mode) if skep_options::is_watch(mode) => format!("; autoscaling only watches, {min} to {max}"),
         _ => format!("; scaled by load, {min} to {max}"),
     }

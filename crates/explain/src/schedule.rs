@@ -1,6 +1,7 @@
 //! Schedules of jobs: the next run, and the result of the last one.
 
 use serde_json::Value;
+use skep_options::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_ZONE};
 use skep_units::date::{Moment, parse, span};
 
 use crate::scale::clock;
@@ -63,8 +64,8 @@ pub fn next_run(service: &Value, now: Moment) -> Option<String> {
     if !service["Schedule"].is_object() {
         return None;
     }
-    let after = label(service, "skep.schedule.after");
-    let zone = Some(label(service, "skep.schedule.zone")).filter(|zone| !zone.is_empty()).unwrap_or("UTC");
+    let after = label(service, SCHEDULE_AFTER);
+    let zone = Some(label(service, SCHEDULE_ZONE)).filter(|zone| !zone.is_empty()).unwrap_or("UTC");
     Some(match next_time(text(service, "/Schedule/NextRun"), zone, now) {
         Some(next) => format!("{name}: next run {next}"),
         None if is_paused(service) => {
@@ -106,7 +107,7 @@ pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
         let next = format!("To replace it by a new one: skep service update --force {}", text(service, "/Spec/Name"));
         lines.push(format!("  Its run does not end, so later runs are skipped since {since}. {next}"));
     }
-    let fields: Vec<&str> = label(service, "skep.schedule").split_whitespace().collect();
+    let fields: Vec<&str> = label(service, SCHEDULE).split_whitespace().collect();
     if let [_, _, day, _, weekday] = fields.as_slice()
         && [day, weekday].iter().all(|field| !matches!(**field, "*" | "?"))
     {

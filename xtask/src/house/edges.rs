@@ -51,7 +51,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("manager", &["options", "types", "units", "msgpack", "state", "plan", "raft", "pki", "wire"]),
     ("node", &["types", "agent", "manager", "wire", "pki"]),
     ("outbound", &["http", "types", "units", "engine", "node", "pki"]),
-    ("compose", &["types", "units"]),
+    ("compose", &["options", "types", "units"]),
     ("api", &["options", "types", "engine-api", "units", "explain", "tls"]),
     ("cli", &["options", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
     ("http", &["tls", "types"]),

@@ -102,7 +102,7 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
 }
 
 /// Returns the lines of a file with their numbers. Tests at its end are left out: they create and delete only their own data.
-fn shipped(code: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn shipped(code: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(code.lines().take_while(|line| line.trim() != "#[cfg(test)]"))
 }
 
@@ -159,7 +159,7 @@ fn check_with(guards: &[Guard], name: &str, text: &str) -> Vec<String> {
     findings
 }
 
-fn is_test(name: &str) -> bool {
+pub(super) fn is_test(name: &str) -> bool {
     name.contains("/tests/") || name.ends_with("/tests.rs")
 }
 

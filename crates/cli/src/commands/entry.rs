@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read;
 
 use serde_json::{Value, json};
+use skep_options::hosts;
 use skep_units::date::{parse, span};
 
 use super::entry_logs;
@@ -307,7 +308,7 @@ fn problems(status: &Value, now: i128) -> Vec<String> {
 pub(super) async fn problems_of(app: &App, service: &Value) -> String {
     let spec = &service["Spec"];
     let mut labels = spec["Labels"].as_object().into_iter().flat_map(|labels| labels.keys());
-    if !labels.any(|key| key == "skep.host" || key.to_ascii_lowercase().starts_with("traefik.")) {
+    if !labels.any(|key| key == hosts::HOST || key.to_ascii_lowercase().starts_with("traefik.")) {
         return String::new();
     }
     // The rest of the explanation does not depend on it.

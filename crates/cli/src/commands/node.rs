@@ -333,7 +333,7 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
 }
 
 /// Label of a node. With the value `return`, tasks with volumes wait until the drained node is active again.
-pub const DRAIN: &str = "skep.drain";
+pub const DRAIN: &str = skep_options::DRAIN;
 
 const TWO_MANAGERS: &str = "WARNING: The swarm now has two managers. If either of them fails, the swarm cannot be changed until it is back. Use one, three or five managers.";
 

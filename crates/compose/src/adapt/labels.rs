@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use skep_options::hosts;
+
 use super::{section, services, text};
 use crate::node::{Value, YamlNode};
 use crate::report::{ComposeWarning, ProblemReport, WarningKind};
@@ -53,7 +55,7 @@ fn copy(key: &str, service: &mut YamlNode, report: &mut ProblemReport) {
 
 /// Warns about host names for other proxies. These watch the containers of their own host, and miss the tasks on other nodes.
 fn other_proxies(key: &str, service: &YamlNode, report: &mut ProblemReport) {
-    if service.get("deploy").and_then(|deploy| deploy.get("labels")?.get("skep.host")).is_some() {
+    if service.get("deploy").and_then(|deploy| deploy.get("labels")?.get(hosts::HOST)).is_some() {
         return;
     }
     for (below, name) in [("labels", "caddy"), ("environment", "VIRTUAL_HOST")] {

@@ -1,30 +1,32 @@
 //! Flags for autoscaling. They set labels of the service, so that every client can read and change them.
 
 use serde_json::Value;
+use skep_options::{
+    SCALE, SCALE_ACCEPTS, SCALE_CONNECTIONS, SCALE_CPU, SCALE_EACH, SCALE_HOLD, SCALE_IDLE, SCALE_MAX, SCALE_MEMORY, SCALE_MIN,
+    SCALE_MODE, SCALE_VALUE,
+};
 
 use crate::app::Failure;
 use crate::grammar::Matches;
 
-const MIN: &str = "skep.scale.min";
-const MAX: &str = "skep.scale.max";
 /// Each other flag with its label.
 const FLAGS: &[(&str, &str)] = &[
-    ("scale-accepts", "skep.scale.accepts"),
-    ("scale-connections", "skep.scale.connections"),
-    ("scale-cpu", "skep.scale.cpu"),
-    ("scale-each", "skep.scale.each"),
-    ("scale-hold", "skep.scale.hold"),
-    ("scale-idle", "skep.scale.idle"),
-    ("scale-memory", "skep.scale.memory"),
-    ("scale-mode", "skep.scale.mode"),
-    ("scale-value", "skep.scale.value"),
+    ("scale-accepts", SCALE_ACCEPTS),
+    ("scale-connections", SCALE_CONNECTIONS),
+    ("scale-cpu", SCALE_CPU),
+    ("scale-each", SCALE_EACH),
+    ("scale-hold", SCALE_HOLD),
+    ("scale-idle", SCALE_IDLE),
+    ("scale-memory", SCALE_MEMORY),
+    ("scale-mode", SCALE_MODE),
+    ("scale-value", SCALE_VALUE),
 ];
 
 /// Applies the flags to a service spec. An empty value removes a label, and an empty range all of them.
 pub(super) fn apply(spec: &mut Value, matches: &Matches) -> Result<(), Failure> {
     let mut labels = spec["Labels"].as_object().cloned().unwrap_or_default();
     match matches.text("scale") {
-        Some("") => labels.retain(|label, _| !label.starts_with("skep.scale.")),
+        Some("") => labels.retain(|label, _| !label.starts_with(SCALE)),
         Some(range) => {
             let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
             let Some((min, max)) = range.split_once("..").filter(|(min, max)| is_number(min) && is_number(max)) else {
@@ -34,8 +36,8 @@ pub(super) fn apply(spec: &mut Value, matches: &Matches) -> Result<(), Failure> 
                     "expected the minimum and the maximum number of tasks, such as 2..10",
                 ));
             };
-            labels.insert(MIN.to_owned(), min.into());
-            labels.insert(MAX.to_owned(), max.into());
+            labels.insert(SCALE_MIN.to_owned(), min.into());
+            labels.insert(SCALE_MAX.to_owned(), max.into());
         }
         None => {}
     }

@@ -1,19 +1,19 @@
 //! Flags for the schedule of a job. They set labels of the service, so that every client can read and change them.
 
 use serde_json::Value;
+use skep_options::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_LATE, SCHEDULE_OVERLAP, SCHEDULE_PAUSE, SCHEDULE_SPREAD, SCHEDULE_ZONE};
 
 use crate::grammar::Matches;
 
 /// Each flag with its label.
 const FLAGS: &[(&str, &str)] = &[
-    ("schedule", "skep.schedule"),
-    ("zone", "skep.schedule.zone"),
-    ("late", "skep.schedule.late"),
-    ("spread", "skep.schedule.spread"),
-    ("after", "skep.schedule.after"),
-    ("overlap", "skep.schedule.overlap"),
+    ("schedule", SCHEDULE),
+    ("zone", SCHEDULE_ZONE),
+    ("late", SCHEDULE_LATE),
+    ("spread", SCHEDULE_SPREAD),
+    ("after", SCHEDULE_AFTER),
+    ("overlap", SCHEDULE_OVERLAP),
 ];
-const PAUSE: &str = "skep.schedule.pause";
 
 /// Applies the flags to a service spec. An empty value removes a label.
 pub(super) fn apply(spec: &mut Value, matches: &Matches) {
@@ -21,8 +21,8 @@ pub(super) fn apply(spec: &mut Value, matches: &Matches) {
     let is_set = |flag: &str| matches.text(flag).is_some_and(|value| !value.is_empty());
     // A job runs at certain times or after other jobs. The flag for one replaces the settings of the other.
     let replaced: &[&str] = match () {
-        () if is_set("after") => &["skep.schedule", "skep.schedule.zone", "skep.schedule.late", "skep.schedule.spread"],
-        () if is_set("schedule") => &["skep.schedule.after"],
+        () if is_set("after") => &[SCHEDULE, SCHEDULE_ZONE, SCHEDULE_LATE, SCHEDULE_SPREAD],
+        () if is_set("schedule") => &[SCHEDULE_AFTER],
         () => &[],
     };
     labels.retain(|label, _| !replaced.contains(&label.as_str()));
@@ -34,8 +34,8 @@ pub(super) fn apply(spec: &mut Value, matches: &Matches) {
         }
     }
     match matches.switch("pause") {
-        Some(true) => drop(labels.insert(PAUSE.to_owned(), "true".into())),
-        Some(false) => drop(labels.remove(PAUSE)),
+        Some(true) => drop(labels.insert(SCHEDULE_PAUSE.to_owned(), "true".into())),
+        Some(false) => drop(labels.remove(SCHEDULE_PAUSE)),
         None => {}
     }
     if !labels.is_empty() || spec["Labels"].is_object() {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_compose::Stack;
+use skep_options::{backup, hosts};
 
 use super::compare::SpecDifference;
 use super::image::{self, Resolve};
@@ -97,11 +98,11 @@ impl DeployPreview {
 fn remove_label(body: &mut Value, label: &str) {
     let Some(labels) = body["Labels"].as_object_mut() else { return };
     labels.remove(label);
-    if label == "skep.backup.secret" {
-        labels.retain(|key, _| !key.starts_with("skep.backup"));
+    if label == backup::SECRET {
+        labels.retain(|key, _| !key.starts_with(backup::BACKUP));
     }
-    if label == "skep.host.certificate"
-        && let Some(Value::String(names)) = labels.get_mut("skep.host")
+    if label == hosts::CERTIFICATE
+        && let Some(Value::String(names)) = labels.get_mut(hosts::HOST)
     {
         // Without a certificate, a wildcard needs the DNS challenge. Any other name has the same effect on the tasks.
         *names = names.replace("*.", "any-name.");

@@ -2,13 +2,11 @@
 
 use serde_json::{Value, json};
 use skep_compose::Stack;
+use skep_options::{hosts::HOST, hosts::PORT};
 
 use crate::app::{App, Failure};
 use crate::client::ClientError;
 use crate::commands::image::pull;
-
-const HOST: &str = "skep.host";
-const PORT: &str = "skep.host.port";
 
 /// True if the managers would ask for the port.
 fn needs_port(service: &Value) -> bool {

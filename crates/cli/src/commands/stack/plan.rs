@@ -16,7 +16,7 @@ pub const NAMESPACE: &str = "com.docker.stack.namespace";
 /// Label of a service with the image as written in the Compose file.
 pub const IMAGE: &str = "com.docker.stack.image";
 /// Label of the objects of a preview with the time at which the managers remove them.
-pub const EXPIRES: &str = "skep.expires";
+pub const EXPIRES: &str = skep_options::EXPIRES;
 /// Label of a secret or config with its key in the Compose file. All versions of the object have this label.
 const KEY: &str = "com.skep.stack.key";
 /// Label of a secret or config with the digest of its content.

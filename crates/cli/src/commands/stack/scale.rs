@@ -2,12 +2,9 @@
 
 use serde_json::Value;
 use skep_compose::{Stack, StackService};
+use skep_options::{SCALE_MAX, SCALE_MIN, SCALE_MODE};
 
 use super::plan::{self, Current};
-
-const MAX: &str = "skep.scale.max";
-const MIN: &str = "skep.scale.min";
-const MODE: &str = "skep.scale.mode";
 
 /// Returns the number of tasks in a spec. `None` for other modes than `replicated`.
 fn number(spec: &Value) -> Option<u64> {
@@ -22,14 +19,15 @@ fn number(spec: &Value) -> Option<u64> {
 pub(super) fn number_by_load(existing: &Value, desired: &Value) -> Option<u64> {
     let (present, labels) = (number(&existing["Spec"])?, &desired["Labels"]);
     let is_stopped = number(desired)? == 0 || (present == 0 && existing["Scale"]["Asleep"] != true);
-    let is_watched =
-        [&existing["Spec"]["Labels"], labels].iter().any(|labels| labels[MODE].as_str().is_some_and(skep_options::is_watch));
+    let is_watched = [&existing["Spec"]["Labels"], labels]
+        .iter()
+        .any(|labels| labels[SCALE_MODE].as_str().is_some_and(skep_options::is_watch));
     if !existing["Scale"].is_object() || is_stopped || is_watched {
         return None;
     }
     let limit = |name: &str| labels[name].as_str().and_then(|text| text.trim().parse::<u64>().ok());
     // The managers reject invalid limits.
-    Some(present.max(limit(MIN).unwrap_or(1)).min(limit(MAX)?))
+    Some(present.max(limit(SCALE_MIN).unwrap_or(1)).min(limit(SCALE_MAX)?))
 }
 
 /// Returns a warning if a service does not get the number of tasks that the file sets.
@@ -37,7 +35,7 @@ fn warning(service: &StackService, existing: &Value) -> Option<String> {
     let (name, requested) = (&service.name, number(&service.body)?);
     let replicas = number_by_load(existing, &service.body).filter(|replicas| service.has_replicas && *replicas != requested)?;
     Some(format!(
-        "{name} has {replicas} replicas, not {requested}: its load determines the number ({MAX}). To prepare for more load, raise {MIN}"
+        "{name} has {replicas} replicas, not {requested}: its load determines the number ({SCALE_MAX}). To prepare for more load, raise {SCALE_MIN}"
     ))
 }
 

@@ -2,6 +2,7 @@
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
+use skep_options::hosts;
 
 use super::text;
 use crate::app::{App, Failure};
@@ -41,7 +42,7 @@ pub(crate) fn addresses(services: &[Value], node: &str) -> Vec<ServiceAddress> {
     let mut all = Vec::new();
     for service in services {
         let name = text(&service["Spec"]["Name"]);
-        let hosts = text(&service["Spec"]["Labels"]["skep.host"]);
+        let hosts = text(&service["Spec"]["Labels"][hosts::HOST]);
         for host in hosts.split(',').map(str::trim).filter(|host| !host.is_empty()) {
             let url = format!("https://{}", host.trim_end_matches('/'));
             let host = host.split('/').next().map(str::to_owned);
@@ -77,7 +78,7 @@ pub(crate) async fn add_traefik_hosts(app: &App, services: &mut [Value]) {
     let uses_traefik = |service: &&mut Value| {
         let labels = &service["Spec"]["Labels"];
         let mut keys = labels.as_object().into_iter().flatten().map(|(key, _)| key.to_ascii_lowercase());
-        labels["skep.host"].is_null() && keys.any(|key| key.starts_with("traefik."))
+        labels[hosts::HOST].is_null() && keys.any(|key| key.starts_with("traefik."))
     };
     let services: Vec<&mut Value> = services.iter_mut().filter(uses_traefik).collect();
     if services.is_empty() {
@@ -89,7 +90,7 @@ pub(crate) async fn add_traefik_hosts(app: &App, services: &mut [Value]) {
         let own = entry["Hosts"].as_array().into_iter().flatten().filter(|host| host["Service"] == service["Spec"]["Name"]);
         let hosts: Vec<String> = own.map(|host| format!("{}{}", text(&host["Host"]), text(&host["Path"]))).collect();
         if !hosts.is_empty() {
-            service["Spec"]["Labels"]["skep.host"] = hosts.join(",").into();
+            service["Spec"]["Labels"][hosts::HOST] = hosts.join(",").into();
         }
     }
 }

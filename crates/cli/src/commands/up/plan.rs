@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skep_compose::Stack;
+use skep_options::{VOLUME_WAIT, backup, hosts, standby};
 
 use super::mounts::mounts;
 use super::start::DeployedServices;
@@ -15,14 +16,12 @@ use crate::commands::stack::diff::{DeployPreview, ServicePreview};
 use crate::commands::stack::plan::IMAGE;
 use crate::output::human::ellipsis;
 
-/// Label for the time that a task waits for its volumes.
-const WAIT: &str = "skep.volume.wait";
 /// Labels that protect a service or its data, each with the effect of its removal.
 const PROTECTIONS: [(&str, &str); 4] = [
-    ("skep.host.auth", "it will need no login"),
-    ("skep.host.allow", "it will answer all addresses"),
-    ("skep.backup", "it will get no further backups"),
-    ("skep.volume.copies", "it will have no standby"),
+    (hosts::AUTH, "it will need no login"),
+    (hosts::ALLOW, "it will answer all addresses"),
+    (backup::BACKUP, "it will get no further backups"),
+    (standby::COPIES, "it will have no standby"),
 ];
 /// Max nodes to name for a service.
 const MAX_NODES: usize = 5;
@@ -72,7 +71,7 @@ pub(super) fn has_same_mode(one: &Value, other: &Value) -> bool {
 
 /// True if a service has a host name or a published port.
 fn is_server(spec: &Value) -> bool {
-    let has_name = spec["Labels"]["skep.host"].is_string() || spec["Labels"]["traefik.enable"] == "true";
+    let has_name = spec["Labels"][hosts::HOST].is_string() || spec["Labels"]["traefik.enable"] == "true";
     has_name || spec["EndpointSpec"]["Ports"].as_array().is_some_and(|ports| !ports.is_empty())
 }
 
@@ -100,8 +99,8 @@ fn can_overlap(spec: &Value) -> bool {
 /// share the name of a volume have their own files on each node, so they keep the default.
 pub(super) fn protect_volumes(stack: &mut Stack) {
     for service in &mut stack.services {
-        if service.body["Labels"][WAIT].is_null() && skep_explain::has_own_volume(&service.body) {
-            service.body["Labels"][WAIT] = "forever".into();
+        if service.body["Labels"][VOLUME_WAIT].is_null() && skep_explain::has_own_volume(&service.body) {
+            service.body["Labels"][VOLUME_WAIT] = "forever".into();
         }
     }
 }
