@@ -19,6 +19,7 @@ pub mod log;
 pub mod options;
 pub mod output;
 pub mod progress;
+pub mod response;
 pub mod template;
 pub mod terminal;
 #[cfg(test)]

@@ -8,8 +8,8 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
 use skep_engine_api::{LayerPiece, MAX_LAYER_PIECE};
+use skep_own_api::images::{MissingLayer, StoredImage};
 
 use crate::ApiState;
 use crate::body::read_json;
@@ -32,7 +32,7 @@ pub(crate) struct PieceQuery {
 /// Returns the layers that the host lacks for the configuration in the body.
 pub(crate) async fn missing(State(app): State<ApiState>, QueryFields(query): QueryFields<ImageQuery>, body: Body) -> Handled {
     let layers = app.images.missing_layers(read_json(body).await?.into(), &query.name).await?;
-    let rows: Vec<Value> = layers.iter().map(|layer| json!({"DiffID": layer.diff_id, "Offset": layer.offset})).collect();
+    let rows: Vec<_> = layers.into_iter().map(|layer| MissingLayer { diff_id: layer.diff_id, offset: layer.offset }).collect();
     Ok(Json(rows).into_response())
 }
 
@@ -61,5 +61,5 @@ pub(crate) async fn append(
 /// Creates the image with the configuration in the body.
 pub(crate) async fn complete(State(app): State<ApiState>, QueryFields(query): QueryFields<ImageQuery>, body: Body) -> Handled {
     let id = app.images.complete(read_json(body).await?.into(), &query.name).await?;
-    Ok((StatusCode::CREATED, Json(json!({"ID": id}))).into_response())
+    Ok((StatusCode::CREATED, Json(StoredImage { id })).into_response())
 }

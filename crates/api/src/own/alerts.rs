@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use skep_own_api::alerts::{AlertStatus, PendingAlert, Problem};
 use skep_types::Secret;
 use skep_types::alert::{AlertFormat, AlertRequest, Alerts, KnownProblem};
 use skep_types::control::{ControlRequest, ControlResponse};
@@ -16,25 +16,33 @@ use crate::error::{ApiError, Handled};
 use crate::schema::ALERTS;
 use crate::swarm::cluster::unexpected;
 
-fn shown(alerts: &Alerts) -> Value {
+fn shown(alerts: &Alerts) -> AlertStatus {
     let problem = |known: &KnownProblem| {
         let (kind, id) = known.subject.parts();
-        json!({
-            "Kind": kind, "ID": id, "Text": known.text, "Since": known.since.rfc3339(), "Reported": known.is_reported,
-            "GoneSince": known.gone_at.map(skep_types::Time::rfc3339),
-        })
+        Problem {
+            kind: kind.to_owned(),
+            id,
+            text: known.text.clone(),
+            since: known.since.rfc3339(),
+            reported: known.is_reported,
+            gone_since: known.gone_at.map(skep_types::Time::rfc3339),
+        }
     };
-    json!({
+    let webhook = alerts.webhook.as_ref();
+    AlertStatus {
         // The managers only return the server of the address.
-        "Server": alerts.webhook.as_ref().map(|webhook| &webhook.url.0),
-        "Format": alerts.webhook.as_ref().map(|webhook| webhook.format.as_str()),
-        "Delay": alerts.webhook.as_ref().map(|webhook| u64::try_from(webhook.delay.as_nanos()).unwrap_or(u64::MAX)),
-        "DeliveredAt": alerts.delivered_at.map(skep_types::Time::rfc3339),
-        "Pending": alerts.message.as_ref().map(|message| json!({
-            "Time": message.time.rfc3339(), "Attempts": message.attempts, "NextAttempt": message.next_attempt.rfc3339(), "Error": message.error,
-        })),
-        "Problems": alerts.problems.iter().map(problem).collect::<Vec<_>>(),
-    })
+        server: webhook.map(|webhook| webhook.url.0.clone()),
+        format: webhook.map(|webhook| webhook.format.as_str().to_owned()),
+        delay: webhook.map(|webhook| crate::time::nanos(webhook.delay)),
+        delivered_at: alerts.delivered_at.map(skep_types::Time::rfc3339),
+        pending: alerts.message.as_ref().map(|message| PendingAlert {
+            time: message.time.rfc3339(),
+            attempts: message.attempts,
+            next_attempt: message.next_attempt.rfc3339(),
+            error: message.error.clone(),
+        }),
+        problems: alerts.problems.iter().map(problem).collect(),
+    }
 }
 
 async fn request(app: &ApiState, request: AlertRequest) -> Handled {

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use axum::{Extension, Json, Router};
-use serde_json::{Value, json};
+use skep_own_api::access::{CreatedLink, Session};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::page::{PageAccess, PageRequest, PageRole};
 
@@ -83,12 +83,16 @@ impl PageApi {
     }
 }
 
-fn shown(access: &PageAccess) -> Value {
-    json!({
-        "ID": access.id, "Role": access.role.as_str(), "CreatedAt": access.created_at.rfc3339(),
-        "ExpiresAt": access.expires_at.rfc3339(), "OpenedAt": access.session.as_ref().map(|s| s.opened_at.rfc3339()),
-        "Address": access.session.as_ref().map_or("", |s| &s.address), "CreatedBy": access.creator,
-    })
+fn shown(access: &PageAccess) -> Session {
+    Session {
+        id: access.id.clone(),
+        role: access.role.as_str().to_owned(),
+        created_at: access.created_at.rfc3339(),
+        expires_at: access.expires_at.rfc3339(),
+        opened_at: access.session.as_ref().map(|session| session.opened_at.rfc3339()),
+        address: access.session.as_ref().map(|session| session.address.clone()).unwrap_or_default(),
+        created_by: access.creator.clone(),
+    }
 }
 
 pub(crate) async fn create_link(
@@ -107,9 +111,7 @@ pub(crate) async fn create_link(
         nanoseconds => Duration::from_nanos(nanoseconds),
     };
     let link = app.cluster.page_link(role, lifetime, client.session()).await?;
-    let mut created = shown(&link.access);
-    created["Url"] = json!(link.url.0);
-    created["Fingerprint"] = json!(link.fingerprint);
+    let created = CreatedLink { session: shown(&link.access), url: link.url.0.clone(), fingerprint: link.fingerprint };
     Ok((StatusCode::CREATED, Json(created)).into_response())
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde::Serialize;
+use skep_own_api::load::{BusiestTask, ServiceLoad};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::load::TaskLoad;
 use skep_types::object::{Node, Service, Task, TaskState};
@@ -20,40 +20,6 @@ use crate::swarm::cluster::unexpected;
 
 /// Readings that are older than this do not count. Agents send one every ten seconds, and two may be lost.
 const MAX_AGE: Duration = Duration::from_secs(35);
-
-/// The task of a service that uses the most CPU time.
-#[derive(Debug, PartialEq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct BusiestTask {
-    #[serde(rename = "ID")]
-    id: TaskId,
-    name: String,
-    cpu: f64,
-}
-
-/// Load of a service: the sums over its running tasks.
-#[derive(Debug, PartialEq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ServiceLoad {
-    #[serde(rename = "ID")]
-    id: ServiceId,
-    name: String,
-    /// Number of running tasks.
-    running: u64,
-    /// Number of tasks that should be running.
-    desired: u64,
-    /// Number of running tasks whose load is known.
-    measured: u64,
-    /// CPU usage in cores.
-    cpu: f64,
-    /// Memory in bytes.
-    memory: u64,
-    /// Open TCP connections. Null if no task has its own network.
-    connections: Option<u64>,
-    /// New TCP connections per second.
-    accepts: Option<f64>,
-    busiest: Option<BusiestTask>,
-}
 
 /// Rounds to thousandths.
 fn rounded(number: f32) -> f64 {
@@ -81,7 +47,7 @@ fn sum(
     let busiest = known.iter().max_by(|(_, a), (_, b)| a.cores.total_cmp(&b.cores));
     let accepts = known.iter().filter_map(|(_, load)| load.accepts).reduce(|a, b| a + b);
     ServiceLoad {
-        id: service.id,
+        id: service.id.to_string(),
         name: service.spec.name.clone(),
         running: running.len() as u64,
         desired: match service.spec.mode {
@@ -94,7 +60,7 @@ fn sum(
         connections: known.iter().filter_map(|(_, load)| load.connections).reduce(|a, b| a + b),
         accepts: accepts.map(rounded),
         busiest: busiest.map(|(task, load)| BusiestTask {
-            id: task.id,
+            id: task.id.to_string(),
             name: name(&service.spec.name, task, nodes),
             cpu: rounded(load.cores),
         }),
@@ -173,7 +139,7 @@ mod tests {
         let shown: Vec<_> = all.iter().map(|s| (s.name.as_str(), s.running, s.desired, s.measured, s.cpu)).collect();
         assert_eq!(shown, [("web", 2, 3, 2, 0.75), ("idle", 1, 3, 0, 0.0)]);
         assert_eq!((all[0].memory, all[0].connections, all[0].accepts), (20, Some(10), Some(2.5)));
-        assert_eq!(all[0].busiest, Some(BusiestTask { id: TaskId(3), name: "web.3".to_owned(), cpu: 0.5 }));
+        assert_eq!(all[0].busiest, Some(BusiestTask { id: TaskId(3).to_string(), name: "web.3".to_owned(), cpu: 0.5 }));
         assert_eq!((all[1].connections, &all[1].busiest), (None, &None));
     }
 }

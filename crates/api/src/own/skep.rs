@@ -69,6 +69,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use skep_own_api::access::CreatedToken;
 use skep_types::control::{ControlRequest, ControlResponse, RestoreRequest, SwarmStatus};
 use skep_types::{Time, hostport};
 use tokio::io::DuplexStream;
@@ -170,7 +171,7 @@ pub(crate) async fn create_join_token(State(app): State<ApiState>, body: JsonBod
     let uses = Some(f.number("Uses")?).filter(|n| *n != 0).map(|n| u32::try_from(n).unwrap_or(u32::MAX));
     match app.cluster.call(ControlRequest::CreateJoinToken { role, lifetime, uses }).await? {
         ControlResponse::JoinTokenCreated { token, expires_at } => {
-            let created = json!({"JoinToken": token.0, "ExpiresAt": expires_at.rfc3339()});
+            let created = CreatedToken { join_token: token.0.clone(), expires_at: expires_at.rfc3339() };
             Ok((StatusCode::CREATED, Json(created)).into_response())
         }
         other => Err(unexpected(&other)),

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use skep_own_api::images::{Builder, Copies, ImageNode, ListedImage, StoredImage};
 use skep_types::image::{ImageSource, SwarmImage};
 
 use crate::ApiState;
@@ -28,31 +28,30 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
 
 /// Gets an image of the swarm from another node.
 pub(crate) async fn fetch(State(app): State<ApiState>, Path(name): Path<String>) -> Handled {
-    Ok(Json(json!({"ID": app.images.fetch(&name).await?})).into_response())
+    Ok(Json(StoredImage { id: app.images.fetch(&name).await? }).into_response())
 }
 
 /// Returns an image with only those of its names that match, or `None` if the image does not match.
-fn row(mut image: SwarmImage, filters: &Filters) -> Option<Value> {
+fn row(mut image: SwarmImage, filters: &Filters) -> Option<ListedImage> {
     let references = filters.globs("reference");
     image.names.retain(|name| matches_reference(name, &references));
     let has_name = !filters.contains("reference") || !image.names.is_empty();
     if !has_name || !filters.any("node", |node| image.nodes.iter().any(|(name, _)| name == node)) {
         return None;
     }
-    let nodes: Vec<Value> = image.nodes.iter().map(|(name, ready)| json!({"Hostname": name, "Ready": ready})).collect();
-    let mut row = json!({"Names": image.names, "Digest": image.digest, "Size": image.size, "Nodes": nodes});
-    match image.source {
-        ImageSource::Registry(registry) => row["Registry"] = json!(registry),
+    let nodes = image.nodes.into_iter().map(|(hostname, ready)| ImageNode { hostname, ready }).collect();
+    let (registry, builder, copies) = match image.source {
+        ImageSource::Registry(registry) => (Some(registry), None, None),
         ImageSource::Swarm { builder, named, copies: (kept, wanted) } => {
-            row["Builder"] = json!({"Hostname": builder, "Time": named.unix_seconds()});
-            row["Copies"] = json!({"Kept": kept, "Wanted": wanted});
+            (None, Some(Builder { hostname: builder, time: named.unix_seconds() }), Some(Copies { kept, wanted }))
         }
-    }
-    Some(row)
+    };
+    Some(ListedImage { names: image.names, digest: image.digest, size: image.size, nodes, registry, builder, copies })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
     use skep_types::Time;
 
     use super::*;
@@ -67,13 +66,13 @@ mod tests {
         };
         let names = |text: &str| {
             let filters = Filters::parse(Some(text), &FILTERS).expect("valid filters");
-            row(image(&["api:1", "web:1"]), &filters).map(|row| row["Names"].clone())
+            row(image(&["api:1", "web:1"]), &filters).map(|row| json!(row)["Names"].clone())
         };
         assert_eq!(names(r#"{"reference":["api"]}"#), Some(json!(["api:1"])));
         assert_eq!(names(r#"{"reference":["db"]}"#), None);
         assert_eq!(names(r#"{"node":["node2"]}"#), Some(json!(["api:1", "web:1"])));
         assert_eq!(names(r#"{"node":["node3"]}"#), None);
-        let shown = row(image(&[]), &Filters::default()).expect("all images");
+        let shown = json!(row(image(&[]), &Filters::default()).expect("all images"));
         assert_eq!(shown["Builder"], json!({"Hostname": "node1", "Time": 3}));
         assert_eq!((&shown["Copies"], &shown["Size"]), (&json!({"Kept": 1, "Wanted": 2}), &Value::Null));
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_own_api::load::ServiceLoad;
 
 use super::container;
 use crate::app::{App, Failure};
@@ -11,6 +12,7 @@ use crate::grammar::{Arity, Command, Matches};
 use crate::output::human::binary_size;
 use crate::output::list::{Column, List};
 use crate::output::print;
+use crate::response::typed;
 
 /// Interval of the updates. Each node sends new figures every ten seconds, at different times.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -41,33 +43,29 @@ pub(super) const TOP: Command = Command::new(
 .with_examples(&["top", "top web db", "top --no-stream --format json", "top my-container -o pid,args"]);
 
 /// Returns a row of the table. Numbers that are not known yet are shown as `-`.
-fn row(service: &Value) -> Value {
-    let percent = |cores: &Value| format!("{:.1}%", cores.as_f64().unwrap_or(0.0) * 100.0);
-    let is_measured = service["Measured"].as_u64().unwrap_or(0) > 0;
-    let known = |text: String| if is_measured { text } else { "-".to_owned() };
-    let busiest = &service["Busiest"];
+fn row(service: &ServiceLoad) -> Value {
+    let percent = |cores: f64| format!("{:.1}%", cores * 100.0);
+    let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let is_measured = service.measured > 0;
     json!({
-        "ID": service["ID"], "Name": service["Name"],
-        "Replicas": format!("{}/{}", service["Running"], service["Desired"]),
-        "CPUPerc": known(percent(&service["Cpu"])),
-        "MemUsage": known(binary_size(service["Memory"].as_i64().unwrap_or(0))),
-        "Connections": service["Connections"].as_u64().map_or_else(|| "-".to_owned(), |n| n.to_string()),
-        "Accepts": service["Accepts"].as_f64().map_or_else(|| "-".to_owned(), |n| format!("{n:.1}")),
-        "Busiest": match busiest["Name"].as_str() {
-            Some(name) => format!("{name} ({})", percent(&busiest["Cpu"])),
-            None => "-".to_owned(),
-        },
+        "ID": service.id, "Name": service.name,
+        "Replicas": format!("{}/{}", service.running, service.desired),
+        "CPUPerc": known(is_measured.then(|| percent(service.cpu))),
+        "MemUsage": known(is_measured.then(|| binary_size(service.memory.try_into().unwrap_or(i64::MAX)))),
+        "Connections": known(service.connections.map(|count| count.to_string())),
+        "Accepts": known(service.accepts.map(|rate| format!("{rate:.1}"))),
+        "Busiest": known(service.busiest.as_ref().map(|task| format!("{} ({})", task.name, percent(task.cpu)))),
     })
 }
 
 /// Returns the rows of the named services, or of all.
-fn rows(services: &[Value], names: &[String]) -> Result<Vec<Value>, Failure> {
-    let is = |service: &Value, name: &str| service["Name"] == *name || service["ID"] == *name;
+fn rows(services: &[ServiceLoad], names: &[String]) -> Result<Vec<Value>, Failure> {
+    let is = |service: &ServiceLoad, name: &str| service.name == name || service.id == name;
     if let Some(name) = names.iter().find(|name| !services.iter().any(|service| is(service, name))) {
         let hint = if name.starts_with('-') { ": options must precede the names of services" } else { "" };
         return Err(Failure::new(format!("no such container or service: {name}{hint}")));
     }
-    let is_shown = |service: &&Value| names.is_empty() || names.iter().any(|name| is(service, name));
+    let is_shown = |service: &&ServiceLoad| names.is_empty() || names.iter().any(|name| is(service, name));
     Ok(services.iter().filter(is_shown).map(row).collect())
 }
 
@@ -105,7 +103,7 @@ async fn top(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 }
                 (Err(e), _) => return Err(e.into()),
             };
-            let rows = rows(services.as_array().map_or(&[], Vec::as_slice), matches.args())?;
+            let rows = rows(&typed::<Vec<_>>("the load of the services", services)?, matches.args())?;
             let list = List { table: TABLE, quiet: "{{.ID}}", columns: COLUMNS, rows };
             let text = list.render(matches.text_or_empty("format"), false)?;
             if matches.on("no-stream") {
@@ -127,11 +125,12 @@ mod tests {
     use super::*;
     use crate::commands::tests::read;
 
-    fn service(name: &str, measured: u64) -> Value {
-        json!({
+    fn service(name: &str, measured: u64) -> ServiceLoad {
+        let sent = json!({
             "ID": format!("id-{name}"), "Name": name, "Running": 2, "Desired": 3, "Measured": measured, "Cpu": 1.25, "Memory": 3 << 20,
             "Connections": 12, "Accepts": 0.5, "Busiest": {"ID": "x", "Name": format!("{name}.2"), "Cpu": 0.8},
-        })
+        });
+        typed("", sent).unwrap()
     }
 
     #[test]
@@ -141,7 +140,7 @@ mod tests {
             "Accepts": "0.5", "Busiest": "web.2 (80.0%)",
         });
         assert_eq!(row(&service("web", 2)), expected);
-        let unknown = row(&json!({"ID": "a", "Name": "web", "Running": 0, "Desired": 1, "Measured": 0, "Connections": null}));
+        let unknown = row(&ServiceLoad { connections: None, accepts: None, busiest: None, ..service("web", 0) });
         let shown = ["CPUPerc", "MemUsage", "Connections", "Accepts", "Busiest"].map(|key| unknown[key].clone());
         assert_eq!(shown, ["-", "-", "-", "-", "-"]);
     }

@@ -12,7 +12,9 @@ use skep_cli::commands::node::update_spec;
 use skep_cli::grammar::Matches;
 use skep_cli::options;
 use skep_cli::output::{print, time, warn};
+use skep_cli::response::typed;
 use skep_cli::terminal::confirm;
+use skep_own_api::access::CreatedToken;
 use tokio::sync::Semaphore;
 
 use super::program::{ANSWERS, OwnBinary};
@@ -327,7 +329,8 @@ async fn node_id(daemon: &Client) -> Result<String, String> {
 pub(super) async fn join_token(app: &App, role: &str, lifetime: i64, uses: u64) -> Result<String, String> {
     let body = json!({"Role": role, "Lifetime": lifetime, "Uses": uses});
     let created = app.unversioned().call("POST", "/skep/v1/join-tokens", Some(&body)).await;
-    Ok(text(&created.map_err(|e| e.to_string())?["JoinToken"]).to_owned())
+    let created: CreatedToken = typed("the join token", created.map_err(|e| e.to_string())?).map_err(|e| e.message)?;
+    Ok(created.join_token)
 }
 
 #[cfg(test)]

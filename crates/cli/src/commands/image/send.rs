@@ -8,6 +8,7 @@ use std::io::{self, IsTerminal, Read, Write};
 use bytes::Bytes;
 use flate2::write::GzEncoder;
 use serde_json::Value;
+use skep_own_api::images::{MissingLayer, StoredImage};
 use tokio::sync::mpsc;
 
 use super::export::{ArchivedFile, ExportedImage};
@@ -17,6 +18,7 @@ use crate::client::{Client, ClientError, query};
 use crate::grammar::Matches;
 use crate::output::human::{short_id, size};
 use crate::output::{note, print};
+use crate::response::typed;
 
 /// Uncompressed bytes in one request. An interruption loses at most one piece, and each piece costs one round trip.
 const PIECE: u64 = 4 << 20;
@@ -147,10 +149,10 @@ async fn transfer(target: &Client, name: &str, image: &ExportedImage) -> Result<
         let invalid = |e| Failure::new(format!("send {name}: the response of {} is not valid JSON: {e}", target.host()));
         Ok::<Value, TransferError>(serde_json::from_slice(&response).map_err(invalid)?)
     };
-    let missing = with_config("/skep/v1/uploads/missing").await?;
+    let missing: Vec<MissingLayer> = typed("the missing layers", with_config("/skep/v1/uploads/missing").await?)?;
     let (mut count, mut total) = (0, 0);
-    for layer in missing.as_array().into_iter().flatten() {
-        let (diff_id, offset) = (text(&layer["DiffID"]), layer["Offset"].as_u64().unwrap_or(0));
+    for layer in &missing {
+        let (diff_id, offset) = (layer.diff_id.as_str(), layer.offset);
         let unknown =
             || Failure::new(format!("send {name}: the daemon requests {diff_id:?}, which is not a layer of the image"));
         let sent = send_layer(target, diff_id, image.layers.get(diff_id).ok_or_else(unknown)?.clone(), offset).await?;
@@ -159,8 +161,8 @@ async fn transfer(target: &Client, name: &str, image: &ExportedImage) -> Result<
         count += 1;
         total += sent;
     }
-    let created = with_config("/skep/v1/uploads/image").await?;
-    let (id, all) = (text(&created["ID"]), image.layers.len());
+    let created: StoredImage = typed("the sent image", with_config("/skep/v1/uploads/image").await?)?;
+    let (id, all) = (created.id.as_str(), image.layers.len());
     print(&format!("Sent {name} ({}) to {}: {count} of {all} layers, {}\n", short_id(id), target.host(), shown(total)))?;
     Ok(id.to_owned())
 }

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use serde_json::{Value, json};
+use skep_own_api::alerts::AlertStatus;
 use skep_units::date::{parse, span};
 
 use super::status::columns;
@@ -11,6 +12,7 @@ use crate::client::ClientError;
 use crate::grammar::Matches;
 use crate::output::print;
 use crate::output::time::now;
+use crate::response::typed;
 
 /// Max length of an address that is read from standard input.
 const MAX_ADDRESS: u64 = 4096;
@@ -61,35 +63,26 @@ pub(super) async fn update(app: &App, matches: &Matches) -> Result<bool, Failure
 }
 
 /// Formats the settings and the problems.
-fn table(alerts: &Value, now: i128) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let ago = |value: &Value| {
-        parse(&text(value)).map_or_else(|| "-".to_owned(), |at| format!("{} ago", span(now - at).to_lowercase()))
-    };
-    if alerts["Server"].is_null() {
+fn table(alerts: &AlertStatus, now: i128) -> String {
+    let ago = |time: &str| parse(time).map_or_else(|| "-".to_owned(), |at| format!("{} ago", span(now - at).to_lowercase()));
+    let (Some(server), Some(format), Some(delay)) = (&alerts.server, &alerts.format, alerts.delay) else {
         return "There are no alerts. To get messages about problems: skep swarm update --alert URL\n".to_owned();
-    }
-    let delay = skep_units::duration::format(alerts["Delay"].as_i64().unwrap_or(0));
-    let mut out = format!("Webhook:     {} (format {})\n", text(&alerts["Server"]), text(&alerts["Format"]));
-    out += &format!("Reported:    problems that last for {delay}\n");
-    out += &format!(
-        "Last alert:  {}\n",
-        if alerts["DeliveredAt"].is_null() { "none yet".to_owned() } else { ago(&alerts["DeliveredAt"]) }
-    );
-    let pending = &alerts["Pending"];
-    if !pending.is_null() {
-        let error =
-            Some(text(&pending["Error"])).filter(|error| !error.is_empty()).unwrap_or_else(|| "no result yet".to_owned());
-        out += &format!("Not sent:    an alert from {}, {} attempts: {error}\n", ago(&pending["Time"]), pending["Attempts"]);
+    };
+    let mut out = format!("Webhook:     {server} (format {format})\n");
+    out += &format!("Reported:    problems that last for {}\n", skep_units::duration::format(delay));
+    out += &format!("Last alert:  {}\n", alerts.delivered_at.as_deref().map_or_else(|| "none yet".to_owned(), ago));
+    if let Some(pending) = &alerts.pending {
+        let error = if pending.error.is_empty() { "no result yet" } else { &pending.error };
+        out += &format!("Not sent:    an alert from {}, {} attempts: {error}\n", ago(&pending.time), pending.attempts);
     }
     let mut rows = vec![["PROBLEM", "BEGAN", "REPORTED"].map(str::to_owned).to_vec()];
-    for problem in alerts["Problems"].as_array().into_iter().flatten() {
-        let state = match (problem["Reported"] == true, problem["GoneSince"].is_null()) {
+    for problem in &alerts.problems {
+        let state = match (problem.reported, problem.gone_since.is_none()) {
             (true, true) => "yes",
             (true, false) => "yes, seems to be over",
             (false, _) => "not yet",
         };
-        rows.push(vec![text(&problem["Text"]), ago(&problem["Since"]), state.to_owned()]);
+        rows.push(vec![problem.text.clone(), ago(&problem.since), state.to_owned()]);
     }
     if rows.len() > 1 {
         out += "\n";
@@ -112,8 +105,9 @@ pub(super) async fn alerts(app: &App, matches: &Matches) -> Result<u8, Failure> 
         print(&format!("{alerts}\n"))?;
         return Ok(0);
     }
+    let alerts: AlertStatus = typed("the alerts", alerts)?;
     if matches.on("test") {
-        print(&format!("Test message sent to {}.\n\n", alerts["Server"].as_str().unwrap_or_default()))?;
+        print(&format!("Test message sent to {}.\n\n", alerts.server.as_deref().unwrap_or_default()))?;
     }
     print(&table(&alerts, now()))?;
     Ok(0)
@@ -138,10 +132,10 @@ mod tests {
     #[test]
     fn problems_are_listed_with_their_state() {
         let time = |second: &str| format!("1970-01-01T00:{second}Z");
-        let problem = |text: &str, reported, gone: Option<&str>| json!({"Text": text, "Since": time("01:00"), "Reported": reported, "GoneSince": gone.map(time)});
+        let problem = |text: &str, reported, gone: Option<&str>| json!({"Kind": "node", "ID": "a", "Text": text, "Since": time("01:00"), "Reported": reported, "GoneSince": gone.map(time)});
         let alerts = json!({
             "Server": "ntfy.sh", "Format": "ntfy", "Delay": 60_000_000_000_i64, "DeliveredAt": null,
-            "Pending": {"Time": time("02:00"), "Attempts": 3, "Error": "ntfy.sh answered 404"},
+            "Pending": {"Time": time("02:00"), "Attempts": 3, "NextAttempt": time("07:00"), "Error": "ntfy.sh answered 404"},
             "Problems": [problem("node w1 does not answer", true, None), problem("the disk", true, Some("05:00")), problem("web", false, None)],
         });
         let expected = "\
@@ -155,7 +149,7 @@ node w1 does not answer   5 minutes ago   yes
 the disk                  5 minutes ago   yes, seems to be over
 web                       5 minutes ago   not yet
 ";
-        assert_eq!(table(&alerts, 360_000_000_000), expected);
-        assert!(table(&json!({"Server": null}), 0).contains("--alert URL"));
+        assert_eq!(table(&typed("", alerts).unwrap(), 360_000_000_000), expected);
+        assert!(table(&typed("", json!({"Server": null, "Problems": []})).unwrap(), 0).contains("--alert URL"));
     }
 }

@@ -3,12 +3,14 @@
 use std::io::{BufRead, IsTerminal};
 
 use serde_json::{Value, json};
+use skep_own_api::access::CreatedToken;
 
 use super::send_spec;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError};
 use crate::grammar::Matches;
 use crate::output::print;
+use crate::response::typed;
 use crate::terminal;
 
 /// Returns the `swarm join` command with the permanent token, to copy, with an introduction.
@@ -88,7 +90,8 @@ async fn limited_token(app: &App, matches: &Matches, role: &str) -> Result<u8, F
         }
         e => e.into(),
     })?;
-    let token = created["JoinToken"].as_str().unwrap_or_default();
+    let created: CreatedToken = typed("the join token", created)?;
+    let token = created.join_token.as_str();
     if matches.on("quiet") {
         print(&format!("{token}\n"))?;
         return Ok(0);
@@ -96,7 +99,7 @@ async fn limited_token(app: &App, matches: &Matches, role: &str) -> Result<u8, F
     let info = client.call("GET", "/info", None).await?;
     let node = info["Swarm"]["NodeID"].as_str().unwrap_or_default();
     print(&join_command_with(app, client, node, (role, token)).await?)?;
-    let until = created["ExpiresAt"].as_str().unwrap_or_default().split('.').next().unwrap_or_default().replace('T', " ");
+    let until = created.expires_at.split('.').next().unwrap_or_default().replace('T', " ");
     let hosts = match uses {
         0 => "any number of hosts".to_owned(),
         1 => "one host".to_owned(),

@@ -1,6 +1,7 @@
 //! `ui link`, `ui sessions` and `ui rm`: access of a team to the page that the managers serve.
 
-use serde_json::{Value, json};
+use serde_json::json;
+use skep_own_api::access::{CreatedLink, Session};
 
 use crate::app::{App, Failure};
 use crate::client::ClientError;
@@ -9,6 +10,7 @@ use crate::commands::each::each;
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::list::{self, List};
 use crate::output::{human, note, print};
+use crate::response::typed;
 
 /// `ui link`.
 pub(in crate::commands) const LINK: Command = Command::new(
@@ -52,8 +54,8 @@ fn unsupported(error: ClientError) -> Failure {
 }
 
 /// Returns a time of the API in short form: `2026-01-31 12:00`.
-fn minutes(time: &Value) -> String {
-    time.as_str().unwrap_or_default().chars().take(16).collect::<String>().replace('T', " ")
+fn minutes(time: &str) -> String {
+    time.chars().take(16).collect::<String>().replace('T', " ")
 }
 
 async fn link(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -64,14 +66,15 @@ async fn link(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let role = matches.text("role").unwrap_or("viewer");
     let body = json!({"Role": role, "Lifetime": lifetime});
     let created = app.unversioned().call("POST", "/skep/v1/ui/links", Some(&body)).await.map_err(unsupported)?;
-    print(&format!("{}\n", created["Url"].as_str().unwrap_or_default()))?;
+    let created: CreatedLink = typed("the link", created)?;
+    print(&format!("{}\n", created.url))?;
     if matches.on("quiet") {
         return Ok(0);
     }
-    let until = minutes(&created["ExpiresAt"]);
+    let until = minutes(&created.session.expires_at);
     note(&format!("This link works once. The access as {role} ends at {until} UTC, or with `{} ui rm ", app.program));
-    note(&format!("{}`.\n", created["ID"].as_str().unwrap_or_default()));
-    if let Some(fingerprint) = created["Fingerprint"].as_str() {
+    note(&format!("{}`.\n", created.session.id));
+    if let Some(fingerprint) = created.fingerprint {
         note(&format!(
             "The browser will warn about the certificate, which the manager has created itself. Before you accept it, compare its \
              SHA-256 fingerprint:\n{fingerprint}\n"
@@ -90,18 +93,19 @@ async fn sessions(app: &App, matches: &Matches) -> Result<u8, Failure> {
         ("Expires", "EXPIRES (UTC)"),
     ];
     let all = app.unversioned().call("GET", "/skep/v1/ui/sessions", None).await.map_err(unsupported)?;
-    let row = |access: &Value| {
-        let opened = access["OpenedAt"].as_str().map_or_else(|| "not yet".to_owned(), human::ago_text);
+    let all: Vec<Session> = typed("the sessions", all)?;
+    let row = |access: &Session| {
+        let opened = access.opened_at.as_deref().map_or_else(|| "not yet".to_owned(), human::ago_text);
         json!({
-            "ID": access["ID"], "Role": access["Role"], "Created": human::ago_text(access["CreatedAt"].as_str().unwrap_or_default()),
-            "Opened": opened, "Address": access["Address"], "Expires": minutes(&access["ExpiresAt"]),
+            "ID": access.id, "Role": access.role, "Created": human::ago_text(&access.created_at),
+            "Opened": opened, "Address": access.address, "Expires": minutes(&access.expires_at),
         })
     };
     let list = List {
         table: "{{.ID}}\t{{.Role}}\t{{.Created}}\t{{.Opened}}\t{{.Address}}\t{{.Expires}}",
         quiet: "{{.ID}}",
         columns: COLUMNS,
-        rows: all.as_array().into_iter().flatten().map(row).collect(),
+        rows: all.iter().map(row).collect(),
     };
     list.show(matches.text_or_empty("format"), matches.on("quiet"))?;
     Ok(0)
