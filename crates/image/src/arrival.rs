@@ -224,6 +224,9 @@ mod tests {
 
     #[test]
     fn layer_continues_after_a_restart_and_is_not_requested_again_in_any_compression() {
+        if !skep_testkit::has_root() {
+            return;
+        }
         let dir = tempfile::tempdir().unwrap();
         let ((base, bytes), (top, _)) = (layer("base"), layer("top"));
         let first = config(&[&base, &base]);

@@ -127,6 +127,9 @@ fn files(dir: &Path) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn push_and_pull_preserve_an_image() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let mut bed = Testbed::new("trip");
     let registry = bed.serve();
     let name = format!("{registry}/team/app:1");
@@ -192,6 +195,9 @@ async fn push_and_pull_preserve_an_image() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pull_rejects_a_layer_with_a_wrong_digest() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let mut bed = Testbed::new("lies");
     let registry = bed.serve();
     let name = format!("{registry}/app:1");
@@ -221,6 +227,9 @@ async fn pull_rejects_a_layer_with_a_wrong_digest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn archives_preserve_images_and_names() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bed = Testbed::new("names");
     let here = bed.store("here");
     let (sender, steps) = listen();

@@ -339,6 +339,9 @@ async fn secrets_reach_the_program_but_not_the_key() {
 
 #[tokio::test]
 async fn locked_caches_are_used_by_one_step_at_a_time() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bench = Testbed::new();
     let both = |sharing| {
         vec![
@@ -365,6 +368,9 @@ async fn locked_caches_are_used_by_one_step_at_a_time() {
 
 #[tokio::test]
 async fn caches_are_measured_again_only_after_a_use() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let bench = Testbed::new();
     let sizes = async || {
         let records = bench.shared.caches.records(&bench.shared).await;

@@ -200,6 +200,9 @@ mod tests {
 
     #[test]
     fn clients_cannot_set_attributes_of_overlayfs() {
+        if !skep_testkit::has_root() {
+            return;
+        }
         let root = directory("attributes");
         let mut writer = TreeWriter::new(&root).unwrap();
         let keys = ["trusted.overlay.opaque", "trusted.other", "security.capability"];

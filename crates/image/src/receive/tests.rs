@@ -213,6 +213,9 @@ async fn only_changed_layers_are_fetched() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_fetch_names_the_reason_and_leaves_nothing_behind() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (here, there) = (Node::new("to-down"), Node::new("from-down"));
     let pin = there.build(1);
     let error = here.store.obtain(&pin, "api:1").await.expect_err("in no swarm");
@@ -231,6 +234,9 @@ async fn failed_fetch_names_the_reason_and_leaves_nothing_behind() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn service_gets_the_newest_build_of_the_swarm() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (here, there) = (Node::new("to-newest"), Node::new("from-newest"));
     let (old, new) = (here.build(1), there.build(2));
     let _swarm = Swarm::connect(&there, &here, Fault::Nothing, true);
@@ -342,6 +348,9 @@ async fn blob_of_a_layer_that_is_already_unpacked_is_verified() {
 
 #[test]
 fn documents_of_other_images_are_rejected() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let there = Node::new("from-wrong");
     let pin = there.build(1);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

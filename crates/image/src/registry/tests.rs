@@ -188,6 +188,9 @@ async fn interrupted_download_resumes_and_its_digest_is_verified() {
 
 #[tokio::test]
 async fn download_without_data_is_tried_as_often_as_the_option_says() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let (here, there) = (Store::new("attempts-a"), Store::new("attempts-b"));
     let content = Content::new(&here);
     let served = content.clone();

@@ -83,6 +83,9 @@ fn selection(pattern: &str) -> FileSelection {
 
 #[test]
 fn target_is_a_file_or_a_directory() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("target");
     trees.copy(&["a.txt"], "/new/file").expect("copied");
     trees.copy(&["a.txt"], "/new/dir/").expect("copied");
@@ -109,6 +112,9 @@ fn copies_in_a_directory_may_have_another_name() {
 
 #[test]
 fn sources_are_patterns_that_stay_in_the_context() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("source");
     trees.copy(&["*.txt", "d*/inner"], "/x/").expect("copied");
     assert_eq!(fs::read_dir(trees.0.join("image/x")).expect("made").count(), 3);
@@ -131,6 +137,9 @@ fn sources_are_patterns_that_stay_in_the_context() {
 
 #[test]
 fn later_sources_replace_earlier_ones() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("order");
     trees.write("context/inner", "top");
     trees.copy(&["inner", "dir"], "/one/").expect("copied");
@@ -140,6 +149,9 @@ fn later_sources_replace_earlier_ones() {
 
 #[test]
 fn symlinks_in_the_target_are_followed_inside_the_image() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("links");
     symlink("/real/place", trees.0.join("image/link")).expect("linked");
     trees.copy(&["a.txt"], "/link/").expect("copied");
@@ -149,6 +161,9 @@ fn symlinks_in_the_target_are_followed_inside_the_image() {
 
 #[test]
 fn owners_are_those_of_the_image() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("owner");
     let dir = [selection("dir")];
     trees.copy_with(&dir, "/www", "www", "u=rwX,go=").expect("copied");
@@ -164,6 +179,9 @@ fn owners_are_those_of_the_image() {
 
 #[test]
 fn parents_and_exclusions_select_files() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("parents");
     let parents = |pattern: &str| FileSelection { parents: true, ..selection(pattern) };
     trees.copy_with(&[parents("dir/sub/deep.md")], "/all/", "", "").expect("copied");
@@ -179,6 +197,9 @@ fn parents_and_exclusions_select_files() {
 
 #[test]
 fn archives_are_recognised_by_their_content() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("unpack");
     let (archive, dir) = (trees.0.join("context/anything"), trees.0.join("context/dir"));
     let packed = Command::new("tar").arg("-czf").arg(archive).arg("-C").arg(dir).arg("inner").status().expect("tar runs");
