@@ -15,11 +15,10 @@ pub fn similar<'a>(typed: &str, words: impl IntoIterator<Item = &'a str>) -> Vec
 }
 
 /// Commands that users of Docker may look for, each with its group and Skep's command for the same purpose.
-const RELATED: [(&str, &str, &str); 11] = [
+const RELATED: [(&str, &str, &str); 10] = [
     ("", "compose", "stack deploy"),
     ("", "docker-compose", "stack deploy"),
     ("", "deploy", "stack deploy"),
-    ("", "down", "stack rm"),
     ("", "scale", "service scale"),
     ("", "nodes", "node ls"),
     ("", "services", "service ls"),
