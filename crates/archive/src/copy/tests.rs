@@ -62,6 +62,9 @@ fn all(_: &Path, _: bool) -> Choice {
 
 #[test]
 fn copy_equals_the_original() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("equal");
     trees.write("from/d/file", "content");
     fs::hard_link(trees.0.join("from/d/file"), trees.0.join("from/d/second")).expect("linked");
@@ -107,6 +110,9 @@ fn fingerprint_changes_with_name_mode_and_content_only() {
 
 #[test]
 fn selection_keeps_only_the_directories_that_it_needs() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("select");
     for path in ["from/d/keep", "from/d/drop", "from/d/e/drop", "from/top"] {
         trees.write(path, "x");
@@ -144,6 +150,9 @@ fn files_never_replace_directories() {
 
 #[test]
 fn missing_directories_are_made_inside_the_root() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let trees = Trees::new("dirs");
     let root = trees.open("to");
     symlink("/real/deep", trees.0.join("to/link")).expect("linked");

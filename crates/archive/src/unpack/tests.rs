@@ -63,6 +63,9 @@ fn archive(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
 
 #[test]
 fn archive_may_end_with_the_content_of_its_last_file() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let whole = archive(&[(EntryType::Regular, "first", "1"), (EntryType::Regular, "last", "content")]);
     let end = 3 * 512 + "content".len();
     for (size, fits) in [(end, true), (end + 1, true), (end - 1, false), (512 + 1, true), (512, false), (2 * 512 + 9, false)] {
@@ -81,6 +84,9 @@ fn archive_may_end_with_the_content_of_its_last_file() {
 
 #[test]
 fn unpack_creates_every_entry_type() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("kinds");
     let bytes = archive(&[
         (EntryType::Directory, "d/", ""),
@@ -136,6 +142,9 @@ fn unpack_never_writes_outside_the_layer() {
 
 #[test]
 fn later_entries_replace_earlier_ones() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("replace");
     let bytes = archive(&[
         (EntryType::Regular, "x/deep/f", "1"),
@@ -165,6 +174,9 @@ fn with_header(edit: impl Fn(&mut tar::OldHeader)) -> Vec<u8> {
 
 #[test]
 fn blank_header_fields_mean_zero() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("blank");
     let bytes = with_header(|header| {
         for field in [&mut header.mode, &mut header.uid, &mut header.gid] {
@@ -196,6 +208,9 @@ fn unpack_survives_random_bytes() {
 
 #[test]
 fn paths_may_go_back_inside_the_archive() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("back");
     let bytes = archive(&[(EntryType::Regular, "dir/../foo", "1"), (EntryType::Regular, "./a/b/../../bar", "2")]);
     unpack(bytes.as_slice(), &scratch.layer()).expect("unpacks");
@@ -225,6 +240,9 @@ fn sparse(size: u64) -> Vec<u8> {
 
 #[test]
 fn sparse_files_keep_their_holes_and_count_as_a_whole() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("sparse");
     let size = 4 << 30;
     assert_eq!(unpack(sparse(size).as_slice(), &scratch.layer()).expect("unpacks"), size);
@@ -264,6 +282,9 @@ fn has_attribute(path: &Path, key: &str) -> bool {
 
 #[test]
 fn archives_cannot_set_attributes_of_overlayfs() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("overlay");
     let bytes =
         with_attributes(&["trusted.overlay.redirect", "trusted.overlay.opaque", "trusted.other", "security.capability"]);
@@ -275,6 +296,9 @@ fn archives_cannot_set_attributes_of_overlayfs() {
 
 #[test]
 fn privileges_can_be_dropped() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("privileges");
     let root = open_root(&scratch.layer()).expect("a directory");
     let bytes = [with_attributes(&["security.capability"]), archive(&[(EntryType::Char, "device", "")])];
@@ -291,6 +315,9 @@ fn privileges_can_be_dropped() {
 
 #[test]
 fn links_do_not_lead_to_deeper_trees_than_paths() {
+    if !skep_testkit::has_root() {
+        return;
+    }
     let scratch = Scratch::new("deep");
     let mut out = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
