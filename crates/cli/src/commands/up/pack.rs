@@ -34,7 +34,8 @@ pub(super) struct Packer {
 }
 
 fn with_path(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::other(format!("{}: {}", path.display(), crate::output::human::cause(error)))
+    let cause = if error.raw_os_error().is_some() { crate::output::human::cause(error) } else { error.to_string() };
+    io::Error::other(format!("{}: {cause}", path.display()))
 }
 
 impl Packer {
