@@ -130,14 +130,13 @@ impl JsonFields {
     }
 
     fn value<T: DeserializeOwned>(&mut self, key: &str) -> Handled<Option<T>> {
-        let full = self.full(key);
         match self.raw(key) {
             None | Some(Value::Null) => Ok(None),
             Some(value) => {
                 let what = kind(&value);
                 serde_json::from_value(value)
                     .map(Some)
-                    .map_err(|e| ApiError::invalid(format!("invalid JSON: cannot read {what} as {full}: {e}")))
+                    .map_err(|e| ApiError::invalid(format!("invalid JSON: cannot read {what} as {}: {e}", self.full(key))))
             }
         }
     }
@@ -199,6 +198,14 @@ fn kind(value: &Value) -> &'static str {
         Value::Array(_) => "an array",
         Value::Object(_) => "an object",
     }
+}
+
+/// Parses an address or subnet. Returns `None` if the text is empty.
+pub(crate) fn parse_address<T: std::str::FromStr>(kind: &str, text: &str) -> Handled<Option<T>> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    text.parse().map(Some).map_err(|_| ApiError::invalid(format!("invalid {kind} address: {text}: unable to parse IP")))
 }
 
 #[cfg(test)]

@@ -19,8 +19,11 @@ pub mod log;
 pub mod options;
 pub mod output;
 pub mod progress;
+pub mod response;
 pub mod template;
 pub mod terminal;
 #[cfg(test)]
 mod testing;
 pub mod whoami;
+
+pub use advice::NEXT_STEPS;

@@ -10,8 +10,6 @@
 mod adopt;
 pub mod api;
 mod attachments;
-mod aws;
-mod backups;
 mod cdi;
 pub mod container;
 mod defaults;
@@ -20,31 +18,26 @@ mod each_host;
 pub mod error;
 pub mod events;
 mod exec_root;
-pub mod fetch;
 pub mod files;
-mod http;
 mod load;
-mod logdriver;
 pub mod logs;
 mod lookup;
 pub mod metrics;
-pub mod moving;
 pub mod net;
 pub mod oci;
 pub mod plugin;
 mod plugin_networks;
 mod shim_client;
-pub mod standby;
 mod task_load;
+pub mod volume_data;
 pub mod volumes;
-mod writes;
 
 pub use defaults::ContainerDefaults;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use skep_engine_api::{ContainerImages, OverlayAttachments};
@@ -52,6 +45,7 @@ use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::OciRuntime;
 use skep_types::Time;
 use skep_types::container::ContainerInfo;
+use skep_types::sync::lock;
 
 use container::{Container, ExecTable};
 use error::{Result, internal};
@@ -103,7 +97,7 @@ pub struct Engine {
     /// Volumes of this host.
     pub volumes: Arc<VolumeStore>,
     /// The volumes whose containers need a lease of their standby.
-    pub(crate) leases: standby::Leases,
+    pub(crate) leases: volume_data::standby::Leases,
     /// Plugins that were found on this host.
     pub plugins: Arc<Plugins>,
     /// Events of this host, for `docker events`.
@@ -116,7 +110,7 @@ pub struct Engine {
     /// Processes that were started with `docker exec`.
     pub execs: Arc<ExecTable>,
     /// Background tasks that send container logs to remote servers.
-    pub(crate) shippers: logdriver::Shippers,
+    pub(crate) shippers: skep_logdriver::Shippers,
     registry: Mutex<lookup::ContainerRegistry>,
     /// Serialises the creation and removal of swarm networks that each host creates for itself.
     each_host: tokio::sync::Mutex<()>,
@@ -206,7 +200,7 @@ fn without_device_filter(why: &str) -> String {
 /// 400 for an unknown driver or option, 501 for an option that is not supported yet.
 pub fn check_log_driver(driver: &str, options: &BTreeMap<String, String>) -> Result<()> {
     let driver = if driver.is_empty() { skep_types::logdriver::DEFAULT } else { driver };
-    logdriver::check(driver, options).map(drop)
+    skep_logdriver::check(driver, options).map(drop)
 }
 
 /// Runs an operation to its end, even if the caller is cancelled, for example because its client disconnects.
@@ -217,12 +211,6 @@ pub(crate) async fn uninterrupted<T: Send + 'static>(operation: impl Future<Outp
 /// Returns the current time.
 pub(crate) fn now() -> Time {
     Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
-}
-
-/// Locks a mutex even if it is poisoned. Each change under our locks is a single assignment or insertion, so the data
-/// is valid even after a panic.
-pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns random bytes from the kernel.

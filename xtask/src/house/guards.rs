@@ -26,10 +26,11 @@ const GUARDS: &[Guard] = &[
             "crates/host-api/",
             "crates/image/",
             "crates/linux/",
+            "crates/logdriver/",
             "crates/skep/",
         ],
         // Only tests.
-        except: &["crates/engine/src/logdriver/collectors.rs"],
+        except: &["crates/logdriver/src/collectors.rs"],
         instead: "`skep_archive::remove_tree`, which deletes trees of any depth",
     },
     Guard {
@@ -64,7 +65,7 @@ const GUARDS: &[Guard] = &[
 ];
 
 /// Modules in which root works among files that other users or hosts can create.
-const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/engine/src/backups/"];
+const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/engine/src/volume_data/backups/"];
 
 /// Calls that follow symlinks in a path, or can be told to. `fs::` stands for all functions of `std::fs` and `tokio::fs`.
 const FOLLOWING: &[&str] = &[
@@ -101,7 +102,7 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
 }
 
 /// Returns the lines of a file with their numbers. Tests at its end are left out: they create and delete only their own data.
-fn shipped(code: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn shipped(code: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..).zip(code.lines().take_while(|line| line.trim() != "#[cfg(test)]"))
 }
 
@@ -158,7 +159,7 @@ fn check_with(guards: &[Guard], name: &str, text: &str) -> Vec<String> {
     findings
 }
 
-fn is_test(name: &str) -> bool {
+pub(super) fn is_test(name: &str) -> bool {
     name.contains("/tests/") || name.ends_with("/tests.rs")
 }
 
@@ -192,7 +193,8 @@ mod tests {
             "fn f(path: &Path) { crate::root::open_root(path) }",
         ];
         for line in refused {
-            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/engine/src/backups/a.rs"] {
+            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/engine/src/volume_data/backups/a.rs"]
+            {
                 assert_eq!(count(name, line), 1, "{name}: {line}");
             }
             assert_eq!(count("crates/cli/src/a.rs", line) + count("crates/backup/src/tests/a.rs", line), 0, "{line}");

@@ -217,7 +217,7 @@ impl skep_api::SwarmBackend for ClusterApi {
         };
         for spec in specs {
             // The leader may not know yet that this host has built the image.
-            spec.task.image_pin = self.node.info().node_id.and_then(|node| self.images.pin(&spec.task.container.image, node));
+            spec.task.image_pin = self.node.id().and_then(|node| self.images.pin(&spec.task.container.image, node));
         }
         self.node.call_for(&skep_api::current_client(), request).await
     }
