@@ -131,7 +131,7 @@ impl Driver {
                 self.plane.wait_until_drained(0).await;
             }
             // A new desired state does not interrupt this step: it can only be removal, which follows the stop anyway.
-            return Some(match executor.shutdown(id, self.grace()).await {
+            return Some(match self.stop().await {
                 Ok(()) => Outcome::Done,
                 Err(e) => failed(e),
             });
@@ -143,7 +143,7 @@ impl Driver {
                 self.plane.wait_until_drained(self.plane.last_request()).await;
                 self.plane.wait_until_announced(&addresses(&self.assignment)).await;
             }
-            let stopped = match executor.shutdown(id, self.grace()).await {
+            let stopped = match self.stop().await {
                 Ok(()) => executor.wait(id).await,
                 Err(e) => Err(e),
             };
@@ -187,8 +187,10 @@ impl Driver {
         }
     }
 
-    fn grace(&self) -> Duration {
-        self.assignment.spec.container.stop_grace.unwrap_or(GRACE)
+    async fn stop(&self) -> Result<(), ExecError> {
+        let grace = self.assignment.spec.container.stop_grace.unwrap_or(GRACE);
+        self.executor.before_stop(&self.assignment, grace.max(GRACE)).await;
+        self.executor.shutdown(self.assignment.task.id, grace).await
     }
 
     fn note(&mut self, status: &TaskStatus) {
@@ -208,7 +210,7 @@ impl Driver {
         loop {
             let stopped = match self.assignment.task.status.state.is_terminal() {
                 true => Ok(()),
-                false => self.executor.shutdown(id, self.grace()).await,
+                false => self.stop().await,
             };
             match stopped {
                 Ok(()) => match self.executor.remove(id).await {

@@ -184,6 +184,9 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns [`ExecError`] on failure. The agent retries.
     async fn shutdown(&self, task: TaskId, grace: Duration) -> Result<(), ExecError>;
 
+    /// Runs the commands that precede the stop signal of a running task, for at most `limit`. A failure does not prevent the stop.
+    async fn before_stop(&self, _assignment: &Assignment, _limit: Duration) {}
+
     /// Removes the container and its anonymous volumes. Succeeds if the container does not exist.
     ///
     /// # Errors

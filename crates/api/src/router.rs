@@ -116,6 +116,7 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/load", get(load::history))
         .route("/skep/v1/load/now", get(load::now))
         .route("/skep/v1/load/services", get(service_load::services))
+        .route("/skep/v1/image-volumes/{*name}", get(images::volumes))
         .route("/skep/v1/manifests/{*name}", get(images::manifest))
         .route("/skep/v1/images/{*name}", post(swarm_images::fetch))
         .route("/skep/v1/uploads/missing", post(image_uploads::missing))

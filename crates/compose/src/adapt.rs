@@ -1,8 +1,10 @@
 //! Gives the keys of a project the effect that they have in Docker Compose, by rewriting them to keys that work in a swarm. A key whose
 //! effect a swarm cannot provide is an error. `convert::settings` has the keys that need no rewriting.
 
+mod groups;
 mod labels;
 mod networks;
+mod pre_start;
 mod refused;
 mod volumes;
 
@@ -14,6 +16,8 @@ use crate::node::{Map, Value, YamlNode};
 use crate::report::{FileErrors, ProblemReport};
 use crate::stack::PullPolicy;
 use crate::volumes::SELINUX;
+pub(crate) use groups::{NAMESPACES, lender};
+pub(crate) use pre_start::IMAGE_OF;
 
 impl Project {
     /// Rewrites a project of [`crate::load_as_compose`] for the stack with this name.
@@ -28,6 +32,7 @@ impl Project {
             report.error(&warning.position, format!("{}: {text}: remove it", warning.path));
         }
         refused::check(&self.root, &mut report);
+        groups::resolve_containers(&mut self.root, &mut report);
         let graph = dependencies::graph(&self.root, &mut report);
         let stages = dependencies::stages(&graph, &mut report);
         let completed = graph.values().flatten().filter(|one| one.condition == Condition::Completed);
@@ -40,6 +45,8 @@ impl Project {
         labels::adapt(&mut self.root, stack, &mut report);
         networks::adapt(&mut self.root, &mut report);
         volumes::adapt(&mut self.root, stack, &stages, &mut report);
+        pre_start::adapt(&mut self.root, &mut report);
+        groups::adapt(&mut self.root, &mut report);
         self.warnings.extend(report.finish()?);
         Ok(())
     }

@@ -55,6 +55,9 @@ impl Project {
         let services = self.root.map_mut().and_then(|root| root.get_mut("services"));
         for (key, entry) in services.and_then(|entry| entry.node.map_mut()).into_iter().flatten() {
             let service = &mut entry.node;
+            if let Some(image) = service.take(crate::adapt::IMAGE_OF).and_then(|other| images.get(other.str()?)) {
+                service.set("image", YamlNode::text(&service.at, image.clone()));
+            }
             let Some(build) = service.map_mut().and_then(|map| map.remove("build")) else { continue };
             let image = images.get(key).cloned().unwrap_or_default();
             service.set("image", YamlNode::text(&build.key_at, image.clone()));

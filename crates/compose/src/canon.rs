@@ -8,6 +8,9 @@ use crate::report::ProblemReport;
 use crate::volumes::Paths;
 use crate::{ports, volumes, words};
 
+/// Keys of a service with lists of commands.
+pub(crate) const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
+
 /// Converts a file.
 pub(crate) fn canonical(file: &mut YamlNode, paths: Paths<'_>, report: &mut ProblemReport) {
     for (section, is_service) in
@@ -76,6 +79,14 @@ fn external(node: &mut YamlNode, section: &str, path: &str, report: &mut Problem
     }
 }
 
+/// Converts the commands and variables of hooks, which have the same forms as those of their service.
+fn hooks(node: &mut YamlNode, path: &str, paths: Paths<'_>, report: &mut ProblemReport) {
+    for key in HOOKS {
+        let Some(Value::List(hooks)) = field(node, key).map(|hooks| &mut hooks.value) else { continue };
+        hooks.iter_mut().for_each(|hook| service(hook, &format!("{path}.{key}"), paths, report));
+    }
+}
+
 /// Converts a service.
 fn service(node: &mut YamlNode, path: &str, paths: Paths<'_>, report: &mut ProblemReport) {
     for key in ["environment", "labels", "sysctls", "annotations"] {
@@ -105,6 +116,7 @@ fn service(node: &mut YamlNode, path: &str, paths: Paths<'_>, report: &mut Probl
             items.iter_mut().for_each(|item| file_item(item, of_paths, paths));
         }
     }
+    hooks(node, path, paths, report);
     if let Some(hosts) = field(node, "extra_hosts") {
         extra_hosts(hosts);
     }

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use skep_options::GROUP;
+
+use crate::adapt::{NAMESPACES, lender};
 use crate::node::{Value, YamlNode};
 use crate::report::{ProblemReport, SourcePosition};
 
@@ -37,7 +40,7 @@ impl Dependency {
     }
 }
 
-/// Returns the dependencies of a service, by their keys. `links` and `volumes_from` imply one each.
+/// Returns the dependencies of a service, by their keys. `links`, `volumes_from`, shared namespaces and a group imply one each.
 pub(crate) fn of(service: &YamlNode) -> Vec<Dependency> {
     let flag = |node: &YamlNode, key: &str, value: bool| matches!(node.get(key), Some(YamlNode { value: Value::Bool(set), .. }) if *set == value);
     let mut all = Vec::new();
@@ -54,6 +57,16 @@ pub(crate) fn of(service: &YamlNode) -> Vec<Dependency> {
         let name = item.str().unwrap_or_default().split(':').next().unwrap_or_default();
         if all.iter().all(|known| known.service != name) {
             all.push(Dependency::started(name, &item.at));
+        }
+    }
+    let lenders =
+        NAMESPACES.into_iter().filter_map(|key| Some(Dependency::started(lender(service, key)?, &service.get(key)?.at)));
+    // The main service may belong to another stack.
+    let label = service.get("deploy").and_then(|deploy| deploy.get("labels")?.get(GROUP));
+    let main = label.and_then(|label| Some(Dependency { is_required: false, ..Dependency::started(label.str()?, &label.at) }));
+    for one in lenders.chain(main) {
+        if all.iter().all(|known| known.service != one.service) {
+            all.push(one);
         }
     }
     all

@@ -175,6 +175,7 @@ const SERVICE: SchemaFields = &[
     ("platform", Str),
     ("ports", List(&Or(&Scalar, &Object(PORT, &[])))),
     ("post_start", List(&Object(HOOK, &["command"]))),
+    ("pre_start", List(&Object(STEP, &[]))),
     ("pre_stop", List(&Object(HOOK, &["command"]))),
     ("privileged", Bool),
     ("profiles", STRINGS),
@@ -256,6 +257,15 @@ const WATCH: SchemaFields = &[
 ];
 const HOOK: SchemaFields =
     &[("command", COMMAND), ("user", Str), ("privileged", Bool), ("working_dir", Str), ("environment", LIST_OR_DICT)];
+const STEP: SchemaFields = &[
+    ("command", COMMAND),
+    ("image", Str),
+    ("user", Str),
+    ("privileged", Bool),
+    ("working_dir", Str),
+    ("environment", LIST_OR_DICT),
+    ("per_replica", Bool),
+];
 const GPU: SchemaFields =
     &[("capabilities", STRINGS), ("count", Scalar), ("device_ids", STRINGS), ("driver", Str), ("options", LIST_OR_DICT)];
 const FILE_REFERENCES: ValueKind =

@@ -55,6 +55,7 @@ const SERVICE: &[(&str, WarningKind, &str)] = &[
     ("models", Note, MODELS),
     ("oom_kill_disable", Note, NOT_A_SERVICE),
     ("post_start", Note, "services do not support hooks"),
+    ("pre_start", Note, "ignored; skep up runs these steps before the service"),
     ("pre_stop", Note, "services do not support hooks; a task receives stop_signal and has stop_grace_period to exit"),
     ("provider", Note, "not supported; a swarm runs containers only"),
     ("pull_policy", Note, "ignored; nodes pull missing images, and stack deploy pins the image by digest (--resolve-image)"),

@@ -48,10 +48,11 @@ logging: {driver: none}|mem_limit: 1g|mem_reservation: 1g|mem_swappiness: 1|mems
 oom_kill_disable: true|oom_score_adj: 1|pid: host|pids_limit: 1|platform: linux/arm64|ports: [80]|privileged: true|profiles: [p]|\
 pull_policy: never|read_only: true|restart: 'no'|runtime: r|scale: 2|secrets: [s]|security_opt: [no-new-privileges]|shm_size: 1g|\
 stdin_open: true|stop_grace_period: 1s|stop_signal: KILL|sysctls: {a: 1}|tmpfs: /t|tty: true|ulimits: {nofile: 1}|user: u|\
-userns_mode: host|uts: host|volumes: [/v]|volumes_from: [db]|working_dir: /w";
+userns_mode: host|uts: host|volumes: [/v]|volumes_from: [db]|working_dir: /w|post_start: [{command: c}]|pre_stop: [{command: c}]|\
+pre_start: [{command: c}]|network_mode: 'service:db'|pid: 'service:db'|ipc: 'service:db'";
 /// A line for each key, or form of a key, that stops the deploy.
-const REFUSED: &str = "external_links: [a]|mac_address: '02:00:00:00:00:01'|models: [m]|post_start: [{command: c}]|pre_stop: [{command: c}]|\
-provider: {type: t}|storage_opt: {size: 1G}|use_api_socket: true|network_mode: 'service:db'|pid: 'service:db'|ipc: 'service:db'|\
+const REFUSED: &str = "external_links: [a]|mac_address: '02:00:00:00:00:01'|models: [m]|pre_start: [{per_replica: true}]|\
+provider: {type: t}|storage_opt: {size: 1G}|use_api_socket: true|network_mode: 'container:db'|pid: 'service:none'|ipc: 'service:web'|\
 network_mode: other|networks: {n: {ipv4_address: 10.0.0.2}}|pull_policy: sometimes|volumes: ['v:/v:r0']|depends_on: [none]|depends_on: [web]";
 /// Keys for development and for Windows, `expose`, which only documents, and the interval of pulls, which each deploy satisfies.
 const WITHOUT_EFFECT: [&str; 8] =
@@ -76,7 +77,8 @@ fn each_key_of_the_specification_has_an_effect_or_is_refused() {
     let lines = EFFECTIVE.split('|').chain(REFUSED.split('|'));
     let decided: BTreeSet<&str> = lines.filter_map(|line| line.split(':').next()).chain(WITHOUT_EFFECT).collect();
     let keys = schema["definitions"]["service"]["properties"].as_object().unwrap().keys();
-    assert_eq!(keys.map(String::as_str).collect::<BTreeSet<_>>(), decided);
+    // This key is newer than the schema.
+    assert_eq!(keys.map(String::as_str).chain(["pre_start"]).collect::<BTreeSet<_>>(), decided);
 }
 
 #[test]
@@ -151,4 +153,40 @@ fn environment_precedes_later_files_which_precede_earlier_ones() {
     let files = [("one".to_owned(), b"A=1\nB=1\nC=1".to_vec()), ("two".to_owned(), b"A=2\nB=2\nD=$C".to_vec())];
     let (variables, _) = with_variables([("A".to_owned(), "0".to_owned())].into(), &files).unwrap();
     assert_eq!(variables.values().map(String::as_str).collect::<String>(), "0211");
+}
+
+#[test]
+fn members_follow_one_main_service_which_gets_their_constraints() {
+    let file = "services:
+  a: {image: i, network_mode: 'container:tunnel', deploy: {placement: {constraints: [node.role==worker]}}}
+  b: {image: i, ipc: 'service:a'}
+  vpn: {image: i, container_name: tunnel, scale: 2}";
+    let services = stack(file).unwrap().services;
+    let all = |pointer: &str| services.iter().map(|one| one.body.pointer(pointer).cloned()).collect::<Value>();
+    assert_eq!(all("/Labels/skep.group"), json!(["app_vpn", "app_vpn", null]));
+    assert_eq!(all("/Mode/Replicated/Replicas"), json!([2, 2, 2]));
+    assert_eq!(all("/TaskTemplate/Placement/Constraints"), json!([null, null, ["node.role==worker"]]));
+    assert_eq!(all("/TaskTemplate/ContainerSpec/HostConfig/IpcMode"), json!(["shareable", "service:app_a", null]));
+    assert_eq!(all("/TaskTemplate/Networks/0/Target"), json!([null, "app_default", "app_default"]));
+    assert_eq!(services[2].body["UpdateConfig"], json!({"Order": "stop-first", "Parallelism": 1}));
+    for (key, cause) in [("ports: [80]", "move the key there"), ("scale: 3", "as many replicas")] {
+        assert!(stack(&file.replace("a: {", &format!("a: {{{key}, "))).unwrap_err().contains(cause), "{key}");
+    }
+}
+
+#[test]
+fn steps_before_the_start_are_jobs_with_the_new_image() {
+    let file = "services:
+  db: {image: i}
+  web:
+    {build: ., depends_on: [db], environment: {A: 1, B: 1}, container_name: www, ports: [80],
+     pre_start: [{command: migrate now, environment: [B=2]}, {image: tool}]}";
+    let services = stack(file).unwrap().services;
+    let order: Vec<_> = services.iter().map(|one| format!("{} {} {}", one.stage, one.key, one.image)).collect();
+    assert_eq!(order, ["0 db i", "3 web app-web:latest", "1 web-pre-start-1 app-web:latest", "2 web-pre-start-2 tool"]);
+    assert_eq!(services[1].dependencies.last().unwrap().condition, Condition::Completed);
+    let task = &services[2].body["TaskTemplate"];
+    assert_eq!(task["ContainerSpec"]["Args"], json!(["migrate", "now"]));
+    assert_eq!(task["ContainerSpec"]["Env"], json!(["A=1", "B=2"]));
+    assert_eq!(task["Networks"][0]["Aliases"], json!(["web-pre-start-1"]));
 }

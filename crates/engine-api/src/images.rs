@@ -152,6 +152,8 @@ pub struct ImageStep {
 /// Information about an image in a registry.
 #[derive(Debug, Clone, Default)]
 pub struct Distribution {
+    /// Paths that the image declares as volumes. `None` for an index, whose images each have their own.
+    pub volumes: Option<Vec<String>>,
     /// Media type of the manifest.
     pub media_type: String,
     /// Digest of the manifest, `sha256:…`.

@@ -8,6 +8,8 @@ use skep_types::attach::HeldAddress;
 use skep_types::container::{ContainerInfo, ContainerState, CreateContainer};
 use skep_types::control::{ControlError, NodeLocalNetwork};
 use skep_types::dataplane::DataPlane;
+use skep_types::devices::NodeDevices;
+use skep_types::exec::ExecConfig;
 use skep_types::file::Bytes;
 use skep_types::health::HealthStatus;
 use skep_types::host::{LogOptions, LogRecord, RegistryAuth};
@@ -49,6 +51,8 @@ pub trait TaskEngine: Send + Sync + 'static {
     async fn wireguard_key(&self) -> Result<PublicKey>;
     /// True if containers on this host can use IPv6.
     fn has_ipv6(&self) -> bool;
+    /// Returns the devices of this host. `None` if they cannot be read, or are too many.
+    async fn devices(&self) -> Option<NodeDevices>;
     /// Returns the named volumes on the disks of this host. `None` if they cannot be read.
     async fn volumes(&self) -> Option<NodeVolumes>;
     /// Checks that a volume has the files that a task claims. Changes nothing.
@@ -65,6 +69,8 @@ pub trait TaskEngine: Send + Sync + 'static {
     async fn create(&self, request: CreateContainer, each_host: &[NodeLocalNetwork]) -> Result<String>;
     /// Starts a container. `files` are the contents of its secrets and configs, which are never written to disk.
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()>;
+    /// Runs a command in a container to its end. Returns its exit code and the end of its output.
+    async fn run(&self, container: &str, command: ExecConfig) -> Result<(i32, String)>;
     /// Stops a container: sends its stop signal, then SIGKILL after `grace` seconds.
     async fn stop(&self, container: &str, grace: i64) -> Result<()>;
     /// Removes a container and its anonymous volumes, even if it is running.

@@ -32,13 +32,14 @@ pub fn local_volumes(template: &Value) -> Vec<&str> {
     mounts.filter(is_local).map(|mount| text(mount, "/Source")).collect()
 }
 
-/// True if each task of a service has a volume that no other one of its tasks mounts.
+/// True if each task of a service has a volume whose name stands for the same files on every node.
 #[must_use]
 pub fn has_own_volume(spec: &Value) -> bool {
     let max = spec["Labels"][SCALE_MAX].as_str().and_then(|max| max.trim().parse().ok());
     let tasks = max.max(spec["Mode"]["Replicated"]["Replicas"].as_u64()).unwrap_or(1);
     let is_global = ["Global", "GlobalJob"].iter().any(|global| spec["Mode"].get(global).is_some());
-    !is_global && local_volumes(&spec["TaskTemplate"]).iter().any(|name| tasks <= 1 || name.contains(".Task.Slot"))
+    let is_shared = spec["Labels"][skep_options::VOLUME_SHARED].as_str().is_some_and(skep_options::is_shared);
+    !is_global && local_volumes(&spec["TaskTemplate"]).iter().any(|name| tasks <= 1 || is_shared || name.contains(".Task.Slot"))
 }
 
 /// Returns what follows the wait of a task, and how to change it. `reason` is the error of a task that waits for its volumes.

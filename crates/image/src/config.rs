@@ -98,6 +98,10 @@ pub(crate) struct RootFs {
 }
 
 impl ImageConfig {
+    pub(crate) fn volumes(&self) -> Vec<String> {
+        self.config.volumes.keys().cloned().collect()
+    }
+
     pub(crate) fn platform(&self) -> Platform {
         Platform { architecture: self.architecture.clone(), os: self.os.clone(), variant: self.variant.clone() }
     }

@@ -58,6 +58,7 @@ fn describe(documents: ImageDocuments) -> Result<Distribution> {
         digest: digest_of(&manifest),
         media_type: documents.media_type,
         size: manifest.len() as u64,
+        volumes: Some(config.volumes()),
         platforms: vec![(config.os, config.architecture)],
         manifest,
     })

@@ -5,6 +5,7 @@ mod backup;
 mod cluster;
 mod expiry;
 mod file;
+mod group;
 mod history;
 mod hosts;
 mod lookup;

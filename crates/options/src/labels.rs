@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep_types::Time;
-use skep_types::spec::Labels;
+use skep_types::spec::{Labels, ServiceSpec};
 
 use crate::table::LABELS;
 use crate::{backup, hosts, spelling, standby, value};
@@ -61,6 +61,10 @@ pub const SCALE_MODE: &str = "skep.scale.mode";
 pub const VOLUME_WAIT: &str = "skep.volume.wait";
 /// Service option: command that runs in the container before a task stops because its volumes move to another node.
 pub const VOLUME_BEFORE: &str = "skep.volume.before";
+/// Service option: all tasks use the same files of their volumes, and therefore run on one node.
+pub const VOLUME_SHARED: &str = "skep.volume.shared";
+/// Service option: the name of the main service, beside whose tasks those of this service run.
+pub const GROUP: &str = "skep.group";
 /// Default of [`VOLUME_WAIT`], enough for most reboots.
 const DEFAULT_VOLUME_WAIT: Duration = Duration::from_secs(120);
 /// Option of services, networks, secrets and configs: the time at which the managers remove the object. Objects of a stack end together.
@@ -91,6 +95,24 @@ pub fn prefers_local(service: &Labels) -> bool {
 #[must_use]
 pub fn rebalances(service: &Labels) -> bool {
     value(service, REBALANCE).is_some_and(|v| v == "on")
+}
+
+/// Returns the name of the main service, if this one is a member of its group.
+#[must_use]
+pub fn main_service(spec: &ServiceSpec) -> Option<&str> {
+    spec.labels.get(GROUP).map(|name| name.trim()).filter(|name| *name != spec.name)
+}
+
+/// Returns true if this value of [`VOLUME_SHARED`] lets all tasks of a service use the same files.
+#[must_use]
+pub fn is_shared(text: &str) -> bool {
+    spelling::of(VOLUME_SHARED, text) == "true"
+}
+
+/// Returns true if all tasks of the service use the same files of their volumes.
+#[must_use]
+pub fn shares_volumes(service: &Labels) -> bool {
+    service.get(VOLUME_SHARED).is_some_and(|text| is_shared(text))
 }
 
 /// Returns true if the service may have no task while it has no work.
@@ -175,6 +197,8 @@ pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
         VOLUME_WAIT if v == "forever" || skep_units::duration::parse_positive(v).is_ok() => Ok(()),
         VOLUME_WAIT => Err("a duration such as 10m, 0 or forever"),
         VOLUME_BEFORE => (!v.trim().is_empty()).then_some(()).ok_or("a command such as psql -c CHECKPOINT"),
+        VOLUME_SHARED => matches!(v, "true" | "false").then_some(()).ok_or("true or false"),
+        GROUP => (!v.trim().is_empty()).then_some(()).ok_or("the name of a service"),
         standby::COPIES => matches!(v.trim(), "1" | "2").then_some(()).ok_or("2 for a standby, or 1"),
         REBALANCE => matches!(v, "on" | "off").then_some(()).ok_or("on or off"),
         _ if [SCHEDULE, SCALE, hosts::HOST, backup::BACKUP].into_iter().any(|start| key.starts_with(start)) => Ok(()),
@@ -300,7 +324,7 @@ mod tests {
             ("skep.restart", "supported is skep.restart.backoff"),
             (
                 "skep.volume",
-                "supported are skep.volume.before, skep.volume.copies, skep.volume.freeze, skep.volume.interval, skep.volume.max-age, skep.volume.wait",
+                "supported are skep.volume.before, skep.volume.copies, skep.volume.freeze, skep.volume.interval, skep.volume.max-age, skep.volume.shared, skep.volume.wait",
             ),
         ] {
             let refused = check_service(&one(unknown, "1")).expect_err(unknown);

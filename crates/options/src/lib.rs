@@ -141,6 +141,8 @@ pub fn features(labels: &Labels, old: Option<&Labels>) -> Vec<(Feature, String)>
         (SCHEDULE, Feature::Schedules),
         (backup::BACKUP, Feature::Backups),
         (VOLUME_WAIT, Feature::VolumeWait),
+        (VOLUME_SHARED, Feature::SharedVolumes),
+        (GROUP, Feature::Groups),
         (VOLUME_BEFORE, Feature::VolumeCommand),
         (REBALANCE, Feature::Rebalancing),
         (SCALE, Feature::Autoscaling),

@@ -49,6 +49,7 @@ pub const LABELS: &[Label] = &[
     label("skep.backup.to", Form::Text, "", "directory, `s3://BUCKET/PREFIX` or `node:NAME`"),
     label("skep.backup.zone", Form::Text, "`UTC`", "time zone of the backups"),
     label("skep.drain", Form::Text, "`at-once`", "on a node. With `update`, draining follows the update order and parallelism of each service. With `return`, tasks with volumes wait until the node is active again"),
+    label("skep.group", Form::Text, "", "the service beside whose tasks those of this one run: see [groups](groups.md)"),
     label("skep.host", Form::HostNames, "", "[host names](https.md), each with an optional path"),
     label("skep.host.allow", Form::Text, "all", "addresses and ranges of permitted clients"),
     label("skep.host.auth", Form::Text, "", "secret with users and passwords, or the address of a service that checks users"),
@@ -91,5 +92,6 @@ pub const LABELS: &[Label] = &[
     label("skep.volume.freeze", Form::Duration, "`500ms`", "max time for which the container is frozen for a copy"),
     label("skep.volume.interval", Form::Duration, "`1m`", "age that the copy on the standby should not exceed"),
     label("skep.volume.max-age", Form::Duration, "`5m`, or two intervals", "an older copy is used only on request"),
+    label("skep.volume.shared", Form::TrueOrFalse, "`false`", "all replicas use the same files of their volumes, so they run on one node and move together"),
     label("skep.volume.wait", Form::Duration, "`2m`; `forever` with a standby or backups", "how long a task waits for the node [with its volumes](volumes.md); also `0` or `forever`"),
 ];

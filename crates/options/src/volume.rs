@@ -7,7 +7,7 @@ use skep_types::spec::{ContainerSpec, ServiceMode, ServiceSpec};
 use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, slot_name};
 
-use crate::{SCALE_MAX, volume_wait};
+use crate::{SCALE_MAX, shares_volumes, volume_wait};
 
 /// True if the tasks of a service never start without their files.
 #[must_use]
@@ -32,9 +32,10 @@ pub fn max_tasks(spec: &ServiceSpec) -> Option<u64> {
 #[must_use]
 pub fn recorded_names(service: &Service, container: &ContainerSpec, slot: u64) -> BTreeSet<String> {
     let Some(tasks) = max_tasks(&service.spec) else { return BTreeSet::new() };
+    let has_one_copy = tasks <= 1 || shares_volumes(&service.spec.labels);
     let recorded = |name: &str| {
         if !name.contains("{{") {
-            return (tasks <= 1).then(|| name.to_owned());
+            return has_one_copy.then(|| name.to_owned());
         }
         if slot > MAX_SLOT {
             return None;
@@ -42,7 +43,7 @@ pub fn recorded_names(service: &Service, container: &ContainerSpec, slot: u64) -
         let id = service.id.to_string();
         let of = |slot, place| slot_name(&service.spec, &id, name, slot, place);
         let own = of(slot, "a")?;
-        let is_own = tasks <= 1 || of(slot + 1, "a")? != own;
+        let is_own = has_one_copy || of(slot + 1, "a")? != own;
         (is_own && of(slot, "b")? == own).then_some(own)
     };
     on_node(container).filter_map(recorded).collect()

@@ -112,8 +112,11 @@ impl Dirty {
             Change::Service { id, old, new } => {
                 if old.as_deref().map(service_inputs) != new.as_deref().map(service_inputs) {
                     self.services.insert(*id);
-                    // Tasks of other services may wait for the same volumes.
-                    self.capacity_freed |= old.iter().chain(new).any(|service| volume::has_volumes(service));
+                    // Tasks of other services may wait for the same volumes, or for room for their group.
+                    self.capacity_freed |= old
+                        .iter()
+                        .chain(new)
+                        .any(|service| volume::has_volumes(service) || skep_options::main_service(&service.spec).is_some());
                 }
                 // The other users of the volumes stop and start with each step of a move.
                 let step = |service: &Option<Arc<Service>>| {
@@ -172,6 +175,7 @@ fn node_inputs(node: &Node) -> impl PartialEq {
         description.nano_cpus,
         description.memory,
         description.form,
+        description.devices.clone(),
     );
     let labels =
         (node.spec.labels.clone(), description.engine_labels.clone(), description.generic.clone(), description.plugins.clone());

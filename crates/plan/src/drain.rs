@@ -59,7 +59,10 @@ pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId) {
         return;
     }
     let Some(service) = draft.tables.service(id).cloned() else { return };
-    if service.update_status.as_ref().is_some_and(|u| u.state.is_under_way()) {
+    // Members of a group leave when their main task has left.
+    if service.update_status.as_ref().is_some_and(|u| u.state.is_under_way())
+        || crate::group::main_of(&draft.tables, &service).is_some()
+    {
         return;
     }
     let config = service.spec.update.clone().unwrap_or_default();

@@ -32,6 +32,7 @@ mod drain;
 pub mod expiry;
 mod forecast;
 mod global;
+mod group;
 mod job;
 pub mod moving;
 mod node_down;
@@ -119,11 +120,15 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
     allocate::ingress_addresses(&mut draft, &nodes);
     node_down::run(&mut draft, &nodes);
     nodes.iter().for_each(|node| volume::follow_reports(&mut draft, *node));
+    group::mark(store, &mut services, &mut slots);
     slots.retain(|(s, _)| !services.contains(s));
     // Give every service a share of the transaction, so that a large service does not delay the others.
     let by_slot: BTreeSet<ServiceId> = slots.iter().map(|(s, _)| *s).collect();
     let mut remaining = services.len() + by_slot.len();
-    for s in &services {
+    // Members get the slots of their main service, so it comes first.
+    let (members, others): (Vec<&ServiceId>, Vec<_>) =
+        services.iter().partition(|id| store.service(**id).is_some_and(|s| group::main_of(store, s).is_some()));
+    for s in others.into_iter().chain(members) {
         draft.begin_share(remaining);
         remaining -= 1;
         plan_service(&mut draft, *s);
@@ -166,6 +171,7 @@ fn plan_service(draft: &mut Draft<'_>, id: ServiceId) {
         return;
     };
     let service = schedule::start(draft, service);
+    let service = group::follow_scale(draft, service);
     scale::wake(draft, &service);
     volume::adopt_stopped(draft, &service);
     match service.spec.mode {

@@ -26,8 +26,8 @@ use skep_types::volume_record::{Remedy, VolumeRecord, slot_name};
 use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
-use crate::standby;
 use crate::volume::{self, Ties, is_held};
+use crate::{group, standby};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
 pub const MAX_LAST_PASS: Duration = Duration::from_secs(30);
@@ -187,7 +187,9 @@ pub(crate) fn has_failed(store: &Store, volumes: &BTreeSet<String>) -> bool {
 /// Returns the moves that the managers must begin, because constraints exclude the holder: a volume, and the target.
 #[must_use]
 pub fn wanted(store: &Store) -> BTreeMap<String, NodeId> {
-    let has_volumes = |(id, _): &(ServiceId, u64)| store.service(*id).is_some_and(|service| volume::has_volumes(service));
+    let has_volumes = |(id, _): &(ServiceId, u64)| {
+        store.service(*id).is_some_and(|service| volume::has_volumes(service) || group::is_grouped(store, service))
+    };
     let groups = store.unplaced_groups(None).into_iter().filter(has_volumes);
     let follows = |task: &Arc<Task>| match task.remedies() {
         [Remedy::Follow { volume, node }] if in_progress(store, volume).is_none() => Some((volume.clone(), *node)),

@@ -2,6 +2,7 @@
 //! together. Only as many nodes are examined as the tasks need, so placing a task in a large cluster is cheap. A task
 //! that has a node is never moved.
 
+mod beside;
 mod filter;
 mod generic;
 mod home;
@@ -23,6 +24,7 @@ use skep_types::object::{Node, Service, Task, TaskState};
 use skep_types::{NodeId, ServiceId, TaskId};
 
 use crate::draft::Draft;
+pub(crate) use beside::must_make_room;
 use filter::Group;
 pub use home::waits_for_volumes;
 pub use missing::by_reason;
@@ -43,10 +45,17 @@ type Rank = (u32, u32, u32, NodeId);
 
 /// Schedules the waiting tasks of the given services, or of all services if resources may have become free.
 pub(crate) fn run(draft: &mut Draft<'_>, services: Option<&BTreeSet<ServiceId>>) {
-    let groups: Vec<(ServiceId, u64)> = match services {
+    let mut groups: Vec<(ServiceId, u64)> = match services {
         None => draft.tables.unplaced_groups(None),
         Some(services) => services.iter().flat_map(|s| draft.tables.unplaced_groups(Some(*s))).collect(),
     };
+    if draft.tables.has_groups() {
+        // Members come right after their main service, so that no other task takes their room.
+        groups.sort_by_cached_key(|(id, _)| {
+            let main = draft.tables.service(*id).and_then(|service| crate::group::main_of(&draft.tables, service));
+            (main.map_or(*id, |main| main.id), main.is_some())
+        });
+    }
     let mut pools = Pools::default();
     for (service, revision) in groups {
         let mut tasks: Vec<Arc<Task>> = draft.tables.unplaced_of(service, revision).cloned().collect();
@@ -61,15 +70,37 @@ pub(crate) fn run(draft: &mut Draft<'_>, services: Option<&BTreeSet<ServiceId>>)
         }
         address(draft, &mut tasks);
         let Some(group) = Group::of(&draft.tables, service, revision) else { continue };
-        let (pinned, free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| t.pinned);
+        let service = draft.tables.service(service).cloned();
+        if let Some(member) = service.as_ref().filter(|service| skep_options::main_service(&service.spec).is_some()) {
+            tasks.into_iter().for_each(|task| beside::place(draft, &group, member, task, &mut pools));
+            continue;
+        }
+        let (pinned, mut free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| t.pinned);
         for t in pinned {
             confirm(draft, &group, &t, &mut pools);
         }
-        let free = home::place(draft, &group, free, &mut pools);
-        if !free.is_empty() {
-            place(draft, &group, free, &mut pools);
+        if service.is_some_and(|service| skep_options::shares_volumes(&service.spec.labels)) {
+            // The first task that gets a node makes it the holder, and the others follow.
+            free.drain(..).for_each(|task| place_free(draft, &group, vec![task], &mut pools));
         }
+        place_free(draft, &group, free, &mut pools);
     }
+}
+
+/// Places tasks with their files, or else with the members of their group, or else on the best nodes.
+fn place_free(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mut Pools) {
+    let tasks = home::place(draft, group, tasks, pools);
+    let tasks = beside::rejoin(draft, group, tasks, pools);
+    if !tasks.is_empty() {
+        place(draft, group, tasks, pools);
+    }
+}
+
+/// Assigns a task, and updates the position of its node in the pools.
+fn assign_counted(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, pools: &mut Pools) {
+    let before = draft.tables.load(node.id).tasks;
+    assign(draft, group, task, node, "scheduler assigned task to node");
+    pools.note(node.id, before, draft.tables.load(node.id).tasks);
 }
 
 /// Retries the address allocation of tasks that have no address yet, and drops those that still get none.
@@ -122,8 +153,18 @@ fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, messag
     let generic = group.claim(&draft.tables, node);
     let volumes = crate::volume::claim(draft, task, node);
     draft.depend_on(ObjectKey::Node(node.id));
+    let mut joins = Box::default();
+    if draft.tables.has_groups()
+        && draft.tables.service(task.service).is_some_and(|own| crate::group::is_grouped(&draft.tables, own))
+    {
+        // The node refuses a task that lacks a lender.
+        joins = crate::group::lenders(&draft.tables, task, node.id).unwrap_or_default();
+        // The other tasks of the group follow this one.
+        draft.rest.slots.insert((task.service, task.slot_key()));
+    }
     draft.edit(task.id, |task| {
         task.volumes = volumes;
+        task.joins = joins;
         task.node = Some(node.id);
         task.generic = generic;
         task.status.state = TaskState::Assigned;
@@ -228,9 +269,7 @@ fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mu
             return;
         };
         let Some(node) = draft.tables.node(rank.3).cloned() else { continue };
-        let before = draft.tables.load(node.id).tasks;
-        assign(draft, group, &t, &node, "scheduler assigned task to node");
-        pools.note(node.id, before, draft.tables.load(node.id).tasks);
+        assign_counted(draft, group, &t, &node, pools);
         let again = group.first_failing(&draft.tables, &node).is_none().then(|| after(rank));
         choice.used(rank, again);
     }

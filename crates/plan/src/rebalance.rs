@@ -30,6 +30,9 @@ pub fn check(spec: &ServiceSpec) -> Result<(), String> {
     if !matches!(spec.mode, ServiceMode::Replicated { .. }) {
         return Err("only replicated services can be rebalanced".to_owned());
     }
+    if let Some(main) = skep_options::main_service(spec) {
+        return Err(format!("its tasks run beside those of {main}: rebalance that service"));
+    }
     // Anonymous volumes are new for every task.
     let is_left = |mount: &&Mount| {
         mount.kind == MountKind::Volume
@@ -81,7 +84,9 @@ pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId) {
         until.is_none()
     };
     let task = draft.tables.tasks_of_service(id).find(|task| task.is_desired());
-    let next = task.and_then(|task| next_move(draft, &service, task, accepts));
+    let has_tied_files =
+        crate::group::partners(&draft.tables, &service).iter().any(|member| crate::volume::has_volumes(member));
+    let next = if has_tied_files { None } else { task.and_then(|task| next_move(draft, &service, task, accepts)) };
     match next {
         Some(next) => begin(draft, &service, next),
         None if is_requested => {

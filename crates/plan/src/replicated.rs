@@ -9,7 +9,7 @@ use skep_types::object::{Service, SlotKey, TaskState};
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, read_slots};
-use crate::{maintain_slot, reaper, remove_slot, restart, volume};
+use crate::{group, maintain_slot, reaper, remove_slot, restart, volume};
 
 /// Adjusts the number of slots to the spec.
 pub(crate) fn run(draft: &mut Draft<'_>, service: &Service, desired: u64) {
@@ -18,7 +18,10 @@ pub(crate) fn run(draft: &mut Draft<'_>, service: &Service, desired: u64) {
     let all = read_slots(&draft.tables, id);
     let filled: BTreeMap<SlotKey, Slot> = all.into_iter().filter(|(_, s)| is_filled(draft, service, s)).collect();
     let surplus = filled.len().saturating_sub(usize::try_from(desired).unwrap_or(usize::MAX));
-    let victims: BTreeSet<SlotKey> = if surplus > 0 {
+    let of_main = group::slots(draft, service);
+    let victims: BTreeSet<SlotKey> = if let Some(of_main) = &of_main {
+        filled.keys().filter(|key| !of_main.contains(key)).copied().collect()
+    } else if surplus > 0 {
         victims(&filled, surplus, &volume::holders(&draft.tables, service)).into_iter().collect()
     } else {
         BTreeSet::new()
@@ -38,14 +41,17 @@ pub(crate) fn run(draft: &mut Draft<'_>, service: &Service, desired: u64) {
             reaper::run(draft, id, key);
         }
     }
-    let mut missing = desired.saturating_sub(filled.len() as u64);
+    let mut missing =
+        of_main.as_ref().map_or(desired, |slots| slots.len() as u64).saturating_sub((filled.len() - victims.len()) as u64);
     let mut number = 1;
     while missing > 0 {
         if draft.is_full() {
             draft.rest.services.insert(id);
             return;
         }
-        if !filled.contains_key(&SlotKey::number(number)) {
+        if !filled.contains_key(&SlotKey::number(number))
+            && of_main.as_ref().is_none_or(|slots| slots.contains(&SlotKey::number(number)))
+        {
             create(draft, service, TaskSlot::Number(number), TaskState::Running, None);
             if keys.contains(&SlotKey::number(number)) {
                 reaper::run(draft, id, SlotKey::number(number));

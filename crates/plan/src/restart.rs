@@ -11,7 +11,7 @@ use crate::constraint::fits_all;
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, read_slot};
-use crate::{drain, has_stopped, is_node_lost, moving, volume};
+use crate::{drain, group, has_stopped, is_node_lost, moving, volume};
 
 /// Maximum time that a replacement waits for the previous task to stop.
 pub(crate) const STOP_WAIT: Duration = Duration::from_secs(60);
@@ -77,6 +77,9 @@ fn loss(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<Loss> {
     if given.is_some() && must_move(draft, task) {
         let is_moving = moving::holds(&draft.tables, task);
         let reason = if is_moving { MOVING } else { "the swarm continues with other files of its volume" };
+        return Some(Loss { reason: Some(reason), at_once: true });
+    }
+    if let Some(reason) = group::displacement(draft, service, task) {
         return Some(Loss { reason: Some(reason), at_once: true });
     }
     if let Some(id) = given {
@@ -150,7 +153,9 @@ pub(crate) fn replace_dead(draft: &mut Draft<'_>, service: &Service, slot: &Slot
         let Some(Loss { reason, at_once }) = loss(draft, service, t) else { continue };
         let p = policy(draft, service, t);
         // A move is not a restart, so it does not count as an attempt.
-        let replace = allowed(&p, slot, t) || (must_move(draft, t) && !t.status.state.is_terminal());
+        let replace = allowed(&p, slot, t)
+            || (must_move(draft, t) && !t.status.state.is_terminal())
+            || group::displacement(draft, service, t).is_some();
         if replace
             && !at_once
             && let Some(due) = held_until(draft, service, t)

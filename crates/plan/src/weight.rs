@@ -22,7 +22,14 @@ pub(crate) fn of(op: &Op) -> usize {
         Op::PutTask(t) => task(t),
         Op::PutService(s) => service(s),
         Op::PutRevision { spec, .. } => template(spec),
-        Op::PutNode(n) => 2 * OBJECT + labels(&n.spec.labels) + reported(n) + volumes(n) + 4096,
+        Op::PutNode(n) => {
+            2 * OBJECT
+                + labels(&n.spec.labels)
+                + reported(n)
+                + volumes(n)
+                + texts(n.description.devices.iter().flat_map(|all| &all.0))
+                + 4096
+        }
         Op::PutCluster(c) => 16 * OBJECT + c.lost_volumes.iter().map(|record| claim(&record.claim)).sum::<usize>(),
         _ => OBJECT,
     }
@@ -69,7 +76,10 @@ fn task(t: &Task) -> usize {
     let s = &t.status;
     let told = s.message.len() + s.err.as_ref().map_or(0, String::len) + t.given_up.as_ref().map_or(0, String::len);
     let (generic, home) = (t.generic.len() * PART, if t.home.is_some() { 2 * PART } else { 0 });
-    let home = home + t.claims().iter().map(claim).sum::<usize>() + t.remedies().len() * OBJECT;
+    let home = home
+        + t.claims().iter().map(claim).sum::<usize>()
+        + t.remedies().len() * OBJECT
+        + t.joins.iter().map(|name| name.len() + PART).sum::<usize>();
     OBJECT + home + t.service_name.len() + told + ports(&s.ports) + ports(&t.host_ports) + t.networks.len() * PART + generic
 }
 

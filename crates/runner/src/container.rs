@@ -52,8 +52,9 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
     let seconds = |d: Duration| i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
     // As in Docker, a task without networks and published ports uses the default bridge.
     let lone = networks.is_empty() && ingress_address.is_none();
-    let settings = c.settings.as_deref().cloned().unwrap_or_default();
-    let default = if settings.has_no_network() { "none" } else { "bridge" };
+    let mut settings = c.settings.as_deref().cloned().unwrap_or_default();
+    crate::lenders::resolve(task, &mut settings.host);
+    let default = if settings.host.network_mode.is_empty() { "bridge" } else { &settings.host.network_mode };
     let own = spec.networks.iter().find_map(|n| n.target.predefined_name()).or(lone.then_some(default));
     // Security options take precedence over the same settings in `Privileges`.
     let seccomp = if settings.host.seccomp == Seccomp::Default { &c.seccomp } else { &settings.host.seccomp };

@@ -32,7 +32,7 @@ use crate::container::{TASK_LABEL, request};
 use crate::creations::Creations;
 use crate::entry::{self, HostEntry};
 use crate::starts::Starts;
-use crate::{expand, listening, unhealthy};
+use crate::{expand, hooks, lenders, listening, unhealthy};
 
 /// Timeout for a task's networks to appear in the data plane.
 const NETWORK_WAIT: Duration = Duration::from_secs(30);
@@ -315,6 +315,7 @@ impl Executor for TaskRunner {
             has_full_disk: self.has_full_disk().await,
             has_standbys: self.volumes.get().is_some_and(|volumes| volumes.has_standbys()),
             stop: None,
+            devices: self.engine.devices().await,
             volumes: self.engine.volumes().await,
             entry_error: match self.entry.get() {
                 Some(entry) => entry.error().await,
@@ -368,6 +369,7 @@ impl Executor for TaskRunner {
         }
         self.fetch(assignment).await?;
         self.await_networks(assignment).await?;
+        lenders::wait(&*self.engine, assignment).await;
         // Creating the container would create missing volumes. Only the files of a move arrive after that, while the task is held.
         let arrives = |claim: &&VolumeClaim| {
             assignment.task.desired == TaskState::Ready && matches!(claim.files, ClaimedFiles::Installed { .. })
@@ -405,6 +407,7 @@ impl Executor for TaskRunner {
             Err(e) if e.code == Code::NotModified => {}
             Err(e) => return Err(permanent(e.message)),
         }
+        hooks::post_start(&*self.engine, assignment, &info.id).await.map_err(permanent)?;
         Ok(started(&self.find(task).ok_or_else(|| gone(task))?))
     }
 
@@ -470,6 +473,10 @@ impl Executor for TaskRunner {
 
     async fn wait(&self, task: TaskId) -> Result<ContainerEvent, ExecError> {
         self.turn(task, |p| p.health == Some(HealthStatus::Unhealthy)).await
+    }
+
+    async fn before_stop(&self, assignment: &Assignment, limit: Duration) {
+        hooks::pre_stop(&*self.engine, assignment, limit).await;
     }
 
     async fn shutdown(&self, task: TaskId, grace: Duration) -> Result<(), ExecError> {

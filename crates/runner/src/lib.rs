@@ -18,6 +18,8 @@ mod executor;
 mod expand;
 #[cfg(test)]
 mod fixtures;
+mod hooks;
+mod lenders;
 mod listening;
 mod starts;
 mod unhealthy;

@@ -57,6 +57,8 @@ pub(crate) struct Indexes {
     pub(crate) globals: OrdSet<ServiceId>,
     /// Jobs that run after other jobs.
     pub(crate) followers: OrdSet<ServiceId>,
+    /// Members of groups, by the name of their main service.
+    pub(crate) members: OrdSet<(String, ServiceId)>,
     /// Services whose tasks move to nodes that have fewer of them.
     pub(crate) rebalanced: OrdSet<ServiceId>,
     /// Services whose volumes move to another node.
@@ -227,6 +229,7 @@ impl Indexes {
             self.with_standbys.insert(service.id);
         }
         self.mounts.extend(mounts(service));
+        self.members.extend(skep_options::main_service(&service.spec).map(|main| (main.to_owned(), service.id)));
         for port in published(service) {
             self.ports.insert(port, service.id);
         }
@@ -244,6 +247,9 @@ impl Indexes {
         self.globals.remove(&service.id);
         self.followers.remove(&service.id);
         self.rebalanced.remove(&service.id);
+        if let Some(main) = skep_options::main_service(&service.spec) {
+            self.members.remove(&(main.to_owned(), service.id));
+        }
         self.moving.remove(&service.id);
         self.with_standbys.remove(&service.id);
         for key in mounts(service) {

@@ -50,6 +50,18 @@ impl Store {
         nodes.filter_map(move |node| Some((node, node.volume(name)?)))
     }
 
+    /// True if any service is a member of a group.
+    #[must_use]
+    pub fn has_groups(&self) -> bool {
+        !self.index.members.is_empty()
+    }
+
+    /// The services that are tied to the one with this name as members of its group. It need not exist.
+    pub fn members<'a>(&'a self, main: &str) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
+        let ids = self.has_groups().then(|| under(&self.index.members, main, SERVICES));
+        ids.into_iter().flatten().filter_map(|id| self.services.get(&id))
+    }
+
     /// The services that may mount a volume: those with its name, and those with placeholders in a name.
     pub fn services_near_volume<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
         let ids = under(&self.index.mounts, name, SERVICES).chain(under(&self.index.mounts, "", SERVICES));

@@ -69,6 +69,10 @@ pub enum Feature {
     CronForms,
     /// Other spellings of values in labels, such as `yes` and `1d`.
     Spellings,
+    /// Services that run beside another one.
+    Groups,
+    /// One volume for all tasks of a service.
+    SharedVolumes,
     /// Settings of standalone containers in services, such as devices.
     HostSettings,
     /// Ports in host mode that are published on one IPv6 address.
@@ -122,6 +126,8 @@ impl Feature {
             Self::AccountBinding => (12, "external account binding"),
             Self::CronForms => (12, "these times"),
             Self::Spellings => (13, "this spelling of a label"),
+            Self::Groups => (14, "groups of services"),
+            Self::SharedVolumes => (14, "one volume for several replicas"),
             Self::HostSettings => (14, "container settings such as devices or shm_size in services"),
             Self::Ipv6HostPorts => (14, "IPv6 addresses of published ports"),
         }

@@ -202,6 +202,9 @@ pub struct NodeDescription {
     /// The named volumes on the node's disks. `None` if the node, or the manager of its session, runs a release without stamps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<NodeVolumes>,
+    /// The devices of the host. `None` if they are unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub devices: Option<crate::devices::NodeDevices>,
     /// The daemon has announced that it stops. The next one reports `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop: Option<DaemonStop>,

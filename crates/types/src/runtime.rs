@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// Driver of devices that are requested by their CDI name.
+const CDI: &str = "cdi";
+/// Drivers of GPUs, with the kind of their CDI devices.
+const GPUS: [(&str, &str); 2] = [("nvidia", "nvidia.com/gpu"), ("amd", "amd.com/gpu")];
+
 /// Settings that concern only the runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
@@ -45,4 +50,31 @@ pub struct DeviceRequest {
     pub capabilities: Vec<Vec<String>>,
     /// Options of the driver. Stored only for `inspect`.
     pub options: BTreeMap<String, String>,
+}
+
+impl DeviceRequest {
+    /// Returns the CDI names of the requested devices. `has_kind` is true for the kinds that the host has, such as `nvidia.com/gpu`.
+    ///
+    /// # Errors
+    /// Returns Docker's text if the host has no such driver, or the request contradicts itself.
+    pub fn select(&self, has_kind: impl Fn(&str) -> bool) -> Result<Vec<String>, String> {
+        if self.driver == CDI {
+            return Ok(self.ids.clone());
+        }
+        let is_gpu = self.capabilities.iter().flatten().any(|c| c == "gpu" || c == "nvidia");
+        let mut drivers = GPUS.iter().filter(|(driver, _)| self.driver.is_empty() || self.driver == *driver);
+        let Some((_, kind)) = drivers.find(|(_, kind)| is_gpu && has_kind(kind)) else {
+            let all: Vec<String> = self.capabilities.iter().map(|set| format!("[{}]", set.join(" "))).collect();
+            return Err(format!("could not select device driver {:?} with capabilities: [{}]", self.driver, all.join(" ")));
+        };
+        let ids = match self.count {
+            0 => self.ids.clone(),
+            _ if !self.ids.is_empty() => return Err("cannot set both Count and DeviceIDs on device request".to_owned()),
+            // A negative number means all.
+            ..0 => vec!["all".to_owned()],
+            // No host has that many, so a higher number fails in the same way.
+            count => (0..count).take(crate::devices::MAX_DEVICES).map(|n| n.to_string()).collect(),
+        };
+        Ok(ids.into_iter().map(|id| format!("{kind}={id}")).collect())
+    }
 }

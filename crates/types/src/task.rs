@@ -182,6 +182,9 @@ pub struct Task {
     /// The files that the task needs, or the remedies while it waits for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<Box<TaskVolumes>>,
+    /// Names of the containers whose namespaces the task joins. It is replaced together with their tasks.
+    #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
+    pub joins: Box<[String]>,
 }
 
 /// The node with the files of a task's volumes: an earlier task of the same slot ran there.
@@ -246,6 +249,7 @@ impl Task {
             takes_over: false,
             home: None,
             volumes: None,
+            joins: Box::default(),
         }
     }
 

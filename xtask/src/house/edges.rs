@@ -35,7 +35,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("manager", &["options", "types", "units", "msgpack", "state", "plan", "raft", "pki", "wire"]),
     ("node", &["types", "agent", "manager", "wire", "pki"]),
     ("outbound", &["types", "units", "engine", "node", "pki"]),
-    ("compose", &["types", "units"]),
+    ("compose", &["types", "options", "units"]),
     ("api", &["options", "types", "engine-api", "units", "explain", "tls"]),
     ("cli", &["options", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
     ("ui", &["units"]),

@@ -386,6 +386,20 @@ pub(crate) async fn manifest(State(app): State<ApiState>, Path(name): Path<Strin
     Ok(([(header::CONTENT_TYPE, found.media_type)], found.manifest).into_response())
 }
 
+/// Returns the paths that an image declares as volumes, without pulling it. The first image for Linux stands for its index.
+pub(crate) async fn volumes(State(app): State<ApiState>, Path(name): Path<String>, headers: HeaderMap) -> Handled {
+    let unknown = || ApiError::invalid(format!("read the volumes of {name}: it has no image for Linux"));
+    let mut found = app.images.distribution(&name, auth::credentials(&headers)).await?;
+    if found.volumes.is_none() {
+        let index: Value = serde_json::from_slice(&found.manifest).map_err(|_| unknown())?;
+        let first = index["manifests"].as_array().into_iter().flatten().find(|image| image["platform"]["os"] == "linux");
+        let digest = first.and_then(|image| image["digest"].as_str()).ok_or_else(unknown)?;
+        let reference = format!("{}@{digest}", name.split('@').next().unwrap_or(&name));
+        found = app.images.distribution(&reference, auth::credentials(&headers)).await?;
+    }
+    Ok(Json(json!(found.volumes.ok_or_else(unknown)?)).into_response())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -53,6 +53,7 @@
 //! | `POST /skep/v1/backups/check` | the same | the same, after all packs were read |
 //! | `POST /skep/v1/swarm-backups/{name}/{work}` | `{Node, Until, Origin, Alone, Repin}`, and `{Target, Key, S3}` or `Kept` unless the backups are scheduled. `work` is `list`, `check`, `choose`, `to-volume`, `to-directory` with `Directory`, or `restore` with the `Backups` that `choose` has returned | `{ID, NodeID, Hostname, Services: [{Name, HasTask}], Backups, Omitted}` when the node has done the work. `restore` answers at once, and continues as a move with this `ID` |
 //! | `POST /skep/v1/backups/restore` | `{Target, Key, S3, Volume, Directory, Until, Origin, Kept}`: into a directory instead of the volume; the newest backup until a time in seconds since 1970; replaced files instead of a backup | progress as for a backup |
+//! | `GET /skep/v1/image-volumes/{image}` | header `X-Registry-Auth` | the paths that an image of a registry or of the swarm declares as volumes |
 //! | `GET /skep/v1/manifests/{image}` | header `X-Registry-Auth` | the manifest or index of an image in its registry, unchanged |
 //! | `GET /skep/v1/stacks/{name}/history` | | deploys, newest first: `[{Time, ID, Number, Services: [{ID, Name, Change, Spec}]}]` |
 //! | `POST /skep/v1/services/{id}/rebalance` | | empty. The service has the field `RebalancingSince` until its tasks are evenly spread over the nodes |

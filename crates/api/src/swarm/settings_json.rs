@@ -1,6 +1,8 @@
 //! `ContainerSpec.HostConfig`, Skep's own field of services: settings that Docker has only for standalone containers.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use skep_types::exec::ExecConfig;
 use skep_types::spec::{HostSettings, PortConfig, ServiceSpec};
 
 use crate::error::{ApiError, Handled};
@@ -9,7 +11,7 @@ use crate::host::{create_json, inspect_json, limits_json};
 use crate::schema::HOST_CONFIG;
 
 /// Fields that a service may set. The others have a place of their own in a service spec, or refer to containers of one host.
-const FIELDS: [&str; 29] = [
+const FIELDS: [&str; 31] = [
     "Annotations",
     "BlkioDeviceReadBps",
     "BlkioDeviceReadIOps",
@@ -33,6 +35,8 @@ const FIELDS: [&str; 29] = [
     "NetworkMode",
     "OomKillDisable",
     "PidMode",
+    "PostStart",
+    "PreStop",
     "Privileged",
     "Runtime",
     "SecurityOpt",
@@ -61,8 +65,15 @@ fn known_fields(sent: Map<String, Value>) -> Handled<Map<String, Value>> {
         }
     }
     for (name, valid) in MODES {
-        if let Some(mode) = fields.get(name).and_then(Value::as_str).filter(|mode| !mode.is_empty() && !valid.contains(mode)) {
-            return Err(invalid(&format!("services do not support the {name} {mode:?}: use {}", valid.join(", "))));
+        if let Some(mode) = fields
+            .get(name)
+            .and_then(Value::as_str)
+            .filter(|mode| !mode.is_empty() && !valid.contains(mode) && HostSettings::lender(mode).is_none())
+        {
+            return Err(invalid(&format!(
+                "services do not support the {name} {mode:?}: use {} or service:NAME",
+                valid.join(", ")
+            )));
         }
     }
     Ok(fields)
@@ -71,6 +82,35 @@ fn known_fields(sent: Map<String, Value>) -> Handled<Map<String, Value>> {
 fn take<T: serde::de::DeserializeOwned + Default>(fields: &mut Map<String, Value>, name: &str) -> Handled<T> {
     let value = serde_json::from_value::<Option<T>>(fields.remove(name).unwrap_or_default());
     Ok(value.map_err(|error| invalid(&format!("invalid {name}: {error}")))?.unwrap_or_default())
+}
+
+/// A command in `PostStart` or `PreStop`, with the field names of an exec.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
+struct Hook {
+    cmd: Vec<String>,
+    env: Vec<String>,
+    user: String,
+    working_dir: String,
+    privileged: bool,
+}
+
+fn take_hooks(fields: &mut Map<String, Value>, name: &str) -> Handled<Vec<ExecConfig>> {
+    let read = |Hook { cmd, env, user, working_dir, privileged }| {
+        if cmd.is_empty() || !(working_dir.is_empty() || working_dir.starts_with('/')) {
+            return Err(invalid(&format!(
+                "invalid {name}: each hook needs a command, and its directory must be an absolute path"
+            )));
+        }
+        Ok(ExecConfig { cmd, env, user, working_dir, privileged, ..ExecConfig::default() })
+    };
+    take::<Vec<Hook>>(fields, name)?.into_iter().map(read).collect()
+}
+
+fn shown_hooks(hooks: &[ExecConfig]) -> Value {
+    let show =
+        |ExecConfig { cmd, env, user, working_dir, privileged, .. }| json!(Hook { cmd, env, user, working_dir, privileged });
+    hooks.iter().cloned().map(show).map(without_defaults).collect()
 }
 
 /// Reads the settings. Returns `None` if all have their default values.
@@ -82,11 +122,20 @@ pub(crate) fn read(sent: Map<String, Value>) -> Handled<Option<Box<HostSettings>
     let (open, others): (Vec<_>, Vec<_>) =
         security_options.iter().partition(|option| option.split_once(['=', ':']) == Some(("systempaths", "unconfined")));
     fields.insert("SecurityOpt".to_owned(), json!(others));
+    let (post_start, pre_stop) = (take_hooks(&mut fields, "PostStart")?, take_hooks(&mut fields, "PreStop")?);
+    // Standalone containers have no such modes.
+    let [network, ipc, pid] = ["NetworkMode", "IpcMode", "PidMode"].map(|name| {
+        HostSettings::lender(fields.get(name)?.as_str()?)?;
+        fields.remove(name)?.as_str().map(str::to_owned)
+    });
     let mut host = create_json::host_config(JsonFields::new(Value::Object(fields), &HOST_CONFIG)?)?;
+    host.network_mode = network.unwrap_or(host.network_mode);
+    host.ipc_mode = ipc.unwrap_or(host.ipc_mode);
+    host.sharing.pid = pid.unwrap_or(host.sharing.pid);
     if !open.is_empty() {
         (host.masked_paths, host.readonly_paths) = (Some(Vec::new()), Some(Vec::new()));
     }
-    let settings = HostSettings { host, domainname, security_options };
+    let settings = HostSettings { host, domainname, security_options, post_start, pre_stop };
     Ok((settings != HostSettings::default()).then(|| Box::new(settings)))
 }
 
@@ -125,6 +174,8 @@ pub(crate) fn shown(settings: &HostSettings) -> Value {
         ("IpcMode", json!(host.ipc_mode)),
         ("NetworkMode", json!(host.network_mode)),
         ("PidMode", json!(host.sharing.pid)),
+        ("PostStart", shown_hooks(&settings.post_start)),
+        ("PreStop", shown_hooks(&settings.pre_stop)),
         ("Privileged", json!(host.privileged)),
         ("Runtime", json!(host.runtime.name)),
         ("SecurityOpt", json!(settings.security_options)),

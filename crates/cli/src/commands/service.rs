@@ -10,6 +10,7 @@ mod logs;
 mod pretty;
 mod rebalance;
 mod resolve;
+mod run;
 mod runs;
 mod schedule;
 mod settings;
@@ -182,6 +183,16 @@ pub const GROUP: Command = Command::group(
             &[WAITING, ROLLBACK],
             |a, m| Box::pin(update::rollback(a, m)),
         ),
+        Command::new(
+            "run",
+            "[OPTIONS] SERVICE[.SLOT] COMMAND [ARG...]",
+            "Run a command in a new container with the settings of a service",
+            Arity::AtLeast(2),
+            &[run::FLAGS],
+            |a, m| Box::pin(run::run(a, m)),
+        )
+        .flags_first()
+        .with_examples(&["service run web ./manage.py migrate", "service run -u root db.2 ls /data"]),
         Command::new(
             "runs",
             "[OPTIONS] SERVICE",

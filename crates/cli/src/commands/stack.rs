@@ -12,6 +12,7 @@ pub mod plan;
 pub mod remove;
 mod scale;
 pub mod source;
+pub(crate) mod split;
 
 use std::collections::BTreeMap;
 

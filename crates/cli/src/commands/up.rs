@@ -6,6 +6,7 @@ pub(super) mod address;
 mod build;
 pub(super) mod down;
 mod files;
+mod image_volumes;
 mod losses;
 mod mounts;
 mod pack;
@@ -110,10 +111,11 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         print(&format!("{name} shares {object} with others\n"))?;
     }
     let manager = text(&info["Swarm"]["NodeID"]);
-    let (uploads, notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
+    let (uploads, mut notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
+    let outdated = build::all(app, matches, &builds).await?;
+    image_volumes::add(app, &mut stack, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
     plan::prefer_rollback(&mut stack);
     plan::protect_volumes(&mut stack);
-    let outdated = build::all(app, matches, &builds).await?;
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
     if let Some(preview) = &preview {

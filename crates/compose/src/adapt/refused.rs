@@ -8,12 +8,10 @@ use crate::stack::PullPolicy;
 const MODELS: &str = "a swarm does not run models: run the model's server as a service";
 const ADDRESS: &str = "the swarm assigns the addresses of tasks: remove the key, and use the name of the service";
 /// Keys of a service, each with its cause and remedy.
-const SERVICE: [(&str, &str); 8] = [
+const SERVICE: [(&str, &str); 6] = [
     ("external_links", "attach both services to an external network, on which they reach each other by name"),
     ("mac_address", ADDRESS),
     ("models", MODELS),
-    ("post_start", "services have no hooks: run the command in the entrypoint"),
-    ("pre_stop", "services have no hooks: run the command when the program receives its stop_signal"),
     ("provider", "a swarm runs containers only: create the resource before the deploy"),
     ("storage_opt", "the engine has no disk quotas: remove the key"),
     ("use_api_socket", "mount /var/run/docker.sock with volumes instead"),
@@ -36,16 +34,6 @@ pub(super) fn check(root: &YamlNode, report: &mut ProblemReport) {
         keys(service, &SERVICE, &path, report);
         for (network, entry) in service.get("networks").into_iter().flat_map(YamlNode::entries) {
             keys(&entry.node, &NETWORK, &format!("{path}.networks.{network}"), report);
-        }
-        for key in ["network_mode", "pid", "ipc"] {
-            let value = text(service, key);
-            if let Some(node) = service.get(key).filter(|_| value.starts_with("service:") || value.starts_with("container:")) {
-                let remedy = "run both programs in one container, or run this file with docker compose on one host";
-                report.error(
-                    &node.at,
-                    format!("{path}.{key}: {value} is not supported, because tasks cannot share a namespace: {remedy}"),
-                );
-            }
         }
         if let Some(policy) = service.get("pull_policy").filter(|_| PullPolicy::parse(text(service, "pull_policy")).is_none()) {
             report.error(&policy.at, format!("{path}.pull_policy is not valid: write always, missing, never or build"));

@@ -2,8 +2,10 @@
 
 use serde_json::Value as JsonValue;
 use serde_json::json;
+use skep_options::GROUP;
 
 use super::{IMAGE, JsonObject, StackBuilder, flag, mode, pairs, text, texts};
+use crate::adapt::lender;
 use crate::node::{Value, YamlNode};
 
 /// File mode of secrets and configs if the file specifies none.
@@ -21,9 +23,15 @@ impl StackBuilder<'_> {
         let deploy = node.get("deploy").cloned().unwrap_or_else(|| YamlNode::new(&node.at, Value::Null));
         let mut labels = self.labels(&deploy);
         labels.insert(IMAGE.to_owned(), json!(image));
+        if let Some(JsonValue::String(main)) = labels.get_mut(GROUP)
+            && self.project.root.get("services").is_some_and(|services| services.get(main).is_some())
+        {
+            *main = self.scoped(main);
+        }
         let mut task = JsonObject::default();
         task.put("ContainerSpec", self.container(node, image, &path));
-        if !(self.project.is_compose && text(node, "network_mode") == Some("none")) {
+        let has_no_networks = text(node, "network_mode") == Some("none") || lender(node, "network_mode").is_some();
+        if !(self.project.is_compose && has_no_networks) {
             task.put("Networks", self.attachments(key, node, &path));
         }
         task.maybe("LogDriver", log_driver(node));
@@ -206,7 +214,7 @@ impl StackBuilder<'_> {
 
 /// Returns the variables as `KEY=value`, sorted. A variable without value is `KEY` alone, which removes it from the
 /// image's environment.
-fn environment(node: &YamlNode) -> Vec<String> {
+pub(super) fn environment(node: &YamlNode) -> Vec<String> {
     let entries = node.get("environment").into_iter().flat_map(YamlNode::entries);
     let mut list: Vec<String> =
         entries.map(|(k, e)| e.node.scalar().map_or_else(|| k.clone(), |value| format!("{k}={value}"))).collect();

@@ -4,6 +4,7 @@ use serde_json::Value as JsonValue;
 use serde_json::json;
 
 use super::{JsonObject, StackBuilder, flag, pairs, text, texts};
+use crate::adapt::lender;
 use crate::limits;
 use crate::node::YamlNode;
 
@@ -49,6 +50,12 @@ impl StackBuilder<'_> {
         body.non_default("Privileged", flag(node, "privileged")).non_default("OomKillDisable", flag(node, "oom_kill_disable"));
         body.non_default("ShmSize", self.bytes(node, "shm_size", path));
         body.maybe("NetworkMode", text(node, "network_mode").filter(|mode| *mode == "none"));
+        for (key, field) in [("network_mode", "NetworkMode"), ("pid", "PidMode"), ("ipc", "IpcMode")] {
+            body.maybe(field, lender(node, key).map(|other| format!("service:{}", self.scoped(other))));
+        }
+        for (key, field) in [("post_start", "PostStart"), ("pre_stop", "PreStop")] {
+            body.filled(field, node.list(key).iter().map(hook).collect::<Vec<_>>());
+        }
         body.filled("DeviceCgroupRules", texts(node, "device_cgroup_rules"));
         body.filled("Annotations", pairs(node, "annotations"));
         body.filled("SecurityOpt", self.security_options(node, path));
@@ -140,6 +147,14 @@ impl StackBuilder<'_> {
             body.filled(field, config.list(key).iter().map(rate).collect::<Vec<_>>());
         }
     }
+}
+
+fn hook(node: &YamlNode) -> JsonValue {
+    let mut body = JsonObject::default();
+    body.put("Cmd", texts(node, "command")).filled("Env", super::service::environment(node));
+    body.non_default("User", text(node, "user")).non_default("WorkingDir", text(node, "working_dir"));
+    body.non_default("Privileged", flag(node, "privileged"));
+    body.done()
 }
 
 /// Returns the path on the host, the path in the container, and the permissions.

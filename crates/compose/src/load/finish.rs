@@ -9,6 +9,21 @@ use crate::node::{Map, MappingEntry, Value, YamlNode};
 use crate::report::FileError;
 use crate::yaml::TOO_LARGE;
 
+/// Gives the variables of a service or hook that have no value the caller's.
+fn inherit(node: &mut YamlNode, variables: &Variables, literal: bool) {
+    let Some(environment) = node.map_mut().and_then(|m| m.get_mut("environment")) else { return };
+    for (key, entry) in environment.node.map_mut().into_iter().flatten() {
+        let open = match &entry.node.value {
+            Value::Null => true,
+            Value::Str(text) => literal && text.is_empty(),
+            _ => false,
+        };
+        if open && let Some(value) = variables.get(key) {
+            entry.node.value = Value::Str(value.clone());
+        }
+    }
+}
+
 impl Loader<'_> {
     /// Removes services whose profiles are not active.
     pub(super) fn profiles(&mut self, root: &mut YamlNode, variables: &Variables) {
@@ -58,16 +73,10 @@ impl Loader<'_> {
                     }
                 }
             }
-            let Some(environment) = entry.node.map_mut().and_then(|m| m.get_mut("environment")) else { continue };
-            for (key, entry) in environment.node.map_mut().into_iter().flatten() {
-                let open = match &entry.node.value {
-                    Value::Null => true,
-                    Value::Str(text) => literal && text.is_empty(),
-                    _ => false,
-                };
-                if open && let Some(value) = variables.get(key) {
-                    entry.node.value = Value::Str(value.clone());
-                }
+            inherit(&mut entry.node, variables, literal);
+            for key in crate::canon::HOOKS {
+                let Some(Value::List(hooks)) = entry.node.get_mut(key).map(|hooks| &mut hooks.value) else { continue };
+                hooks.iter_mut().for_each(|hook| inherit(hook, variables, literal));
             }
         }
     }

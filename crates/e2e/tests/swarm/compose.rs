@@ -261,8 +261,8 @@ networks: {default: {driver: bridge}}
 fn keys_have_their_effect_or_stop_the_deploy() {
     needs!();
     let laptop = Laptop::new();
-    laptop.compose(&KEYS.replace("network_mode: none", "network_mode: 'service:db'"));
-    laptop.skep("up").fails("services.alone.network_mode: service:db is not supported");
+    laptop.compose(&KEYS.replace("network_mode: none", "network_mode: 'container:gone'"));
+    laptop.skep("up").fails("services.alone.network_mode: no service has the container_name gone");
     laptop.compose(KEYS);
     laptop.skep("up client").fails("client is a service of the file");
     assert_eq!(laptop.skep("service ls -q").ok(), "");

@@ -23,6 +23,7 @@ mod encrypted;
 mod faults;
 mod form;
 mod gossip;
+mod groups;
 mod health;
 mod host_settings;
 mod https;

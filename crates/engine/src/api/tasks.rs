@@ -1,7 +1,8 @@
 //! Containers and networks of tasks on this host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::path::Path;
 
 use async_trait::async_trait;
 use skep_engine_api::{Containers, Phase, Result, TaskEngine};
@@ -9,6 +10,8 @@ use skep_types::attach::HeldAddress;
 use skep_types::container::{ContainerInfo, CreateContainer};
 use skep_types::control::{ControlError, NodeLocalNetwork};
 use skep_types::dataplane::DataPlane;
+use skep_types::devices::{MAX_DEVICES, NodeDevices, is_reported};
+use skep_types::exec::ExecConfig;
 use skep_types::file::Bytes;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::load::TaskLoad;
@@ -38,6 +41,24 @@ const DRIVERS: [(&str, &str); 14] = [
     ("Volume", "local"),
 ];
 
+/// Max bytes of a command's output to keep. They become part of a task's status.
+const MAX_OUTPUT: usize = 300;
+
+/// Collects the paths in a directory of devices. Returns `None` if the list is incomplete.
+fn list_devices(directory: &Path, found: &mut BTreeSet<String>) -> Option<()> {
+    for entry in std::fs::read_dir(directory).ok()?.flatten().filter(|entry| is_reported(&entry.path())) {
+        let path = entry.path();
+        found.insert(path.display().to_string());
+        if found.len() > MAX_DEVICES {
+            return None;
+        }
+        if path.is_dir() {
+            list_devices(&path, found)?;
+        }
+    }
+    Some(())
+}
+
 #[async_trait]
 impl TaskEngine for LocalObjects {
     fn node(&self) -> NodeDescription {
@@ -63,6 +84,16 @@ impl TaskEngine for LocalObjects {
 
     fn has_ipv6(&self) -> bool {
         self.0.net.has_ipv6()
+    }
+
+    async fn devices(&self) -> Option<NodeDevices> {
+        let engine = std::sync::Arc::clone(&self.0);
+        let list = move || {
+            let mut found = engine.cdi_devices().into_iter().collect();
+            list_devices(Path::new("/dev"), &mut found)?;
+            Some(NodeDevices(found))
+        };
+        tokio::task::spawn_blocking(list).await.ok()?
     }
 
     async fn volumes(&self) -> Option<NodeVolumes> {
@@ -97,6 +128,16 @@ impl TaskEngine for LocalObjects {
 
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()> {
         self.0.start_with(container, files).await
+    }
+
+    async fn run(&self, container: &str, command: ExecConfig) -> Result<(i32, String)> {
+        let id = self.0.exec_create(container, ExecConfig { attach_stdout: true, attach_stderr: true, ..command }).await?;
+        let (mut stream, mut output) = (self.0.exec_start(&id).await?, Vec::new());
+        while let Some((_, data)) = stream.output.recv().await {
+            output.extend_from_slice(&data);
+            output.drain(..output.len().saturating_sub(MAX_OUTPUT));
+        }
+        Ok((self.0.exec(&id)?.exit_code.unwrap_or(-1), String::from_utf8_lossy(&output).into_owned()))
     }
 
     async fn stop(&self, container: &str, grace: i64) -> Result<()> {

@@ -12,10 +12,6 @@ use crate::cdi::{DeviceNode, Devices, Edits};
 use crate::error::{Result, invalid};
 use crate::oci::{Additions, Device, mount};
 
-/// Driver of devices that are requested by their CDI name.
-const CDI: &str = "cdi";
-/// Drivers of GPUs, with the kind of their CDI devices.
-const GPUS: [(&str, &str); 2] = [("nvidia", "nvidia.com/gpu"), ("amd", "amd.com/gpu")];
 /// Points in the life of a container at which hooks run.
 const HOOKS: [&str; 6] = ["prestart", "createRuntime", "createContainer", "startContainer", "poststart", "poststop"];
 
@@ -47,24 +43,7 @@ impl Engine {
 
 /// Returns the CDI names of the devices for a request.
 fn selected(request: &DeviceRequest, devices: &Devices) -> std::result::Result<Vec<String>, String> {
-    if request.driver == CDI {
-        return Ok(request.ids.clone());
-    }
-    let is_gpu = request.capabilities.iter().flatten().any(|c| c == "gpu" || c == "nvidia");
-    let is_there = |kind: &str| devices.names().any(|name| name.split('=').next() == Some(kind));
-    let mut drivers = GPUS.iter().filter(|(driver, _)| request.driver.is_empty() || request.driver == *driver);
-    let Some((_, kind)) = drivers.find(|(_, kind)| is_gpu && is_there(kind)) else {
-        let all: Vec<String> = request.capabilities.iter().map(|set| format!("[{}]", set.join(" "))).collect();
-        return Err(format!("could not select device driver {:?} with capabilities: [{}]", request.driver, all.join(" ")));
-    };
-    let ids = match request.count {
-        0 => request.ids.clone(),
-        _ if !request.ids.is_empty() => return Err("cannot set both Count and DeviceIDs on device request".to_owned()),
-        // A negative number means all.
-        ..0 => vec!["all".to_owned()],
-        count => (0..count).map(|n| n.to_string()).collect(),
-    };
-    Ok(ids.into_iter().map(|id| format!("{kind}={id}")).collect())
+    request.select(|kind| devices.names().any(|name| name.split('=').next() == Some(kind)))
 }
 
 /// Combines the changes for several devices.

@@ -327,6 +327,7 @@ impl ImageStore {
             let name = Reference::parse(reference)?.with_default_tag();
             let endpoints = self.clients()?.endpoints(&self.options(), &name, auth, RegistryTimeout::Short).await?;
             let manifest = fetch_manifest(&endpoints, &name, None).await?;
+            let mut volumes = None;
             let platforms: Vec<Platform> = match manifest.parse()? {
                 Document::Index(index) => index.manifests.into_iter().filter_map(|m| m.platform).collect(),
                 Document::Manifest(manifest) => {
@@ -335,13 +336,14 @@ impl ImageStore {
                     let config = fetched.and_then(|()| self.config(&manifest.config.digest));
                     Lease::end_soon(lease).await;
                     let config = config?;
+                    volumes = Some(config.volumes());
                     vec![Platform { architecture: config.architecture, os: config.os, variant: config.variant }]
                 }
             };
             // Attestations have the platform "unknown".
             let known = platforms.into_iter().filter(|p| p.os != "unknown").map(|p| (p.os, p.architecture)).collect();
             let RawManifest { bytes, digest, media_type } = manifest;
-            Ok(Distribution { digest, media_type, size: bytes.len() as u64, platforms: known, manifest: bytes })
+            Ok(Distribution { digest, media_type, size: bytes.len() as u64, platforms: known, manifest: bytes, volumes })
         })
     }
 

@@ -62,6 +62,7 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
     endpoint(spec)?;
     readable(store, spec)?;
     settings::check(store, spec)?;
+    super::group::check(store, spec).map_err(invalid)?;
     let publishes = spec.endpoint.ports.iter().any(|p| p.mode == PublishMode::Ingress);
     let is_routed = skep_options::hosts::has_host(spec);
     let mut networks: Vec<Arc<Network>> = Vec::new();

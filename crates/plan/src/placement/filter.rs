@@ -8,7 +8,9 @@ use skep_types::object::{Node, Task};
 use skep_types::spec::{GenericResource, Labels, PortConfig, Protocol, PublishMode};
 use skep_types::{NodeId, ServiceId};
 
+use super::beside;
 use super::needs::{Needs, Occupants};
+use crate::constraint::fits_all;
 
 /// The scheduler's filters, in Docker's order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,10 +18,12 @@ pub(super) enum Filter {
     Ready,
     Resource,
     Plugin,
+    Device,
     Constraint,
     Platform,
     HostPort,
     MaxReplicas,
+    Members,
     Release,
     Settings,
 }
@@ -31,6 +35,8 @@ impl Filter {
             Self::Ready => format!("{nodes} not available for new tasks"),
             Self::Resource => format!("insufficient resources on {nodes}"),
             Self::Plugin => format!("missing plugin on {nodes}"),
+            Self::Device => format!("missing device on {nodes}"),
+            Self::Members => format!("the other services of its group do not fit on {nodes}"),
             Self::Constraint => format!("scheduling constraints not satisfied on {nodes}"),
             Self::Platform => format!("unsupported platform on {nodes}"),
             Self::HostPort => format!("host-mode port already in use on {nodes}"),
@@ -57,6 +63,8 @@ pub(super) struct Group {
     pub(super) service: ServiceId,
     pub(super) revision: u64,
     pub(super) needs: Needs,
+    /// The services that need room beside each of these tasks.
+    pub(super) members: Vec<Group>,
     preferences: Vec<Preference>,
 }
 
@@ -75,6 +83,16 @@ impl Group {
 
     /// Returns the group of tasks with these ports in host mode. `None` if the revision no longer exists.
     pub(super) fn with_ports(store: &Store, service: ServiceId, revision: u64, ports: &[PortConfig]) -> Option<Self> {
+        let mut group = Self::alone(store, service, revision, ports)?;
+        if let Some(main) = store.service(service).filter(|main| !main.spec.mode.is_global()) {
+            let members = store.members(&main.spec.name).filter(|member| !member.spec.mode.is_job());
+            group.members =
+                members.filter_map(|member| Self::alone(store, member.id, member.revision, &member.ports)).collect();
+        }
+        Some(group)
+    }
+
+    fn alone(store: &Store, service: ServiceId, revision: u64, ports: &[PortConfig]) -> Option<Self> {
         let spec = store.revision(service, revision)?.clone();
         let host_ports = ports.iter().filter(|placement| placement.mode == PublishMode::Host && placement.published != 0);
         let preferences = spec.placement.preferences.iter().filter_map(|s| {
@@ -84,7 +102,15 @@ impl Group {
         });
         let preferences = preferences.collect();
         let needs = Needs::new(spec, host_ports.map(|placement| (placement.protocol, placement.published)).collect());
-        Some(Self { service, revision, needs, preferences })
+        Some(Self { service, revision, needs, members: Vec::new(), preferences })
+    }
+
+    pub(super) fn with_members(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.members)
+    }
+
+    pub(super) fn meets_constraints(&self, node: &Node) -> bool {
+        self.with_members().all(|one| fits_all(&one.needs.spec.placement.constraints, node))
     }
 
     pub(super) fn has_preferences(&self) -> bool {
@@ -103,7 +129,8 @@ impl Group {
 
     /// Returns the first filter that rejects a node. The caller has checked that the node accepts tasks.
     pub(super) fn first_failing(&self, store: &Store, node: &Node) -> Option<Filter> {
-        self.needs.first_failing(node, &self.occupants(store, node))
+        let own = self.needs.first_failing(node, &self.occupants(store, node));
+        own.or_else(|| (!beside::lacks(store, self, node).is_empty()).then_some(Filter::Members))
     }
 
     /// Returns the generic resources that a task of this group gets on a node.
@@ -113,16 +140,16 @@ impl Group {
 
     /// Returns everything that prevents a node from running a task of this group.
     pub(super) fn lacks(&self, store: &Store, node: &Node) -> Vec<String> {
-        self.needs.lacks(node, &self.occupants(store, node))
+        [self.needs.lacks(node, &self.occupants(store, node)), beside::lacks(store, self, node)].concat()
     }
 
-    fn occupants<'a>(&self, store: &'a Store, node: &Node) -> Stored<'a> {
+    pub(super) fn occupants<'a>(&self, store: &'a Store, node: &Node) -> Stored<'a> {
         Stored { store, node: node.id, service: self.service }
     }
 }
 
 /// The tasks on a node according to the tables.
-struct Stored<'a> {
+pub(super) struct Stored<'a> {
     store: &'a Store,
     node: NodeId,
     service: ServiceId,

@@ -18,8 +18,7 @@ use skep_units::date;
 
 use super::filter::Group;
 use super::remedy::remedies;
-use super::{Pools, assign, explain};
-use crate::constraint::fits_all;
+use super::{Pools, assign_counted, explain};
 use crate::draft::Draft;
 use crate::moving;
 use crate::volume::{self, Location, is_returning};
@@ -102,7 +101,7 @@ impl Destination {
         }
         let is_bound = moving::binds(store, task);
         let is_lost = |name: &&String| store.volume(name).is_some_and(|r| r.holder == id && volume::is_missing(store, r));
-        let meets_constraints = |node: &Node| fits_all(&group.needs.spec.placement.constraints, node);
+        let meets_constraints = |node: &Node| group.meets_constraints(node);
         let cause = match (names.iter().find(is_lost).filter(|_| !is_bound), store.node(id), usable(id)) {
             (Some(name), _, _) => Cause::Missing(name.clone()),
             (None, _, Some(node)) => return Self::Home(Arc::clone(node)),
@@ -177,7 +176,7 @@ fn follow_files(draft: &mut Draft<'_>, task: Arc<Task>) -> Arc<Task> {
 
 /// Assigns tasks to the nodes with their volumes. Returns those that may run on any node.
 pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mut Pools) -> Vec<Arc<Task>> {
-    if on_node(&group.needs.spec.container).next().is_none() {
+    if group.with_members().all(|one| on_node(&one.needs.spec.container).next().is_none()) {
         return tasks;
     }
     let mut others = Vec::with_capacity(tasks.len());
@@ -192,10 +191,8 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
             }
             Destination::Any => others.push(Arc::clone(&task)),
             Destination::Home(node) => {
-                let before = draft.tables.load(node.id).tasks;
-                assign(draft, group, &task, &node, "scheduler assigned task to node");
+                assign_counted(draft, group, &task, &node, pools);
                 volume::note_left(draft, &task);
-                pools.note(node.id, before, draft.tables.load(node.id).tasks);
                 continue;
             }
             Destination::Wait { node, until, cause } => {

@@ -33,7 +33,7 @@ pub struct Needs {
     /// The constraints with their original texts. An invalid constraint is `None`, and no node satisfies it.
     constraints: Vec<(String, Option<Constraint>)>,
     platforms: Vec<(String, String)>,
-    host_ports: Vec<(Protocol, u16)>,
+    pub(super) host_ports: Vec<(Protocol, u16)>,
     volume_drivers: BTreeSet<String>,
 }
 
@@ -135,6 +135,11 @@ impl Needs {
             }
         }
         self.check_node(node, found)?;
+        if let (Some(settings), Some(devices)) = (&self.spec.container.settings, &node_has.devices)
+            && let Some(device) = devices.lacks(&settings.host)
+        {
+            found(Filter::Device, &|| format!("has no {device}"))?;
+        }
         if self.spec.image_pin.is_some() && !node.description.supports(Feature::NodeImages) {
             found(Filter::Release, &|| "runs a release that cannot get images from other nodes: update it".to_owned())?;
         }

@@ -16,7 +16,7 @@ use super::filter::Group;
 use super::home::Cause;
 use crate::constraint::fits_all;
 use crate::volume::{Ties, User, has_files, has_intact, has_unrelated_files, is_held, tied};
-use crate::{moving, standby};
+use crate::{group, moving, standby};
 
 /// Max nodes whose files are offered.
 const MAX_CHOICES: usize = 3;
@@ -178,6 +178,13 @@ impl Waiting<'_> {
         };
         let mut found: Vec<Remedy> =
             [self.move_to(second, there, here), self.move_to(first, here, there)].into_iter().flatten().collect();
+        // The main service of a new group may create its volumes before the managers know those of the members.
+        if let Some(Remedy::Move { volume, node, replace: false }) = found.first()
+            && self.store.service(self.group.service).is_some_and(|service| group::is_grouped(self.store, service))
+            && !moving::has_failed(self.store, &self.ties.volumes)
+        {
+            return vec![Remedy::Follow { volume: volume.clone(), node: *node }];
+        }
         if found.is_empty() {
             // Neither node can run the task, so both volumes move to a third one.
             found.extend(self.nodes().into_iter().find_map(|node| self.move_to(first, here, node)));

@@ -1,11 +1,12 @@
 //! The users of a volume. Services that share a volume are tied: they run on its holder, and move and fail over together.
+//! So do the other services of their [groups](crate::group).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::volume::{is_protected, recorded_names};
-use skep_options::{VOLUME_WAIT, volume_wait};
+use skep_options::{VOLUME_WAIT, main_service, shares_volumes, volume_wait};
 use skep_state::Store;
 use skep_types::object::{Node, Service, SlotKey, Task};
 use skep_types::spec::ContainerSpec;
@@ -13,8 +14,9 @@ use skep_types::volume_record::MAX_SLOT;
 use skep_types::{NodeId, ServiceId};
 
 use crate::constraint::fits_all;
+use crate::group;
 
-/// A slot of a service that mounts a volume. It may have no task at present.
+/// A slot of a service that mounts a volume, or is in a group with one that does. It may have no task at present.
 #[derive(Debug, Clone)]
 pub struct User {
     /// The service.
@@ -73,10 +75,16 @@ pub fn names(store: &Store, service: &Service, slot: u64) -> BTreeSet<String> {
     applying(store, service, &service.spec.task.container, slot)
 }
 
-/// Returns the volumes whose records apply to a task.
+/// Returns the volumes whose records apply to a task, including those of its group. A member without volumes only follows its main task.
 pub(crate) fn names_of(store: &Store, task: &Task) -> BTreeSet<String> {
     match store.service(task.service).zip(store.revision(task.service, task.revision)) {
-        Some((service, spec)) if !task.pinned => applying(store, service, &spec.container, task.slot),
+        Some((service, spec)) if !task.pinned => {
+            let mut all = applying(store, service, &spec.container, task.slot);
+            if !all.is_empty() || main_service(&service.spec).is_none() {
+                all.extend(group::partners(store, service).into_iter().flat_map(|other| names(store, other, task.slot)));
+            }
+            all
+        }
         _ => BTreeSet::new(),
     }
 }
@@ -94,17 +102,25 @@ fn slots(store: &Store, service: &Service) -> Vec<u64> {
 pub(crate) fn other_users(store: &Store, name: &str, except: Option<ServiceId>) -> Vec<User> {
     let services: BTreeMap<ServiceId, &Arc<Service>> =
         store.services_near_volume(name).filter(|service| Some(service.id) != except).map(|s| (s.id, s)).collect();
-    let user = |service: &Arc<Service>| {
-        let slot = slots(store, service).into_iter().find(|slot| names(store, service, *slot).contains(name))?;
-        Some(User { service: Arc::clone(service), slot })
-    };
-    services.into_values().filter_map(user).collect()
+    let mut users = Vec::new();
+    for service in services.into_values() {
+        let max = if shares_volumes(&service.spec.labels) { usize::MAX } else { 1 };
+        let slots = slots(store, service).into_iter().filter(|slot| names(store, service, *slot).contains(name));
+        users.extend(slots.take(max).map(|slot| User { service: Arc::clone(service), slot }));
+    }
+    users
 }
 
 /// Returns the users of a volume.
 #[must_use]
 pub fn users(store: &Store, name: &str) -> Vec<User> {
     other_users(store, name, None)
+}
+
+/// Returns a user, and the same slot of the other services of its group.
+fn with_group(store: &Store, user: User) -> Vec<User> {
+    let (partners, slot) = (group::partners(store, &user.service), user.slot);
+    partners.into_iter().map(|other| User { service: Arc::clone(other), slot }).chain([user]).collect()
 }
 
 /// Returns some volumes with their users, the other volumes of these users, and so on.
@@ -116,7 +132,7 @@ pub fn tied(store: &Store, volumes: impl IntoIterator<Item = String>) -> Ties {
         if !volumes.insert(name.clone()) {
             continue;
         }
-        for user in users(store, &name) {
+        for user in users(store, &name).into_iter().flat_map(|user| with_group(store, user)) {
             found.entry((user.service.id, user.slot)).or_insert_with(|| {
                 open.extend(names(store, &user.service, user.slot));
                 user

@@ -68,6 +68,12 @@ impl TaskEngine for Host {
     fn has_ipv6(&self) -> bool {
         true
     }
+    async fn devices(&self) -> Option<skep_types::devices::NodeDevices> {
+        None
+    }
+    async fn run(&self, _: &str, _: skep_types::exec::ExecConfig) -> ApiResult<(i32, String)> {
+        Err(missing())
+    }
     async fn volumes(&self) -> Option<NodeVolumes> {
         Some(NodeVolumes::default())
     }

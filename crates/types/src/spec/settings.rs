@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Seccomp, ServiceSpec};
 use crate::container::HostConfig;
+use crate::exec::ExecConfig;
 use crate::resources::{self, LimitSupport};
 
 /// Max length of a domain name in bytes, which is the kernel's limit.
@@ -19,9 +20,24 @@ pub struct HostSettings {
     pub domainname: String,
     /// Values of `--security-opt` as the client sent them, for `inspect`. `host` contains their effect.
     pub security_options: Vec<String>,
+    /// Commands that run in each container after its start.
+    pub post_start: Vec<ExecConfig>,
+    /// Commands that run in each container before its stop signal.
+    pub pre_stop: Vec<ExecConfig>,
 }
 
 impl HostSettings {
+    /// Returns the service in a mode of a namespace, such as `service:db`.
+    #[must_use]
+    pub fn lender(mode: &str) -> Option<&str> {
+        mode.strip_prefix("service:").filter(|name| !name.is_empty())
+    }
+
+    /// Returns the services whose namespaces the containers join.
+    pub fn lenders(&self) -> impl Iterator<Item = &str> {
+        [&self.host.network_mode, &self.host.ipc_mode, &self.host.sharing.pid].into_iter().filter_map(|mode| Self::lender(mode))
+    }
+
     /// True if the containers have no network interface except `lo`.
     #[must_use]
     pub fn has_no_network(&self) -> bool {
@@ -69,7 +85,7 @@ impl HostSettings {
             ("IpcMode", host.ipc_mode == "host"),
             ("OomKillDisable", host.limits.oom_kill_disable),
             ("PidMode", host.sharing.pid == "host"),
-            ("Privileged", host.privileged),
+            ("Privileged", host.privileged || self.post_start.iter().chain(&self.pre_stop).any(|hook| hook.privileged)),
             ("Runtime", host.runtime.other_name().is_some()),
             ("SecurityOpt", is_less_confined),
             ("UTSMode", host.sharing.uts == "host"),

@@ -153,6 +153,9 @@ fn specifier<'a>(program: &str, text: &'a str) -> Result<(&'a str, u64), Failure
 /// Sets the number of replicas.
 fn set_scale(spec: &mut Value, replicas: u64) -> Result<(), Failure> {
     if spec["Mode"].get("Replicated").is_some() {
+        if let Some(main) = spec["Labels"][skep_options::GROUP].as_str().filter(|main| spec["Name"] != *main) {
+            return Err(Failure::new(format!("it has as many tasks as {main}, beside which it runs: scale that service")));
+        }
         put(spec, &["Mode", "Replicated", "Replicas"], json!(replicas));
     } else if spec["Mode"].get("ReplicatedJob").is_some() {
         put(spec, &["Mode", "ReplicatedJob", "TotalCompletions"], json!(replicas));

@@ -42,6 +42,10 @@ pub async fn deploy(app: &App, matches: &Matches) -> Result<u8, Failure> {
             warn(DOCKER_DETACH_PLAN);
         }
     }
+    // The output of `docker` is that of Docker's client.
+    if app.program != "docker" {
+        stack.services.iter().filter_map(|service| super::split::warning(&service.body)).for_each(|warning| warn(&warning));
+    }
     let changed_services = apply_stack(app, &stack, options).await?;
     if !super::should_wait(matches) {
         return Ok(0);

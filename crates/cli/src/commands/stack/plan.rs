@@ -278,7 +278,7 @@ pub fn update(existing: &Value, desired: &Value) -> (Vec<SpecDifference>, Value)
     if has_settings && body.pointer(settings).is_none() {
         body["TaskTemplate"]["ContainerSpec"]["HostConfig"] = json!({});
     }
-    if let Some(replicas) = scale::number_by_load(existing, &body) {
+    if let Some(replicas) = scale::number_by_load(existing, &body).or_else(|| scale::number_by_group(existing, &body)) {
         body["Mode"] = json!({"Replicated": {"Replicas": replicas}});
     }
     (changes(&existing["Spec"], &body), body)

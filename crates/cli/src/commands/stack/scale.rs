@@ -32,6 +32,12 @@ pub(super) fn number_by_load(existing: &Value, desired: &Value) -> Option<u64> {
     Some(present.max(limit(MIN).unwrap_or(1)).min(limit(MAX)?))
 }
 
+/// Returns the number of tasks of a service that stays a member of a group. The managers give it that of its main service.
+pub(super) fn number_by_group(existing: &Value, desired: &Value) -> Option<u64> {
+    let main = desired["Labels"][skep_options::GROUP].as_str().filter(|main| desired["Name"] != *main)?;
+    if existing["Spec"]["Labels"][skep_options::GROUP] == main { number(desired).and(number(&existing["Spec"])) } else { None }
+}
+
 /// Returns a warning if a service does not get the number of tasks that the file sets.
 fn warning(service: &StackService, existing: &Value) -> Option<String> {
     let (name, requested) = (&service.name, number(&service.body)?);

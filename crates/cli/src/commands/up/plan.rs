@@ -193,7 +193,7 @@ fn losses(old: &Value, new: &Value) -> Vec<String> {
             _ => None,
         }
     };
-    labels.chain(mounts(old).filter_map(replaced)).collect()
+    labels.chain(mounts(old).filter_map(replaced)).chain(super::image_volumes::losses(old, new)).collect()
 }
 
 impl StackChange {

@@ -1,5 +1,5 @@
-//! Ties services to the node with their files where the planner has no record of these: directories of a node, and volumes that
-//! several tasks of a service share. The tie is a constraint.
+//! Ties services to the node with their directories, of which the planner has no record, with a constraint. The planner itself ties
+//! groups and the replicas that share a volume: for these, only their constraints are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -7,12 +7,14 @@ use std::path::Path;
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::{Stack, StackService};
+use skep_options::{GROUP, VOLUME_SHARED};
 
 use super::mounts::{MountNeeds, SHARED, is_global, mounts};
 use super::start::DeployedServices;
 use super::text;
 use crate::app::{App, Failure};
 use crate::client::{ClientError, escape, query};
+use crate::commands::stack::split::{has_many_tasks, names_node};
 use crate::output::warn;
 
 /// Max nodes that are asked at the same time. Each takes one of the ten sessions of an SSH login.
@@ -63,10 +65,21 @@ fn local_volumes(spec: &Value) -> impl Iterator<Item = &str> {
     mounts(spec).filter(is_local).map(|mount| text(&mount["Source"])).filter(|name| !name.is_empty() && !name.contains("{{"))
 }
 
+/// True if several tasks of a service mount a volume under one name, and the file does not give each node its own.
+fn shares_volume(spec: &Value) -> bool {
+    let is_permitted = spec["Labels"][VOLUME_SHARED].as_str().is_none_or(skep_options::is_shared);
+    has_many_tasks(spec) && is_permitted && local_volumes(spec).next().is_some()
+}
+
+/// Returns the position of the service that chooses the node for this one: the main service of its group, or itself.
+fn main_of(stack: &Stack, position: usize) -> usize {
+    let main = text(&stack.services[position].body["Labels"][GROUP]);
+    stack.services.iter().position(|service| service.name == main).unwrap_or(position)
+}
+
 fn groups(stack: &Stack, paths: &BTreeMap<String, BTreeSet<String>>) -> Vec<Group> {
-    let has_many_tasks = |spec: &&Value| !is_global(spec) && !skep_explain::has_own_volume(spec);
     let crowded: BTreeSet<&str> =
-        stack.services.iter().map(|service| &service.body).filter(has_many_tasks).flat_map(local_volumes).collect();
+        stack.services.iter().map(|service| &service.body).filter(|spec| shares_volume(spec)).flat_map(local_volumes).collect();
     let mut groups: Vec<Group> = Vec::new();
     for (position, service) in stack.services.iter().enumerate().filter(|(_, service)| !is_global(&service.body)) {
         let volumes =
@@ -76,8 +89,10 @@ fn groups(stack: &Stack, paths: &BTreeMap<String, BTreeSet<String>>) -> Vec<Grou
         if files.is_empty() {
             continue;
         }
-        let mut group = Group { services: [position].into(), files };
-        let related: Vec<Group> = groups.extract_if(.., |other| !other.files.is_disjoint(&group.files)).collect();
+        let mut group = Group { services: [position, main_of(stack, position)].into(), files };
+        let related: Vec<Group> = groups
+            .extract_if(.., |other| !other.files.is_disjoint(&group.files) || !other.services.is_disjoint(&group.services))
+            .collect();
         for other in related {
             group.services.extend(other.services);
             group.files.extend(other.files);
@@ -89,12 +104,6 @@ fn groups(stack: &Stack, paths: &BTreeMap<String, BTreeSet<String>>) -> Vec<Grou
 
 fn constraints(spec: &Value) -> impl Iterator<Item = &str> {
     spec["TaskTemplate"]["Placement"]["Constraints"].as_array().into_iter().flatten().map(text)
-}
-
-/// True if a constraint permits a single node.
-fn names_node(constraint: &str) -> bool {
-    let constraint = constraint.replace(' ', "").to_ascii_lowercase();
-    constraint.starts_with(TIE) || constraint.starts_with("node.hostname==")
 }
 
 /// Finds the nodes for the groups of a stack.
@@ -112,6 +121,7 @@ pub(super) struct TieFinder<'a> {
 impl TieFinder<'_> {
     /// Adds the constraints, and a note for each.
     pub(super) async fn tie(&self, stack: &mut Stack, needs: &mut MountNeeds) -> Result<(), Failure> {
+        self.check_members(stack, needs).await?;
         let groups = groups(stack, &needs.paths);
         if groups.is_empty() && self.filled.is_empty() {
             return Ok(());
@@ -132,16 +142,50 @@ impl TieFinder<'_> {
         }
         for group in groups {
             let members: Vec<&StackService> = group.services.iter().map(|position| &stack.services[*position]).collect();
-            let Some(node) = self.node_of(&group, &members, nodes).await? else { continue };
+            let has_paths = group.files.iter().any(|files| matches!(files, Files::Path(_)));
+            // The files of such a volume follow new constraints.
+            let is_recorded = self
+                .deployed_users(&group, &members)
+                .iter()
+                .any(|spec| shares_volume(spec) && spec["Labels"][VOLUME_SHARED].is_string());
+            let node = if is_recorded && !has_paths { None } else { self.node_of(&group, &members, nodes).await? };
             for position in &group.services {
                 let service = &mut stack.services[*position];
-                if !constraints(&service.body).any(names_node) {
+                if shares_volume(&service.body) && (is_recorded || node.is_some()) {
+                    service.body["Labels"][VOLUME_SHARED] = json!("true");
+                    needs
+                        .notes
+                        .entry(service.name.clone())
+                        .or_default()
+                        .push("its replicas share a volume, so they run on one node".to_owned());
+                }
+                let Some(node) = node.as_ref().filter(|_| has_paths) else { continue };
+                if !constraints(&service.body).any(names_node) && service.body["Labels"][GROUP].is_null() {
                     let all: Vec<String> =
                         constraints(&service.body).map(str::to_owned).chain([format!("{TIE}{node}")]).collect();
                     service.body["TaskTemplate"]["Placement"]["Constraints"] = json!(all);
                 }
-                let note = format!("stays on {}, which has {}", hostname(nodes, &node), group.files_text());
+                let note = format!("stays on {}, which has {}", hostname(nodes, node), group.files_text());
                 needs.notes.entry(service.name.clone()).or_default().push(note);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if no node meets the constraints of a main service, which include those of its members.
+    async fn check_members(&self, stack: &Stack, needs: &mut MountNeeds) -> Result<(), Failure> {
+        for main in &stack.services {
+            let members: Vec<_> = stack.services.iter().filter(|one| one.body["Labels"][GROUP] == main.name.as_str()).collect();
+            let all: Vec<&str> = constraints(&main.body).collect();
+            if !members.is_empty() && all.len() > 1 && self.place(&[main], None).await?.is_none() {
+                let (keys, all) = (members.iter().map(|one| one.key.as_str()).collect::<Vec<_>>().join(", "), all.join(", "));
+                return Err(refusal(
+                    main,
+                    &format!("it runs beside {keys}, and no node meets all of their constraints ({all}): change one of them"),
+                ));
+            }
+            for member in members {
+                needs.notes.entry(member.name.clone()).or_default().push(format!("runs beside {}", main.name));
             }
         }
         Ok(())

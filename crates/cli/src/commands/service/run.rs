@@ -1,0 +1,197 @@
+//! `service run`: one command in a new container with the image, secrets, networks and volumes of a service. It runs as a job, which is
+//! removed afterwards.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skep_options::{GROUP, VOLUME_WAIT};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::find;
+use crate::app::{App, Failure};
+use crate::client::{Client, query};
+use crate::commands::container::output::copy;
+use crate::config::auth;
+use crate::grammar::Matches;
+use crate::output::warn;
+
+pub(super) const FLAGS: &str = "
+    --entrypoint string Overwrite the entrypoint of the service
+    -e --env list* Set environment variables
+    -u --user string Username or UID
+    --with-registry-auth bool Send registry authentication details to swarm agents
+    -w --workdir string Working directory inside the container";
+/// Interval between two queries.
+const POLL: Duration = Duration::from_millis(200);
+/// Exit code if the command could not run, as with `docker run`.
+const NOT_RUN: u8 = 125;
+/// Labels of the service that decide where the job runs.
+const LABELS: [&str; 2] = [GROUP, VOLUME_WAIT];
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn items<'a>(object: &'a mut Value, pointer: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
+    object.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Replaces the placeholders in the name of a volume, which would have other values for the job.
+fn volume_name(template: &str, service: &Value, slot: u64) -> Result<String, Failure> {
+    let name = template.replace(' ', "").replace("{{.Task.Slot}}", &slot.to_string());
+    let name =
+        name.replace("{{.Service.Name}}", text(&service["Spec"]["Name"])).replace("{{.Service.ID}}", text(&service["ID"]));
+    if name.matches("{{").count() > name.matches("{{.Node.").count() {
+        return Err(Failure::new(format!("the volume {template} would be another one in a new container: use service exec")));
+    }
+    Ok(name)
+}
+
+/// Returns the spec of the job. `node` has a task of the slot, and therefore its files.
+fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure> {
+    let spec = &service["Spec"];
+    let mut task = spec["TaskTemplate"].clone();
+    task["RestartPolicy"] = json!({"Condition": "none"});
+    // Other drivers may not return the output.
+    task["LogDriver"] = json!({"Name": "json-file"});
+    // Requests for the service must not reach the job.
+    items(&mut task, "/Networks").for_each(|network| network["Aliases"] = json!([]));
+    for mount in items(&mut task, "/ContainerSpec/Mounts").filter(|mount| mount["Type"] == "volume") {
+        mount["Source"] = json!(volume_name(text(&mount["Source"]), service, slot)?);
+    }
+    let has_files = items(&mut task, "/ContainerSpec/Mounts").any(|mount| matches!(text(&mount["Type"]), "volume" | "bind"));
+    if let Some(node) = node.filter(|_| has_files) {
+        task["Placement"]["Constraints"] = json!([format!("node.id=={node}")]);
+    }
+    let container = &mut task["ContainerSpec"];
+    container["Healthcheck"] = json!({"Test": ["NONE"]});
+    if let Some(fields) = container.as_object_mut() {
+        // Proxies find containers by their labels.
+        fields.retain(|key, _| !["Labels", "OpenStdin", "TTY"].contains(&key.as_str()));
+    }
+    if let Some(settings) = container.get_mut("HostConfig").and_then(Value::as_object_mut) {
+        settings.retain(|key, _| !["PostStart", "PreStop"].contains(&key.as_str()));
+    }
+    let labels: Value = LABELS.into_iter().filter_map(|key| Some((key, spec["Labels"].get(key)?.clone()))).collect();
+    // A name has at most 63 characters.
+    let name = format!("{:.50}-run-{:08x}", text(&spec["Name"]), RandomState::new().hash_one(slot) >> 32);
+    let mode = json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}});
+    Ok(json!({"Name": name, "Labels": labels, "Mode": mode, "TaskTemplate": task, "EndpointSpec": {"Mode": "dnsrr"}}))
+}
+
+fn apply_options(container: &mut Value, matches: &Matches) {
+    let mut words = matches.args()[1..].to_vec();
+    match matches.text("entrypoint") {
+        Some("") => container["Command"] = json!([words.remove(0)]),
+        Some(program) => container["Command"] = json!([program]),
+        None => {}
+    }
+    container["Args"] = json!(words);
+    for (flag, field) in [("user", "User"), ("workdir", "Dir")] {
+        matches.text(flag).into_iter().for_each(|value| container[field] = json!(value));
+    }
+    for given in matches.list("env") {
+        let name = given.split('=').next();
+        let inherited = std::env::var(given).map(|value| format!("{given}={value}"));
+        let others = container["Env"].as_array().into_iter().flatten().filter(|old| text(old).split('=').next() != name);
+        container["Env"] = others.cloned().chain([json!(inherited.as_ref().unwrap_or(given))]).collect();
+    }
+}
+
+async fn tasks(client: &Client, service: &str) -> Result<Vec<Value>, Failure> {
+    let all = client.call("GET", &query("/tasks", &[("filters", &json!({"service": [service]}).to_string())]), None).await?;
+    serde_json::from_value(all).map_err(|e| Failure::new(format!("read the tasks of {service}: {e}")))
+}
+
+/// Returns the job for `SERVICE[.SLOT]`.
+async fn job_for(client: &Client, argument: &str) -> Result<Value, Failure> {
+    let numbered = argument.rsplit_once('.').and_then(|(name, slot)| Some((name, Some(slot.parse::<u64>().ok()?))));
+    let (name, chosen) = numbered.unwrap_or((argument, None));
+    let service = find(client, name).await?;
+    let mut all = tasks(client, text(&service["ID"])).await?;
+    all.retain(|task| matches!(text(&task["DesiredState"]), "ready" | "running"));
+    all.sort_by_key(|task| task["Slot"].as_u64());
+    let position = all.iter().position(|task| chosen.is_none() || task["Slot"].as_u64() == chosen);
+    if chosen.is_some() && position.is_none() && !all.is_empty() {
+        return Err(Failure::new(format!("no such task: {argument}: see `service ps {name}`")));
+    }
+    if position > Some(0) && service["Spec"]["Labels"][GROUP].is_string() {
+        return Err(Failure::new(format!(
+            "{name} is in a group, whose commands run beside the first slot: use service exec {argument}"
+        )));
+    }
+    let task = position.map_or(&Value::Null, |position| &all[position]);
+    let first = u64::from(service["Spec"]["Mode"].get("Replicated").is_some());
+    job(&service, chosen.or(task["Slot"].as_u64()).unwrap_or(first), task["NodeID"].as_str())
+}
+
+/// Runs `service run`.
+pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let client = app.client().await?;
+    let mut spec = job_for(client, matches.arg(0)).await?;
+    apply_options(&mut spec["TaskTemplate"]["ContainerSpec"], matches);
+    let (name, image) = (text(&spec["Name"]), text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]));
+    let header = matches.on("with-registry-auth").then(|| auth::header(&app.config, image));
+    let headers: Vec<(&str, &str)> = header.iter().map(|value| ("X-Registry-Auth", value.as_str())).collect();
+    // From here on, a signal must not prevent the removal.
+    let listen = |kind| signal(kind).map_err(|e| Failure::new(format!("listen for signals: {e}")));
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut hangup = listen(SignalKind::hangup())?;
+    client.call_with("POST", "/services/create", &headers, Some(&spec)).await?;
+    let result = tokio::select! {
+        result = follow(app, client, name) => result,
+        _ = hangup.recv() => Err(Failure::quiet(129)),
+        _ = interrupt.recv() => Err(Failure::quiet(130)),
+        _ = terminate.recv() => Err(Failure::quiet(143)),
+    };
+    if let Err(error) = client.call("DELETE", &format!("/services/{name}"), None).await {
+        warn(&format!(
+            "WARNING: remove the job {name}: {}: run `{} service rm {name}`",
+            Failure::from(error).message,
+            app.program
+        ));
+    }
+    result
+}
+
+/// Shows the output of the job, and returns its exit code.
+async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
+    let (mut is_shown, mut reason) = (false, String::new());
+    loop {
+        // A task is replaced if its volumes move before it starts.
+        let task =
+            tasks(client, job).await?.into_iter().max_by_key(|task| task["DesiredState"] != "shutdown").unwrap_or_default();
+        let (id, state, error) = (text(&task["ID"]), text(&task["Status"]["State"]), text(&task["Status"]["Err"]));
+        let code = task["Status"]["ContainerStatus"]["ExitCode"].as_u64().and_then(|code| u8::try_from(code).ok());
+        match (state, code) {
+            ("complete", _) | ("failed", Some(1..)) => {
+                if !is_shown {
+                    copy(client.open("GET", &format!("/tasks/{id}/logs?stdout=1&stderr=1"), &[]).await?, false).await?;
+                }
+                return Ok(code.unwrap_or(0));
+            }
+            _ if matches!(state, "failed" | "rejected" | "shutdown" | "orphaned") || task["DesiredState"] == "shutdown" => {
+                let cause = if error.is_empty() { "its node is down or drained" } else { error };
+                return Err(Failure::with_code(NOT_RUN, format!("the command did not run to its end: {cause}")));
+            }
+            ("running", _) if !is_shown => {
+                // This log ends with the container. If it has ended already, the next round shows the log of the task.
+                let (at, path) = (app.at_task(id), "/containers/task/logs?stdout=1&stderr=1&follow=1");
+                if let Ok(node) = at.client().await
+                    && let Ok(stream) = node.open("GET", path, &[]).await
+                {
+                    copy(stream, false).await?;
+                    is_shown = true;
+                }
+            }
+            _ if !error.is_empty() && error != reason => {
+                warn(&format!("{job}: {error}"));
+                error.clone_into(&mut reason);
+            }
+            _ => {}
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
