@@ -71,6 +71,10 @@ pub enum Feature {
     Spellings,
     /// Deploys that the managers carry out.
     Deploys,
+    /// Services that run beside another one.
+    Groups,
+    /// One volume for all tasks of a service.
+    SharedVolumes,
     /// Settings of standalone containers in services, such as devices.
     HostSettings,
     /// Ports in host mode that are published on one IPv6 address.
@@ -125,6 +129,8 @@ impl Feature {
             Self::CronForms => (12, "these times"),
             Self::Spellings => (13, "this spelling of a label"),
             Self::Deploys => (14, "deploys of whole stacks"),
+            Self::Groups => (14, "groups of services"),
+            Self::SharedVolumes => (14, "one volume for several replicas"),
             Self::HostSettings => (14, "container settings such as devices or shm_size in services"),
             Self::Ipv6HostPorts => (14, "IPv6 addresses of published ports"),
         }

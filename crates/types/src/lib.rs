@@ -16,6 +16,7 @@ pub mod container;
 pub mod control;
 pub mod dataplane;
 pub mod deploy;
+pub mod devices;
 pub mod digest;
 pub mod entry;
 pub mod exec;
