@@ -74,6 +74,8 @@ fn launch(exec_root: &Path) -> Launch {
 
 /// Entry point of the process.
 pub(crate) fn run(args: &[String]) -> ExitCode {
+    // Otherwise `ps` shows the name `exe`. A failure has no other effect.
+    let _ = std::fs::write("/proc/self/comm", "skep-entry");
     if let Err(e) = skep_linux::share::separate_entry() {
         eprintln!("skep entry: the process shares the processor time of the daemon: {e}");
     }

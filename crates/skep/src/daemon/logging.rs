@@ -1,13 +1,14 @@
 //! The daemon's log: selects the messages, and formats them as text or JSON.
 
 use std::fmt::{self, Debug};
+use std::os::unix::fs::MetadataExt;
 
 use serde_json::{Map, Value};
 use skep_types::Time;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::fmt::format::{Format, Full, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
@@ -23,8 +24,39 @@ fn filter(level: &str) -> EnvFilter {
 /// Formats an event as one line.
 enum LineFormat {
     Text(Format),
+    /// Text for the journal, which records the time itself.
+    Untimed(Format<Full, ()>),
     /// JSON with the names of dockerd's log.
     Json,
+    /// Another format behind the priority of each line, as in sd-daemon(3).
+    Journal(Box<Self>),
+}
+
+impl LineFormat {
+    fn new(is_json: bool, is_journal: bool) -> Self {
+        match (is_json, is_journal) {
+            (true, false) => Self::Json,
+            (false, false) => Self::Text(Format::default()),
+            (true, true) => Self::Journal(Box::new(Self::Json)),
+            (false, true) => Self::Journal(Box::new(Self::Untimed(Format::default().without_time()))),
+        }
+    }
+}
+
+/// Returns the priority of syslog for a level.
+fn priority(level: Level) -> u8 {
+    match level {
+        Level::ERROR => 3,
+        Level::WARN => 4,
+        Level::INFO => 6,
+        Level::DEBUG | Level::TRACE => 7,
+    }
+}
+
+/// True if standard error leads to the journal. Processes with other streams inherit the variable, too.
+fn is_journal() -> bool {
+    let (Ok(named), Ok(own)) = (std::env::var("JOURNAL_STREAM"), std::fs::metadata("/proc/self/fd/2")) else { return false };
+    named == format!("{}:{}", own.dev(), own.ino())
 }
 
 impl<S, N> FormatEvent<S, N> for LineFormat
@@ -33,8 +65,15 @@ where
     N: for<'a> FormatFields<'a> + 'static,
 {
     fn format_event(&self, context: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
-        if let Self::Text(format) = self {
-            return format.format_event(context, writer, event);
+        match self {
+            Self::Text(format) => return format.format_event(context, writer, event),
+            Self::Untimed(format) => return format.format_event(context, writer, event),
+            Self::Journal(format) => {
+                let mut text = String::new();
+                format.format_event(context, Writer::new(&mut text), event)?;
+                return text.lines().try_for_each(|line| writeln!(writer, "<{}>{line}", priority(*event.metadata().level())));
+            }
+            Self::Json => {}
         }
         let mut fields = EventFields(Map::new());
         event.record(&mut fields);
@@ -90,7 +129,7 @@ pub(crate) struct Log(Box<dyn Fn(&str) + Send + Sync>);
 impl Log {
     /// Starts to write the log to standard error.
     pub(super) fn start(level: &str, is_json: bool) -> Self {
-        let lines = if is_json { LineFormat::Json } else { LineFormat::Text(Format::default()) };
+        let lines = LineFormat::new(is_json, is_journal());
         let builder = tracing_subscriber::fmt()
             .with_ansi(false)
             .event_format(lines)
@@ -160,6 +199,12 @@ mod tests {
             tracing::debug!(target: "skep_agent::session", "session opened");
         });
         assert!(text.contains("session opened") && !text.contains("frame"), "{text}");
+    }
+
+    #[test]
+    fn journal_lines_have_a_priority_and_no_time() {
+        let text = logged("info", LineFormat::new(false, true), || tracing::warn!(target: "skep", "disk is full"));
+        assert_eq!(text, "<4> WARN skep: disk is full\n");
     }
 
     #[test]
