@@ -70,12 +70,12 @@ impl Connection {
     }
 }
 
-/// Starts the service on a worker, and fills it with about this many megabytes. Returns its address and the number of its accounts.
+/// Starts the service on a worker, with the empty table `acknowledged`. Returns its address.
 ///
 /// # Panics
 /// If a step fails.
 #[must_use]
-pub fn start(bed: &Testbed, bin: &Path, megabytes: u64) -> (SocketAddr, u64) {
+pub fn start_empty(bed: &Testbed, bin: &Path) -> SocketAddr {
     bed.load(archive(&busybox().unwrap_or_else(|| panic!("needs the static busybox")), "busybox:latest"));
     let bin = bin.display();
     let program = format!(
@@ -92,12 +92,23 @@ pub fn start(bed: &Testbed, bin: &Path, megabytes: u64) -> (SocketAddr, u64) {
     let _ = bed.docker("manager", &words).ok();
     let addr: SocketAddr = format!("{}:5432", bed.address("manager")).parse().unwrap_or_else(|e| panic!("address: {e}"));
     wait("PostgreSQL", || {
-        let created = Connection::open(addr).and_then(|mut server| server.query("CREATE TABLE acknowledged (n bigint)"));
+        let created =
+            Connection::open(addr).and_then(|mut server| server.query("CREATE TABLE IF NOT EXISTS acknowledged (n bigint)"));
         created.map_err(|e| format!("{e}: {}", bed.d("manager", "service logs db").out))
     });
+    addr
+}
+
+/// Starts the service on a worker, and fills it with about this many megabytes. Returns its address and the number of its accounts.
+///
+/// # Panics
+/// If a step fails.
+#[must_use]
+pub fn start(bed: &Testbed, bin: &Path, megabytes: u64) -> (SocketAddr, u64) {
+    let addr = start_empty(bed, bin);
     // Pages that are filled to a tenth let the table grow ten times as fast. Each unit of the scale then has 140 MB.
     let scale = megabytes.div_ceil(140);
-    let mut fill = std::process::Command::new(format!("{bin}/pgbench"));
+    let mut fill = std::process::Command::new(bin.join("pgbench"));
     fill.args(["-iq", "-F10", "-U", "nobody", "-h", &addr.ip().to_string(), "-s", &scale.to_string(), "postgres"]);
     let _ = crate::Run::of(&mut fill).ok();
     (addr, scale * 100_000)

@@ -71,6 +71,9 @@ impl Engine {
             let path = path.display().to_string();
             move |cause| EngineOpenError::Disk { operation, path, cause }
         };
+        if let skep_host_api::runtime::AppArmor::WithoutDefault(why) = runtime.facts().apparmor {
+            tracing::warn!(error = why, "containers run without an AppArmor profile");
+        }
         if let Some(why) = runtime.facts().no_device_filter {
             tracing::warn!("{}", without_device_filter(&why));
         }
@@ -138,6 +141,7 @@ impl Engine {
             first_starts: Mutex::default(),
             closing: AtomicBool::new(false),
             damaged_records: damaged,
+            users: crate::container::UserNamespaces::default(),
         });
         for (container, ..) in &found {
             engine.registry_insert(Arc::clone(container));

@@ -1,5 +1,6 @@
 //! A container: its record, its state, and the functions to wait for a change.
 
+mod apparmor;
 mod attach;
 mod connect;
 mod create;
@@ -35,6 +36,7 @@ mod stop;
 mod top;
 mod upgrade;
 mod usage;
+mod userns;
 mod volumes;
 
 use std::path::PathBuf;
@@ -45,10 +47,12 @@ use skep_engine_api::Phase;
 use skep_types::container::{ContainerInfo, ContainerState, Event, FileMount, NetworkJoin};
 use tokio::sync::{mpsc, watch};
 
+pub(crate) use apparmor::confinement_warning;
 pub use attach::AttachStream;
 pub use exec::ExecTable;
 pub use reach::ArchiveStream;
 pub(crate) use stop::DEFAULT_STOP_TIMEOUT;
+pub(crate) use userns::UserNamespaces;
 
 pub(crate) use connect::named_networks;
 pub(crate) use docker_paths::sync as sync_docker_paths;

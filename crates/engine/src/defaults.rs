@@ -26,6 +26,8 @@ pub struct ContainerDefaults {
     pub cgroupns: String,
     /// Seccomp profile.
     pub seccomp: Seccomp,
+    /// Give each container a user namespace.
+    pub userns: bool,
 }
 
 /// Returns the container's own list, or the default if it is empty.

@@ -132,6 +132,7 @@ pub struct Engine {
     pub(crate) closing: AtomicBool,
     /// Short IDs of the containers whose records could not be read.
     damaged_records: Vec<String>,
+    users: container::UserNamespaces,
 }
 
 impl std::fmt::Debug for Engine {
@@ -171,7 +172,11 @@ impl Engine {
             )
         });
         let filter = self.facts().no_device_filter.map(|why| format!("WARNING: {}", without_device_filter(&why)));
-        filter.into_iter().chain(self.net.warnings()).chain(damaged).collect()
+        let remaps = self.config.defaults.userns;
+        let unconfined = container::confinement_warning(&self.facts(), remaps);
+        let unmapped = if remaps { self.without_userns() } else { None };
+        let unmapped = unmapped.map(|why| format!("WARNING: userns-remap is set, but this host has no user namespaces: {why}"));
+        filter.into_iter().chain(self.net.warnings()).chain(damaged).chain(unconfined).chain(unmapped).collect()
     }
 
     /// Returns the path of a container's cgroup.

@@ -12,11 +12,13 @@ use crate::error::{Result, invalid};
 
 mod limits;
 mod mounts;
+mod owners;
 
 pub(crate) use limits::{Disks, limits};
 pub(crate) use mounts::SHM_SIZE;
 pub use mounts::Shm;
 pub(crate) use mounts::mount;
+pub(crate) use owners::shift_owners;
 
 /// Docker's default capabilities.
 pub const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -452,6 +454,8 @@ fn device_rules(host: &HostConfig, given: &[Device]) -> Vec<DeviceRule> {
         device(Char, Some(5), Some(1), "rwm"),
         device(Char, Some(5), Some(2), "rwm"),
         device(Char, Some(136), None, "rwm"),
+        // `/dev/net/tun`, which VPN images create themselves. It has no effect without `NET_ADMIN`.
+        device(Char, Some(10), Some(200), "rwm"),
     ];
     let of = |d: &Device| device(if d.block { Block } else { Char }, Some(d.major), Some(d.minor), &d.access);
     devices.extend(given.iter().map(of));

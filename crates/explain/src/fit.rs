@@ -16,7 +16,9 @@ use crate::{Names, Swarm, has_ended, name, text};
 pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Vec<String> {
     let own = text(task, "/NodeID");
     let accepts = |n: &&Value| text(n, "/Status/State") == "ready" && text(n, "/Spec/Availability") == "active";
-    let needs = Needs::new(Arc::new(spec(task)), host_ports(service, "/Endpoint/Ports").collect());
+    let label = skep_options::value(&labels(service, "/Spec/Labels"), skep_options::USERNS).map(|mode| mode.to_string());
+    let userns = label.unwrap_or_else(|| text(task, "/Spec/ContainerSpec/HostConfig/UsernsMode").to_owned());
+    let needs = Needs::new(Arc::new(TaskSpec { userns, ..spec(task) }), host_ports(service, "/Endpoint/Ports").collect());
     // The task of a global service belongs to one node.
     let nodes = swarm.nodes.iter().filter(accepts).filter(|n| own.is_empty() || text(n, "/ID") == own);
     let lacks = nodes.map(|n| (names.node(text(n, "/ID")), needs.lacks(&node(n), &Tasks::on(n, task, swarm.tasks, names))));

@@ -13,6 +13,7 @@ use skep_netplan::state::{FdbEntry, LinkAddress, LinkKind, Route, RoutingRule};
 use skep_netplan::{Instance, Mac, NetnsState, NetworkStep, Ns};
 use skep_types::Ipv4Net;
 use skep_types::spec::Protocol;
+use skep_types::userns::IdRange;
 use skep_types::wireguard::PublicKey;
 
 /// An operation that the kernel or the file system refused.
@@ -84,6 +85,12 @@ pub trait NetHost: Send + Sync {
     /// # Errors
     /// The failed system call.
     fn create_ns(&self, ns: &Ns) -> Result<(), KernelError>;
+
+    /// Creates and pins a namespace that belongs to a new user namespace with these IDs.
+    ///
+    /// # Errors
+    /// The failed system call.
+    fn create_owned_ns(&self, ns: &Ns, ids: IdRange) -> Result<(), KernelError>;
 
     /// Unpins a namespace, if it exists. It ends with its last process.
     ///

@@ -21,11 +21,15 @@ pub const MAX_PLAN: u32 = 4 << 20;
 pub enum Root {
     /// Files as the processes of a running container see them, including volumes.
     Running {
+        /// True if the container has a user namespace.
+        has_userns: bool,
         /// Bundle directory with the shim's socket.
         bundle: PathBuf,
     },
     /// Root filesystem of a running container, without the mounts inside it.
     Own {
+        /// True if the container has a user namespace.
+        has_userns: bool,
         /// Bundle directory with the shim's socket.
         bundle: PathBuf,
         /// Mount point of the root filesystem in the shim's mount namespace.

@@ -13,6 +13,21 @@ use skep_types::usage::{LoadCounters, Process, TcpCounters, Usage};
 use crate::resources::CgroupLimits;
 use crate::shim::Launch;
 
+/// Name of the AppArmor profile that the daemon loads for its containers.
+pub const DEFAULT_APPARMOR_PROFILE: &str = "skep-default";
+
+/// State of AppArmor on a host.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum AppArmor {
+    /// The kernel does not use it.
+    #[default]
+    Disabled,
+    /// The default profile could not be loaded, for this reason.
+    WithoutDefault(String),
+    /// The default profile has been loaded.
+    Ready,
+}
+
 /// Properties of the host, for `docker info` and for the swarm.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HostFacts {
@@ -34,8 +49,8 @@ pub struct HostFacts {
     pub cgroup_version: u8,
     /// True if SELinux is enforcing.
     pub selinux: bool,
-    /// True if AppArmor is enabled.
-    pub apparmor: bool,
+    /// State of AppArmor.
+    pub apparmor: AppArmor,
     /// The limits that the kernel supports.
     pub limits: LimitSupport,
     /// Why the kernel cannot restrict access to devices; `None` if it can.
@@ -64,6 +79,18 @@ pub trait Runtime: Send + Sync {
     /// # Errors
     /// `InvalidInput` if the profile is malformed.
     fn seccomp_rules(&self, capabilities: &[String], profile: Option<&str>) -> std::io::Result<serde_json::Value>;
+
+    /// True if the kernel has an AppArmor profile. Loads the default profile again if it was removed.
+    ///
+    /// # Errors
+    /// When the profiles cannot be listed, or the default one cannot be loaded.
+    fn provide_apparmor(&self, profile: &str) -> std::io::Result<bool>;
+
+    /// Checks that containers with their files in `dir` can have user namespaces.
+    ///
+    /// # Errors
+    /// The reason why they cannot.
+    fn probe_userns(&self, dir: &Path) -> Result<(), String>;
 
     /// Returns the paths below `/sys/fs/cgroup` that must be read-only in containers on this host.
     fn readonly_cgroups(&self) -> Vec<String>;

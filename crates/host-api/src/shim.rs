@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use skep_types::userns::IdRange;
 use skep_types::volume::Filesystem;
 
 /// Version of the protocol. A daemon supports shims of the same and of the previous version.
@@ -190,6 +191,20 @@ pub struct ShimConfig {
     /// endian). The shim stores them on a tmpfs at [`FILES_DIR`] in its own mount namespace.
     #[serde(default)]
     pub files: Vec<StagedFile>,
+    /// The container's user namespace. With one, the owners in `files` and `spec` are IDs of the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<UserMapping>,
+}
+
+/// The user namespace of a container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserMapping {
+    /// Its IDs on the host.
+    pub ids: IdRange,
+    /// Path of a network namespace that belongs to it.
+    pub netns: PathBuf,
+    /// Destinations of the bind mounts whose owners are mapped. Layers are always mapped.
+    pub mounts: Vec<String>,
 }
 
 /// A secret or config that the shim creates for its container.

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use libcgroups::common::{CgroupConfig, create_cgroup_manager};
 use skep_types::resources::{LimitKind, LimitSupport};
 
 use crate::usage::read_file;
@@ -154,6 +155,21 @@ fn add_tree(dir: PathBuf, depth: usize, out: &mut Vec<PathBuf>) {
         }
     }
     out.push(dir);
+}
+
+/// Creates a group as the runtime library does.
+pub(crate) fn create(path: &str) -> Result<(), String> {
+    let config = CgroupConfig { cgroup_path: path.into(), systemd_cgroup: false, container_name: String::new() };
+    create_cgroup_manager(config).map_err(|e| e.to_string())?.create().map_err(|e| e.to_string())
+}
+
+/// Returns the group of a process relative to `path`, if the process has moved to a nested group of cgroup v2.
+pub(crate) fn nested_group(path: &str, pid: i32) -> Option<String> {
+    if !is_v2() {
+        return None;
+    }
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    groups.lines().find_map(|line| line.strip_prefix("0::")?.strip_prefix(path)?.strip_prefix('/')).map(str::to_owned)
 }
 
 /// Removes a group and its nested groups in every hierarchy. Returns false if any of them remains because it has

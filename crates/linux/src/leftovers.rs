@@ -39,6 +39,10 @@ fn remove(exec_root: &Path, data_root: &Path) -> Vec<String> {
     }
     processes::kill_entry(exec_root);
     end_containers(exec_root);
+    // Without the profile, the containers of another daemon would be unconfined.
+    if !crate::apparmor::is_default_in_use() {
+        crate::apparmor::unload_default();
+    }
     let mut remaining = remove_networks(exec_root).unwrap_or_else(|e| vec![e.to_string()]);
     for root in [exec_root, data_root] {
         // The directory itself may be a disk of its own, which stays mounted.

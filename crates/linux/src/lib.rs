@@ -3,6 +3,7 @@
 //! makes no decisions: `engine` and `netplan` define the desired state, this crate applies it and reports the actual
 //! state.
 
+mod apparmor;
 mod bpf;
 pub mod cgroup;
 mod clock;
@@ -25,4 +26,5 @@ pub mod share;
 pub mod shim;
 pub mod systemd;
 mod usage;
+mod userns;
 pub mod wireguard;

@@ -42,6 +42,7 @@ use skep_netplan::nft::{Family, NftOp};
 use skep_netplan::state::{Link, LinkKind};
 use skep_netplan::{Instance, Mac, NetnsState, NetworkStep, Ns};
 use skep_types::spec::Protocol;
+use skep_types::userns::IdRange;
 use skep_types::wireguard::PublicKey;
 
 use crate::wireguard::WireGuard;
@@ -389,6 +390,12 @@ impl NetHost for LinuxNet {
             lock(&self.sessions).remove(ns);
         }
         Ok(())
+    }
+
+    fn create_owned_ns(&self, ns: &Ns, ids: IdRange) -> Result<(), KernelError> {
+        // A namespace of an earlier run has another owner.
+        self.delete_ns(ns)?;
+        self.spaces.create_owned(ns, ids)
     }
 
     fn delete_ns(&self, ns: &Ns) -> Result<(), KernelError> {

@@ -20,6 +20,7 @@ use skep_types::usage::{FilesystemChange, FilesystemChangeKind};
 
 use crate::peer::ShimPeer;
 use crate::shim::{RootfsLayers, make_dir_inside, make_file_inside, mount_volumes, overlay, provide_sources, resolve_user};
+use crate::userns;
 
 /// Error that is sent to the daemon.
 struct ReachError(ReachRefusal, String);
@@ -185,7 +186,7 @@ fn change(c: skep_archive::TreeChange) -> FilesystemChange {
 /// Opens a container's root.
 fn open(root: &Root) -> Result<OwnedFd, ReachError> {
     match root {
-        Root::Running { bundle } => {
+        Root::Running { bundle, has_userns } => {
             let mut peer = ShimPeer::connect(bundle)?;
             let (init, shim) = (peer.hello()?, peer.pid());
             let process = process(init)?;
@@ -194,15 +195,23 @@ fn open(root: &Root) -> Result<OwnedFd, ReachError> {
             if parent(&process)? != shim {
                 return Err(ReachError(ReachRefusal::Failed, "the container has just ended".to_owned()));
             }
-            Ok(openat(&process, "root", OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
+            let root = openat(&process, "root", OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+            if *has_userns {
+                become_root_of(init)?;
+            }
+            Ok(root)
         }
-        Root::Own { bundle, rootfs } => {
+        Root::Own { bundle, rootfs, has_userns } => {
             let mut peer = ShimPeer::connect(bundle)?;
             let process = process(peer.pid())?;
             // Requested after the process was opened, to prove that it is the shim.
-            peer.hello()?;
+            let init = peer.hello()?;
             let view = openat(&process, "root", OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-            Ok(open_in(&view, rootfs, OFlags::PATH | OFlags::DIRECTORY)?)
+            let root = open_in(&view, rootfs, OFlags::PATH | OFlags::DIRECTORY)?;
+            if *has_userns {
+                become_root_of(init)?;
+            }
+            Ok(root)
         }
         Root::Stopped { lower, upper, work, rootfs, mounts, filesystems, trees, parts, readonly, directory } => {
             mount_volumes(filesystems).map_err(|e| ReachError(ReachRefusal::Failed, e.0))?;
@@ -216,6 +225,11 @@ fn open(root: &Root) -> Result<OwnedFd, ReachError> {
         }
         Root::Layer { upper, .. } => Ok(open_root(upper)?),
     }
+}
+
+/// Enters the user namespace of a container, so that archives have the owners that the container sees.
+fn become_root_of(init: i32) -> io::Result<()> {
+    userns::enter(&userns::of_container(init)?, 0, 0, &[])
 }
 
 fn process(pid: i32) -> Result<OwnedFd, ReachError> {

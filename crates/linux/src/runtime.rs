@@ -19,7 +19,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::ChildStdin;
 
 use crate::disk_writes::WatchedDisk;
-use crate::{bpf, cgroup, clock, counters, limits, processes, seccomp, usage};
+use crate::{apparmor, bpf, cgroup, clock, counters, limits, processes, seccomp, usage, userns};
 
 /// Max length in bytes of the line in which a shim reports its start.
 const MAX_LAUNCH: u64 = 64 << 10;
@@ -76,7 +76,7 @@ fn facts() -> HostFacts {
         limits: cgroup::limit_support(),
         no_device_filter: if cgroup::is_v2() { bpf::probe().err().map(|e| e.to_string()) } else { None },
         selinux: std::fs::read_to_string("/sys/fs/selinux/enforce").is_ok_and(|t| t.trim() == "1"),
-        apparmor: std::fs::read_to_string("/sys/module/apparmor/parameters/enabled").is_ok_and(|t| t.trim() == "Y"),
+        apparmor: apparmor::prepare(),
     }
 }
 
@@ -155,6 +155,14 @@ impl Runtime for LinuxRuntime {
         let set: BTreeSet<String> = capabilities.iter().cloned().collect();
         seccomp::for_runtimes(profile.unwrap_or(seccomp::DEFAULT_PROFILE), &set)
             .map_err(|e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e))
+    }
+
+    fn provide_apparmor(&self, profile: &str) -> std::io::Result<bool> {
+        apparmor::provide(profile)
+    }
+
+    fn probe_userns(&self, dir: &Path) -> Result<(), String> {
+        userns::probe(&self.facts.kernel, dir)
     }
 
     fn readonly_cgroups(&self) -> Vec<String> {

@@ -17,6 +17,7 @@ mod init;
 mod late;
 mod launch;
 mod log;
+mod mapping;
 mod output;
 mod reset;
 mod revive;
@@ -42,7 +43,7 @@ pub(crate) use volumes::mount_all as mount_volumes;
 
 /// Provides the sources of mounts that are images or parts of volumes.
 pub(crate) fn provide_sources(trees: &[FilesMount], parts: &[PartMount]) -> Result<(), String> {
-    trees::provide_all(trees).and_then(|()| trees::provide_parts(parts)).map_err(|e| e.0)
+    trees::provide_all(trees, None).and_then(|()| trees::provide_parts(parts)).map_err(|e| e.0)
 }
 
 /// Creates a directory and its parents inside a root.
@@ -135,10 +136,13 @@ fn run(bundle: &Path) -> Result<(), ShimStartError> {
     drop(bytes);
     rustix::process::set_child_subreaper(Some(rustix::process::getpid())).map_err(|e| ShimError::new("become subreaper", e))?;
     let shared = rootfs::isolate(&config)?;
+    let mapped = mapping::MappedMounts::new(&config)?;
+    let owner = mapped.as_ref().map(|mapped| mapped.namespace.own_files()).transpose()?;
     files::make(bundle, &config.files, &mut std::io::stdin().lock())?;
-    rootfs::prepare(&config)?;
+    drop(owner);
+    rootfs::prepare(&mut config, mapped.as_ref())?;
     let listener = server::listen(bundle)?;
-    let (container, init) = match launch::create(bundle, &config, shared) {
+    let (container, init) = match launch::create(bundle, &config, shared, mapped.map(|mapped| mapped.namespace)) {
         Ok(made) => made,
         Err(e) => {
             launch::cleanup(&config);
@@ -158,7 +162,10 @@ fn run(bundle: &Path) -> Result<(), ShimStartError> {
 fn forget_creation(config: &mut ShimConfig) {
     let (process, linux) = (&config.spec["process"], &config.spec["linux"]);
     config.spec = json!({
-        "process": {"noNewPrivileges": process["noNewPrivileges"], "rlimits": process["rlimits"]},
+        "process": {
+            "noNewPrivileges": process["noNewPrivileges"], "rlimits": process["rlimits"],
+            "apparmorProfile": process["apparmorProfile"],
+        },
         "linux": {"cgroupsPath": linux["cgroupsPath"], "namespaces": linux["namespaces"]},
     });
     (config.lower, config.volumes, config.filesystems) = (Vec::new(), Vec::new(), Vec::new());

@@ -19,6 +19,7 @@ mod service;
 mod settings;
 mod standby;
 mod traefik;
+mod userns;
 mod validate;
 mod volume;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use skep_types::Time;
 use skep_types::spec::Labels;
+use skep_types::{Time, userns};
 
 use crate::table::LABELS;
 use crate::{backup, hosts, spelling, standby, value};
@@ -19,6 +19,8 @@ pub const DEADLINE: &str = "skep.update.deadline";
 pub const PREFER: &str = "skep.mesh.prefer";
 /// Service option: with the value `on`, tasks move to nodes that have fewer of them, for example after a node has returned.
 pub const REBALANCE: &str = "skep.rebalance";
+/// Service option: with the value `auto`, each task has a user namespace.
+pub const USERNS: &str = "skep.userns";
 /// Service option: times at which a job runs, such as `0 3 * * *`.
 pub const SCHEDULE: &str = "skep.schedule";
 /// Service option: time zone of the schedule.
@@ -176,6 +178,7 @@ pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
         VOLUME_WAIT => Err("a duration such as 10m, 0 or forever"),
         VOLUME_BEFORE => (!v.trim().is_empty()).then_some(()).ok_or("a command such as psql -c CHECKPOINT"),
         standby::COPIES => matches!(v.trim(), "1" | "2").then_some(()).ok_or("2 for a standby, or 1"),
+        USERNS => (v == "host" || userns::size(v).is_some()).then_some(()).ok_or(userns::MODES),
         REBALANCE => matches!(v, "on" | "off").then_some(()).ok_or("on or off"),
         _ if [SCHEDULE, SCALE, hosts::HOST, backup::BACKUP].into_iter().any(|start| key.starts_with(start)) => Ok(()),
         _ => duration(v).map(drop).ok_or("a duration above zero, such as 90s or 1h30m"),

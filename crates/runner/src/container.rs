@@ -52,7 +52,13 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
     let seconds = |d: Duration| i64::try_from(d.as_secs()).unwrap_or(i64::MAX);
     // As in Docker, a task without networks and published ports uses the default bridge.
     let lone = networks.is_empty() && ingress_address.is_none();
-    let settings = c.settings.as_deref().cloned().unwrap_or_default();
+    let mut settings = c.settings.as_deref().cloned().unwrap_or_default();
+    if settings.host.sharing.userns.is_empty() {
+        spec.userns_mode().clone_into(&mut settings.host.sharing.userns);
+    }
+    if c.no_apparmor && settings.host.runtime.apparmor.is_empty() {
+        "unconfined".clone_into(&mut settings.host.runtime.apparmor);
+    }
     let default = if settings.has_no_network() { "none" } else { "bridge" };
     let own = spec.networks.iter().find_map(|n| n.target.predefined_name()).or(lone.then_some(default));
     // Security options take precedence over the same settings in `Privileges`.

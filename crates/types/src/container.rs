@@ -477,6 +477,12 @@ pub struct ContainerInfo {
     pub path: String,
     /// Arguments of the program.
     pub args: Vec<String>,
+    /// AppArmor profile. Empty if the host had none when the container was created.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub apparmor_profile: String,
+    /// The host's IDs in the user namespace of the current or last run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ids: Option<crate::userns::IdRange>,
     /// Current state.
     pub state: ContainerState,
     /// The processes are paused. The state is `running`.

@@ -69,6 +69,8 @@ pub enum Feature {
     CronForms,
     /// Other spellings of values in labels, such as `yes` and `1d`.
     Spellings,
+    /// The label `skep.userns`.
+    UserNamespaces,
     /// Settings of standalone containers in services, such as devices.
     HostSettings,
     /// Ports in host mode that are published on one IPv6 address.
@@ -122,6 +124,7 @@ impl Feature {
             Self::AccountBinding => (12, "external account binding"),
             Self::CronForms => (12, "these times"),
             Self::Spellings => (13, "this spelling of a label"),
+            Self::UserNamespaces => (14, "user namespaces"),
             Self::HostSettings => (14, "container settings such as devices or shm_size in services"),
             Self::Ipv6HostPorts => (14, "IPv6 addresses of published ports"),
         }

@@ -64,6 +64,7 @@ pub mod time;
 pub mod token;
 pub mod tunnel;
 pub mod usage;
+pub mod userns;
 pub mod volume;
 pub mod volume_call;
 pub mod volume_record;

@@ -10,7 +10,7 @@ pub struct Sharing {
     pub pid: String,
     /// UTS namespace, which contains the host name: `host`, or empty for one of its own.
     pub uts: String,
-    /// User namespace: `host` or empty, which have the same effect.
+    /// User namespace: `host`, a mode of [`crate::userns`], or empty for the default of the daemon.
     pub userns: String,
     /// Containers whose mounts this one gets: `NAME` or `NAME:ro`.
     pub volumes_from: Vec<String>,

@@ -275,6 +275,9 @@ pub struct TaskSpec {
     /// The container's image, if no registry has it. Set by the leader.
     #[serde(default)]
     pub image_pin: Option<crate::image::ImagePin>,
+    /// User namespace of the containers; see [`Self::userns_mode`]. The leader sets it from the labels of the service.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub userns: String,
 }
 
 /// Resource limits and reservations of a task. 0 means none.

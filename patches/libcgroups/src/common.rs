@@ -203,6 +203,14 @@ impl Group {
         self
     }
 
+    /// Creates the group without a process. The original crate has no such function.
+    ///
+    /// # Errors
+    /// The kernel refuses.
+    pub fn create(&self) -> Result<(), CgroupError> {
+        if self.is_v2 { v2::create(&self.root, &self.path) } else { v1::create(&self.root, &self.path).map(drop) }
+    }
+
     /// Returns the existing directories of the group.
     fn dirs(&self) -> Vec<PathBuf> {
         let all = if self.is_v2 { vec![self.root.join(&self.path)] } else { v1::groups(&self.root, &self.path) };

@@ -36,16 +36,21 @@ pub(crate) fn groups(root: &Path, group: &Path) -> Vec<PathBuf> {
     hierarchies(root).into_iter().filter(has_controller).map(|path| path.join(group)).collect()
 }
 
+/// Creates a group if it is missing, and returns its directories.
+pub(crate) fn create(root: &Path, group: &Path) -> Result<Vec<PathBuf>, CgroupError> {
+    let dirs = groups(root, group);
+    for dir in &dirs {
+        fs::create_dir_all(dir).map_err(|e| CgroupError::new("create", dir, &e))?;
+        if dir.join("cpuset.cpus").exists() {
+            inherit_cpuset(dir)?;
+        }
+    }
+    Ok(dirs)
+}
+
 /// Moves the calling process, which must have a single thread, into a group.
 pub(crate) fn join(root: &Path, group: &Path) -> Result<(), CgroupError> {
-    for dir in groups(root, group) {
-        fs::create_dir_all(&dir).map_err(|e| CgroupError::new("create", &dir, &e))?;
-        if dir.join("cpuset.cpus").exists() {
-            inherit_cpuset(&dir)?;
-        }
-        write(&dir.join("tasks"), "0")?;
-    }
-    Ok(())
+    create(root, group)?.iter().try_for_each(|dir| write(&dir.join("tasks"), "0"))
 }
 
 /// Copies the allowed processors and memory nodes from the parent if the group has none, because it could not have processes.

@@ -5,10 +5,15 @@ use std::path::Path;
 
 use crate::common::{CgroupError, write};
 
-/// Moves the calling process into a group. If the group is new, all controllers are enabled for it.
+/// Moves the calling process into a group.
 pub(crate) fn join(root: &Path, group: &Path) -> Result<(), CgroupError> {
-    let dir = root.join(group);
-    if !dir.exists() {
+    create(root, group)?;
+    write(&root.join(group).join("cgroup.procs"), "0")
+}
+
+/// Creates a group if it is missing, with all controllers enabled for it.
+pub(crate) fn create(root: &Path, group: &Path) -> Result<(), CgroupError> {
+    if !root.join(group).exists() {
         let mut parent = root.to_owned();
         for part in group {
             enable_controllers(&parent);
@@ -20,7 +25,7 @@ pub(crate) fn join(root: &Path, group: &Path) -> Result<(), CgroupError> {
             }
         }
     }
-    write(&dir.join("cgroup.procs"), "0")
+    Ok(())
 }
 
 /// Enables the available controllers for the children of a group, each on its own, because the kernel may refuse some of them. A limit

@@ -27,7 +27,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("buildkit", &["types", "archive", "build", "dockerfile", "engine-api", "host-api"]),
     ("image", &["tls", "types", "units", "archive", "dockerfile", "engine-api"]),
     ("host-api", &["types", "archive", "netplan"]),
-    ("linux", &["types", "archive", "dockerfile", "host-api", "netplan"]),
+    ("linux", &["libcgroups", "types", "archive", "dockerfile", "host-api", "netplan"]),
     ("engine-api", &["types", "host-api"]),
     ("engine", &["options", "types", "units", "archive", "backup", "task", "netplan", "engine-api", "host-api", "tls"]),
     ("agent", &["types", "task", "netplan", "wire"]),

@@ -98,13 +98,15 @@ pub(crate) async fn create(
         let image = app.images.get(&request.config.image).await?;
         create_checks::platform(&request.config.image, &image, &platform)?;
     }
-    let support = app.host.info().limits;
+    let host = app.host.info();
+    let has_apparmor = host.security.iter().any(|option| option == "name=apparmor");
+    let support = host.limits;
     create_checks::reservation(&request.host, &support)?;
     let mut warnings = resources::fit(&mut request.host, &support).map_err(ApiError::invalid)?;
     if request.host.selinux.iter().any(|o| o != "disable") {
         warnings.push("SELinux is not enabled on this host: --security-opt label= has no effect");
     }
-    if !matches!(request.host.runtime.apparmor.as_str(), "" | "unconfined") {
+    if !has_apparmor && !matches!(request.host.runtime.apparmor.as_str(), "" | "unconfined") {
         warnings.push("AppArmor is not enabled on this host: --security-opt apparmor= has no effect");
     }
     warnings.extend(unbound.as_deref());

@@ -11,6 +11,7 @@ use skep_types::resources::Limits;
 use skep_types::runtime::{DeviceRequest, RuntimeOptions};
 use skep_types::sharing::{ContainerLink, Sharing};
 use skep_types::spec::{Protocol, Ulimit};
+use skep_types::userns;
 
 use super::network_create::parse_address;
 use super::security_json::Security;
@@ -145,7 +146,12 @@ pub(crate) fn host_config(mut f: JsonFields) -> Handled<HostConfig> {
     };
     let ipc_mode = namespace("IpcMode", "IPC", &["container:", "host", "none", "private", "shareable"])?;
     let (pid, uts) = (namespace("PidMode", "PID", &["container:", "host"])?, namespace("UTSMode", "UTS", &["host"])?);
-    let userns = namespace("UsernsMode", "user namespace", &["host"])?;
+    let userns: String = f.get("UsernsMode")?;
+    if !userns.starts_with(userns::AUTO) {
+        create_checks::namespace_mode("user namespace", &userns, &["host"])?;
+    } else if userns::size(&userns).is_none() {
+        return Err(ApiError::invalid(format!("invalid user namespace mode: {userns}: use {}", userns::MODES)));
+    }
     let isolation: String = f.get("Isolation")?;
     if !matches!(isolation.as_str(), "" | "default") {
         return Err(ApiError::invalid(format!("invalid isolation: {isolation:?} - linux only supports 'default'")));

@@ -378,7 +378,7 @@ pub(crate) fn detail(info: &ContainerInfo) -> Value {
         "Image": info.image_id, "ResolvConfPath": file("resolv.conf"), "HostnamePath": file("hostname"),
         "HostsPath": file("hosts"), "LogPath": log_path, "Name": format!("/{}", info.name),
         "RestartCount": info.restart_count, "Driver": "overlay2", "Platform": "linux", "MountLabel": "", "ProcessLabel": "",
-        "AppArmorProfile": "", "ExecIDs": list(&info.exec_ids), "HostConfig": host_config(info),
+        "AppArmorProfile": info.apparmor_profile, "ExecIDs": list(&info.exec_ids), "HostConfig": host_config(info),
         "GraphDriver": {"Name": "overlay2", "Data": graph_data(info)},
         "Mounts": info.mounts.iter().map(mount).collect::<Vec<_>>(), "Config": config(info),
         "NetworkSettings": {

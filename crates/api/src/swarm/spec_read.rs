@@ -129,11 +129,14 @@ fn task(mut f: JsonFields) -> Handled<TaskSpec> {
         log_driver: log_driver.filter(|d| !d.is_empty()),
         log_options: options,
         image_pin: None,
+        userns: String::new(),
     })
 }
 
 fn container(mut f: JsonFields) -> Handled<ContainerSpec> {
-    let (no_new_privileges, seccomp, selinux) = privileges(f.object("Privileges")?)?;
+    let mut confinement = f.object("Privileges")?;
+    let no_apparmor = disables_apparmor(confinement.object("AppArmor")?)?;
+    let (no_new_privileges, seccomp, selinux) = privileges(confinement)?;
     let spec = ContainerSpec {
         image: f.get("Image")?,
         labels: f.get("Labels")?,
@@ -175,6 +178,7 @@ fn container(mut f: JsonFields) -> Handled<ContainerSpec> {
         ulimits: ulimits(&mut f)?,
         oom_score_adj: f.get("OomScoreAdj")?,
         no_new_privileges,
+        no_apparmor,
         seccomp,
         selinux,
         settings: super::settings_json::read(f.get("HostConfig")?)?,
@@ -194,6 +198,14 @@ fn dns(mut f: JsonFields) -> Handled<DnsConfig> {
     Ok(out)
 }
 
+fn disables_apparmor(mut f: JsonFields) -> Handled<bool> {
+    match f.get::<String>("Mode")?.as_str() {
+        "" | "default" => Ok(false),
+        "disabled" => Ok(true),
+        other => Err(invalid(format!("invalid AppArmor mode: {other:?}"))),
+    }
+}
+
 /// Reads `NoNewPrivileges`, the seccomp profile and the SELinux context.
 fn privileges(mut f: JsonFields) -> Handled<(bool, Seccomp, Option<SelinuxContext>)> {
     let mut of = f.object("Seccomp")?;
@@ -210,12 +222,6 @@ fn privileges(mut f: JsonFields) -> Handled<(bool, Seccomp, Option<SelinuxContex
     };
     if seccomp == Seccomp::Default && !profile.is_empty() {
         return Err(invalid("a Seccomp profile requires the mode \"custom\""));
-    }
-    let mut of = f.object("AppArmor")?;
-    // Skep does not use AppArmor, so it is always disabled.
-    match of.get::<String>("Mode")?.as_str() {
-        "" | "default" | "disabled" => {}
-        other => return Err(invalid(format!("invalid AppArmor mode: {other:?}"))),
     }
     if f.object_option("CredentialSpec")?.is_some() {
         return Err(ApiError::invalid(NO_CREDENTIAL_SPECS));

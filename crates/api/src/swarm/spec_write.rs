@@ -71,6 +71,9 @@ fn container(c: &ContainerSpec, defaults: bool) -> Value {
             privileges.insert("Seccomp".to_owned(), profile);
         }
     }
+    if c.no_apparmor {
+        privileges.insert("AppArmor".to_owned(), json!({"Mode": "disabled"}));
+    }
     if c.no_new_privileges {
         privileges.insert("NoNewPrivileges".to_owned(), json!(true));
     }

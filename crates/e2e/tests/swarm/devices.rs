@@ -29,6 +29,8 @@ fn device_rules_are_enforced_in_container_and_exec() {
     let script = format!("mknod /tmp-made c 10 237 && {}", of("/tmp-made"));
     let args = ["run", "--rm", "--device-cgroup-rule", "c 10:237 r", "busybox", "sh", "-c", &script];
     assert_eq!(bed.docker("manager", &args).ok(), "opened");
+    // VPN images create this device themselves.
+    assert_eq!(run("", &format!("mknod /tun c 10 200 && {}", of("/tun"))).ok(), "opened");
     // The rules apply for the container's whole life and to each exec.
     let _ = bed.d("manager", "run -d --name kept busybox sleep 1000").ok();
     let denied = || {

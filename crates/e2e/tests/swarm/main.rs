@@ -70,6 +70,7 @@ mod up;
 mod up_faults;
 mod updates;
 mod upkeep;
+mod userns;
 mod volumes;
 mod wordpress;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use skep_engine_api::{Host, HostInfo};
+use skep_host_api::runtime::AppArmor;
 use skep_types::metrics::EngineMeasurements;
 
 use crate::Engine;
@@ -39,6 +40,12 @@ impl Host for LocalHost {
     fn info(&self) -> HostInfo {
         let (engine, facts, configured) = (&self.engine, self.engine.facts(), (self.configured)());
         let mut security = configured.security;
+        if facts.apparmor != AppArmor::Disabled {
+            security.insert(0, "name=apparmor".to_owned());
+        }
+        if engine.config().defaults.userns {
+            security.push("name=userns".to_owned());
+        }
         if facts.cgroup_version == 2 {
             security.push("name=cgroupns".to_owned());
         }

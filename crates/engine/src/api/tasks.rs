@@ -42,7 +42,8 @@ const DRIVERS: [(&str, &str); 14] = [
 impl TaskEngine for LocalObjects {
     fn node(&self) -> NodeDescription {
         let facts = self.0.facts();
-        let own = DRIVERS.iter().map(|(kind, name)| ((*kind).to_owned(), (*name).to_owned()));
+        let userns = self.0.without_userns().is_none().then_some(&skep_types::userns::DRIVER);
+        let own = DRIVERS.iter().chain(userns).map(|(kind, name)| ((*kind).to_owned(), (*name).to_owned()));
         let plugins = self.0.plugins.volume_drivers().into_iter().map(|name| ("Volume".to_owned(), name));
         let runtimes: Vec<_> =
             crate::lock(&self.0.runtimes).others.keys().map(|name| ("Runtime".to_owned(), name.clone())).collect();

@@ -48,6 +48,8 @@ impl Engine {
         logdriver::check(&host.log_driver, &host.log_opts)?;
         self.check_host(&request.host, &request.config.hostname)?;
         let image = self.images.image(request.image_id.as_ref().unwrap_or(&request.config.image))?;
+        let user = if request.config.user.is_empty() { &image.user } else { &request.config.user };
+        self.choose_userns(&mut request.host, user)?;
         let mut lower = self.images.lower(&image.id)?;
         lower.push(docker_paths::mark(&self.config.data_root).map_err(|e| internal("make the layer with /.dockerenv", e))?);
         self.check_networks(&request, &image)?;
@@ -98,10 +100,6 @@ impl Engine {
         if facts.selinux && host.selinux.iter().any(|o| o != "disable") {
             let text = "SELinux is in force on this host, and labels of containers are not built yet in Skep: leave --security-opt label= \
                         out, or say label=disable";
-            return Err(EngineError::new(Code::Unimplemented, text));
-        }
-        if facts.apparmor && !matches!(host.runtime.apparmor.as_str(), "" | "unconfined") {
-            let text = "AppArmor profiles of containers are not built yet in Skep: leave --security-opt apparmor= out";
             return Err(EngineError::new(Code::Unimplemented, text));
         }
         Ok(())
@@ -157,6 +155,7 @@ impl Engine {
             image_id: image.id.clone(),
             path,
             args: argv.collect(),
+            apparmor_profile: super::apparmor::choose(&host, &self.runtime.facts().apparmor),
             state: ContainerState::Created,
             log_path: dir.join(format!("{id}-json.log")).display().to_string(),
             etc_dir: dir.display().to_string(),

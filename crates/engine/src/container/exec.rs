@@ -110,7 +110,8 @@ impl Engine {
             let container = self.find(target)?;
             if container.is_running() {
                 let (bundle, user) = (container.bundle.clone(), config.user.clone());
-                let plan = ReachRequest { root: Root::Running { bundle }, work: ReachWork::FindUser { user } };
+                let has_userns = container.read(|info| info.ids.is_some());
+                let plan = ReachRequest { root: Root::Running { bundle, has_userns }, work: ReachWork::FindUser { user } };
                 if let ReachOutcome::Refused { why: ReachRefusal::Invalid, message } = self.reach(plan).await? {
                     return Err(invalid(message));
                 }

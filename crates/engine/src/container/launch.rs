@@ -17,7 +17,7 @@ use super::lifecycle;
 use super::network::{DEFAULT, endpoint_infos, own_addresses, ports};
 use super::shared::SharedNetwork;
 use super::start_error::StartError;
-use super::{Container, ContainerRecord, devices, etc, files};
+use super::{Container, ContainerRecord, devices, etc, files, userns};
 use crate::Engine;
 use crate::dns::HostDns;
 use crate::error::{Result, conflict, internal, invalid};
@@ -113,6 +113,7 @@ impl Engine {
         }
         let restarts = record.info.state == ContainerState::Restarting;
         let lender = self.lender(container, &record)?;
+        record.info.ids = self.assign_ids(container, &record.info.host)?;
         let sandbox = self.join_networks(container, &record).await?;
         self.mount_plugin_volumes(container, &mut record).await?;
         self.check_propagation(&record.info.mounts)?;
@@ -235,6 +236,7 @@ impl Engine {
         // The runtime library creates each path only once.
         devices.retain(|device| !additions.devices.iter().any(|other| other.path == device.path));
         devices.extend(additions.devices.iter().cloned());
+        let netns = sandbox.map(|s| &s.netns).or(lender.and_then(|l| l.netns.as_ref()));
         let mut spec = oci::config(&oci::OciInputs {
             args,
             config: &info.config,
@@ -242,7 +244,7 @@ impl Engine {
             host: &settings,
             hostname: &hostname,
             rootfs: rootfs.display().to_string(),
-            netns: sandbox.map(|s| &s.netns).or(lender.and_then(|l| l.netns.as_ref())).map(|p| p.to_str().unwrap_or_default()),
+            netns: netns.map(|p| p.to_str().unwrap_or_default()),
             namespaces,
             mounts: &mounts,
             additions: &additions,
@@ -253,6 +255,9 @@ impl Engine {
             device_filter: facts.no_device_filter.is_none(),
             readonly_cgroups: self.runtime.readonly_cgroups(),
         })?;
+        if let Some(profile) = self.loaded_profile(info, &facts.apparmor)? {
+            spec["process"]["apparmorProfile"] = profile.into();
+        }
         let runtime = self.oci_runtime(&info.host.runtime.name)?;
         let seccomp = match runtime {
             Some(_) => {
@@ -262,7 +267,7 @@ impl Engine {
             None => self.filter(&info.host, &capabilities)?,
         };
         let log = self.log_config(info)?;
-        Ok(ShimConfig {
+        let mut shim = ShimConfig {
             id: container.id.clone(),
             lower: record.lower.clone(),
             upper: container.dir.join("upper"),
@@ -294,7 +299,10 @@ impl Engine {
             targets: None,
             runtime_root: self.config.exec_root.join("rt"),
             files: files::staged(&record.files),
-        })
+            users: None,
+        };
+        userns::configure(&mut shim, info, netns, &etc_dir)?;
+        Ok(shim)
     }
 }
 

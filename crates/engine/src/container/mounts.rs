@@ -310,7 +310,7 @@ impl<'a> Bind<'a> {
             return Err(unfit(&format!("invalid mount path: '{}' mount path must be absolute", bind.target)));
         }
         let known = |option: &str| match option {
-            "rw" | "ro" | "z" | "Z" | "consistent" | "cached" | "delegated" | "nocopy" => true,
+            "rw" | "ro" | "z" | "Z" | "consistent" | "cached" | "delegated" | "nocopy" | "idmap" => true,
             other => is_propagation(other),
         };
         let groups = [&["rw", "ro"][..], &["z", "Z"]];

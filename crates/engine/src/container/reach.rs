@@ -127,10 +127,11 @@ impl Engine {
         let (lower, upper) = (record.lower, container.dir.join("upper"));
         let (bundle, rootfs) = (container.bundle.clone(), container.dir.join("rootfs"));
         let running = container.is_running();
+        let has_userns = record.info.ids.is_some();
         let root = match view {
             FileView::Layer => Root::Layer { lower, upper },
-            FileView::Whole if running => Root::Running { bundle },
-            FileView::Own if running => Root::Own { bundle, rootfs },
+            FileView::Whole if running => Root::Running { bundle, has_userns },
+            FileView::Own if running => Root::Own { bundle, rootfs, has_userns },
             _ => {
                 let info = &record.info;
                 let mut mounts: Vec<MountPoint> = match view {

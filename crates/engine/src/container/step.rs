@@ -42,6 +42,7 @@ impl Engine {
         if record.info.host.cgroupns.is_empty() {
             record.info.host.cgroupns.clone_from(&self.config.defaults.cgroupns);
         }
+        record.info.apparmor_profile = super::apparmor::choose(&record.info.host, &self.runtime.facts().apparmor);
         let (container, _) = Container::new(record, step.dir.clone(), bundle);
         let container = Arc::new(container);
         let ended = Box::pin(self.run_in(&container, &step, &output, cancelled)).await;

@@ -77,7 +77,10 @@ impl Core {
     fn build(&mut self, sandbox: &mut Sandbox) -> Result<(), NetError> {
         let id = sandbox.request.container_id.clone();
         let ns = ns_of(&id);
-        self.host.create_ns(&ns)?;
+        match sandbox.request.ids {
+            Some(ids) => self.host.create_owned_ns(&ns, ids)?,
+            None => self.host.create_ns(&ns)?,
+        }
         self.applied.entry(ns.clone()).or_default();
         let sockets = if wants_resolver(sandbox) { Some(self.sockets(&ns, 0)?) } else { None };
         sandbox.resolver = sockets.as_ref().map(|(port, _)| *port);

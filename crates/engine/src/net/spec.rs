@@ -275,6 +275,9 @@ pub struct SandboxRequest {
     /// DNS settings.
     #[serde(default)]
     pub dns: DnsOptions,
+    /// IDs of the user namespace to which the network namespace belongs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ids: Option<skep_types::userns::IdRange>,
     /// True if the container's sysctls disable IPv6: it gets no IPv6 addresses.
     #[serde(default)]
     pub no_ipv6: bool,

@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -12,6 +13,7 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::statfs::{FsType, statfs};
 use skep_host_api::net::KernelError;
 use skep_netplan::Ns;
+use skep_types::userns::IdRange;
 
 /// `NSFS_MAGIC`: file system type of a pinned namespace.
 const NSFS: i64 = 0x6e73_6673;
@@ -56,6 +58,17 @@ impl NamespaceDir {
             })
         });
         made.map(|()| true).map_err(|e| KernelError::new("create network namespace", path.display().to_string(), e))
+    }
+
+    /// Creates a namespace that belongs to a new user namespace.
+    pub(super) fn create_owned(&self, ns: &Ns, ids: IdRange) -> Result<(), KernelError> {
+        let path = self.path(ns);
+        let made = crate::userns::create_with_network(ids).and_then(|network| {
+            File::create(&path)?;
+            let from = format!("/proc/self/fd/{}", network.as_raw_fd());
+            Ok(mount(Some(from.as_str()), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
+        });
+        made.map_err(|e| KernelError::new("create user and network namespace", path.display().to_string(), e))
     }
 
     pub(super) fn delete(&self, ns: &Ns) -> Result<(), KernelError> {

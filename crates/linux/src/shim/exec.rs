@@ -10,12 +10,15 @@ use libcontainer::syscall::syscall::SyscallType;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use skep_host_api::shim::{ExecRequest, FailureReason, ShimConfig};
+use skep_types::userns::IdRange;
 
 use super::external::{self, External};
 use super::launch::{Console, load_filter, runtime_id, set_identity};
+use super::mapping::UserNamespace;
 use super::session::{ProcessSession, Streams};
 use super::workload::{WorkingDirectory, Workload};
 use super::{ShimError, ShimStartError, chain, users};
+use crate::cgroup;
 
 /// Instructions for the helper.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,6 +33,12 @@ struct ExecPlan {
     console_size: Option<(u16, u16)>,
     /// The container, if another runtime has created it.
     external: Option<External>,
+    /// The container's first process.
+    init: i32,
+    /// The IDs of the container's user namespace.
+    ids: Option<IdRange>,
+    /// The nested control group of the first process. The kernel accepts no process in a group whose children have controllers.
+    group: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,8 +60,8 @@ fn all_capabilities() -> Vec<String> {
     caps::all().iter().map(ToString::to_string).collect()
 }
 
-/// Starts the helper of an exec.
-pub(crate) fn begin(bundle: &Path, config: &ShimConfig, request: &ExecRequest) -> Result<Pending, ShimStartError> {
+/// Starts the helper of an exec. `init` is the container's first process.
+pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &ExecRequest) -> Result<Pending, ShimStartError> {
     let short: String = request.id.chars().take(12).collect();
     if !short.chars().all(|c| c.is_ascii_alphanumeric()) {
         return Err(ShimError("exec: the ID contains characters other than letters and digits".to_owned()).into());
@@ -63,7 +72,7 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, request: &ExecRequest) -
     let mut process = json!({
         "terminal": request.tty, "args": request.args, "env": request.env, "cwd": "/",
         "user": {"uid": 0, "gid": 0}, "noNewPrivileges": config.spec["process"]["noNewPrivileges"],
-        "rlimits": config.spec["process"]["rlimits"],
+        "rlimits": config.spec["process"]["rlimits"], "apparmorProfile": config.spec["process"]["apparmorProfile"],
     });
     set_identity(&mut process, &identity);
     let capabilities = if request.privileged { all_capabilities() } else { config.capabilities.clone() };
@@ -88,6 +97,9 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, request: &ExecRequest) -
         cwd: request.cwd.clone(),
         console_size: if request.tty { request.console_size } else { None },
         external,
+        init,
+        ids: config.users.as_ref().map(|users| users.ids),
+        group: cgroup::nested_group(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), init),
     };
     write(&file("plan"), serde_json::to_string(&plan).map_err(|e| ShimError::new("plan an exec", e))?)?;
     let (streams, given) = Streams::make(request.tty, request.stdin)?;
@@ -154,10 +166,11 @@ fn join(path: &Path) -> Result<i32, ShimStartError> {
     }
     let filter = load_filter(plan.seccomp.as_deref())?;
     let directory = WorkingDirectory::new(&plan.cwd, false);
+    let namespace = plan.ids.map(|ids| UserNamespace::of_process(plan.init, ids)).transpose()?;
     let mut builder = ContainerBuilder::new(plan.runtime_id.clone(), SyscallType::Linux)
         .with_root_path(&plan.runtime_root)
         .map_err(|e| ShimError(chain(&e)))?
-        .with_executor(Workload::new(&plan.capabilities, filter, directory).sized(plan.console_size));
+        .with_executor(Workload::new(&plan.capabilities, filter, directory).sized(plan.console_size).in_namespace(namespace));
     if plan.console.is_some() {
         builder = builder.with_console_socket(plan.console.clone());
     } else {
@@ -171,6 +184,7 @@ fn join(path: &Path) -> Result<i32, ShimStartError> {
     }
     let pid = builder
         .as_tenant()
+        .with_sub_cgroup(plan.group)
         .with_process(Some(plan.process))
         .with_detach(true)
         .as_sibling(true)

@@ -50,7 +50,7 @@ pub(super) struct LateMounts {
     cgroups: Option<CgroupMounts>,
 }
 
-fn has(mount: &Value, options: &[&str]) -> bool {
+pub(super) fn has(mount: &Value, options: &[&str]) -> bool {
     mount["options"].as_array().is_some_and(|all| all.iter().any(|o| options.iter().any(|option| o == option)))
 }
 

@@ -15,10 +15,12 @@ use skep_host_api::shim::{FailureReason, ShimConfig};
 
 use super::external::External;
 use super::late::{LateMounts, SharedMounts};
+use super::mapping::UserNamespace;
 use super::session::{ProcessSession, Streams};
 use super::users::ProcessIdentity;
 use super::workload::{WorkingDirectory, Workload};
 use super::{ShimError, ShimStartError, chain, targets, ulimits, users};
+use crate::userns::FileOwner;
 use crate::{bpf, cgroup, device_filter, limits, seccomp};
 
 /// Returns the name of a container in libcontainer's state directory. It is short, because socket paths are limited to
@@ -40,6 +42,7 @@ pub(crate) fn create(
     bundle: &Path,
     config: &ShimConfig,
     shared: SharedMounts,
+    namespace: Option<UserNamespace>,
 ) -> Result<(Created, ProcessSession), ShimStartError> {
     let identity = users::resolve(&config.rootfs, &config.user, &config.groups)
         .map_err(|e| ShimStartError::new(FailureReason::UnknownUser, e))?;
@@ -54,6 +57,7 @@ pub(crate) fn create(
     }
     let directory = std::mem::replace(&mut spec["process"]["cwd"], json!("/"));
     let directory = WorkingDirectory::new(directory.as_str().unwrap_or_default(), true);
+    let _owner = namespace.as_ref().map(|namespace| own_files(config, namespace)).transpose()?;
     let late = LateMounts::take(&config.rootfs, &mut spec, shared)?;
     // The limits are set when the first process exists; see `restrict`.
     let resources = CgroupResources::deserialize(&config.spec["linux"]["resources"])
@@ -67,7 +71,11 @@ pub(crate) fn create(
         .with_root_path(&config.runtime_root)
         .map_err(|e| ShimError(chain(&e)))?
         .with_executor(
-            Workload::new(&config.capabilities, filter, directory).under_init(config.init).sized(size).with_mounts(late),
+            Workload::new(&config.capabilities, filter, directory)
+                .under_init(config.init)
+                .sized(size)
+                .with_mounts(late)
+                .in_namespace(namespace),
         );
     let (streams, given) = Streams::make(config.tty, config.open_stdin)?;
     streams.widen();
@@ -100,6 +108,13 @@ pub(crate) fn create(
     })?;
     reset_oom_score();
     Ok((Created::Own(Box::new(container)), session))
+}
+
+/// Lets the runtime library create mount targets and devices for the root of a user namespace.
+fn own_files(config: &ShimConfig, namespace: &UserNamespace) -> Result<FileOwner, ShimError> {
+    // The control group is created before, because its owner could change the limits.
+    cgroup::create(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default()).map_err(ShimError)?;
+    namespace.own_files()
 }
 
 /// Explains why a container could not be created. On kernels that are too old, the runtime library only reports a

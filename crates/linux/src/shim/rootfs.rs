@@ -13,6 +13,7 @@ use skep_archive::{Choice, TreeCopyOptions, copy_contents, open_in, open_root};
 use skep_host_api::shim::{CopyUp, FailureReason, PartMount, ShimConfig};
 
 use super::late::{self, SharedMounts};
+use super::mapping::{MappedMounts, mount_layers};
 use super::{ShimError, ShimStartError, targets};
 
 /// Hides later mounts of the shim from the host. Returns the mounts that the container shares with the host.
@@ -28,27 +29,31 @@ pub(crate) fn isolate(config: &ShimConfig) -> Result<SharedMounts, ShimError> {
 }
 
 /// Mounts the root file system. The sources of all other mounts must exist, because their targets depend on them.
-pub(crate) fn prepare(config: &ShimConfig) -> Result<(), ShimStartError> {
+pub(crate) fn prepare(config: &mut ShimConfig, mapped: Option<&MappedMounts>) -> Result<(), ShimStartError> {
     for dir in [&config.upper, &config.work, &config.rootfs] {
         fs::create_dir_all(dir).map_err(|e| ShimError::new(&format!("make {}", dir.display()), e))?;
     }
     fs::set_permissions(&config.upper, fs::Permissions::from_mode(0o755))
         .map_err(|e| ShimError::new(&format!("set the mode of {}", config.upper.display()), e))?;
-    super::trees::provide_all(&config.trees)?;
+    super::trees::provide_all(&config.trees, mapped)?;
     let mut lower = config.lower.clone();
     if let Some(dir) = &config.targets {
         // The missing targets are known only when the layers are mounted, but a mounted layer must not change.
-        mount_root(config, &lower)?;
+        mount_root(config, &lower, mapped)?;
         targets::create_in(dir, &config.rootfs, &config.spec)?;
         unmount(&config.rootfs, UnmountFlags::empty())
             .map_err(|e| ShimError::new(&format!("unmount {}", config.rootfs.display()), e))?;
         lower.push(dir.clone());
     }
-    mount_root(config, &lower)?;
+    mount_root(config, &lower, mapped)?;
     super::volumes::mount_all(&config.filesystems).map_err(|e| ShimStartError::new(FailureReason::VolumeMount, e))?;
     super::trees::provide_parts(&config.parts)?;
-    for volume in &config.volumes {
-        copy_up(&config.rootfs, &volume.target, mounted(config, volume))?;
+    let sources: Vec<PathBuf> = config.volumes.iter().map(|volume| mounted(config, volume).to_owned()).collect();
+    let replaced = mapped.map(|mapped| mapped.map_sources(&mut config.spec)).transpose()?.unwrap_or_default();
+    let _owner = mapped.map(|mapped| mapped.namespace.own_files()).transpose()?;
+    for (volume, source) in config.volumes.iter().zip(&sources) {
+        let source = replaced.iter().find(|(old, _)| old == source).map_or(source, |(_, new)| new);
+        copy_up(&config.rootfs, &volume.target, source)?;
     }
     targets::prepare(&config.rootfs, &config.spec)?;
     let cwd = config.spec["process"]["cwd"].as_str().unwrap_or("/");
@@ -56,9 +61,9 @@ pub(crate) fn prepare(config: &ShimConfig) -> Result<(), ShimStartError> {
     Ok(())
 }
 
-fn mount_root(config: &ShimConfig, lower: &[PathBuf]) -> Result<(), ShimError> {
+fn mount_root(config: &ShimConfig, lower: &[PathBuf], mapped: Option<&MappedMounts>) -> Result<(), ShimError> {
     let layers = RootfsLayers { lower, upper: &config.upper, work: &config.work, rootfs: &config.rootfs };
-    overlay(&layers).map_err(|e| ShimError::new(&format!("mount overlayfs on {}", config.rootfs.display()), e))
+    mount_layers(&layers, mapped).map_err(|e| ShimError::new(&format!("mount overlayfs on {}", config.rootfs.display()), e))
 }
 
 /// Directories that make up a root file system.

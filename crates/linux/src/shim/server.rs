@@ -300,7 +300,7 @@ impl ShimServer {
             ShimRequest::Exec(request) => {
                 let role =
                     ClientRole::Attached { exec: Some(request.id.clone()), stdin: request.stdin, stdout: true, stderr: true };
-                match exec::begin(&self.bundle, &self.config, &request) {
+                match exec::begin(&self.bundle, &self.config, self.init.pid, &request) {
                     Ok(pending) => {
                         self.pending.push(pending);
                         self.set_role(index, role);

@@ -12,11 +12,12 @@ use skep_archive::{open_below, open_root};
 use skep_host_api::shim::{FilesMount, PartMount};
 
 use super::ShimError;
-use super::rootfs::{RootfsLayers, open_inside, overlay};
+use super::mapping::{MappedMounts, mount_layers};
+use super::rootfs::{RootfsLayers, open_inside};
 
 /// Makes files of images and builds available as sources of bind mounts.
-pub(crate) fn provide_all(trees: &[FilesMount]) -> Result<(), ShimError> {
-    trees.iter().try_for_each(|tree| provide(tree).map_err(|e| ShimError::new(&format!("mount {:?}", tree.path), e)))
+pub(crate) fn provide_all(trees: &[FilesMount], mapped: Option<&MappedMounts>) -> Result<(), ShimError> {
+    trees.iter().try_for_each(|tree| provide(tree, mapped).map_err(|e| ShimError::new(&format!("mount {:?}", tree.path), e)))
 }
 
 /// Makes parts of volumes available as sources of bind mounts. The volumes must be mounted.
@@ -33,12 +34,12 @@ pub(crate) fn provide_parts(parts: &[PartMount]) -> Result<(), ShimError> {
 }
 
 /// Mounts the files with a writable layer of their own, and the requested part of them once more.
-fn provide(tree: &FilesMount) -> std::io::Result<()> {
+fn provide(tree: &FilesMount, mapped: Option<&MappedMounts>) -> std::io::Result<()> {
     let [upper, work, rootfs] = ["upper", "work", "rootfs"].map(|name| tree.dir.join(name));
     for dir in [&upper, &work, &rootfs] {
         fs::create_dir_all(dir)?;
     }
-    overlay(&RootfsLayers { lower: &tree.lower, upper: &upper, work: &work, rootfs: &rootfs })?;
+    mount_layers(&RootfsLayers { lower: &tree.lower, upper: &upper, work: &work, rootfs: &rootfs }, mapped)?;
     let path = if tree.path.is_empty() { "." } else { &tree.path };
     attach(&open_inside(&rootfs, path, OFlags::PATH)?, &tree.dir.join(FilesMount::SOURCE))
 }
@@ -52,7 +53,7 @@ fn attach(source: &fs::File, at: &Path) -> std::io::Result<()> {
 }
 
 /// Creates the path, or replaces what an earlier start of the container has left.
-fn make_mount_point(path: &Path, is_dir: bool) -> std::io::Result<()> {
+pub(super) fn make_mount_point(path: &Path, is_dir: bool) -> std::io::Result<()> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
     }

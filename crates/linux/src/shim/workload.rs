@@ -6,16 +6,19 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::CString;
-use std::os::unix::fs::PermissionsExt;
+use std::io::IsTerminal;
+use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use caps::{CapSet, Capability};
 use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
+use rustix::fs::FileType;
 
 use super::init;
 use super::late::LateMounts;
+use super::mapping::UserNamespace;
 use super::rootfs::make_dir_inside;
 use crate::seccomp::{Insn, load};
 
@@ -29,6 +32,7 @@ pub(crate) struct Workload {
     /// Rows and columns of the terminal.
     size: Option<(u16, u16)>,
     late: Option<Rc<LateMounts>>,
+    namespace: Option<Rc<UserNamespace>>,
     directory: Rc<WorkingDirectory>,
 }
 
@@ -75,6 +79,7 @@ impl Workload {
             init: false,
             size: None,
             late: None,
+            namespace: None,
             directory: Rc::new(directory),
         }
     }
@@ -91,6 +96,24 @@ impl Workload {
     /// Attaches the last mounts when the container is complete otherwise.
     pub(super) fn with_mounts(self, late: LateMounts) -> Self {
         Self { late: Some(Rc::new(late)), ..self }
+    }
+
+    /// Runs the process in a user namespace.
+    pub(super) fn in_namespace(self, namespace: Option<UserNamespace>) -> Self {
+        Self { namespace: namespace.map(Rc::new), ..self }
+    }
+
+    /// Does the last work that needs the privileges of the host, and gives them up if the container has a user namespace.
+    fn complete(&self, spec: &Spec) -> Result<(), String> {
+        if let Some(late) = &self.late {
+            let _owner = self.namespace.as_ref().map(|namespace| namespace.own_files()).transpose().map_err(|e| e.0)?;
+            late.attach()?;
+        }
+        let process = spec.process().as_ref().ok_or("no process in the configuration")?;
+        match &self.namespace {
+            Some(namespace) => namespace.enter(process.user(), self.late.is_some()),
+            None => give_streams(process.user().uid()).map_err(|e| format!("change the owner of the standard streams: {e}")),
+        }
     }
 
     fn confine(&self) -> Result<(), String> {
@@ -111,6 +134,17 @@ impl Workload {
         caps::set(None, CapSet::Effective, &keep).map_err(|e| format!("set effective capabilities: {e}"))?;
         caps::set(None, CapSet::Permitted, &keep).map_err(|e| format!("set permitted capabilities: {e}"))
     }
+}
+
+/// Gives the pipes or the terminal of this process to a user of the host. Otherwise the program could not open `/dev/stdout`.
+pub(super) fn give_streams(owner: u32) -> std::io::Result<()> {
+    for stream in [rustix::stdio::stdin(), rustix::stdio::stdout(), rustix::stdio::stderr()] {
+        let file = rustix::fs::fstat(stream)?;
+        if file.st_uid != owner && (FileType::from_raw_mode(file.st_mode) == FileType::Fifo || stream.is_terminal()) {
+            fchown(stream, Some(owner), None)?;
+        }
+    }
+    Ok(())
 }
 
 /// Restores the signal state that programs expect. This process ignores SIGPIPE, as all Rust programs do.
@@ -165,6 +199,11 @@ impl Executor for Workload {
         let (file, args) = program(spec).map_err(ExecutorError::Other)?;
         if self.init {
             init::close_descriptors();
+            // The library has set the profile for the next `execve`, which the init never calls.
+            if let Some(profile) = spec.process().as_ref().and_then(|process| process.apparmor_profile().as_ref()) {
+                crate::apparmor::change_profile(profile)
+                    .map_err(|e| ExecutorError::Other(format!("apply the AppArmor profile {profile}: {e}")))?;
+            }
         }
         if let Some((rows, columns)) = self.size {
             let size = rustix::termios::Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
@@ -194,8 +233,7 @@ impl Executor for Workload {
     fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {
         // The library calls this as the last step of creating a container. The mounts may contain the working directory, to which the
         // path of the program may be relative.
-        let attached = self.late.as_ref().map_or(Ok(()), |late| late.attach());
-        let checked = attached.and_then(|()| self.directory.enter()).and_then(|()| program(spec));
+        let checked = self.complete(spec).and_then(|()| self.directory.enter()).and_then(|()| program(spec));
         checked.map(drop).map_err(ExecutorValidationError::ArgValidationError)
     }
 }

@@ -12,7 +12,7 @@ use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceSpec, TaskSpec}
 use skep_types::{ServiceId, Time, names};
 use tokio::sync::MutexGuard;
 
-use super::{backup, expiry, history, lookup, scale, schedule, traefik, validate};
+use super::{backup, expiry, history, lookup, scale, schedule, traefik, userns, validate};
 use crate::error::{WriteError, rpc};
 use crate::shared::Shared;
 use crate::zones::TimeZones;
@@ -101,7 +101,7 @@ pub(crate) fn add(
     now: Time,
 ) -> Result<Vec<Op>, ControlError> {
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
-    let spec = &spec;
+    let spec = &userns::apply(spec, None)?;
     validate::service(store, spec, None)?;
     expiry::check(store, &spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
@@ -183,7 +183,7 @@ pub(crate) fn replace_spec(
         return Err(rpc(Code::Unimplemented, "service mode change is not allowed"));
     }
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
-    let requested = &requested;
+    let requested = &userns::apply(requested, Some(&old.spec))?;
     validate::service(store, requested, Some(old.id))?;
     expiry::check(store, &requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, rollback, now);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use skep_types::Feature;
 use skep_types::object::Node;
 use skep_types::spec::{GenericResource, Protocol, TaskSpec};
+use skep_types::userns;
 
 use super::filter::Filter;
 use super::generic::Free;
@@ -92,7 +93,9 @@ impl Needs {
     pub(super) fn of_nodes(&self) -> Option<NodeNeeds> {
         let placement = &self.spec.placement;
         let runtime = self.runtime().map(|name| format!("runtime {name}"));
-        let drivers: Vec<String> = self.spec.log_driver.iter().chain(&self.volume_drivers).cloned().chain(runtime).collect();
+        let userns = self.has_userns().then(|| "user namespaces".to_owned());
+        let drivers: Vec<String> =
+            self.spec.log_driver.iter().chain(&self.volume_drivers).cloned().chain(runtime).chain(userns).collect();
         let any = placement.constraints.is_empty() && placement.platforms.is_empty() && drivers.is_empty();
         (!any).then(|| (placement.constraints.clone(), placement.platforms.clone(), drivers))
     }
@@ -100,6 +103,10 @@ impl Needs {
     /// Returns the runtime of the containers, unless every node has it.
     fn runtime(&self) -> Option<&str> {
         self.spec.container.settings.as_ref()?.host.runtime.other_name()
+    }
+
+    fn has_userns(&self) -> bool {
+        userns::size(self.spec.userns_mode()).is_some()
     }
 
     /// Whether the node could run a task if it had enough free resources and ports.
@@ -169,6 +176,9 @@ impl Needs {
         }
         if let Some(runtime) = self.runtime().filter(|runtime| !has("Runtime", runtime)) {
             found(Filter::Plugin, &|| format!("has no runtime {runtime}"))?;
+        }
+        if self.has_userns() && !has(userns::DRIVER.0, userns::DRIVER.1) {
+            found(Filter::Plugin, &|| "does not support user namespaces".to_owned())?;
         }
         for (text, constraint) in &self.constraints {
             if !constraint.as_ref().is_some_and(|constraint| constraint.fits(node)) {

@@ -485,7 +485,8 @@ mod tests {
             (&[], r#"{"frobnicate": 1}"#, "don't match any configuration option: frobnicate"),
             (&["--data-root", "/a"], r#"{"data-root": "/b"}"#, "configuration file: data-root: (from flag: /a, from file: /b)"),
             (&["--http-proxy=http://me:secret@a"], r#"{"proxies": {"http-proxy": "b"}}"#, "(from flag: http://xxxxx:xxxxx@a,"),
-            (&[], r#"{"userns-remap": "default"}"#, "userns-remap = default is not built yet in Skep: root in a container"),
+            (&[], r#"{"userns-remap": "ann"}"#, "each container gets its own range of IDs"),
+            (&[], r#"{"apparmor-profile": "a"}"#, "apparmor-profile = a is not built yet in Skep: the default profile"),
             (&["--graph=/a"], "", "use data-root"),
             (
                 &["-H", "tcp://0.0.0.0"],

@@ -89,6 +89,9 @@ pub struct ContainerSpec {
     /// Prevent processes from gaining privileges through set-user-ID programs.
     #[serde(default)]
     pub no_new_privileges: bool,
+    /// Run without an AppArmor profile.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_apparmor: bool,
     /// Seccomp profile.
     #[serde(default)]
     pub seccomp: Seccomp,

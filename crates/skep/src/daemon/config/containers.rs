@@ -148,7 +148,17 @@ pub(super) fn read(values: &Values) -> Result<ContainerDefaults, ConfigError> {
     if let Some(domain) = dns_search.iter().find(|d| d.is_empty() || d.contains(char::is_whitespace)) {
         return Err(values.refuse("dns-search", format!("{domain:?} is not a valid domain")));
     }
+    let userns = match values.text("userns-remap").as_deref() {
+        None | Some("") => false,
+        Some("default") => true,
+        Some(_) => {
+            let why =
+                "each container gets its own range of IDs: use \"default\", and the user skep in /etc/subuid to select them";
+            return Err(values.refuse("userns-remap", why.to_owned()));
+        }
+    };
     Ok(ContainerDefaults {
+        userns,
         ulimits: ulimits(values.get("default-ulimits")).map_err(|why| values.refuse("default-ulimits", why))?,
         shm_size: values.number("default-shm-size")?.unwrap_or_default(),
         dns,
