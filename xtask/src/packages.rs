@@ -67,14 +67,14 @@ const MACHINE_NEEDS: &[Need] = &[
     Need { programs: &["mmdebstrap"], packages: &["mmdebstrap"], why: "a root file system" },
     Need { programs: &["mke2fs"], packages: &["e2fsprogs"], why: "its disk" },
     Need { programs: &["strip"], packages: &["binutils"], why: "smaller test binaries" },
+    Need { programs: &["depmod"], packages: &["kmod"], why: "the index of kernel modules" },
+    Need { programs: &["cpio"], packages: &["cpio"], why: "the initial file system" },
+    Need { programs: &["ip"], packages: &["iproute2"], why: "the link to a native node" },
 ];
 
 /// Additional tools for `cargo xtask vm --arch arm64`.
-const ARM64_MACHINE_NEEDS: &[Need] = &[
-    Need { programs: &["qemu-system-aarch64"], packages: &["qemu-system-arm"], why: "the emulator of arm64" },
-    Need { programs: &["depmod"], packages: &["kmod"], why: "the index of kernel modules" },
-    Need { programs: &["cpio"], packages: &["cpio"], why: "the initial file system" },
-];
+const ARM64_MACHINE_NEEDS: &[Need] =
+    &[Need { programs: &["qemu-system-aarch64"], packages: &["qemu-system-arm"], why: "the emulator of arm64" }];
 
 /// Tools for running programs of the other architecture.
 const EMULATOR_NEEDS: &[Need] =
@@ -152,7 +152,9 @@ pub(crate) fn for_peer() -> Result<(), String> {
 
 /// Installs missing tools for `cargo xtask vm`.
 pub(crate) fn for_machines() -> Result<(), String> {
-    provide(MACHINE_NEEDS)
+    provide(MACHINE_NEEDS)?;
+    // For the emulator, apt removes a `qemu-img` of another version.
+    require(MACHINE_NEEDS.iter())
 }
 
 /// Installs missing tools for `cargo xtask vm --arch arm64`.

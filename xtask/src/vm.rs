@@ -5,6 +5,8 @@
 mod arm64;
 mod install;
 mod machine;
+mod native;
+mod systemd;
 mod unpacked;
 
 use std::fs;
@@ -23,6 +25,9 @@ pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
                          those whose names contain a FILTER. Takes some minutes and needs root. SUITE is a Debian release:
                          bullseye (Linux 5.10), bookworm (6.1, the default) or trixie (6.12). With --hosts, run the tests of
                          crates/e2e; without a FILTER, those whose results depend on cgroup v2 or systemd
+  vm --systemd [--binary FILE]
+                         check the debug build, or FILE, on one machine with systemd, cgroup v2, AppArmor and a firewall: limits,
+                         confinement, a move, a standby and power-off
   vm --install [--binary FILE] [--continue]
                          install the package on two Debian machines with systemd, SSH and Docker: migration, reboot, a second
                          node, upgrade and removal. Packages the debug build, or FILE. With --continue, begin with the step at
@@ -76,6 +81,8 @@ const DONE: &str = "skep: the tests ended with ";
 /// Builds the tests, boots a disk image that contains them, and prints their output.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     match words {
+        ["--systemd"] => return systemd::run(None),
+        ["--systemd", "--binary", binary] => return systemd::run(Some(Path::new(binary))),
         ["--install"] => return install::run(None, false),
         ["--install", "--continue"] => return install::run(None, true),
         ["--install", "--binary", binary] => return install::run(Some(Path::new(binary)), false),

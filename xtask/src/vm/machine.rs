@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::native::{NativeNode, TAP};
 use super::{TIMER, first, succeed};
 use crate::architecture::Architecture;
 
@@ -43,6 +44,8 @@ ExecStart=/bin/sh -c 'ip address add $$(sed \"s/.*lan=//; s/ .*//\" /proc/cmdlin
 );
 /// Time for a machine to boot, or to reboot. It takes a minute on an idle host, and ten on a busy one.
 const BOOT_LIMIT: Duration = Duration::from_secs(1800);
+/// Time for a machine to shut down. systemd waits 90 seconds for each unit that does not stop.
+const SHUTDOWN_LIMIT: Duration = Duration::from_secs(300);
 /// Time limit of a command. Emulation is 10 to 20 times slower than the host.
 const LIMIT: Duration = Duration::from_secs(1800);
 /// Interval between attempts to reach the shell of a machine that boots.
@@ -82,6 +85,15 @@ impl VirtualMachine {
     /// Starts a machine with two disks: the system, and files below /mnt. With `is_saved`, it continues in the state of the last
     /// [`save`].
     pub(super) fn start(dir: &Path, place: &Place, is_saved: bool) -> Result<Self, String> {
+        Self::launch(dir, place, is_saved, None)
+    }
+
+    /// Starts a machine whose peer is not emulated.
+    pub(super) fn start_beside(dir: &Path, place: &Place, peer: &NativeNode) -> Result<Self, String> {
+        Self::launch(dir, place, false, Some(peer))
+    }
+
+    fn launch(dir: &Path, place: &Place, is_saved: bool, native: Option<&NativeNode>) -> Result<Self, String> {
         let (name, root) = (place.name, dir.join(place.system).join("root"));
         let (kernel, initrd) = (first(&root.join("boot"), "vmlinuz-")?, first(&root.join("boot"), "initrd.img-")?);
         let file = |suffix: &str| dir.join(format!("{name}.{suffix}"));
@@ -101,9 +113,13 @@ impl VirtualMachine {
             // The processor of a Raspberry Pi 4. Later ones sign pointers, which is slow to emulate.
             Architecture::Arm64 => ("virt", "cortex-a72", "ttyAMA0"),
         };
-        // Other processes have priority, but do not stop the machine.
-        let mut command = Command::new("nice");
-        command.args(["-n", "5", &format!("qemu-system-{}", place.architecture.kernel())]);
+        let (wrapper, option) = match native {
+            Some(node) => ("nsenter", node.network()),
+            // Other processes have priority, but do not stop the machine.
+            None => ("nice", "-n5".to_owned()),
+        };
+        let mut command = Command::new(wrapper);
+        command.args([option, format!("qemu-system-{}", place.architecture.kernel())]);
         command.args(["-machine", &format!("{board},accel=tcg"), "-cpu", processor, "-m", "2560", "-smp", "1"]);
         command.args(["-display", "none", "-serial"]).arg(format!("file:{}", dir.join(name).display()));
         command.arg("-append").arg(format!(
@@ -113,11 +129,14 @@ impl VirtualMachine {
         command.arg("-kernel").arg(kernel).arg("-initrd").arg(initrd);
         command.arg("-drive").arg(format!("file={},if=virtio,format=qcow2,cache=unsafe", disk.display()));
         command.arg("-drive").arg(format!("file={},if=virtio,format=raw,readonly=on", dir.join("files.img").display()));
-        command.arg("-netdev").arg(format!(
-            "dgram,id=lan,local.type=unix,local.path={0}/{name}.lan,remote.type=unix,remote.path={0}/{1}.lan",
-            dir.display(),
-            place.peer
-        ));
+        command.arg("-netdev").arg(match native {
+            Some(_) => format!("tap,id=lan,ifname={TAP},script=no,downscript=no"),
+            None => format!(
+                "dgram,id=lan,local.type=unix,local.path={0}/{name}.lan,remote.type=unix,remote.path={0}/{1}.lan",
+                dir.display(),
+                place.peer
+            ),
+        });
         command.arg("-device").arg(format!("virtio-net-pci,netdev=lan,mac=52:54:00:00:00:{:02x}", place.number));
         command.arg("-qmp").arg(format!("unix:{},server=on,wait=off", file("control").display()));
         command.args(["-device", "virtio-serial-pci", "-chardev"]);
@@ -200,6 +219,22 @@ impl VirtualMachine {
         self.ok("systemctl reboot --no-block")?;
         self.await_boot(boot.trim())?;
         self.ok(MOUNT).map(drop)
+    }
+
+    /// Shuts the machine down as an administrator does, and waits for the end of the emulator.
+    pub(super) fn power_off(&mut self) -> Result<(), String> {
+        let fail = |e: std::io::Error| format!("power off: {e}");
+        // The shell may end before it could answer.
+        self.console.write_all(b"systemctl start --no-block poweroff.target\n").map_err(fail)?;
+        let begin = Instant::now();
+        while self.emulator.try_wait().map_err(fail)?.is_none() {
+            if begin.elapsed() > SHUTDOWN_LIMIT {
+                return Err(format!("{} does not power off", self.name));
+            }
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        println!("{:6.1} s  {} is off", begin.elapsed().as_secs_f64(), self.name);
+        Ok(())
     }
 
     /// Saves a text for a later step, which may belong to another run.
