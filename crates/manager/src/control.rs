@@ -21,6 +21,7 @@ mod service;
 mod settings;
 mod standby;
 mod traefik;
+mod userns;
 mod validate;
 mod volume;
 

@@ -53,6 +53,12 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
     // As in Docker, a task without networks and published ports uses the default bridge.
     let lone = networks.is_empty() && ingress_address.is_none();
     let mut settings = c.settings.as_deref().cloned().unwrap_or_default();
+    if settings.host.sharing.userns.is_empty() {
+        spec.userns_mode().clone_into(&mut settings.host.sharing.userns);
+    }
+    if c.no_apparmor && settings.host.runtime.apparmor.is_empty() {
+        "unconfined".clone_into(&mut settings.host.runtime.apparmor);
+    }
     crate::lenders::resolve(task, &mut settings.host);
     let default = if settings.host.network_mode.is_empty() { "bridge" } else { &settings.host.network_mode };
     let own = spec.networks.iter().find_map(|n| n.target.predefined_name()).or(lone.then_some(default));

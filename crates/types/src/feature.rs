@@ -75,6 +75,8 @@ pub enum Feature {
     Groups,
     /// One volume for all tasks of a service.
     SharedVolumes,
+    /// The label `skep.userns`.
+    UserNamespaces,
     /// Settings of standalone containers in services, such as devices.
     HostSettings,
     /// Ports in host mode that are published on one IPv6 address.
@@ -131,6 +133,7 @@ impl Feature {
             Self::Deploys => (14, "deploys of whole stacks"),
             Self::Groups => (14, "groups of services"),
             Self::SharedVolumes => (14, "one volume for several replicas"),
+            Self::UserNamespaces => (14, "user namespaces"),
             Self::HostSettings => (14, "container settings such as devices or shm_size in services"),
             Self::Ipv6HostPorts => (14, "IPv6 addresses of published ports"),
         }

@@ -71,6 +71,7 @@ mod up;
 mod up_faults;
 mod updates;
 mod upkeep;
+mod userns;
 mod volumes;
 mod wordpress;
 
