@@ -273,13 +273,24 @@ pub(crate) fn unpack_dockerd(root: &Path) -> Result<(), String> {
     unpack_server(root, "dockerd", "docker.io", "a Docker to migrate from")
 }
 
+/// Unpacks ufw and firewalld into `root`. They are not installed, because they would filter the packets of this machine.
+pub(crate) fn unpack_firewalls(root: &Path) -> Result<(), String> {
+    unpack_packages(root, &["ufw", "firewalld"], "hosts with a firewall")
+}
+
 /// Unpacks a server into `root`, unless this machine has its program. It is not installed, because it would start on this machine.
 fn unpack_server(root: &Path, server: &str, package: &str, why: &str) -> Result<(), String> {
-    if root.exists() || program(server).is_some() {
+    if program(server).is_some() { Ok(()) } else { unpack_packages(root, &[package], why) }
+}
+
+/// Unpacks packages into `root`, unless it exists.
+fn unpack_packages(root: &Path, packages: &[&str], why: &str) -> Result<(), String> {
+    let package = packages.join(", ");
+    if root.exists() {
         return Ok(());
     }
     if program("apt-get").is_none() || !is_root() {
-        println!("not root, or no apt-get here: tests that need {server} will be skipped");
+        println!("not root, or no apt-get here: tests that need {package} will be skipped");
         return Ok(());
     }
     println!("missing: {package} ({why})");
@@ -291,9 +302,9 @@ fn unpack_server(root: &Path, server: &str, package: &str, why: &str) -> Result<
     std::fs::create_dir_all(work.join("archives/partial")).map_err(fail)?;
     let cache = format!("-oDir::Cache={}", work.display());
     // Libraries that this machine lacks are also downloaded.
-    let install = ["install", "-y", "-qq", "--no-install-recommends", "--download-only", package];
+    let install = ["install", "-y", "-qq", "--no-install-recommends", "--download-only", "--reinstall"];
     apt(&["update", "-qq"])?;
-    apt(&[&[cache.as_str(), "-oAPT::Sandbox::User=root"], &install[..]].concat())?;
+    apt(&[&[cache.as_str(), "-oAPT::Sandbox::User=root"], &install[..], packages].concat())?;
     unpack(&work.join("archives"), &work, root)
 }
 

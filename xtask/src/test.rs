@@ -23,7 +23,7 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
     }
     provide_nextest()?;
     // The registries are slow at times, and the build needs only the processor.
-    let [docker, dockerd, sshd] = ["docker", "dockerd", "sshd"].map(|name| workspace.target.join(name));
+    let [docker, dockerd, sshd, firewalls] = ["docker", "dockerd", "sshd", "firewalls"].map(|name| workspace.target.join(name));
     let (binary, clients) = std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
             if !selection.needs_clients() {
@@ -32,6 +32,7 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
             packages::unpack_docker(&docker)?;
             packages::unpack_ssh_server(&sshd)?;
             packages::unpack_dockerd(&dockerd)?;
+            packages::unpack_firewalls(&firewalls)?;
             Ok::<_, String>((clients::provide(&workspace.target)?, ui::Page::install(&workspace)?))
         });
         let binary = build(&workspace, "skep", BuildProfile::Debug);
@@ -68,6 +69,7 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
         .env("SKEP_DOCKER", &docker)
         .env("SKEP_SSHD", &sshd)
         .env("SKEP_DOCKERD", &dockerd)
+        .env("SKEP_FIREWALLS", &firewalls)
         .envs(clients.map(|folder| ("SKEP_CLIENTS", folder)))
         .envs(page.map(|page| ("SKEP_NODE", page.node)))
         .envs(environment.iter().copied())

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use skep_netplan::doctor::{Features, ForeignChain};
+use skep_netplan::doctor::{Features, ForeignChain, Obstacle, TracedPacket};
 use skep_netplan::drift::ObservedNetwork;
 use skep_netplan::nft::Family;
 use skep_netplan::state::{FdbEntry, LinkAddress, LinkKind, Route, RoutingRule};
@@ -44,6 +44,8 @@ pub struct FoundObjects {
     pub own: BTreeSet<String>,
     /// IPv4 networks of the addresses and routes on other links. New subnets must not overlap with them.
     pub nets: Vec<Ipv4Net>,
+    /// Link of an IPv4 default route in the main table.
+    pub uplink: Option<String>,
     /// Addresses of all links.
     pub addresses: BTreeSet<LinkAddress>,
     /// MTU of the links with these addresses.
@@ -184,6 +186,12 @@ pub trait NetHost: Send + Sync {
     /// # Errors
     /// The failed system call.
     fn foreign_chains(&self) -> Result<Vec<ForeignChain>, KernelError>;
+
+    /// Returns for each packet the chains of other programs in the host's namespace that would drop it.
+    ///
+    /// # Errors
+    /// The failed system call.
+    fn trace(&self, packets: &[TracedPacket]) -> Result<Vec<Vec<Obstacle>>, KernelError>;
 
     /// Sends forwarded packets through the chain `DOCKER-USER` of iptables, if the host uses iptables in these families. Returns true if
     /// that was not the case before.

@@ -21,6 +21,7 @@ mod nft;
 mod ns;
 mod route;
 mod seen;
+mod trace;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +37,7 @@ use std::time::Duration;
 use nix::sys::socket::SockProtocol;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, ipproto, listen, socket_with, sockopt};
 use skep_host_api::net::{FoundObjects, KernelError, NetHost, TableWatch};
-use skep_netplan::doctor::{Features, ForeignChain};
+use skep_netplan::doctor::{Features, ForeignChain, Obstacle, TracedPacket};
 use skep_netplan::drift::ObservedNetwork;
 use skep_netplan::nft::{Family, NftOp};
 use skep_netplan::state::{Link, LinkKind};
@@ -520,6 +521,12 @@ impl NetHost for LinuxNet {
 
     fn foreign_chains(&self) -> Result<Vec<ForeignChain>, KernelError> {
         self.spaces.run(&Ns::Host, features::foreign_chains).map_err(|e| KernelError::new("list chains of", "host", e))
+    }
+
+    fn trace(&self, packets: &[TracedPacket]) -> Result<Vec<Vec<Obstacle>>, KernelError> {
+        self.spaces
+            .run(&Ns::Host, || trace::obstacles(packets))
+            .map_err(|e| KernelError::new("read the firewall of", "host", e))
     }
 
     fn connect_docker_user(&self, families: &[Family]) -> Result<bool, KernelError> {

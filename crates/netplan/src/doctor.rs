@@ -1,10 +1,12 @@
 //! Turns the observations of a host into findings, each with its cause and a remedy. Reports only what was observed.
 
+mod commands;
+mod firewall;
 mod tunnel;
 
+pub use firewall::{ConnectionState, FirewallCheck, FirewallHost, FirewallProgram, NeededTraffic, Obstacle, TracedPacket};
 pub use tunnel::{TunnelCheck, TunnelProbes};
 
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use skep_types::NodeId;
@@ -59,8 +61,6 @@ pub struct ForeignChain {
     pub name: String,
     /// The packets that it filters.
     pub traffic: FilteredTraffic,
-    /// True if one of its rules matches the connection status, which is necessary to let published ports through.
-    pub knows_status: bool,
 }
 
 /// Result of the connectivity checks for one node.
@@ -100,10 +100,8 @@ pub struct Observations {
     pub resolvers: Vec<String>,
     /// Available kernel features.
     pub features: Features,
-    /// Bridges whose containers have access to other networks.
-    pub bridges: Vec<String>,
-    /// Filtering chains of other programs.
-    pub foreign_chains: Vec<ForeignChain>,
+    /// Results for the host's own firewall.
+    pub firewall: FirewallCheck,
     /// Managers by address, with the connection error if there was one.
     pub managers: Vec<(NodeId, String, Option<String>)>,
     /// Results for the other nodes.
@@ -116,11 +114,11 @@ struct Out(Vec<Finding>);
 
 impl Out {
     fn add(&mut self, level: Severity, about: &'static str, text: impl Into<String>) {
-        self.0.push(Finding { level, about, peer: None, text: text.into() });
+        self.0.push(Finding { level, about, peer: None, text: text.into(), commands: Vec::new() });
     }
 
     fn of(&mut self, peer: NodeId, level: Severity, about: &'static str, text: impl Into<String>) {
-        self.0.push(Finding { level, about, peer: Some(peer), text: text.into() });
+        self.0.push(Finding { level, about, peer: Some(peer), text: text.into(), commands: Vec::new() });
     }
 }
 
@@ -141,7 +139,7 @@ pub fn findings(seen: &Observations) -> Vec<Finding> {
         peers(seen, &mut out);
         seen.tunnels.report(&mut out);
     }
-    foreign_chains(seen, &mut out);
+    seen.firewall.report(&mut out);
     out.0
 }
 
@@ -288,54 +286,6 @@ fn peers(seen: &Observations, out: &mut Out) {
     }
 }
 
-fn foreign_chains(seen: &Observations, out: &mut Out) {
-    let mut reported = BTreeSet::new();
-    for chain in seen.foreign_chains.iter().filter(|chain| reported.insert(chain.name.clone())) {
-        let name = &chain.name;
-        match chain.traffic {
-            FilteredTraffic::Forward if chain.knows_status => {
-                let text = format!("chain {name} drops forwarded packets by default, with exceptions by connection status");
-                out.add(Severity::Note, "firewall", text);
-            }
-            // After a change with `nft`, `iptables` refuses to work with its own table.
-            FilteredTraffic::Forward if name == "ip filter FORWARD" || name == "ip6 filter FORWARD" => {
-                let program = if name.starts_with("ip6") { "ip6tables" } else { "iptables" };
-                let rules = std::iter::once("-m conntrack --ctstate DNAT,RELATED,ESTABLISHED".to_owned())
-                    .chain(seen.bridges.iter().map(|link| format!("-i {link}")));
-                // The first rule is the jump to `DOCKER-USER`, whose restrictions must still apply.
-                let commands: Vec<String> = rules.map(|rule| format!("{program} -I FORWARD 2 {rule} -j ACCEPT")).collect();
-                let text = format!(
-                    "chain {name} drops forwarded packets by default, including those to published ports and from containers, \
-                     which Skep's own rules cannot prevent. Run these commands, now and after each boot: {}",
-                    commands.join("; "),
-                );
-                out.add(Severity::Fault, "firewall", text);
-            }
-            FilteredTraffic::Forward => {
-                let bridges: Vec<String> = seen.bridges.iter().map(|link| format!("{link:?}")).collect();
-                let outgoing = match bridges.is_empty() {
-                    true => String::new(),
-                    false => format!("; iifname {{ {} }} accept; ct state established,related accept", bridges.join(", ")),
-                };
-                let text = format!(
-                    "chain {name} drops forwarded packets by default, including those to published ports and from containers, \
-                     which Skep's own rules cannot prevent. Add these rules to the chain: ct status dnat accept{outgoing}"
-                );
-                out.add(Severity::Fault, "firewall", text);
-            }
-            FilteredTraffic::Input => {
-                let port = if seen.mesh_port == 0 { 4789 } else { seen.mesh_port };
-                let text = format!(
-                    "chain {name} drops incoming packets by default. It must accept these ports from the other nodes: TCP \
-                     2377 (on managers), TCP 7946 and UDP {port}{}",
-                    seen.tunnels.input_ports(),
-                );
-                out.add(Severity::Note, "firewall", text);
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -405,16 +355,7 @@ mod tests {
         let notes: Vec<Finding> = findings(&deaf).into_iter().filter(|f| f.level == Severity::Note).collect();
         assert!(notes.len() == 1 && notes[0].text.contains("TCP port 7946 of 10.0.0.1"), "{notes:?}");
         one(gone, &["no response from 10.0.0.2", "no route"]);
-        let drop = ForeignChain { name: "inet fw forward".to_owned(), traffic: FilteredTraffic::Forward, knows_status: false };
-        let filtered = |l: &mut Observations| {
-            l.foreign_chains = vec![drop.clone()];
-            l.bridges = vec!["docker0".to_owned(), "br-1".to_owned()];
-        };
-        one(filtered, &["inet fw forward", "ct status dnat accept", "iifname { \"docker0\", \"br-1\" } accept"]);
         // Missing features with a fallback are not faults.
         assert_eq!(faults(|l| l.features = Features { vxlan: true, ..Features::default() }), []);
-        // An input chain is only a note: the port checks show which packets it accepts.
-        let input = ForeignChain { traffic: FilteredTraffic::Input, ..drop.clone() };
-        assert_eq!(faults(|l| l.foreign_chains = vec![input, ForeignChain { knows_status: true, ..drop }]), []);
     }
 }

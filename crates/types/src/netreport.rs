@@ -40,6 +40,8 @@ pub struct Finding {
     pub peer: Option<NodeId>,
     /// Description with a recommended action.
     pub text: String,
+    /// Commands that remove the cause, for one shell of root on the host.
+    pub commands: Vec<String>,
 }
 
 /// State of a network namespace, limited to the objects that Skep manages.

@@ -17,7 +17,7 @@ fn space(s: &NamespaceReport) -> Value {
 }
 
 fn finding(f: &Finding) -> Value {
-    json!({"Level": f.level.as_str(), "About": f.about, "Peer": f.peer.map(|p| p.to_string()), "Text": f.text})
+    json!({"Level": f.level.as_str(), "About": f.about, "Peer": f.peer.map(|p| p.to_string()), "Text": f.text, "Commands": f.commands})
 }
 
 fn shown(r: &NetworkReport) -> Value {

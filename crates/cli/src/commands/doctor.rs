@@ -113,6 +113,9 @@ fn summarize(reports: &[NodeReport], nodes: &[Value]) -> (String, usize) {
             };
             let to = peer.map(|p| format!("to {}: ", names.get(p).copied().unwrap_or(p))).unwrap_or_default();
             out += &format!("  {mark}  {to}{}\n", text(&finding["Text"]));
+            for command in finding["Commands"].as_array().into_iter().flatten() {
+                out += &format!("           {}\n", text(command));
+            }
         }
     }
     if !nodes.is_empty() {

@@ -190,6 +190,9 @@ fn network_doctor_reports_firewall_link_and_mtu_faults() {
     nft(&w, "add chain inet fw forward { type filter hook forward priority 0; policy drop; }");
     finds(&bed, &[], &["chain inet fw forward", "ct status dnat accept"]);
     nft(&w, "add rule inet fw forward ct status dnat accept");
+    finds(&bed, &[], &["drops connections from containers."]);
+    nft(&w, "add rule inet fw forward iifname { docker0, docker_gwbridge } accept");
+    nft(&w, "add rule inet fw forward ct state established accept");
     content(&bed);
     nft(&w, "add chain inet fw in { type filter hook input priority 0; }");
     nft(&w, "add rule inet fw in udp dport 4789 drop");

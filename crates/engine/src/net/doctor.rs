@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use skep_host_api::net::{KernelError, NetHost};
-use skep_netplan::doctor::{Observations, PeerReach, TunnelCheck, findings};
+use skep_netplan::doctor::{FirewallCheck, FirewallHost, Observations, PeerReach, TunnelCheck, findings};
 use skep_netplan::facts::{SwarmMember, overhead};
 use skep_netplan::host;
 use skep_netplan::{Instance, Mac, Ns, report};
 use skep_types::netreport::{NamesReport, NamespaceReport, NetworkReport};
-use skep_types::{NodeId, gossip};
+use skep_types::{NodeId, gossip, hostport};
 
-use super::NetworkManager;
 use super::core::Core;
 use super::guard::link_mtu;
 use super::manager::blocking;
+use super::{NetError, NetworkManager};
 
 /// Timeout for connections to other nodes.
 const CONNECT: Duration = Duration::from_secs(2);
@@ -39,9 +39,8 @@ impl NetworkManager {
         let mut out = NetworkReport::default();
         let mut seen = Observations { features: self.host().features(), ..Observations::default() };
         out.features = seen.features.named().into_iter().map(|(name, there)| (name.to_owned(), there)).collect();
-        let all = self.with(|core| Ok((core.spaces(), core.member.clone(), core.instance, core.open_bridges()))).await;
-        let (spaces, member, instance, bridges) = all.unwrap_or_default();
-        seen.bridges = bridges;
+        let all = self.with(|core| Ok((core.spaces(), core.member.clone(), core.instance))).await;
+        let (spaces, member, instance) = all.unwrap_or_default();
         if let Some(member) = &member {
             (out.node, out.addr, out.mtu) = (Some(member.node), Some(member.addr), member.mtu);
         }
@@ -69,6 +68,9 @@ impl NetworkManager {
         }
         seen.member = member.is_some();
         seen.tunnels = self.with(|core| Ok(TunnelCheck::plan(&core.facts()))).await.unwrap_or_default();
+        let own = managers.iter().find(|(node, _)| Some(*node) == out.node);
+        let manager_port = own.and_then(|(_, addr)| hostport::split(addr).1?.parse().ok());
+        let firewall = self.with(move |core| core.firewall_check(manager_port)).await;
         let host = Arc::clone(self.host());
         let asked = blocking(move || {
             if let Some(member) = &member {
@@ -80,7 +82,11 @@ impl NetworkManager {
                 seen.peers = peers(&*host, instance, member);
                 tunnels(&*host, &mut seen);
             }
-            seen.foreign_chains = host.foreign_chains()?;
+            seen.firewall = firewall?;
+            let packets: Vec<_> = seen.firewall.needs.iter().map(|need| need.packet.clone()).collect();
+            for (need, obstacles) in seen.firewall.needs.iter_mut().zip(host.trace(&packets)?) {
+                need.obstacles = obstacles;
+            }
             Ok(findings(&seen))
         });
         out.findings = match asked.await {
@@ -88,7 +94,7 @@ impl NetworkManager {
             Err(error) => {
                 let text = format!("some checks failed: {error}. Check the daemon's log, and run the command again");
                 let level = skep_types::netreport::Severity::Fault;
-                vec![skep_types::netreport::Finding { level, about: "kernel", peer: None, text }]
+                vec![skep_types::netreport::Finding { level, about: "kernel", peer: None, text, commands: Vec::new() }]
             }
         };
         out
@@ -109,9 +115,22 @@ impl Core {
         self.desired(&facts, &|_| true).into_keys().chain(self.applied.keys().cloned()).collect()
     }
 
-    /// Returns the bridges whose containers have access to other networks.
-    fn open_bridges(&self) -> Vec<String> {
-        self.facts().bridges.into_iter().filter(|bridge| !bridge.internal).map(|bridge| bridge.link).collect()
+    /// Chooses the packets to trace through the host's firewall. Only a manager has a `manager_port`.
+    fn firewall_check(&self, manager_port: Option<u16>) -> Result<FirewallCheck, NetError> {
+        let found = self.host.found(&Ns::Host)?;
+        let own =
+            self.member.as_ref().and_then(|member| found.addresses.iter().find(|address| address.net.addr == member.addr));
+        let underlay = own.map(|address| address.dev.clone());
+        // Without a default route, any name will do that no rule mentions.
+        let uplink = found.uplink.or_else(|| underlay.clone()).unwrap_or_else(|| "none".to_owned());
+        let host = FirewallHost {
+            underlay: underlay.unwrap_or_else(|| uplink.clone()),
+            uplink,
+            foreign_links: found.links.into_keys().filter(|link| !found.own.contains(link)).collect(),
+            manager_port: manager_port.unwrap_or(MANAGER_PORT),
+            is_manager: manager_port.is_some(),
+        };
+        Ok(FirewallCheck::plan(&self.facts(), &host))
     }
 
     /// Reports one namespace. For the host's namespace, also returns the MTU of the underlay's link.

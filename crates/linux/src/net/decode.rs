@@ -17,10 +17,10 @@ use super::nft::{DATA_IS_VERDICT, SET_IS_MAP, SUBSYSTEM, family_number};
 
 pub(super) const GETCHAIN: u16 = 4;
 pub(super) const GETRULE: u16 = 7;
-const GETSET: u16 = 10;
-const GETSETELEM: u16 = 13;
+pub(super) const GETSET: u16 = 10;
+pub(super) const GETSETELEM: u16 = 13;
 
-type Attrs<'a> = [(u16, &'a [u8])];
+pub(super) type Attrs<'a> = [(u16, &'a [u8])];
 
 /// Returns a numeric attribute of one or four bytes.
 pub(super) fn number(fields: &Attrs<'_>, kind: u16) -> Option<u32> {
@@ -186,7 +186,7 @@ fn elements(socket: &mut Socket, family: u8, table: &str, set: &str) -> io::Resu
 }
 
 /// Returns the bytes of a data attribute.
-fn value(data: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn value(data: &[u8]) -> Option<Vec<u8>> {
     find(&attrs(data, 0), 1).map(<[u8]>::to_vec)
 }
 
@@ -221,7 +221,7 @@ fn rule(family: Family, fields: &Attrs<'_>) -> Rule {
 }
 
 /// Returns Skep's number of a register. The kernel reports the first of every four registers under an older number.
-fn register(number: u32) -> Option<u8> {
+pub(super) fn register(number: u32) -> Option<u8> {
     let reg = match number {
         1..=4 => (number - 1) * 4,
         8..=23 => number - 8,

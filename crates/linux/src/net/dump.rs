@@ -73,7 +73,7 @@ pub(super) fn is_own(fields: &[(u16, &[u8])], name: &str, instance: Instance) ->
     group == Some(instance.group()) || name == instance.tunnel()
 }
 
-/// Reads the unicast routes of the main table, without default routes, and the routes of Skep's own tables.
+/// Reads the unicast routes of the main table, and the routes of Skep's own tables.
 fn routes(socket: &mut Socket, instance: Instance, names: &BTreeMap<u32, String>, out: &mut FoundObjects) -> io::Result<()> {
     for family in [2u8, 10] {
         for body in socket.dump(Msg::new(GETROUTE, DUMP).raw(&[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]))? {
@@ -82,6 +82,9 @@ fn routes(socket: &mut Socket, instance: Instance, names: &BTreeMap<u32, String>
                 && dev.is_none_or(|dev| !out.own.contains(dev))
             {
                 out.nets.extend(find(&attrs(&body, 12), 1).and_then(ipv4).map(|addr| Ipv4Net::new(addr, prefix)));
+            }
+            if matches!(body[..], [2, 0, _, _, 254, ..]) && out.uplink.is_none() {
+                out.uplink = dev.cloned();
             }
             let way = |route: &Route| {
                 instance.owns_routing_table(route.table) || route.table == 254 && entry::is_range(instance, route.dest)

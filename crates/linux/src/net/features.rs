@@ -108,37 +108,31 @@ pub(super) fn foreign_chains() -> io::Result<Vec<ForeignChain>> {
             msg
         })?;
         let mut last = chain.drops;
-        let mut knows_status = false;
         for rule in &rules {
             let fields = attrs(rule, 4);
             let all = expressions(&fields);
-            knows_status |= all.iter().any(|(name, data)| looks_at_status(name, data));
             if find(&fields, 2).map(text).as_deref() == Some(&chain.name) {
                 last = chain.drops || refuses(&all);
             }
         }
         if last {
-            out.push(ForeignChain {
-                name: format!("{family} {} {}", chain.table, chain.name),
-                traffic: chain.traffic,
-                knows_status,
-            });
+            out.push(ForeignChain { name: format!("{family} {} {}", chain.table, chain.name), traffic: chain.traffic });
         }
     }
     Ok(out)
 }
 
-struct FamilyHeader {
-    family: u8,
-    table: String,
-    name: String,
-    traffic: FilteredTraffic,
+pub(super) struct FamilyHeader {
+    pub(super) family: u8,
+    pub(super) table: String,
+    pub(super) name: String,
+    pub(super) traffic: FilteredTraffic,
     /// True if the policy of the chain is to drop packets.
-    drops: bool,
+    pub(super) drops: bool,
 }
 
 /// Parses a chain of another program for forwarded packets or packets to this host.
-fn base(body: &[u8]) -> Option<(&'static str, FamilyHeader)> {
+pub(super) fn base(body: &[u8]) -> Option<(&'static str, FamilyHeader)> {
     let family = *body.first()?;
     let word = match family {
         INET => "inet",
@@ -171,22 +165,6 @@ fn refuses(rule: &[(String, &[u8])]) -> bool {
             let fields = attrs(data, 0);
             let verdict = find(&fields, 2).map(|d| attrs(d, 0)).and_then(|d| Some(attrs(find(&d, 2)?, 0)));
             number(&fields, 1) == Some(0) && verdict.is_some_and(|v| number(&v, 1) == Some(0))
-        }
-        _ => false,
-    }
-}
-
-/// True for `ct status` and for the iptables options `--ctstate DNAT` and `--ctstatus`.
-fn looks_at_status(name: &str, data: &[u8]) -> bool {
-    let fields = attrs(data, 0);
-    match name {
-        "ct" => number(&fields, 2) == Some(2),
-        "match" if find(&fields, 1).map(text).as_deref() == Some("conntrack") => {
-            // struct xt_conntrack_mtinfo3: both masks follow 150 bytes of addresses and ports. DNAT is the eighth
-            // state.
-            let info = find(&fields, 3).unwrap_or_default();
-            let half = |at: usize| info.get(at..at + 2).map_or(0, |b| u16::from_ne_bytes([b[0], b[1]]));
-            half(150) & 128 != 0 || half(152) & 32 != 0
         }
         _ => false,
     }

@@ -347,6 +347,10 @@ pub(super) fn rule(here: &mut Socket, rule: &RoutingRule, add: bool) -> io::Resu
         }
     }
     msg.u32(15, rule.table);
+    if add {
+        // `protocol kernel`: systemd-networkd deletes all other rules that are not in its configuration.
+        msg.attr(21, &[2]);
+    }
     allow(here.request(msg), if add { &[Errno::EEXIST] } else { &[Errno::ENOENT] })
 }
 

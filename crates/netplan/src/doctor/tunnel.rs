@@ -68,13 +68,4 @@ impl TunnelCheck {
             out.add(Severity::Good, "underlay", format!("containers on encrypted networks answer through UDP port {outer}"));
         }
     }
-
-    /// Returns the sentence about the ports that an input chain must accept for encrypted networks. Empty outside a swarm.
-    pub(super) fn input_ports(&self) -> String {
-        let (link, (outer, inner)) = (&self.link, self.ports);
-        if link.is_empty() {
-            return String::new();
-        }
-        format!(". Encrypted networks need UDP {outer}, and UDP {inner} on the link {link}")
-    }
 }
