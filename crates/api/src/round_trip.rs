@@ -164,7 +164,7 @@ fn container_settings() -> Choices {
         (
             "/HostConfig/DeviceRequests",
             vec![json!([
-                {"Driver": "cdi", "Count": 0, "DeviceIDs": ["a.org/b=c"], "Capabilities": null, "Options": {}},
+                {"Driver": "cdi", "Count": 0, "DeviceIDs": ["a.org/b=c"], "Capabilities": null, "Options": null},
                 {"Driver": "", "Count": -1, "DeviceIDs": null, "Capabilities": [["gpu"]], "Options": {"a": "b"}}
             ])],
         ),

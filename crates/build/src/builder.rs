@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures_util::future::try_join_all;
 use serde_json::Value;
 use skep_dockerfile::{
-    BaseImage, BaseReference, BuildRequest, Dockerfile, Epoch, Graph, Ignore, ListedInstruction, NamedContext, StepWork,
+    BaseImage, BaseReference, BuildRequest, Dockerfile, Epoch, Fresh, Graph, Ignore, ListedInstruction, NamedContext, StepWork,
     Warning, parse,
 };
 use skep_engine_api::{BuildEngine, BuildProgress, CacheFilter, CacheRecord, EventPublisher};
@@ -28,7 +28,7 @@ use crate::remote;
 use crate::report::{Reporter, StepReport};
 use crate::run::{Runner, StepFiles};
 use crate::scratch::Scratch;
-use crate::shared::BuilderState;
+use crate::shared::{BuilderState, PlanTime};
 use crate::workshop::{CopyJob, LocalImage, ReadTree, Workshop, WriteTarget};
 
 /// Default name of the Dockerfile.
@@ -77,7 +77,7 @@ pub(crate) struct BuildPlan {
     /// Number of the first step in reports.
     pub(crate) first: usize,
     /// Time of an image without layers.
-    pub(crate) made: Time,
+    pub(crate) made: PlanTime,
 }
 
 impl BuildPlan {
@@ -89,7 +89,11 @@ impl BuildPlan {
     /// Returns the configuration of the image without `rootfs`. `all` are the files of all steps, or nothing before they exist.
     pub(crate) fn configuration(&self, all: &[StepFiles]) -> Value {
         let created = |step: usize| all.get(step)?.layers.last().map(|layer| layer.created);
-        let mut config = configuration(&self.graph, &self.result(all).below, &created, self.made);
+        let mut config = configuration(&self.graph, &self.result(all).below, &created, self.made.time);
+        // Without new layers, only the time can distinguish the image from the one in the cache.
+        if self.made.is_renewed && self.graph.epoch.is_none() && self.graph.history.iter().all(|entry| entry.step.is_none()) {
+            config["created"] = self.made.time.rfc3339().into();
+        }
         if let Some(parent) = self.parent() {
             config["parent"] = parent.into();
         }
@@ -98,9 +102,8 @@ impl BuildPlan {
 
     /// Returns the base image of a build without BuildKit that adds no layer. The layers do not show which of the two is the ancestor.
     fn parent(&self) -> Option<&str> {
-        let is_classic = !self.graph.listing.is_empty();
         match &self.graph.steps.get(self.graph.result)?.work {
-            StepWork::Image(base) if is_classic => self.images.get(base).map(|image| image.base.id.as_str()),
+            StepWork::Image(base) if self.graph.is_classic() => self.images.get(base).map(|image| image.base.id.as_str()),
             _ => None,
         }
     }
@@ -147,6 +150,12 @@ impl PlannedBuild {
         let step = self.0.graph.steps.get(step.checked_sub(self.0.first)?)?;
         let StepWork::Image(base) = &step.work else { return None };
         self.0.images.get(base).map(|image| image.base.id.as_str())
+    }
+
+    /// True if an earlier build had the same base images and instructions, and this one may use the cache.
+    #[must_use]
+    pub fn is_repeated(&self) -> bool {
+        self.0.made.is_repeated
     }
 
     /// Returns the build arguments of a client without BuildKit that no instruction declares.
@@ -215,7 +224,11 @@ impl Builder {
         }
         let id = random_id()?;
         let (builds, first) = (self.builds(&request)?, self.shared.numbers.take(graph.steps.len()));
-        let made = self.shared.first_time(&graph, now());
+        let made = self.shared.first_time(
+            &graph,
+            now(),
+            request.is_classic && matches!(request.fresh, Fresh::All) && !graph.history.is_empty(),
+        );
         let plan = Arc::new(BuildPlan { id, graph, images, builds, contexts, ignored, settings, pull, first, made });
         let mut plans = self.plans();
         plans.retain(|_, plan| plan.strong_count() > 0);
@@ -316,6 +329,9 @@ impl Builder {
         let work = async {
             let all = Runner::new(shared, plan, &client, &reporter).run().await?;
             let (files, config) = (plan.result(&all), plan.configuration(&all).to_string().into_bytes());
+            if plan.graph.is_classic() {
+                self.check_volumes(plan, &files).await?;
+            }
             let mut built = Built { image: String::new(), config: config.clone() };
             for (position, output) in outputs.into_iter().enumerate() {
                 let name = match &output {
@@ -334,6 +350,21 @@ impl Builder {
         };
         shared.tidy();
         built
+    }
+
+    /// Rejects a volume on a file, with which no container could start. The directories of this trial are discarded.
+    async fn check_volumes(&self, plan: &BuildPlan, files: &StepFiles) -> Result<(), BuildFailure> {
+        for path in plan.graph.config.volumes.keys() {
+            let scratch = self.shared.scratches.make()?;
+            let target = WriteTarget::Layer { below: files.layers.clone(), dir: scratch.path().to_owned() };
+            match self.shared.workshop.make_dir(path, "", target).await {
+                Err(e) if e.message.ends_with("is not a directory") => {
+                    return Err(BuildFailure::new(format!("cannot mount volume over existing file, file exists {path}")));
+                }
+                made => made?,
+            }
+        }
+        Ok(())
     }
 
     /// Creates an output. Returns the image, if the output is one.

@@ -196,7 +196,7 @@ impl ClientBuild {
 fn planned_event(planned: &PlannedBuild) -> BuildEvent {
     let instruction = |ListedInstruction { text, step, lines, triggers }: ListedInstruction| {
         let image = step.and_then(|step| planned.base_of(step)).unwrap_or_default().to_owned();
-        BuildInstruction { text, step, image, lines, triggers }
+        BuildInstruction { text, step, image, lines, triggers, is_repeated: planned.is_repeated() }
     };
     BuildEvent::Planned {
         steps: planned.steps(),

@@ -47,6 +47,16 @@ impl Turns {
     }
 }
 
+/// The time of an image without layers of its own.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PlanTime {
+    pub(crate) time: Time,
+    /// The time comes from an earlier build.
+    pub(crate) is_repeated: bool,
+    /// The time comes from a build that had to produce a new image.
+    pub(crate) is_renewed: bool,
+}
+
 /// State of all builds.
 pub(crate) struct BuilderState {
     pub(crate) workshop: Arc<Workshop>,
@@ -59,7 +69,7 @@ pub(crate) struct BuilderState {
     /// Digests of selected files in layers, which never change.
     fingerprints: Mutex<BTreeMap<String, String>>,
     /// Times at which images were planned first, by a digest of their configuration.
-    times: Mutex<BTreeMap<String, Time>>,
+    times: Mutex<BTreeMap<String, PlanTime>>,
     /// Rules for the removal of old results. `None` chooses them by the size of the disk.
     pub(crate) rules: Option<Vec<PruneRule>>,
     /// Held while the rules are applied.
@@ -127,16 +137,25 @@ impl BuilderState {
         Ok(found)
     }
 
-    /// Returns the time at which an equal image was planned first, so that an image without layers keeps its ID.
-    pub(crate) fn first_time(&self, graph: &Graph, now: Time) -> Time {
+    /// Returns the time at which an equal image was planned first, so that an image without layers keeps its ID. `renews` forgets
+    /// the earlier builds.
+    pub(crate) fn first_time(&self, graph: &Graph, now: Time, renews: bool) -> PlanTime {
         let Graph { config, history, platform, author, .. } = graph;
-        let key = KeyBuilder::new(format!("{:?}", (config, history, platform, author)).as_bytes()).hex();
+        let mut key = KeyBuilder::new(format!("{:?}", (config, history, platform, author, graph.is_classic())).as_bytes());
+        if graph.is_classic() {
+            graph.steps.iter().for_each(|step| key.add(&step.recipe));
+        }
+        let key = key.hex();
         // The map is consistent even after a panic.
         let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
         if times.len() >= MAX_TIMES && !times.contains_key(&key) {
             times.clear();
         }
-        *times.entry(key).or_insert(now)
+        if renews {
+            times.remove(&key);
+        }
+        let first = PlanTime { time: now, is_repeated: false, is_renewed: renews };
+        *times.entry(key).and_modify(|known| known.is_repeated = true).or_insert(first)
     }
 
     /// Counts a running program until the returned value is dropped.

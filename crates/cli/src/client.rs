@@ -383,7 +383,7 @@ impl Client {
         let message = serde_json::from_slice::<Value>(&bytes)
             .ok()
             .and_then(|v| v["message"].as_str().map(str::to_owned))
-            .unwrap_or_else(|| String::from_utf8_lossy(&bytes).into_owned());
+            .unwrap_or_else(|| String::from_utf8_lossy(&bytes).trim_end().to_owned());
         Err(ClientError::Refused { status, message: self.own_commands(&message) })
     }
 

@@ -60,6 +60,8 @@ pub(crate) struct AppliedInstruction {
     pub(crate) shown: String,
     /// Variables that `ENV` has set.
     pub(crate) variables: Vec<(String, String)>,
+    /// Ports that `EXPOSE` has named.
+    pub(crate) ports: Vec<String>,
 }
 
 /// Applies an instruction. `has_own_cmd` is true if the same stage has set `CMD`. `expand` replaces variables.
@@ -72,6 +74,7 @@ pub(crate) fn apply(
     mut expand: impl FnMut(&str) -> Result<Expanded, Fault>,
 ) -> Result<Option<AppliedInstruction>, Fault> {
     let mut variables = Vec::new();
+    let mut exposed = Vec::new();
     let mut one = |text: &str| expand(text).map(|expanded| expanded.text);
     let shown = match kind {
         InstructionKind::Env(env) => {
@@ -129,14 +132,13 @@ pub(crate) fn apply(
             format!("STOPSIGNAL {}", config.stop_signal)
         }
         InstructionKind::Expose(arguments) => {
-            let mut all = Vec::new();
             for argument in arguments {
                 for word in expand(argument)?.words {
-                    all.extend(ports::parse(&word)?.ports);
+                    exposed.extend(ports::parse(&word)?.ports);
                 }
             }
-            config.exposed_ports.extend(all.iter().map(|port| (port.clone(), BTreeMap::new())));
-            format!("EXPOSE [{}]", all.join(" "))
+            config.exposed_ports.extend(exposed.iter().map(|port| (port.clone(), BTreeMap::new())));
+            format!("EXPOSE [{}]", exposed.join(" "))
         }
         InstructionKind::Volume(paths) => {
             let paths = paths.iter().map(|path| one(path)).collect::<Result<Vec<_>, _>>()?;
@@ -160,5 +162,5 @@ pub(crate) fn apply(
         | InstructionKind::Copy(_)
         | InstructionKind::Maintainer(_) => return Ok(None),
     };
-    Ok(Some(AppliedInstruction { shown, variables }))
+    Ok(Some(AppliedInstruction { shown, variables, ports: exposed }))
 }

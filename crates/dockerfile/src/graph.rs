@@ -29,6 +29,14 @@ pub struct Graph {
     pub unused_args: Vec<String>,
 }
 
+impl Graph {
+    /// True if the client does not use BuildKit.
+    #[must_use]
+    pub fn is_classic(&self) -> bool {
+        !self.listing.is_empty()
+    }
+}
+
 /// An instruction as Docker's builder without BuildKit lists it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListedInstruction {

@@ -331,7 +331,7 @@ impl Planner<'_> {
                 Recipe::new("image").text(known.unwrap_or(&base.reference))
             }
             StepWork::Build(id) => Recipe::new("build").text(id),
-            StepWork::Copy(copy) => copy::recipe(copy, &inputs),
+            StepWork::Copy(copy) => copy::recipe(copy, &inputs, self.request.is_classic),
             _ => Recipe::new("scratch"),
         };
         let step = BuildStep {
@@ -423,8 +423,13 @@ impl Planner<'_> {
                     unknown.append(&mut expanded.unknown);
                     Ok(expanded)
                 };
-                let Some(applied) = apply(&mut state.config, &mut here.has_own_cmd, kind, expand)? else { return Ok(()) };
+                let Some(mut applied) = apply(&mut state.config, &mut here.has_own_cmd, kind, expand)? else { return Ok(()) };
                 self.check_unknown(state, instruction, &unknown);
+                // Without BuildKit, the order of the ports does not change the image.
+                if self.request.is_classic && !applied.ports.is_empty() {
+                    applied.ports.sort();
+                    applied.shown = format!("EXPOSE [{}]", applied.ports.join(" "));
+                }
                 for (name, value) in &applied.variables {
                     state.variables.set(name, value);
                 }

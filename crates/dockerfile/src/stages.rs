@@ -138,7 +138,9 @@ impl Stages {
         let predefined = predefined(request, &platform, &file.stages[target].name);
         let globals = globals(file, predefined, &request.args, &Spent::default())?;
         let mut out = Self { globals, links: BTreeMap::new(), target, platform, missing: Vec::new() };
-        let mut waiting = if all && request.target.is_empty() { (0..file.stages.len()).collect() } else { vec![target] };
+        // Without BuildKit, all earlier stages run, for example one with tests.
+        let mut waiting =
+            if request.is_classic || all && request.target.is_empty() { (0..=target).collect() } else { vec![target] };
         while let Some(at) = waiting.pop() {
             if !out.links.contains_key(&at) {
                 let link = out.link(file, request, known, at)?;

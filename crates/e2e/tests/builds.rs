@@ -102,7 +102,7 @@ BEGIN { print "awk" > "/tools/script" }
 EOF
 
 FROM tools AS unused
-RUN false
+RUN echo tested
 
 FROM busybox AS app
 MAINTAINER Ann <ann@example.com>
@@ -147,7 +147,7 @@ fn instructions(bed: &Testbed) {
     let url = format!("http://{machine}:{}/some/file.txt", serve(machine, "remote\n"));
     let built = project.build(&ALL.replace("URL", &url), "--build-arg TAG=latest --build-arg MADE=hand --label by=cli -t app");
     let built = built.ok();
-    assert!(built.contains("Successfully tagged app:latest") && !built.contains("RUN false"), "{built}");
+    assert!(built.contains("Successfully tagged app:latest") && built.contains("\ntested\n"), "{built}");
 
     assert_eq!(d(&["run", "--rm", "app"]), "hello /srv/app 33");
     let files = "cat /tools/link /tools/script /written /unpacked/deep/file /remote/file.txt /host /online /child";

@@ -101,6 +101,7 @@ fn docker_build_bake_and_compose_build_images() {
     bed.load(images::archive(&images::with_program(busybox, &ssh_add), "base:1"));
     for client in &clients {
         images_have_the_right_files(client);
+        sources_may_share_a_link(client);
         steps_use_secrets_and_ssh_agents(client);
         results_are_written_to_the_client(client);
         errors_name_the_line(client);
@@ -119,6 +120,19 @@ fn ran(progress: &str) -> BTreeSet<&str> {
     let steps = progress.lines().filter_map(|line| line.split_once(' '));
     let steps = steps.filter(|(_, name)| name.starts_with('[') && (name.contains("] RUN ") || name.contains("] COPY ")));
     steps.filter(|(number, _)| !is_cached(number)).map(|(_, name)| name).collect()
+}
+
+/// Copies two directories that are behind the same links.
+fn sources_may_share_a_link(client: &Stock) {
+    let dockerfile = "FROM base:1\nCOPY sub/a /a\nCOPY sub/b /b\n";
+    let here =
+        context(client.bed, "linked", &[("Dockerfile", dockerfile), ("other/sub/a/file", "a"), ("other/sub/b/file", "b")]);
+    if !here.join("sub").exists() {
+        symlink("other", here.join("between")).expect("a link");
+        symlink("between/sub", here.join("sub")).expect("a link");
+    }
+    client.run(&here, "build -t linked .").ok();
+    assert_eq!(client.output("linked", &["cat", "/a/file", "/b/file"]), "ab");
 }
 
 /// Builds images with arguments, labels, stages and the cache.

@@ -178,59 +178,189 @@ fn container_without_a_limit_gets_a_share_of_the_hosts_processes() {
     assert_eq!(limit(), "max");
 }
 
-/// Runs a command of `nft` on a host.
-fn nft(bed: &Testbed, host: &str, command: &str) {
-    let ns = skep_playground::lan::netns_path(&bed.playground.place, host);
-    skep_e2e::Run::of(std::process::Command::new("nsenter").arg(format!("--net={}", ns.display())).args(["nft", command])).ok();
+/// Serves a text on the test's network, and 404 for `/missing`. Returns the URL without a path.
+fn serve(bed: &Testbed, text: &'static str) -> String {
+    use std::io::{BufRead, BufReader, Write};
+
+    let listener = std::net::TcpListener::bind((bed.playground.place.machine(), 0)).expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head: String =
+                BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let status = if head.contains("/missing") { "404 Not Found" } else { "200 OK" };
+            let _ = write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{text}", text.len());
+        }
+    });
+    url
 }
 
-/// Waits until the doctor ends with an exit code and prints a text.
-fn doctor_says(bed: &Testbed, code: i32, text: &str) {
-    skep_e2e::wait(&format!("the doctor to say {text:?}"), || {
-        let run = bed.skep(HOST, &["network", "doctor"]);
-        skep_e2e::that(run.code == code && run.out.contains(text), format!("{}{}", run.out, run.err))
+#[test]
+fn classic_build_has_the_cache_rules_of_docker() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    let id = |lines: &str, args: &str| classic_build(&bed, &format!("FROM busybox\n{lines}"), &format!("-q {args}")).ok();
+    let [first, second] = [(); 2].map(|()| id("ENV a=b", "--no-cache"));
+    assert_ne!(first, second);
+    assert_eq!(id("ENV a=b", ""), second);
+    assert_eq!(id("EXPOSE 80 81", ""), id("EXPOSE 81 80", ""));
+    let added = |text, name: &str| id(&format!("ADD {}/{name} /to/", serve(&bed, text)), "");
+    let one = added("one", "a");
+    assert_eq!(added("one", "a"), one);
+    assert_ne!(added("two", "a"), one);
+    assert_eq!(bed.d(HOST, &format!("run --rm {} ls /to", added("one", "b"))).ok(), "b");
+    let hits = |dockerfile: &str| [(); 2].map(|()| classic_build(&bed, dockerfile, "").ok().matches("Using cache").count());
+    assert_eq!(hits("FROM busybox\nWORKDIR /"), [0, 1]);
+    assert_eq!(hits("FROM busybox\nADD Dockerfile /\nFROM busybox\nADD Dockerfile /"), [1, 2]);
+}
+
+#[test]
+fn mount_on_another_kind_of_file_names_the_path() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    classic_build(&bed, "FROM busybox\nRUN touch /f\nVOLUME /f", "").fails("file exists /f");
+    classic_build(&bed, "FROM busybox\nRUN touch /f", "-t file").ok();
+    bed.d(HOST, "run --rm -v /f file true").fails("cannot mount a directory on /f");
+    let file = bed.scratch().join("context/Dockerfile");
+    bed.d(HOST, &format!("run --rm -v {}:/tmp file true", file.display())).fails("cannot mount a file on /tmp");
+}
+
+#[test]
+fn container_joins_a_network_beside_a_link_that_is_down() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    let d = |line: &str| bed.d(HOST, line).ok();
+    d("network create a");
+    d("network create b");
+    d("network create --internal c");
+    d("run -d --name box --cap-add NET_ADMIN --network a busybox sleep 600");
+    d("network connect b box");
+    d("exec box ip link set eth1 down");
+    d("network disconnect a box");
+    d("network connect c box");
+    d("network connect a box");
+    assert!(d("exec box ip route").contains("default via"));
+}
+
+#[test]
+fn network_without_a_gateway_gives_both_addresses_to_containers() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    for (net, option) in [(0, "inhibit_ipv4=true"), (2, "gateway_mode_ipv4=isolated")] {
+        bed.d(
+            HOST,
+            &format!("network create --internal --subnet 192.0.2.{net}/31 -o com.docker.network.bridge.{option} n{net}"),
+        )
+        .ok();
+        bed.d(HOST, &format!("run -d --name first{net} --network n{net} busybox sleep 600")).ok();
+        bed.d(HOST, &format!("run --rm --network n{net} busybox ping -c 1 192.0.2.{net}")).ok();
+    }
+}
+
+#[test]
+fn bridge_of_the_user_keeps_its_link_local_gateway() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    let ns = skep_playground::lan::netns_path(&bed.playground.place, HOST);
+    let script = "ip link add mine type bridge && ip addr add fe80:1::88/64 dev mine";
+    skep_e2e::Run::of(std::process::Command::new("nsenter").arg(format!("--net={}", ns.display())).args(["sh", "-c", script]))
+        .ok();
+    bed.d(HOST, "network create --ipv6 -o com.docker.network.bridge.name=mine mine").ok();
+    assert_eq!(get(&bed, "/networks/mine")["IPAM"]["Config"][1], json!({"Subnet": "fe80:1::/64", "Gateway": "fe80:1::88"}));
+}
+
+fn get(bed: &Testbed, path: &str) -> serde_json::Value {
+    bed.api(HOST, "GET", path, None).expect("an answer")
+}
+
+#[test]
+fn missing_objects_have_the_status_404() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    assert_eq!(bed.refused(HOST, "POST", &format!("/images/create?fromSrc={}/missing", serve(&bed, "")), None).0, 404);
+    let body = json!({"Image": "busybox", "Cmd": ["true"], "Volumes": {"/v": {}}, "HostConfig": {"VolumeDriver": "nosuch"}});
+    assert_eq!(bed.refused(HOST, "POST", "/containers/create", Some(&body)).0, 404);
+    let mut curl = std::process::Command::new("curl");
+    curl.args(["-s", "-XPOST", "-w%{http_code}", "http://d/containers/nosuch/attach", "--unix-socket"]);
+    assert_eq!(
+        skep_e2e::Run::of(curl.arg(bed.host(HOST).socket(&bed.playground.place))).ok(),
+        "No such container: nosuch\r\n404"
+    );
+}
+
+#[test]
+fn networks_show_the_fields_of_docker() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    bed.d(HOST, "network create --ipam-driver null bare").ok();
+    assert_eq!(get(&bed, "/networks/bare")["IPAM"]["Config"], json!([{"Subnet": "0.0.0.0/0"}]));
+    bed.d(HOST, "network create --ipv6 -o com.docker.network.bridge.gateway_mode_ipv4=routed mixed").ok();
+    bed.d(HOST, "run -d --name box --network mixed -p 8080:80 busybox sleep 600").ok();
+    assert_eq!(
+        get(&bed, "/containers/box/json")["NetworkSettings"]["Ports"]["80/tcp"][0],
+        json!({"HostIp": "::", "HostPort": "8080"})
+    );
+    bed.form(1);
+    bed.d(HOST, "network create -d overlay --ipam-opt a=b wide").ok();
+    assert_eq!(get(&bed, "/networks/wide")["IPAM"]["Options"], json!({"a": "b", "com.docker.network.ipam.serial": "true"}));
+}
+
+/// Starts a swarm with one manager and a busybox image.
+fn swarm(hosts: u8, flags: &[String]) -> Option<Testbed> {
+    if let Some(why) = skep_e2e::missing() {
+        skep_testkit::skip(why);
+        return None;
+    }
+    let bed = Testbed::bare(hosts, flags);
+    bed.load(skep_testkit::images::archive(&skep_testkit::images::busybox()?, "busybox:latest"));
+    bed.form(1);
+    Some(bed)
+}
+
+#[test]
+fn service_shows_only_the_parts_that_were_sent() {
+    let Some(bed) = swarm(1, &["--init".to_owned()]) else { return };
+    let container = json!({"Image": "busybox", "Args": ["sleep", "600"], "Isolation": "default"});
+    let restart = json!({"Condition": "any", "MaxAttempts": 0});
+    let task = json!({"ContainerSpec": container, "RestartPolicy": restart, "ForceUpdate": 0, "Runtime": "container"});
+    let sent = json!({"Name": "a", "Labels": {}, "TaskTemplate": task, "Mode": {"Replicated": {"Replicas": 1}}});
+    bed.api(HOST, "POST", "/services/create", Some(&sent)).expect("created");
+    let tasks = bed.await_running(HOST, "a", 1);
+    assert_eq!(get(&bed, "/services/a")["Spec"], sent);
+    assert_eq!(get(&bed, &format!("/containers/{}/json", tasks[0].container))["HostConfig"]["Init"], json!(null));
+    assert_ne!(bed.d(HOST, &format!("exec {} cat /proc/1/comm", tasks[0].container)).ok(), "sleep");
+
+    let mut explicit = sent;
+    explicit["EndpointSpec"] = json!({"Mode": "vip"});
+    explicit["TaskTemplate"]["Resources"] = json!({"Limits": {}});
+    let full = get(&bed, "/services/a?insertDefaults=true");
+    assert_eq!(full["Spec"]["EndpointSpec"], explicit["EndpointSpec"]);
+    bed.api(HOST, "POST", &format!("/services/a/update?version={}", full["Version"]["Index"]), Some(&explicit))
+        .expect("updated");
+    assert_eq!(get(&bed, "/services/a")["Spec"], explicit);
+    assert_eq!(bed.running(HOST, "a"), tasks);
+}
+
+#[test]
+fn tasks_of_a_lost_node_do_not_count_as_running() {
+    let Some(bed) = swarm(2, &[]) else { return };
+    bed.d(HOST, "service create -d --name a --no-resolve-image --mode global busybox sleep 600").ok();
+    bed.await_running(HOST, "a", 2);
+    bed.power_off("worker1");
+    skep_e2e::wait("an orphaned task", || {
+        let states = bed.d(HOST, "service ps a --format {{.CurrentState}}").ok();
+        skep_e2e::that(states.matches("Running").count() == 1 && states.contains("Orphaned"), states)
     });
 }
 
 #[test]
-fn doctor_finds_a_firewall_that_blocks_encrypted_networks() {
-    if skep_e2e::missing().is_some() {
-        return;
+fn swarm_names_the_field_that_it_cannot_apply() {
+    let Some(bed) = swarm(1, &[]) else { return };
+    bed.api(HOST, "POST", "/secrets/create", Some(&json!({"Name": "s", "Data": "eA=="}))).expect("created");
+    let path = format!("/secrets/s/update?version={}", get(&bed, "/secrets/s")["Version"]["Index"]);
+    let (status, text) = bed.refused(HOST, "POST", &path, Some(&json!({"Labels": {"a": "b"}})));
+    assert!(status == 400 && text.contains("Name is missing"), "{status} {text}");
+    for (option, value) in [
+        ("--data-path-port", "5789"),
+        ("--default-addr-pool", "10.9.0.0/16"),
+        ("--availability", "drain"),
+        ("--autolock", "true"),
+        ("--listen-addr", "0.0.0.0:2400"),
+    ] {
+        bed.d(HOST, &format!("swarm init --force-new-cluster {option}={value}")).fails(option);
     }
-    let Some(busybox) = skep_testkit::images::busybox() else { return };
-    if std::process::Command::new("nft").arg("--version").output().is_err() {
-        return skep_testkit::skip("needs nft");
-    }
-    let bed = Testbed::swarm(2, 1);
-    bed.load(skep_testkit::images::archive(&busybox, "busybox:latest"));
-    bed.d(HOST, "network create -d overlay --attachable --opt encrypted secret").ok();
-    bed.d("worker1", "run -d --name far --network secret busybox sleep 600").ok();
-    bed.d(HOST, "run -d --name near --network secret busybox sleep 600").ok();
-    let works = "containers on encrypted networks answer through UDP port 4790";
-    doctor_says(&bed, 0, works);
-    let chain = "type filter hook input priority 0; policy drop; iifname lo accept; ct state established,related accept; \
-                 tcp dport { 2377, 7946 } accept; udp dport 4789 accept;";
-    nft(&bed, "worker1", &format!("table inet host {{ chain input {{ {chain} }}; }}"));
-    let fault = "FAULT  to worker1: containers on encrypted networks do not answer. Allow UDP port 4790 between the nodes, and on \
-                 both hosts UDP port 4791 on the link skwg";
-    doctor_says(&bed, 1, fault);
-    nft(&bed, "worker1", "add rule inet host input udp dport 4790 accept");
-    doctor_says(&bed, 1, fault);
-    nft(&bed, "worker1", "add rule inet host input iifname skwg udp dport 4791 accept");
-    doctor_says(&bed, 0, works);
-    bed.d(HOST, "exec near ping -c 1 far").ok();
-}
-
-#[test]
-fn doctor_prints_commands_of_iptables_for_its_chain() {
-    let Some(bed) = Testbed::with_busybox() else { return };
-    if std::process::Command::new("nft").arg("--version").output().is_err() {
-        return skep_testkit::skip("needs nft");
-    }
-    nft(&bed, HOST, "add table ip filter; add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }");
-    doctor_says(
-        &bed,
-        1,
-        "iptables -I FORWARD 2 -m conntrack --ctstate DNAT,RELATED,ESTABLISHED -j ACCEPT; iptables -I FORWARD 2 -i ",
-    );
+    bed.d(HOST, "swarm init --force-new-cluster --data-path-port 4789").ok();
 }

@@ -89,6 +89,8 @@ pub struct BuildInstruction {
     pub lines: (u32, u32),
     /// For `FROM`: number of instructions that the base image adds. They follow, and clients do not count them.
     pub triggers: usize,
+    /// An earlier build had the same base images and instructions.
+    pub is_repeated: bool,
 }
 
 /// A change in a build. Steps are identified by a number that is unique in the build.

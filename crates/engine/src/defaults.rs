@@ -34,7 +34,7 @@ pub(crate) fn own_or(own: &[String], default: &[String]) -> Vec<String> {
 }
 
 impl ContainerDefaults {
-    /// Adds the defaults that are fixed when a container is created. DNS settings and the seccomp profile apply at each start,
+    /// Adds the defaults that are fixed when a container is created. DNS settings, init and the seccomp profile apply at each start,
     /// so that a changed configuration also affects existing containers.
     pub(crate) fn apply(&self, host: &mut HostConfig) {
         let missing = |limit: &&Ulimit| !host.ulimits.iter().any(|own| own.name == limit.name);
@@ -42,9 +42,6 @@ impl ContainerDefaults {
         host.ulimits.extend(missing);
         if host.shm_size == 0 {
             host.shm_size = self.shm_size;
-        }
-        if self.init {
-            host.init.get_or_insert(true);
         }
         if self.no_new_privileges {
             host.no_new_privileges.get_or_insert(true);
@@ -74,7 +71,7 @@ mod tests {
         };
         let mut plain = HostConfig::default();
         defaults.apply(&mut plain);
-        assert_eq!((plain.shm_size, plain.init, plain.no_new_privileges), (5, Some(true), Some(true)));
+        assert_eq!((plain.shm_size, plain.init, plain.no_new_privileges), (5, None, Some(true)));
         assert_eq!((plain.ipc_mode.as_str(), plain.cgroupns.as_str(), plain.ulimits.len()), ("shareable", "", 2));
         let mut own = HostConfig {
             ulimits: vec![limit("nproc", 3)],

@@ -24,6 +24,9 @@ pub enum ImageError {
     /// The repository exists, but has no such tag or digest (404).
     #[error("manifest for {0} not found: manifest unknown: manifest unknown")]
     ManifestUnknown(String),
+    /// The server has no file at this URL (404).
+    #[error("{0} returned 404 Not Found")]
+    NoSuchFile(String),
     /// The repository has no manifest with this digest (404).
     #[error("{0}: not found")]
     DigestUnknown(String),
@@ -176,6 +179,7 @@ impl ImageError {
             Self::Unauthorized(_) => 401,
             Self::PushDenied(_) => 403,
             Self::NoSuchImage(_)
+            | Self::NoSuchFile(_)
             | Self::NotLocal(_)
             | Self::ManifestUnknown(_)
             | Self::DigestUnknown(_)

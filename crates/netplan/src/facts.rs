@@ -128,7 +128,9 @@ impl Bridge {
     #[must_use]
     pub fn mac(&self) -> Option<Mac> {
         let of_address = |side: &Side| if let IpAddr::V4(addr) = side.net.addr { Some(Mac::of(addr)) } else { None };
-        let own = || self.v4.as_ref().and_then(of_address).unwrap_or_else(|| Mac::named(&self.link));
+        // In a subnet with two addresses and no gateway, a container has the first one, and its Ethernet address.
+        let is_own = |side: &&Side| side.assigned || side.net.prefix < 31 || side.net != side.net.network();
+        let own = || self.v4.as_ref().filter(is_own).and_then(of_address).unwrap_or_else(|| Mac::named(&self.link));
         (!self.given).then(own)
     }
 }

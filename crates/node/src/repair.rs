@@ -36,6 +36,10 @@ pub(crate) async fn force_new_cluster(shared: &Arc<NodeContext>, r: InitRequest)
     }
     let read = |e: &dyn std::fmt::Display| internal("read swarm state", e);
     let disk = shared.files.load().map_err(|e| read(&e))?.ok_or_else(no_manager_inactive)?;
+    // Clients always send the default.
+    if r.advertise_addr.is_empty() && !["", "0.0.0.0:2377", &disk.listen].contains(&r.listen_addr.as_str()) {
+        return Err(invalid("--force-new-cluster changes --listen-addr only together with --advertise-addr: specify both"));
+    }
     let keys = match slot.take() {
         Some(RunningNode { agent, manager, keys, .. }) => {
             drop(agent);
@@ -70,6 +74,7 @@ async fn alone(shared: &Arc<NodeContext>, r: InitRequest, old: NodeRecord, keys:
         (disk.listen, disk.advertise, disk.data_path) = (listen, advertise, Some(data_path));
         disk.advertise_from = r.advertise_from;
     }
+    disk.data_path = r.data_path_addr.or(disk.data_path);
     disk.managers = vec![(disk.node, disk.advertise.clone())];
     let tls = Tls::new(&keys.credentials()).map_err(|e| internal("use certificates", e))?;
     let config = ManagerPart::config(shared, &disk, &keys, &tls)?;

@@ -240,8 +240,7 @@ impl TaskRunner {
         match self.images.pull(image, credentials(assignment)).await {
             Ok(()) => Ok(()),
             Err(_) if here => Ok(()),
-            // Lists show only the first words, so the cause comes before Docker's text.
-            Err(e) => Err(permanent(format!("{} (No such image: {image})", e.message))),
+            Err(e) => Err(permanent(e.message)),
         }
     }
 

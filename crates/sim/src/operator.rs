@@ -354,6 +354,7 @@ fn spec(store: &skep_state::Store, number: u64, dice: u64) -> ServiceSpec {
         rollback,
         endpoint: EndpointSpec { mode: EndpointMode::Vip, ports },
         traefik: Vec::new(),
+        omitted: Default::default(),
     }
 }
 

@@ -15,10 +15,12 @@ use crate::{NetworkId, Secret};
 mod container;
 mod host_ip;
 mod network;
+mod omitted;
 mod settings;
 
 pub use container::{BindOptions, ContainerSpec, DnsConfig, Mount, MountKind, Seccomp, SelinuxContext, Ulimit};
 pub use network::{FurtherSubnet, NetworkSpec, NodeLocalDriver};
+pub use omitted::OmittedParts;
 pub use settings::HostSettings;
 
 /// Labels of an object.
@@ -179,6 +181,9 @@ pub struct ServiceSpec {
     /// differently, but all managers must have the same host names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub traefik: Vec<HostOptions>,
+    /// Optional parts that the client has left out.
+    #[serde(default, skip_serializing_if = "OmittedParts::is_empty")]
+    pub omitted: OmittedParts,
 }
 
 /// Number and type of a service's tasks. An update can change the numbers but not the mode.

@@ -239,8 +239,8 @@ impl BuildText {
 
     fn print_end(&mut self, instruction: &BuildInstruction, cached: bool, out: &mut Vec<Value>) {
         if is_start(instruction) {
-            // The files of a base image do not come from the build cache.
-            self.all_cached = false;
+            // The step of a base image always counts as cached, so it says nothing about the following instructions.
+            self.all_cached = instruction.is_repeated;
             if !instruction.image.is_empty() {
                 out.push(stream(format!(" ---> {}\n", short(&instruction.image))));
             }

@@ -283,16 +283,14 @@ pub(crate) async fn attach(
     QueryFields(query): QueryFields<AttachQuery>,
     request: Request,
 ) -> Response {
-    let is_text = request.headers().get(header::CONTENT_TYPE).is_some_and(|t| t.as_bytes().starts_with(b"text/plain"));
     match connect(app, &id, query, request).await {
         Ok(response) => response,
-        // Clients that expect a raw stream do not parse JSON.
-        Err(failure) if is_text => {
+        // Clients expect a raw stream, and do not parse JSON.
+        Err(failure) => {
             let mut response = (status(failure.0.code), format!("{}\r\n", failure.0.message)).into_response();
             response.extensions_mut().insert(PlainText);
             response
         }
-        Err(failure) => failure.into_response(),
     }
 }
 

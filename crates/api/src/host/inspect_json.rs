@@ -209,8 +209,9 @@ pub(crate) fn device(d: &DeviceMap) -> Value {
 
 pub(crate) fn device_request(r: &DeviceRequest) -> Value {
     let capabilities = if r.capabilities.is_empty() { Value::Null } else { json!(r.capabilities) };
+    let options = if r.options.is_empty() { Value::Null } else { json!(r.options) };
     json!({
-        "Driver": r.driver, "Count": r.count, "DeviceIDs": list(&r.ids), "Capabilities": capabilities, "Options": r.options,
+        "Driver": r.driver, "Count": r.count, "DeviceIDs": list(&r.ids), "Capabilities": capabilities, "Options": options,
     })
 }
 

@@ -218,7 +218,7 @@ pub(crate) fn swarm_spec(mut request: NetworkDraft) -> Handled<NetworkSpec> {
         ingress: request.ingress,
         options,
         ipv6: request.addressing.ipv6.unwrap_or(false),
-        ipam_options: request.addressing.ipam_options,
+        ipam_options: with_serial(request.addressing.ipam_options),
         each_host,
         ..NetworkSpec::default()
     };
@@ -356,4 +356,12 @@ pub(crate) fn host_network(request: NetworkDraft) -> Handled<LocalNetworkInfo> {
         config_from: request.config_from,
         ..LocalNetworkInfo::default()
     })
+}
+
+/// Adds the option that Docker adds to the IPAM options of a swarm's network, if it has any.
+fn with_serial(mut options: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    if !options.is_empty() {
+        options.entry("com.docker.network.ipam.serial".to_owned()).or_insert_with(|| "true".to_owned());
+    }
+    options
 }

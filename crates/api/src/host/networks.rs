@@ -64,7 +64,10 @@ pub(crate) fn local(n: &LocalNetworkInfo, containers: &[ContainerInfo]) -> Value
     let a = &n.addressing;
     let driver = if a.ipam_driver.is_empty() { "default" } else { &a.ipam_driver };
     let options = if a.ipam_options.is_empty() { Value::Null } else { json!(a.ipam_options) };
-    let pools: Vec<Value> = a.subnets.iter().map(pool).collect();
+    let mut pools: Vec<Value> = a.subnets.iter().map(pool).collect();
+    if driver == "null" && pools.is_empty() {
+        pools.push(json!({"Subnet": "0.0.0.0/0"}));
+    }
     json!({
         "Name": n.name, "Id": n.id, "Created": n.created.rfc3339(), "Scope": "local", "Driver": n.driver,
         "EnableIPv4": a.ipv4.unwrap_or(true), "EnableIPv6": a.ipv6.unwrap_or(false),

@@ -309,8 +309,31 @@ pub(crate) async fn init(State(app): State<ApiState>, body: JsonBody) -> Handled
         address_pools,
         force_new_cluster,
     };
+    if force_new_cluster && state.state != skep_types::control::LocalState::Inactive {
+        check_kept_settings(&request, state.cluster.as_deref())?;
+    }
     let id = app.cluster.init(request).await?;
     Ok(Json(json!(id)).into_response())
+}
+
+/// Rejects the settings that `--force-new-cluster` would not apply. Clients always send the defaults, so these count as not given.
+/// The `current` settings are unknown without a leader.
+fn check_kept_settings(request: &InitRequest, current: Option<&Cluster>) -> Handled<()> {
+    let (pools, size) = &request.address_pools;
+    let kept = if request.data_path_port != 0 && current.is_none_or(|c| c.data_path_port != request.data_path_port) {
+        "the data path port: remove --data-path-port"
+    } else if request.address_pools != address_pools(&[], 0)?
+        && current.is_none_or(|c| c.address_pools != *pools || c.subnet_size != *size)
+    {
+        "the address pools: remove --default-addr-pool and --default-addr-pool-mask-length"
+    } else if request.availability != Availability::Active {
+        "the availability of the node: remove --availability, and use \"docker node update\" afterwards"
+    } else if request.spec != ClusterSpec::default() && current.is_none_or(|c| c.spec != request.spec) {
+        "the settings of the swarm: remove options such as --autolock, and use \"docker swarm update\" afterwards"
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::invalid(format!("--force-new-cluster keeps {kept}")))
 }
 
 pub(crate) async fn join(State(app): State<ApiState>, body: JsonBody) -> Handled {

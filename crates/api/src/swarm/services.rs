@@ -17,7 +17,7 @@ use skep_types::{NetworkId, ServiceId};
 
 use super::cluster::{unexpected, version};
 use super::settings_json::OwnFields;
-use super::{backup_json, scale_json, schedule_json, spec_read, spec_write, standby_json};
+use super::{backup_json, omitted, scale_json, schedule_json, spec_read, spec_write, standby_json};
 use crate::ApiState;
 use crate::body::{self, JsonBody};
 use crate::error::{ApiError, Handled};
@@ -103,10 +103,20 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
         "ID": s.id, "Version": {"Index": s.meta.version.0}, "CreatedAt": s.meta.created_at.rfc3339(),
         "UpdatedAt": s.meta.updated_at.rfc3339(),
     });
-    out["Spec"] = spec_write::service(&s.spec, defaults);
+    let spec_json = |spec: &ServiceSpec| {
+        let mut shown = spec_write::service(spec, defaults);
+        if !defaults {
+            omitted::remove(spec.omitted, &mut shown);
+        }
+        shown
+    };
+    out["Spec"] = spec_json(&s.spec);
+    if out["Spec"]["EndpointSpec"].is_null() {
+        endpoint["Spec"] = json!({});
+    }
     out["Endpoint"] = endpoint;
     if let Some(previous) = &s.previous_spec {
-        out["PreviousSpec"] = spec_write::service(previous, defaults);
+        out["PreviousSpec"] = spec_json(previous);
     }
     if let Some(j) = &s.job {
         let last = j.last_execution.rfc3339();
@@ -215,7 +225,9 @@ pub(crate) async fn inspect(
 
 /// Reads a spec and resolves its networks to IDs.
 pub(crate) async fn read(app: &ApiState, body: JsonBody) -> Handled<ServiceSpec> {
+    let omitted = omitted::of(body.value());
     let (mut spec, networks) = spec_read::service(body.fields(&SERVICE_SPEC)?)?;
+    spec.omitted = omitted;
     if !networks.is_empty() {
         let known = match app.cluster.call(ControlRequest::ListNetworks).await? {
             ControlResponse::Networks(known) => known,

@@ -57,6 +57,7 @@ pub(crate) fn service(mut f: JsonFields) -> Handled<(ServiceSpec, Vec<NamedNetwo
         endpoint: endpoint(f.object("EndpointSpec")?)?,
         // The leader reads them from the labels.
         traefik: Vec::new(),
+        omitted: Default::default(),
     };
     Ok((spec, networks))
 }

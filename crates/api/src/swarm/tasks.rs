@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
-use skep_types::object::{Network, OverlaySubnet, Service, TaskState};
+use skep_types::object::{Network, NodeState, OverlaySubnet, Service, TaskState};
 use skep_types::{NetworkId, NodeId, ServiceId};
 
 use super::cluster::unexpected;
@@ -113,6 +113,27 @@ pub(crate) fn shown(view: &TaskView, networks: &BTreeMap<NetworkId, Arc<Network>
     out
 }
 
+/// Shows the tasks that the managers have given up on a lost node as orphaned. Their last report was `running`, and clients would count
+/// them together with their replacements.
+async fn with_orphans(app: &ApiState, mut tasks: Vec<TaskView>) -> Handled<Vec<TaskView>> {
+    let is_left = |view: &TaskView| view.task.status.state == TaskState::Running && !view.task.is_desired();
+    if !tasks.iter().any(is_left) {
+        return Ok(tasks);
+    }
+    let nodes = match app.cluster.call(ControlRequest::ListNodes).await? {
+        ControlResponse::Nodes(nodes) => nodes,
+        other => return Err(unexpected(&other)),
+    };
+    let down: BTreeSet<NodeId> =
+        nodes.iter().filter(|view| view.node.state == NodeState::Down).map(|view| view.node.id).collect();
+    for view in tasks.iter_mut().filter(|view| is_left(view) && view.task.node.is_some_and(|node| down.contains(&node))) {
+        let status = &mut Arc::make_mut(&mut view.task).status;
+        status.state = TaskState::Orphaned;
+        status.message = "node is down".into();
+    }
+    Ok(tasks)
+}
+
 async fn networks(app: &ApiState) -> Handled<BTreeMap<NetworkId, Arc<Network>>> {
     match app.cluster.call(ControlRequest::ListNetworks).await? {
         ControlResponse::Networks(list) => Ok(list.into_iter().map(|n| (n.id, n)).collect()),
@@ -135,7 +156,7 @@ pub(crate) struct ListQuery {
 pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     filters.check("desired-state", &STATES.map(TaskState::as_str))?;
-    let tasks = all_tasks(&app).await?;
+    let tasks = with_orphans(&app, all_tasks(&app).await?).await?;
     let (networks, services) = (networks(&app).await?, services(&app).await?);
     let (of_services, on_nodes) = (named_services(&app, &filters).await?, named_nodes(&app, &filters).await?);
     let none = BTreeMap::new();
@@ -190,6 +211,7 @@ pub(crate) async fn inspect(State(app): State<ApiState>, Path(target): Path<Stri
     let missing = ApiError::new(Code::NotFound, format!("task {target} not found"));
     match app.cluster.call(ControlRequest::GetTask { target }).await? {
         ControlResponse::Tasks(tasks) => {
+            let tasks = with_orphans(&app, tasks).await?;
             let networks = networks(&app).await?;
             tasks.first().map(|t| Json(shown(t, &networks)).into_response()).ok_or(missing)
         }

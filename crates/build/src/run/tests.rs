@@ -11,7 +11,6 @@ use skep_dockerfile::{CacheMount, CacheSharing, CopySource, CopyStep, Graph, Ign
 use skep_engine_api::{AgentConnection, BuildEngine, BuildProgress, EventPublisher, Result as ApiResult, StepProgram};
 use skep_host_api::reach::{ReachOutcome, ReachRefusal, ReachRequest as ReachPlan, ReachWork, Root};
 use skep_image::{ImageStore, RegistryOptions};
-use skep_types::Time;
 use skep_types::container::HostConfig;
 use skep_types::host::RegistryAuth;
 use tokio::sync::{Barrier, Notify, watch};
@@ -193,7 +192,7 @@ impl Testbed {
             settings: HostConfig::default(),
             pull: false,
             first: 0,
-            made: Time(0),
+            made: Default::default(),
         };
         let all = Runner::new(&self.shared, &plan, &client, &reporter).run().await?;
         let text = |layer: &ImageLayer| std::fs::read_to_string(self.store.layer_dir(layer).join("file")).unwrap_or_default();

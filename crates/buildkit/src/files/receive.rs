@@ -4,10 +4,12 @@
 //! and so builds images with outdated files when two versions of a file agree in both.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use skep_archive::{open_root, remove_tree, resolve};
 use skep_build::{BuildFailure, ContextSelection};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -15,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::writer::TreeWriter;
-use super::{FILE_SYNC, failure, metadata, mode, reason};
+use super::{FILE_SYNC, failure, lookup, metadata, mode, reason};
 use crate::failure::of_client;
 use crate::message::{FileStat, Packet};
 use crate::session::ClientSession;
@@ -26,9 +28,56 @@ const WINDOW: usize = 64;
 const QUEUE: usize = 64;
 /// Max files of a context, as for a layer of an image. The list of files that wait is kept in memory.
 const MAX_FILES: u32 = 4_000_000;
+/// Max repetitions of a transfer. Each one follows another link on the way to a path, and sends all files again.
+const MAX_REPETITIONS: usize = 4;
 
 /// Stores the selected files of a client's directory in an empty directory. `received` gets the number of bytes.
 pub(crate) async fn receive(
+    session: &ClientSession,
+    directory: &str,
+    selection: &ContextSelection,
+    to: &Path,
+    received: &watch::Sender<u64>,
+) -> Result<(), BuildFailure> {
+    let mut selection = selection.clone();
+    let mut repetitions = 0;
+    loop {
+        transfer(session, directory, &selection, to, received).await?;
+        let (root, followed) = (to.to_owned(), selection.followed.clone());
+        if followed.len() < 2 || repetitions == MAX_REPETITIONS {
+            return Ok(());
+        }
+        let missing = tokio::task::spawn_blocking(move || clear_if_incomplete(&root, &followed)).await;
+        let missing = missing.unwrap_or_else(|e| Err(io::Error::other(e)));
+        let missing = missing.map_err(|e| failure(&format!("follow the links in the context {directory}"), &e.to_string()))?;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        selection.followed.extend(missing);
+        repetitions += 1;
+    }
+}
+
+/// Clients follow each link only for the first path that leads through it. Returns the real names of the paths that may be incomplete
+/// for this reason. If there are any, empties the directory for another transfer.
+fn clear_if_incomplete(directory: &Path, followed: &[String]) -> io::Result<Vec<String>> {
+    let root = open_root(directory)?;
+    let real = |path: &String| resolve(&root, Path::new(path)).ok().filter(|real| real != Path::new(path));
+    let mut linked: Vec<String> = followed.iter().filter_map(real).map(|real| real.to_string_lossy().into_owned()).collect();
+    if linked.len() < 2 {
+        return Ok(Vec::new());
+    }
+    let is_file = |path: &str| lookup::stat(directory, Path::new(path)).is_ok_and(|stat| mode::is_regular(stat.mode));
+    linked.retain(|path| !followed.contains(path) && !is_file(path));
+    if !linked.is_empty() {
+        for entry in std::fs::read_dir(directory)? {
+            remove_tree(&entry?.path())?;
+        }
+    }
+    Ok(linked)
+}
+
+async fn transfer(
     session: &ClientSession,
     directory: &str,
     selection: &ContextSelection,
@@ -158,7 +207,7 @@ struct WriterThread {
     jobs: mpsc::Sender<WriterJob>,
     /// False if the files are no longer needed. The thread then stops at once, because the directory may be removed.
     is_needed: Arc<AtomicBool>,
-    thread: JoinHandle<std::io::Result<()>>,
+    thread: JoinHandle<io::Result<()>>,
 }
 
 impl WriterThread {
@@ -194,10 +243,10 @@ impl WriterThread {
     }
 
     /// Waits until everything has been written.
-    async fn finish(mut self) -> std::io::Result<()> {
+    async fn finish(mut self) -> io::Result<()> {
         // The thread ends when the channel of its jobs closes.
         self.jobs = mpsc::channel(1).0;
-        (&mut self.thread).await.map_err(std::io::Error::other)?
+        (&mut self.thread).await.map_err(io::Error::other)?
     }
 }
 
@@ -207,8 +256,8 @@ impl Drop for WriterThread {
     }
 }
 
-fn named(path: &[u8], error: &std::io::Error) -> std::io::Error {
-    std::io::Error::new(error.kind(), format!("{}: {error}", String::from_utf8_lossy(path)))
+fn named(path: &[u8], error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", String::from_utf8_lossy(path)))
 }
 
 #[cfg(test)]

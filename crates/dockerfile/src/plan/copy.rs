@@ -26,15 +26,27 @@ pub fn is_git(url: &str) -> bool {
     (is_web && path.ends_with(".git")) || url.starts_with("git://") || url.starts_with("ssh://") || has_user
 }
 
+/// Returns the part of a source that counts for the cache and the history. Without BuildKit, a download is known by its file name and
+/// its content, whichever server has sent it.
+fn identity(source: &str, is_classic: bool) -> &str {
+    match source.split_once("://") {
+        Some(("http" | "https", rest)) if is_classic && !is_git(source) => {
+            let path = rest.split(['?', '#']).next().unwrap_or_default();
+            path.rsplit_once('/').map_or("", |(_, name)| name)
+        }
+        _ => source,
+    }
+}
+
 /// Returns the recipe of a copy, without the contents of the files. The digests of the files have the names of their copies, so the
 /// patterns that select them do not matter.
-pub(super) fn recipe(copy: &CopyStep, inputs: &[usize]) -> Recipe {
+pub(super) fn recipe(copy: &CopyStep, inputs: &[usize], is_classic: bool) -> Recipe {
     let recipe = Recipe::new("copy").text(&copy.target).text(&copy.owner).text(&format!("{:?}", copy.mode));
     let recipe = recipe.texts(&copy.excluded).number(u64::from(copy.parents)).number(u64::from(copy.unpack));
     recipe.each(&copy.sources, |recipe, source| match source {
         CopySource::Files { from, .. } => add_source(recipe.text("files"), from, inputs),
         CopySource::Url { url, checksum, keep_git_dir, unpack } => {
-            let recipe = recipe.text("url").text(url).text(checksum);
+            let recipe = recipe.text("url").text(identity(url, is_classic)).text(checksum);
             recipe.number(u64::from(*keep_git_dir)).number(u64::from(*unpack))
         }
         CopySource::Inline { name, data } => recipe.text("inline").text(name).bytes(data),
@@ -74,7 +86,7 @@ impl Planner<'_> {
             sources.push(match source {
                 SourceText::Path(text) => {
                     let path = self.expand(state, instruction, text)?;
-                    created_by.push_str(&format!(" {path}"));
+                    created_by.push_str(&format!(" {}", identity(&path, self.request.is_classic)));
                     self.path(instruction, copy, &from, path, &checksum)?
                 }
                 SourceText::Inline(heredoc) => {
@@ -111,7 +123,7 @@ impl Planner<'_> {
             parents: copy.parents,
             unpack: copy.is_add && copy.unpack != Some(false),
         };
-        let recipe = recipe(&work, &inputs);
+        let recipe = recipe(&work, &inputs, self.request.is_classic);
         let shown = self.shown(&state.variables, &instruction.text);
         let work = StepWork::Copy(Box::new(work));
         self.advance(here, state, NewStep { instruction, inputs, work, recipe, shown, created_by })

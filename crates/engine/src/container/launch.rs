@@ -280,7 +280,7 @@ impl Engine {
             seccomp,
             capabilities,
             // In a shared namespace, the first process of the other container reaps orphans.
-            init: info.host.init.unwrap_or(false) && namespaces.pid == Namespace::Own,
+            init: info.host.init.unwrap_or(self.config.defaults.init) && namespaces.pid == Namespace::Own,
             console_size: info.host.console_size,
             volumes: record
                 .copy_up

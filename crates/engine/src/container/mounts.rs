@@ -71,9 +71,10 @@ impl Engine {
         copy: bool,
         out: &mut Mounts,
     ) -> Result<MountPoint> {
+        let is_named = !new.anonymous;
         let info = self.create_volume(new).await.map_err(|e| match e.code {
-            // Clients would interpret a 404 as a missing image and pull it.
-            Code::NotFound => invalid(e.message),
+            // Clients would interpret a 404 as a missing image and pull it. For anonymous volumes, libraries expect Docker's status.
+            Code::NotFound if is_named => invalid(e.message),
             _ => e,
         })?;
         let (source, destination) = (info.mountpoint.clone(), path::clean(target));

@@ -39,7 +39,7 @@ impl Engine {
         if let Some((height, width)) = host.console_size {
             spec["process"]["consoleSize"] = json!({"height": height, "width": width});
         }
-        if host.init == Some(true) {
+        if host.init.unwrap_or(self.config.defaults.init) {
             let programs = PROGRAMS.map(|dir| Path::new(dir).join("docker-init"));
             let program = programs.iter().find(|path| path.is_file()).ok_or_else(|| {
                 let why = format!("install docker-init, or use the built-in runtime, instead of {}", host.runtime.name);

@@ -39,6 +39,8 @@ impl Engine {
         let id = crate::random_hex::<32>()?;
         let bundle = self.config.exec_root.join("c").join(&id[..24]);
         let mut record = record(&id, &step);
+        // The result of a step must not depend on the option `--init` of the daemon.
+        record.info.host.init = Some(false);
         if record.info.host.cgroupns.is_empty() {
             record.info.host.cgroupns.clone_from(&self.config.defaults.cgroupns);
         }

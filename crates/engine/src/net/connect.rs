@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use skep_netplan::Ns;
+use skep_netplan::{NetworkStep, Ns, diff};
 
 use super::core::{Core, GWBRIDGE, ns_of};
 use super::endpoint::check_subnets;
@@ -35,9 +35,15 @@ impl Core {
         &mut self,
         before: Sandbox,
         requested: &NetworkRequest,
-        endpoint: SandboxEndpoint,
+        mut endpoint: SandboxEndpoint,
     ) -> Result<Sandbox, NetError> {
         let mut sandbox = before.clone();
+        // The link of the default route may be down. The new one then takes its place, unless its priority is lower.
+        let applied = self.applied.get(&ns_of(&before.request.container_id));
+        if applied.is_some_and(|state| state.routes.iter().all(|route| route.dest.prefix > 0)) {
+            sandbox.endpoints.iter_mut().for_each(|other| other.default_route = false);
+            endpoint.default_route = true;
+        }
         sandbox.endpoints.push(endpoint);
         sandbox.request.networks.push(requested.clone());
         self.update_gwbridge(&mut sandbox)?;
@@ -64,7 +70,7 @@ impl Core {
         self.update_gwbridge(&mut sandbox)?;
         self.route(&mut sandbox.endpoints);
         match self.apply_sandbox(sandbox) {
-            // For example, the container has set the interface of the next default route down.
+            // For example, the container has renamed another interface.
             Err(error) if !gone.iter().any(|endpoint| self.has_interface(id, endpoint)) => {
                 tracing::warn!(
                     container = id,
@@ -129,6 +135,15 @@ impl Core {
         }
     }
 
+    /// True if a namespace is in the desired state, except for routes on its `earlier` interfaces. The container may have set
+    /// these down; later passes add the routes when that is possible.
+    fn is_connected(&self, ns: &Ns, earlier: &[SandboxEndpoint]) -> bool {
+        let desired = self.desired(&self.facts(), &|other| other == ns);
+        let can_wait =
+            |step: &NetworkStep| matches!(step, NetworkStep::AddRoute(route) if earlier.iter().any(|e| e.ifname == route.dev));
+        self.applied.get(ns).zip(desired.get(ns)).is_some_and(|(applied, desired)| diff(applied, desired).iter().all(can_wait))
+    }
+
     /// Applies a changed sandbox to the running container's namespace.
     fn apply_sandbox(&mut self, mut sandbox: Sandbox) -> Result<Sandbox, NetError> {
         let id = sandbox.request.container_id.clone();
@@ -140,12 +155,13 @@ impl Core {
             sockets = Some(made);
         }
         let mut touched: BTreeSet<Ns> = self.touched(&sandbox);
+        let mut earlier = Vec::new();
         if let Some(before) = self.sandboxes.insert(id.clone(), sandbox.clone()) {
             touched.extend(self.touched(&before));
+            earlier = before.endpoints;
         }
         let errors = self.reconcile(Some(&touched));
-        let facts = self.facts();
-        if !self.settled(&ns, &facts) {
+        if !self.is_connected(&ns, &earlier) {
             return NetError::collect(errors).map(|()| sandbox);
         }
         if let Some(sockets) = sockets {

@@ -59,7 +59,9 @@ struct BridgeLink {
 impl BridgeLink {
     /// Returns the address of the user's link in a family, preferably one in the given network.
     fn address(&self, version: IpVersion, range: Option<IpNet>) -> Option<IpNet> {
-        let all = || self.of_user.iter().flatten().filter(move |net| IpVersion::of(net.addr) == version);
+        let wants_automatic = range.is_some_and(|range| is_automatic(range.addr));
+        let counts = move |net: &&IpNet| IpVersion::of(net.addr) == version && (wants_automatic || !is_automatic(net.addr));
+        let all = || self.of_user.iter().flatten().filter(counts);
         let in_range = |net: &&IpNet| range.is_none_or(|range| net.covers(&range) || range.contains(net.addr));
         all().find(in_range).or_else(|| all().next()).copied()
     }
@@ -127,7 +129,8 @@ impl Core {
         let is_of_user = link.as_ref().is_some_and(|link| link.of_user.is_some());
         network.user_link = is_of_user.then_some(UserLink { assign: false, assign6: false });
         if network.spec.ipam_driver == NO_ADDRESSES {
-            if network.spec.subnet.is_some() || network.spec.subnet6.is_some() {
+            // `inspect` shows 0.0.0.0/0, and clients may send it back.
+            if network.spec.subnet.is_some_and(|net| net.prefix > 0) || network.spec.subnet6.is_some() {
                 return Err(invalid("null ipam driver does not handle specific address pool requests"));
             }
             return Ok(network);
@@ -159,7 +162,11 @@ impl Core {
         }
         let is_isolated =
             |version| options::gateway_mode(&network.spec.options, version) == Some(options::GatewayOption::Isolated);
-        if is_isolated(IpVersion::V4) {
+        // Neither the bridge nor a router would use the address.
+        let is_unused = network.spec.internal
+            && network.spec.gateway.is_none()
+            && options::flag(&network.spec.options, "inhibit_ipv4") == Some(true);
+        if is_isolated(IpVersion::V4) || is_unused {
             network.gateway = None;
         }
         if let (Some(own), Some(link)) = (&mut network.user_link, link) {
@@ -219,6 +226,14 @@ impl Core {
                 subnet.gateway = Some(address.addr);
             }
             if subnet.range.is_some_and(|range| !subnet.net.covers(&range)) && network.name == BRIDGE {
+                // As in Docker, this mistake is tolerated only for IPv4.
+                if let (IpVersion::V6, Some(range)) = (version, subnet.range) {
+                    return Err(invalid(format!(
+                        "fixed-cidr-v6={range} is outside any subnet implied by addresses on the user-managed default bridge. \
+                         Choose a part of {}",
+                        subnet.net
+                    )));
+                }
                 tracing::warn!(link = network.link, "network: fixed-cidr is not in the subnet of the link; ignoring it");
                 subnet.range = None;
             }
@@ -278,7 +293,7 @@ impl Core {
             None => None,
             Some((LinkKind::Bridge, _)) if !needs_bridge_filter(name) && !is_daemon_link(name) => {
                 let on_link = found.addresses.iter().filter(|address| address.dev == *name).map(|address| address.net);
-                Some(on_link.filter(|net| !is_automatic(net.addr)).collect())
+                Some(on_link.collect())
             }
             Some(_) => {
                 return Err(invalid(format!(
@@ -290,9 +305,9 @@ impl Core {
     }
 }
 
-/// True for link-local IPv6 addresses, which the kernel assigns to every link.
+/// True for addresses in fe80::/64, of which the kernel assigns one to every link.
 fn is_automatic(addr: IpAddr) -> bool {
-    matches!(addr, IpAddr::V6(addr) if addr.is_unicast_link_local())
+    matches!(addr, IpAddr::V6(addr) if addr.segments().starts_with(&[0xfe80, 0, 0, 0]))
 }
 
 /// Rejects a bridge whose subnet contains an address of this host: the host could no longer reach its neighbours. A copy of a

@@ -84,7 +84,10 @@ impl Core {
                 (true, IpAddr::V4(_)) => PublishedPort { host_ip: Ipv4Addr::UNSPECIFIED.into(), ..without_host_port(&map) },
                 (true, IpAddr::V6(_)) => PublishedPort { host_ip: Ipv6Addr::UNSPECIFIED.into(), ..without_host_port(&map) },
             };
-            host_addresses(&map).map(of_family).collect()
+            let mut ports: Vec<PublishedPort> = host_addresses(&map).map(of_family).collect();
+            // Clients take the host port from the first entry.
+            ports.sort_by_key(|port| port.routed);
+            ports
         };
         sandbox.request.ports.iter().flat_map(one).collect()
     }

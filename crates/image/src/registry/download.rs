@@ -45,6 +45,9 @@ impl ImageStore {
         let request = self.clients()?.plain().get(&url).header(USER_AGENT, user_agent(&RegistryAuth::default()));
         let response = request.send().await;
         let response = response.map_err(|e| ImageError::registry("download", &url, e))?;
+        if response.status() == 404 {
+            return Err(ImageError::NoSuchFile(url));
+        }
         if !response.status().is_success() {
             return Err(ImageError::invalid("URL", format!("{url} returned {}", response.status())));
         }

@@ -93,9 +93,29 @@ pub(super) fn create_in(dir: &Path, root: &Path, spec: &Value) -> Result<(), Shi
     Ok(())
 }
 
-/// Names the symlink of a volume that prevents a mount below it. The runtime library reports only that it failed.
+/// Names the reason why a mount is impossible. The runtime library reports only that it failed.
 pub(super) fn explain(root: &Path, spec: &Value) -> Option<String> {
     let mounts = spec["mounts"].as_array()?;
+    broken_link(root, mounts).or_else(|| mounts.iter().find_map(|mount| other_kind(root, mount)))
+}
+
+/// Describes the mount of a directory on a file, or the reverse.
+fn other_kind(root: &Path, mount: &Value) -> Option<String> {
+    let target = mount["destination"].as_str()?;
+    let is_directory = open_inside(root, target, OFlags::PATH).ok()?.metadata().ok()?.is_dir();
+    match (mounts_file(mount), is_directory) {
+        (false, false) => Some(format!("cannot mount a directory on {target}: not a directory. Choose another target")),
+        (true, true) => Some(format!("cannot mount a file on {target}: it is a directory. Add a file name to the target")),
+        _ => None,
+    }
+}
+
+fn mounts_file(mount: &Value) -> bool {
+    mount["type"] == "bind" && mount["source"].as_str().is_some_and(|source| !Path::new(source).is_dir())
+}
+
+/// Names the symlink of a volume that prevents a mount below it.
+fn broken_link(root: &Path, mounts: &[Value]) -> Option<String> {
     let text = |mount: &'_ Value, key: &str| PathBuf::from(mount[key].as_str().unwrap_or_default());
     for target in mounts.iter().map(|mount| text(mount, "destination")) {
         let above = mounts
@@ -145,8 +165,7 @@ fn check(mount: &Value, resolved: &Path) -> Result<(), ShimError> {
 
 /// Creates the target of a mount: a file if a file is mounted, else a directory.
 fn create(root: &Path, path: &Path, mount: &Value) -> Result<(), ShimError> {
-    let is_file = mount["type"] == "bind" && mount["source"].as_str().is_some_and(|source| !Path::new(source).is_dir());
-    let make = if is_file { make_file } else { make_dir_inside };
+    let make = if mounts_file(mount) { make_file } else { make_dir_inside };
     make(root, &path.to_string_lossy())
 }
 

@@ -105,6 +105,10 @@ pub(crate) async fn update(
             own_labels(&spec.labels)?;
             expiry::check(store, &spec.labels, Some(&old.spec.labels), shared.clock.now())?;
             let new = FileSpec { labels: spec.labels.clone(), ..old.spec.clone() };
+            if spec.name.is_empty() {
+                let text = format!("Name is missing: send the current spec of {} with the new Labels", old.spec.name);
+                return Err(invalid(text).into());
+            }
             let same_data = spec.data.0.is_empty() || spec.data == old.spec.data;
             if spec.name != old.spec.name
                 || !same_data

@@ -254,7 +254,7 @@ async fn local_image_is_used_if_the_registry_is_not_reachable() {
     let (host, runner) = runner();
     host.no_registry.store(true, Ordering::Relaxed);
     let error = runner.prepare(&assignment(1)).await.expect_err("no image");
-    assert_eq!((error.temporary, error.message.as_str()), (false, "connection refused (No such image: nginx)"));
+    assert_eq!((error.temporary, error.message.as_str()), (false, "connection refused"));
     *host.images.lock().unwrap() = vec!["nginx".to_owned(), "nginx@sha256:1".to_owned()];
     runner.prepare(&assignment(1)).await.expect("the host has the image");
     host.pulled.lock().unwrap().clear();
