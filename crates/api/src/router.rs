@@ -113,6 +113,7 @@ pub(crate) fn router(app: ApiState) -> Router {
         .route("/skep/v1/stacks/{name}/history", get(history::history))
         .route("/skep/v1/services/{id}/rebalance", post(services::rebalance))
         .route("/skep/v1/services/{id}/scale-trial", get(scale_json::replay))
+        .route("/skep/v1/services/{id}/scale-history", get(scale_json::history))
         .route("/skep/v1/load", get(load::history))
         .route("/skep/v1/load/now", get(load::now))
         .route("/skep/v1/load/services", get(service_load::services))

@@ -2,6 +2,7 @@
 //! from outdated tables.
 
 mod backup;
+mod backup_now;
 mod cluster;
 mod expiry;
 mod file;
@@ -113,6 +114,7 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::RemoveFile { kind, target } => file::remove(shared, kind, &target).await,
         ControlRequest::GetStackHistory { stack } => Ok(history::of_stack(&store, &stack)),
         ControlRequest::TryScale { target, labels } => scale::replay(shared, &store, &target, &labels),
+        ControlRequest::GetScaleHistory { target } => scale::history(shared, &store, &target),
         ControlRequest::GetLoads => {
             let tasks = shared.loads.readings().iter().map(|(task, load)| (task, *load)).collect();
             Ok(ControlResponse::Loads { now: shared.clock.now(), tasks })
@@ -140,7 +142,8 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
         ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
         ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
         ControlRequest::MoveVolume(_) => moving::require_support(store),
-        ControlRequest::Backups(_) => restore::require_support(store),
+        ControlRequest::Backups(request) => restore::require_support(store, request),
+        ControlRequest::GetScaleHistory { .. } => require_managers(store, skep_types::Feature::ScaleHistory),
         ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
         _ => Ok(()),
     }
@@ -154,7 +157,7 @@ pub(crate) fn addresses(store: &Store, network: NetworkId) -> ControlResponse {
 /// Whether a request can change the tables.
 pub(crate) fn writes(r: &ControlRequest) -> bool {
     match r {
-        ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_)),
+        ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_) | BackupGoal::Make(_)),
         ControlRequest::GetCluster
         | ControlRequest::PageAccess(PageRequest::List)
         | ControlRequest::GetUnlockKey
@@ -174,6 +177,7 @@ pub(crate) fn writes(r: &ControlRequest) -> bool {
         | ControlRequest::GetStackHistory { .. }
         | ControlRequest::GetLoads
         | ControlRequest::TryScale { .. }
+        | ControlRequest::GetScaleHistory { .. }
         | ControlRequest::MoveVolume(MoveRequest::Get { .. })
         | ControlRequest::Alerts(AlertRequest::Get | AlertRequest::Test)
         | ControlRequest::Entry(EntryRequest::Get) => false,

@@ -11,6 +11,7 @@
 //! [`pending`] finds the services for which there is something to decide, [`advance`] decides, and [`finish`] records the result of an
 //! attempt. A service can have several backups: one for each volume. One attempt makes those of a group ([`sources`]).
 
+mod request;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ use std::time::Duration;
 use skep_options::ServiceOptions;
 use skep_options::backup::{BACKUP, Backup};
 use skep_state::Store;
-use skep_types::backup::{BackupAttempt, BackupFailure, BackupItem, BackupSchedule, LastBackup};
+use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
 use skep_types::object::{NodeState, Service, Task};
 use skep_types::schedule::OffsetChange;
 use skep_types::spec::{Labels, ServiceMode};
@@ -31,6 +32,7 @@ use skep_types::{Feature, MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, volume};
+pub use request::{Requested, request};
 pub use sources::{Source, held_with, sources};
 
 /// Attempts for each due time.
@@ -278,7 +280,9 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
                 Some(backup) => {
                     let last = Some(LastBackup { at: attempt.since, node: attempt.node, size: backup.size, sent: backup.sent });
                     let (unchanged, warning) = (item.unchanged, warning(backup));
-                    *item = BackupItem { last, overdue_at, unchanged, warning, ..BackupItem::default() };
+                    // New damage makes the result of a check obsolete.
+                    let check = if backup.damaged_packs == 0 { item.check } else { None };
+                    *item = BackupItem { last, overdue_at, unchanged, warning, check, ..BackupItem::default() };
                     continue;
                 }
                 None => ("its node has not reported it", false),
@@ -323,6 +327,17 @@ pub fn after_check(service: &Service, volume: &str, checked: &[BackupInfo]) -> O
         item.unchanged = None;
     }
     (next != *service).then_some(next)
+}
+
+/// Returns the service with the result of a check. `None` if the check has read no backup of the volume.
+#[must_use]
+pub fn with_check(service: &Service, volume: &str, checked: &[BackupInfo], now: Time) -> Option<Service> {
+    let own = || checked.iter().filter(|backup| backup.volume == volume);
+    own().next()?;
+    let damaged = own().filter(|backup| backup.is_damaged || !backup.damage.is_empty()).count() as u64;
+    let mut next = after_check(service, volume, checked).unwrap_or_else(|| service.clone());
+    next.backup.as_mut()?.items.get_mut(volume)?.check = Some(BackupCheck { at: now, backups: own().count() as u64, damaged });
+    Some(next)
 }
 
 /// Returns what is wrong with the backups of a service, and since when.

@@ -64,6 +64,31 @@ pub struct BackupItem {
     /// That time has come.
     #[serde(default)]
     pub is_overdue: bool,
+    /// The latest check that has read all backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check: Option<BackupCheck>,
+}
+
+/// The result of reading all backups of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupCheck {
+    /// End of the check.
+    pub at: Time,
+    /// Number of backups.
+    pub backups: u64,
+    /// Number of damaged ones.
+    pub damaged: u64,
+}
+
+/// The state of a volume's backups when a user requested another one. Any other result is newer, whatever the clocks of the managers say.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupMark {
+    /// Time of the latest backup.
+    pub last: Option<Time>,
+    /// Time of the latest failure.
+    pub failure: Option<Time>,
+    /// An attempt that had begun. Its files may be older than the request.
+    pub earlier: Option<MoveId>,
 }
 
 /// A backup that a node is making.

@@ -221,6 +221,11 @@ pub enum ControlRequest {
         /// Labels that replace those of the service. An empty value removes a label.
         labels: Labels,
     },
+    /// Returns the recorded load of a service with autoscaling.
+    GetScaleHistory {
+        /// Name or ID.
+        target: String,
+    },
 }
 
 /// A task with the spec that it runs.
@@ -302,6 +307,8 @@ pub enum ControlResponse {
     StackHistory(Vec<StackChange>),
     /// Result of a replay.
     ScaleTrial(Box<ScaleTrial>),
+    /// The recorded load of a service.
+    ScaleHistory(Box<crate::scale::ScaleHistory>),
     /// Load of the tasks. Tasks without a reading are missing.
     Loads {
         /// The leader's time, with which the times of the readings can be compared.

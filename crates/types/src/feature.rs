@@ -23,12 +23,16 @@ pub enum Feature {
     Loads,
     /// Autoscaling.
     Autoscaling,
+    /// The recorded load of a service with autoscaling.
+    ScaleHistory,
     /// Rebalancing of services.
     Rebalancing,
     /// Previews.
     Previews,
     /// Scheduled backups.
     Backups,
+    /// Scheduled backups on request, and stored results of checks.
+    RequestedBackups,
     /// Host names of services.
     HostNames,
     /// The labels of Traefik.
@@ -99,9 +103,11 @@ impl Feature {
             Self::ClientNames => (9, "names of clients"),
             Self::Loads => (9, "the load of tasks"),
             Self::Autoscaling => (9, "autoscaling"),
+            Self::ScaleHistory => (14, "charts of autoscaling"),
             Self::Rebalancing => (9, "rebalancing of services"),
             Self::Previews => (9, "previews"),
             Self::Backups => (9, "scheduled backups"),
+            Self::RequestedBackups => (14, "scheduled backups on request"),
             Self::HostNames => (9, "host names of services"),
             Self::TraefikLabels => (9, "the labels of Traefik"),
             Self::NodeImages => (9, "images from other nodes"),

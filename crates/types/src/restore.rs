@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::backup::BackupAccess;
+use crate::backup::{BackupAccess, BackupMark};
 use crate::moving::VolumeReport;
 use crate::stored_backup::{Reading, StoredBackup};
 use crate::{MoveId, NodeId, OriginId, ServiceId, Time};
@@ -67,6 +67,8 @@ pub enum BackupGoal {
     Release(MoveId),
     /// Begin to restore the backups that [`Reading::Choose`] has returned. The managers complete that, or roll it back.
     Restore(Vec<StoredBackup>),
+    /// Make the scheduled backup now. The caller repeats the request with the mark of the latest answer until there is a result.
+    Make(Option<BackupMark>),
 }
 
 /// The answer to a [`BackupRequest`].
@@ -82,4 +84,7 @@ pub struct BackupAnswer {
     pub users: Vec<(String, bool)>,
     /// State of the work.
     pub report: VolumeReport,
+    /// For [`BackupGoal::Make`], as long as there is no result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mark: Option<BackupMark>,
 }

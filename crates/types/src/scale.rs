@@ -138,6 +138,30 @@ pub struct ScaleTrial {
     pub real: ScaleUsage,
 }
 
+/// The recorded load of a service, as autoscaling sees it. Each list has a value for each step, or `None` where nothing was recorded.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct ScaleHistory {
+    /// Time of the first values.
+    pub start: Time,
+    /// Time between two values.
+    pub step: Duration,
+    /// Numbers of tasks.
+    pub replicas: Vec<Option<u32>>,
+    /// The load for each target.
+    pub targets: Vec<TargetHistory>,
+}
+
+/// The average load of a service's tasks, and its present target in the same unit.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TargetHistory {
+    /// Name of the quantity, such as `cpu`.
+    pub metric: String,
+    /// The desired average.
+    pub target: f64,
+    /// The measured averages.
+    pub averages: Vec<Option<f64>>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

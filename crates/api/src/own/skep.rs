@@ -52,11 +52,13 @@
 //! | `POST /skep/v1/backups` | `{Target, Key, S3, Volume}`: all volumes if the name is empty | `[{Volume, Time, Host, Files, Size, Sent, Origin, Group, Damaged, Damage, LostFiles}]`, oldest first |
 //! | `POST /skep/v1/backups/check` | the same | the same, after all packs were read |
 //! | `POST /skep/v1/swarm-backups/{name}/{work}` | `{Node, Until, Origin, Alone, Repin}`, and `{Target, Key, S3}` or `Kept` unless the backups are scheduled. `work` is `list`, `check`, `choose`, `to-volume`, `to-directory` with `Directory`, or `restore` with the `Backups` that `choose` has returned | `{ID, NodeID, Hostname, Services: [{Name, HasTask}], Backups, Omitted}` when the node has done the work. `restore` answers at once, and continues as a move with this `ID` |
+//! | `POST /skep/v1/swarm-backups/{name}/make` | `{}` | the same when the managers have made the scheduled backup out of turn. `Backups` has `{Volume, Time, Size, Sent}` for each volume of this moment |
 //! | `POST /skep/v1/backups/restore` | `{Target, Key, S3, Volume, Directory, Until, Origin, Kept}`: into a directory instead of the volume; the newest backup until a time in seconds since 1970; replaced files instead of a backup | progress as for a backup |
 //! | `GET /skep/v1/manifests/{image}` | header `X-Registry-Auth` | the manifest or index of an image in its registry, unchanged |
 //! | `GET /skep/v1/stacks/{name}/history` | | deploys, newest first: `[{Time, ID, Number, Services: [{ID, Name, Change, Spec}]}]` |
 //! | `POST /skep/v1/services/{id}/rebalance` | | empty. The service has the field `RebalancingSince` until its tasks are evenly spread over the nodes |
 //! | `GET /skep/v1/services/{id}/scale-trial` | settings of autoscaling, such as `cpu=60%25` | what autoscaling would have done with the recorded load: `{Since, Until, Changes: [{At, From, To, Cause}], NumberOfChanges, Simulated, Real: {Min, Max, TaskSeconds, SecondsAboveTarget}}` |
+//! | `GET /skep/v1/services/{id}/scale-history` | | the recorded load for each target of autoscaling, as the average of the tasks: `{Start, Step, Replicas: [number], Targets: [{Metric, Target, Averages}]}` |
 //! | `GET /skep/v1/network/dump` | | this host's network state in the kernel, and how it differs from the expected state |
 //! | `GET /skep/v1/network/doctor` | | the same with `Findings`, for which other nodes are probed; takes several seconds |
 

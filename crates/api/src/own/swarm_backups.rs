@@ -70,6 +70,7 @@ pub(crate) async fn handle(
         "choose" => read(Reading::Choose),
         "to-volume" => read(Reading::ToVolume),
         "to-directory" => read(Reading::ToDirectory(fields.get("Directory")?)),
+        "make" => BackupGoal::Make(None),
         "restore" => BackupGoal::Restore(chosen(&mut fields)?),
         _ => return Err(ApiError::new(Code::NotFound, "page not found")),
     };
@@ -83,8 +84,8 @@ pub(crate) async fn handle(
         repin: fields.get("Repin")?,
         goal,
     };
-    let BackupAnswer { id, node, host, users, report } = complete(&app, request).await?;
-    let stored = |backup: &StoredBackup| json!({"Volume": backup.volume, "Time": backup.time.rfc3339(), "Origin": backup.origin, "Size": backup.size});
+    let BackupAnswer { id, node, host, users, report, .. } = complete(&app, request).await?;
+    let stored = |backup: &StoredBackup| json!({"Volume": backup.volume, "Time": backup.time.rfc3339(), "Origin": backup.origin, "Size": backup.size, "Sent": backup.sent});
     let backups: Vec<Value> = report.listed.iter().map(shown).chain(report.backups.iter().map(stored)).collect();
     let users: Vec<Value> = users.iter().map(|(name, has_task)| json!({"Name": name, "HasTask": has_task})).collect();
     let out =
@@ -116,15 +117,23 @@ impl Drop for Release {
 /// Repeats a request until the work of the node has ended.
 async fn complete(app: &ApiState, mut request: BackupRequest) -> Handled<BackupAnswer> {
     let mut answer = call(app, &request).await?;
-    let BackupGoal::Read(_, id) = &mut request.goal else { return Ok(answer) };
-    (*id, request.node) = (Some(answer.id), answer.node.to_string());
-    let _release = Release(app.clone(), BackupRequest { goal: BackupGoal::Release(answer.id), ..request.clone() });
+    let _release = match &mut request.goal {
+        BackupGoal::Read(_, id) => {
+            (*id, request.node) = (Some(answer.id), answer.node.to_string());
+            Some(Release(app.clone(), BackupRequest { goal: BackupGoal::Release(answer.id), ..request.clone() }))
+        }
+        BackupGoal::Make(_) => None,
+        BackupGoal::Release(_) | BackupGoal::Restore(_) => return Ok(answer),
+    };
     let (mut interval, mut answered) = (POLL.0, Instant::now());
     loop {
         match answer.report.state {
             OrderState::Complete => return Ok(answer),
             OrderState::Failed(text) | OrderState::Impossible(text) => return Err(ApiError::new(Code::Conflict, text)),
             OrderState::Working => tokio::time::sleep(interval).await,
+        }
+        if let BackupGoal::Make(mark) = &mut request.goal {
+            *mark = answer.mark;
         }
         interval = (interval * 2).min(POLL.1);
         match call(app, &request).await {

@@ -66,6 +66,7 @@ const CALLS: &[(Method, &str, ViewerContent)] = &[
     (Method::GET, "/skep/v1/logs", Unchanged),
     (Method::GET, "/skep/v1/events", Unchanged),
     (Method::GET, "/skep/v1/timeline", Unchanged),
+    (Method::GET, "/skep/v1/services/{id}/scale-history", Unchanged),
     (Method::GET, "/skep/v1/load", Hidden),
     (Method::GET, "/skep/v1/load/services", Hidden),
     (Method::GET, "/skep/v1/stacks/{name}/history", Hidden),

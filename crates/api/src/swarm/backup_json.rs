@@ -17,6 +17,9 @@ fn item(item: &BackupItem) -> Value {
     if let Some(last) = &item.last {
         out["Last"] = json!({"Time": last.at.rfc3339(), "Node": last.node, "Size": last.size, "Sent": last.sent});
     }
+    if let Some(check) = &item.check {
+        out["Check"] = json!({"Time": check.at.rfc3339(), "Backups": check.backups, "Damaged": check.damaged});
+    }
     if let Some(warning) = &item.warning {
         out["Warning"] = json!(warning);
     }

@@ -82,6 +82,18 @@ pub(crate) async fn replay(
     }
 }
 
+/// `GET /skep/v1/services/{id}/scale-history`: the recorded load that autoscaling follows.
+pub(crate) async fn history(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
+    let found = match app.cluster.call(ControlRequest::GetScaleHistory { target }).await? {
+        ControlResponse::ScaleHistory(found) => found,
+        other => return Err(unexpected(&other)),
+    };
+    let targets: Vec<Value> =
+        found.targets.iter().map(|of| json!({"Metric": of.metric, "Target": of.target, "Averages": of.averages})).collect();
+    let (start, step) = (found.start.unix_seconds(), found.step.as_secs());
+    Ok(Json(json!({"Start": start, "Step": step, "Replicas": found.replicas, "Targets": targets})).into_response())
+}
+
 /// Returns a warning if load determines the number of tasks instead of the submitted spec.
 pub(crate) async fn warning(app: &ApiState, spec: &ServiceSpec, service: &str) -> Option<String> {
     if !spec.labels.keys().any(|key| key.starts_with(SCALE)) {

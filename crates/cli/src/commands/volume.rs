@@ -58,7 +58,7 @@ const TARGET: &str = "
     --key string File with the key of the backups";
 const BACKUP: &str = "
     --keep string Numbers of daily, weekly, monthly and yearly backups to keep, such as \"7d 4w 12m\"
-    --to string Directory, or s3://BUCKET/PREFIX";
+    --to string Directory, or s3://BUCKET/PREFIX (default: the target of the scheduled backups)";
 const FROM: &str = "--from string Directory, or s3://BUCKET/PREFIX (default: the target of the scheduled backups)";
 const BACKUPS: &str = "--check bool Read all of the backups, and fail if any is damaged";
 const RESTORE: &str = "
@@ -121,7 +121,10 @@ pub const GROUP: Command = Command::group(
         Command::new("backup", "[OPTIONS] VOLUME", "Back up a volume", Arity::Exactly(1), &[BACKUP, NODE, TARGET], |a, m| {
             Box::pin(backup::back_up(a, m))
         })
-        .with_examples(&["volume backup pgdata --to /mnt/nas/backups --key backup.key --keep \"7d 4w 12m\""]),
+        .with_examples(&[
+            "volume backup shop_pgdata",
+            "volume backup pgdata --to /mnt/nas/backups --key backup.key --keep \"7d 4w 12m\"",
+        ]),
         Command::new(
             "backups",
             "[OPTIONS] [VOLUME]",

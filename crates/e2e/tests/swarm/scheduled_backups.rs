@@ -92,6 +92,31 @@ fn service_is_backed_up_at_the_times_in_its_label() {
 }
 
 #[test]
+fn scheduled_backup_is_made_on_request() {
+    needs!();
+    let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
+    let bed = Testbed::swarm(1, 1);
+    bed.load(images::archive(&busybox, "busybox:latest"));
+    let target = Target::new(&bed);
+    let [_, to, secret] = target.labels();
+    let program = ["--mount", "src=pg,dst=/data", "--mount", "src=wal,dst=/wal", "busybox", "sleep", "100000"];
+    let _ = create(&bed, &["skep.backup=@yearly".to_owned(), to, secret], &program).ok();
+    let container = bed.await_running("manager", "db", 1).remove(0).container;
+    let back_up = |volume: &str| bed.skep("manager", &["volume", "backup", volume]);
+    back_up("other").fails("no service has scheduled backups of other: name their place with --to and --key");
+    bed.skep("manager", &["volume", "backup", "--keep", "7d", "pg"]).fails("--to is missing");
+    back_up("wal").fails("mount its file system");
+
+    std::fs::create_dir(&target.directory).expect("created");
+    let _ = bed.docker("manager", &["exec", &container, "sh", "-c", "echo rows > /data/file"]).ok();
+    let made = back_up("wal").ok();
+    assert!(made.contains("pg on manager is backed up: 5B") && made.contains("wal on manager is backed up"), "{made}");
+    let files = bed.scratch().join("files");
+    let _ = target.skep(&bed, "manager", &format!("volume restore pg --to {}", files.display())).ok();
+    assert_eq!(read(&files.join("file")), "rows\n");
+}
+
+#[test]
 fn new_leader_neither_repeats_nor_forgets_a_backup() {
     needs!();
     let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };

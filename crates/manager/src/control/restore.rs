@@ -24,8 +24,9 @@ use crate::restore::{Download, Orders};
 use crate::shared::Shared;
 
 /// Checks that each manager can read the request. Another leader would take a restore for a move.
-pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::Restores)
+pub(super) fn require_support(store: &Store, request: &BackupRequest) -> Result<(), ControlError> {
+    let is_backup = matches!(request.goal, BackupGoal::Make(_));
+    require_managers(store, if is_backup { Feature::RequestedBackups } else { Feature::Restores })
 }
 
 /// The volumes of a request, and the node for its work.
@@ -40,17 +41,17 @@ struct Job {
     ties: Ties,
 }
 
-/// Returns the service that backs up a volume or has this dump, and the node that makes the backups.
-fn scheduled(store: &Store, volume: &str) -> Result<(RestoreSource, Option<NodeId>), ControlError> {
+/// Returns the service that backs up a volume or has this dump, and the node that makes the backups. `flag` names other targets.
+pub(super) fn scheduled(store: &Store, volume: &str, flag: &str) -> Result<(Arc<Service>, Option<NodeId>), ControlError> {
     let candidate = |service: &Arc<Service>| {
         let item = service.backup.as_ref()?.items.get(volume);
         let source = backups::sources(store, service, store.options(service.id).backup()?).remove(volume);
         let last = item.and_then(|item| item.last);
         let node = source.as_ref().and_then(|source| source.node).or(last.map(|last| last.node));
-        (item.is_some() || source.is_some()).then(|| (last.map(|last| last.at), service.id, node))
+        (item.is_some() || source.is_some()).then(|| ((last.map(|last| last.at), service.id), Arc::clone(service), node))
     };
-    if let Some((_, service, node)) = store.services().filter_map(candidate).max() {
-        return Ok((RestoreSource::Scheduled(service), node));
+    if let Some((_, service, node)) = store.services().filter_map(candidate).max_by_key(|found| found.0) {
+        return Ok((service, node));
     }
     let dump = users(store, volume).into_iter().find(|user| user.service.backup.is_some());
     Err(rpc(
@@ -59,7 +60,7 @@ fn scheduled(store: &Store, volume: &str) -> Result<(RestoreSource, Option<NodeI
             Some(name) => {
                 format!("the scheduled backups of {name} do not contain the files of {volume}: its dumps are {name}.dump")
             }
-            None => format!("no service has scheduled backups of {volume}: name their place with --from and --key"),
+            None => format!("no service has scheduled backups of {volume}: name their place with {flag} and --key"),
         },
     ))
 }
@@ -83,7 +84,7 @@ impl Job {
         let volume = &request.volume;
         let (source, made_on) = match &request.source {
             Some(source) => (source.clone(), None),
-            None => scheduled(store, volume)?,
+            None => scheduled(store, volume, "--from").map(|(service, node)| (RestoreSource::Scheduled(service.id), node))?,
         };
         let record = store.volume(volume);
         let ties = record.map(|_| tied(store, [volume.clone()])).filter(|ties| !ties.users.is_empty());
@@ -139,18 +140,32 @@ impl Job {
     fn answer(&self, store: &Store, id: MoveId, report: VolumeReport) -> ControlResponse {
         let users = self.ties.users.iter().map(|user| (user.service.spec.name.clone(), user.tasks(store).next().is_some()));
         let host = self.node.description.hostname.clone();
-        ControlResponse::Backups(Box::new(BackupAnswer { id, node: self.node.id, host, users: users.collect(), report }))
+        ControlResponse::Backups(Box::new(BackupAnswer {
+            id,
+            node: self.node.id,
+            host,
+            users: users.collect(),
+            report,
+            mark: None,
+        }))
     }
 }
 
 /// Answers a request.
 pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<ControlResponse, ControlError> {
     let store = shared.store();
-    let job = Job::new(&store, request)?;
-    let (id, report) = match &request.goal {
-        BackupGoal::Restore(backups) => (begin(shared, request, backups).await?, VolumeReport::default()),
-        BackupGoal::Release(id) => (*id, read(shared, request, &job, *id, None).await?),
+    match &request.goal {
+        BackupGoal::Make(mark) => super::backup_now::answer(shared, request, *mark).await,
+        BackupGoal::Restore(backups) => {
+            let job = Job::new(&store, request)?;
+            Ok(job.answer(&store, begin(shared, request, backups).await?, VolumeReport::default()))
+        }
+        BackupGoal::Release(id) => {
+            let job = Job::new(&store, request)?;
+            Ok(job.answer(&store, *id, read(shared, request, &job, *id, None).await?))
+        }
         BackupGoal::Read(reading, id) => {
+            let job = Job::new(&store, request)?;
             match reading {
                 Reading::Choose if job.holder.is_some() => drop(job.check(&store, request)?),
                 Reading::ToVolume if job.holder.is_some() => {
@@ -163,15 +178,17 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
             if let (Reading::Check, RestoreSource::Scheduled(service)) = (reading, &job.source) {
                 note_check(shared, *service, &request.volume, &report).await;
             }
-            (id, report)
+            Ok(job.answer(&store, id, report))
         }
-    };
-    Ok(job.answer(&store, id, report))
+    }
 }
 
-/// Stores damage that a check has found, so that `skep why` does not call the backup good. The user gets the report in any case.
+/// Stores the result of a check, so that `skep why` does not call a damaged backup good. The user gets the report in any case.
 async fn note_check(shared: &Shared, service: ServiceId, volume: &str, report: &VolumeReport) {
-    let changed = |store: &Store| backups::after_check(store.service(service)?, volume, &report.listed);
+    let changed = |store: &Store| match require_managers(store, Feature::RequestedBackups) {
+        Ok(()) => backups::with_check(store.service(service)?, volume, &report.listed, shared.clock.now()),
+        Err(_) => backups::after_check(store.service(service)?, volume, &report.listed),
+    };
     if changed(&shared.store()).is_none() {
         return;
     }

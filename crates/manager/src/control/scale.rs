@@ -28,6 +28,14 @@ pub(super) fn replay(shared: &Shared, store: &Store, target: &str, labels: &Labe
     Ok(ControlResponse::ScaleTrial(Box::new(trial)))
 }
 
+/// Returns the recorded load of a service for each of its targets.
+pub(super) fn history(shared: &Shared, store: &Store, target: &str) -> Result<ControlResponse, ControlError> {
+    let service = lookup::service(store, target)?;
+    let settings = ServiceOptions::parse(&service.spec).scale.map_err(invalid)?;
+    let targets = settings.map(|settings| settings.targets).unwrap_or_default();
+    Ok(ControlResponse::ScaleHistory(Box::new(shared.records.get(service.id).history(&targets, shared.clock.now()))))
+}
+
 /// Returns the settings of a service with some other labels.
 fn try_settings(spec: &ServiceSpec, labels: &Labels) -> Result<skep_options::scale::Scale, String> {
     let (old, mut spec) = (spec, spec.clone());

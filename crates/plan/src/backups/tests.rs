@@ -3,6 +3,7 @@
 use skep_options::SCALE_MAX;
 use skep_options::backup::{DUMP, KEEP, SECRET, TO, ZONE};
 use skep_state::{Op, Transaction, VolumeChanges};
+use skep_types::backup::BackupMark;
 use skep_types::object::{Node, TaskState, VolumeHome};
 use skep_types::spec::{Availability, Mount, MountKind, Role, ServiceSpec};
 use skep_types::{NodeId, TaskId};
@@ -123,6 +124,25 @@ impl Tables {
     fn item(&self, id: u128) -> BackupItem {
         let state = self.store.service(ServiceId(id)).and_then(|service| service.backup.clone()).expect("backups");
         state.items.values().next().cloned().unwrap_or_default()
+    }
+
+    /// Requests the backup `db-data`, or its state.
+    fn request(&mut self, mark: Option<BackupMark>, now: i64) -> Result<Requested, String> {
+        match request(&self.store, self.store.service(ServiceId(1)).expect("exists"), "db-data", mark, at(now))? {
+            Requested::Due(service, mark) => {
+                self.write(vec![Op::PutService(service)]);
+                Ok(Requested::Waiting(mark))
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// Returns the mark of a request that has no result yet.
+    fn waiting(&mut self, mark: Option<BackupMark>, now: i64) -> BackupMark {
+        match self.request(mark, now) {
+            Ok(Requested::Waiting(mark)) => mark,
+            other => panic!("{other:?}"),
+        }
     }
 
     fn problem(&self, id: u128) -> Option<String> {
@@ -442,4 +462,48 @@ fn damage_that_a_check_finds_in_the_last_backup_is_stored() {
     assert_eq!(check(&[backup(HOUR, "a pack is missing")]), None, "a later backup is complete");
     let item = check(&[backup(HOUR, ""), backup(DAY, "a pack is missing")]).expect("changed");
     assert!(item.unchanged.is_none() && item.warning.is_some_and(|text| text.contains("damaged")));
+    let checked = with_check(&service, "db-data", &[backup(HOUR, "a pack is missing"), backup(DAY, "")], at(2 * DAY));
+    let stored = checked.and_then(|service| service.backup?.items["db-data"].check);
+    assert_eq!(stored, Some(BackupCheck { at: at(2 * DAY), backups: 2, damaged: 1 }));
+    assert_eq!(with_check(&service, "db-data", &[], at(2 * DAY)), None);
+}
+
+#[test]
+fn requested_backup_is_not_one_that_began_earlier() {
+    let mut tables = Tables::new();
+    tables.service(1, with_volumes(spec("db", &[]), &["archive", "db-data"]), 0);
+    tables.decide(3 * HOUR);
+    let mark = tables.waiting(None, 3 * HOUR + 1);
+    assert_eq!(tables.waiting(Some(mark), 3 * HOUR + 2), mark);
+    tables.complete(3 * HOUR + 3);
+    // The next leader has a slower clock.
+    let now = 3 * HOUR - MINUTE;
+    let mark = tables.waiting(Some(mark), now);
+    tables.decide(now);
+    assert_eq!(tables.waiting(Some(mark), now), mark);
+    tables.complete(now + 1);
+    let last = LastBackup { at: at(now), node: NodeId(1), size: 10, sent: 1 };
+    assert_eq!(
+        tables.request(Some(mark), now + 1),
+        Ok(Requested::Complete(vec![("archive".into(), last), ("db-data".into(), last)]))
+    );
+}
+
+#[test]
+fn requested_backup_reports_its_own_failure_and_a_lost_node() {
+    let mut tables = Tables::new();
+    tables.service(1, spec("db", &[]), 0);
+    for (now, error) in [(1, "full"), (2, "still full")] {
+        let mark = tables.waiting(None, now);
+        assert_eq!(tables.waiting(Some(mark), now), mark);
+        tables.decide(now);
+        tables.end(now, &BackupResult::Failed(error.into()));
+        assert_eq!(tables.request(Some(mark), now), Err(error.to_owned()));
+    }
+    let mark = tables.waiting(None, 3);
+    let node = Node { state: NodeState::Down, ..Node::clone(tables.store.node(NodeId(1)).expect("exists")) };
+    tables.write(vec![Op::PutNode(Box::new(node))]);
+    for mark in [None, Some(mark)] {
+        assert_eq!(tables.request(mark, 4), Err("its node node1 is down: see skep why db".to_owned()));
+    }
 }

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use skep_options::scale::{Metric, Scale};
+use skep_options::scale::{Metric, Scale, Target};
 use skep_types::Time;
-use skep_types::scale::{ScaleStatus, ScaleTrial, ScaleUsage};
+use skep_types::scale::{ScaleHistory, ScaleStatus, ScaleTrial, ScaleUsage, TargetHistory};
 
 use super::judge::{INTERVAL, Measured, Reading, TOLERANCE, judge};
 
@@ -57,6 +57,27 @@ impl LoadRecord {
                 self.0.push_back(Sample { at: now, replicas, readings: 1, loads });
             }
         }
+    }
+
+    /// Returns the load for some targets in even steps. The last step is `now`.
+    #[must_use]
+    pub fn history(&self, targets: &[Target], now: Time) -> ScaleHistory {
+        let age = self.0.front().map_or(Duration::ZERO, |first| now.since(first.at)).min(MAX_AGE);
+        let steps = u32::try_from(age.as_secs() / STEP.as_secs()).unwrap_or(0);
+        let start = Time(now.0 - i64::try_from((STEP * steps).as_nanos()).unwrap_or(0));
+        // A sample begins with the first reading after the previous one has ended, so it can last longer than a step.
+        let sample_at = |time: Time| {
+            let latest = self.0.partition_point(|sample| sample.at <= time).checked_sub(1)?;
+            self.0.get(latest).filter(|sample| time.since(sample.at) < STEP + INTERVAL * 2)
+        };
+        let samples: Vec<Option<&Sample>> = (0..=steps).map(|step| sample_at(start.after(STEP * step))).collect();
+        let of = |target: &Target| {
+            let loads = samples.iter().map(|sample| sample.map(|sample| sample.load(target.metric, sample.replicas.into())));
+            let averages = loads.map(|load| load.filter(|load| load.tasks > 0).map(Measured::average)).collect();
+            TargetHistory { metric: target.metric.as_str().to_owned(), target: target.value, averages }
+        };
+        let replicas = samples.iter().map(|sample| sample.map(|sample| sample.replicas)).collect();
+        ScaleHistory { start, step: STEP, replicas, targets: targets.iter().map(of).collect() }
     }
 
     /// Time of the last load. `None` if nothing was recorded.
@@ -151,6 +172,20 @@ mod tests {
             record.add(4, loads, Time(1_000_000_000_000).after(INTERVAL * step));
         }
         record
+    }
+
+    #[test]
+    fn history_has_averages_in_even_steps_and_gaps_without_tasks() {
+        let time = |seconds: i64| Time(seconds * 1_000_000_000);
+        let mut record = LoadRecord::default();
+        for (seconds, tasks) in [(0, 2), (70, 4), (300, 1)] {
+            record.add(tasks, [Measured { total: 8.0, tasks }; Metric::ALL.len()], time(seconds));
+        }
+        let targets = [Target { metric: Metric::Connections, value: 3.0, whole: None }];
+        let history = record.history(&targets, time(305));
+        assert_eq!((history.start, history.replicas), (time(5), vec![Some(2), Some(2), Some(4), None, None, Some(1)]));
+        assert_eq!(history.targets[0].averages, [Some(4.0), Some(4.0), Some(2.0), None, None, Some(8.0)]);
+        assert_eq!(record.history(&targets, time(1_000_000)).replicas, [None; 1441]);
     }
 
     #[test]

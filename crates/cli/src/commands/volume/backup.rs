@@ -131,6 +131,9 @@ pub(super) async fn follow(place: &Place, path: &str, body: &Value, what: &str) 
 
 pub(super) async fn back_up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let volume = matches.arg(0);
+    if !["to", "key", "keep", "endpoint", "node"].iter().any(|flag| matches.given(flag)) {
+        return back_up_as_scheduled(app, volume).await;
+    }
     let mut body = target(matches, "to")?;
     body["Keep"] = matches.text("keep").unwrap_or_default().into();
     let path = format!("/skep/v1/volumes/{}/backup", escape(volume));
@@ -138,6 +141,24 @@ pub(super) async fn back_up(app: &App, matches: &Matches) -> Result<u8, Failure>
     let (sent, all) = follow(&place, &path, &body, &format!("Reading {volume}")).await?;
     let on = place.on();
     crate::output::print(&format!("{volume}{on} is backed up: {}, of which {} were sent.\n", size(all), size(sent)))?;
+    Ok(0)
+}
+
+/// Lets the managers make the scheduled backup of a volume now.
+async fn back_up_as_scheduled(app: &App, volume: &str) -> Result<u8, Failure> {
+    Swarm::of(app).await?.require_manager("--to")?;
+    let answer = through_managers(app, volume, "make", &json!({})).await?;
+    let made = answer["Backups"].as_array().filter(|made| !made.is_empty());
+    let host = text(&answer["Hostname"]);
+    for backup in
+        made.ok_or_else(|| Failure::new(format!("the daemon has not reported a backup: see skep volume backups {volume}")))?
+    {
+        let [all, sent] = ["Size", "Sent"].map(|key| size(backup[key].as_i64().unwrap_or(0)));
+        crate::output::print(&format!(
+            "{} on {host} is backed up: {all}, of which {sent} were sent.\n",
+            text(&backup["Volume"])
+        ))?;
+    }
     Ok(0)
 }
 
@@ -151,7 +172,8 @@ pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: 
     let path = format!("/skep/v1/swarm-backups/{}/{work}", escape(volume));
     app.unversioned().call("POST", &path, Some(body)).await.map_err(|e| match e {
         ClientError::Refused { status: 404, message } if message == "page not found" => {
-            Failure::new("this manager runs a release of Skep that needs --from and --key: add them, or update it")
+            let flag = if work == "make" { "--to" } else { "--from" };
+            Failure::new(format!("this manager runs a release of Skep that needs {flag} and --key: add them, or update it"))
         }
         other => other.into(),
     })
@@ -165,7 +187,7 @@ async fn backups(app: &App, matches: &Matches) -> Result<Value, Failure> {
     }
     let swarm = Swarm::of(app).await?;
     if !matches.given("from") {
-        swarm.require_manager()?;
+        swarm.require_manager("--from")?;
         body["Node"] = matches.text_or_empty("node").into();
         let mut answer = through_managers(app, volume, if is_check { "check" } else { "list" }, &body).await?;
         if let Some(omitted) = answer["Omitted"].as_u64().filter(|omitted| *omitted > 0) {

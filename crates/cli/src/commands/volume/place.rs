@@ -80,12 +80,12 @@ impl<'a> Swarm<'a> {
         !self.is_manager() && !self.node_id().is_empty()
     }
 
-    /// Fails unless the daemon can use the target and the secret of scheduled backups.
-    pub(super) fn require_manager(&self) -> Result<(), Failure> {
+    /// Fails unless the daemon can use the target and the secret of scheduled backups. `flag` names other targets.
+    pub(super) fn require_manager(&self, flag: &str) -> Result<(), Failure> {
         let advice = if self.is_worker() { ". For scheduled backups, run the command on a manager" } else { "" };
         match self.is_manager() {
             true => Ok(()),
-            false => Err(Failure::new(format!("--from is missing: for example --from /mnt/nas/backups{advice}"))),
+            false => Err(Failure::new(format!("{flag} is missing: for example {flag} /mnt/nas/backups{advice}"))),
         }
     }
 

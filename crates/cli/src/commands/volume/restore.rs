@@ -61,7 +61,7 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut body = selection(matches)?;
     let swarm = Swarm::of(app).await?;
     if is_scheduled {
-        swarm.require_manager()?;
+        swarm.require_manager("--from")?;
     }
     if !to.is_empty() {
         if let Some(flag) = ["alone", "repin"].iter().find(|flag| matches.given(flag)) {
