@@ -8,6 +8,8 @@ mod access;
 mod browser;
 #[path = "page/data_browser.rs"]
 mod data_browser;
+#[path = "page/deploy_browser.rs"]
+mod deploy_browser;
 #[path = "page/details.rs"]
 mod details;
 #[path = "page/details_browser.rs"]

@@ -562,12 +562,12 @@ var PAUSES$1 = [
 	250,
 	1e3
 ];
-async function again(attempt, signal) {
+async function again(attempt, signal, isFinal) {
 	for (let n = 0;; n += 1) try {
 		return await attempt();
 	} catch (error) {
 		const pause = PAUSES$1[n];
-		if (pause === void 0 || signal?.aborted) throw error;
+		if (pause === void 0 || signal?.aborted || isFinal?.(error)) throw error;
 		await new Promise((resolve) => setTimeout(resolve, pause));
 	}
 }
@@ -1218,25 +1218,76 @@ function Copy({ text }) {
 		})]
 	});
 }
+// src/parts/toast.tsx
+var STAY = 5e3;
+var STAY_ACTION = 3e4;
+var messages = [];
+var redraw$1 = () => {};
+function remove$1(message) {
+	messages = messages.filter((m) => m !== message);
+	redraw$1();
+}
+function toast(text, options = {}) {
+	const message = {
+		text,
+		bad: options.bad ?? false,
+		action: options.action
+	};
+	messages = [...messages, message].slice(-3);
+	redraw$1();
+	setTimeout(() => remove$1(message), message.action ? STAY_ACTION : STAY);
+}
+function Toasts() {
+	const [, draw] = s(0);
+	y(() => {
+		redraw$1 = () => draw((n) => n + 1);
+	}, []);
+	return a("div", {
+		class: "toasts",
+		role: "status",
+		"aria-live": "polite",
+		children: messages.map((m) => a("div", {
+			class: m.bad ? "toast bad" : "toast",
+			children: [
+				a("span", { children: m.text }),
+				m.action && a("button", {
+					type: "button",
+					onClick: () => {
+						remove$1(m);
+						m.action?.run();
+					},
+					children: m.action.label
+				}),
+				a("button", {
+					type: "button",
+					class: "icon",
+					"aria-label": "Dismiss",
+					onClick: () => remove$1(m),
+					children: "×"
+				})
+			]
+		}, m))
+	});
+}
 // src/parts/dialog.tsx
 var open$2;
-var redraw$1 = () => {};
+var redraw = () => {};
 function openDialog(name, content) {
 	open$2 = {
 		name,
 		content
 	};
-	redraw$1();
+	redraw();
 }
 function closeDialog() {
 	open$2 = void 0;
-	redraw$1();
+	redraw();
 }
 function Dialogs() {
 	const [, draw] = s(0);
 	const element = _(null);
 	d(() => {
-		redraw$1 = () => draw((n) => n + 1);
+		redraw = () => draw((n) => n + 1);
 	}, []);
 	d(() => {
 		const dialog = element.current;
@@ -1273,6 +1324,7 @@ function Confirm(props) {
 	const [busy, setBusy] = s(false);
 	const [error, setError] = s("");
 	const [name, setName] = s("");
+	const form = _(null);
 	const ready = !busy && !props.disabled && (!props.typed || name === props.typed);
 	const submit = async (event) => {
 		event.preventDefault();
@@ -1281,13 +1333,16 @@ function Confirm(props) {
 		setError("");
 		try {
 			await props.run();
-			props.close();
+			if (form.current) props.close();
 		} catch (cause) {
-			setError(cause instanceof Error ? cause.message : String(cause));
+			const text = cause instanceof Error ? cause.message : String(cause);
+			if (!form.current && props.outlasts) toast(text, { bad: true });
+			setError(text);
 			setBusy(false);
 		}
 	};
 	return a("form", {
+		ref: form,
 		onSubmit: submit,
 		children: [
 			a("h2", { children: props.title }),
@@ -1495,57 +1550,6 @@ function useThrottled(compute, version, inputs, pause = 400) {
 	}, pause - (now - cache.at));
 	return cache.value;
 }
-// src/parts/toast.tsx
-var STAY = 5e3;
-var STAY_ACTION = 3e4;
-var messages = [];
-var redraw = () => {};
-function remove$1(message) {
-	messages = messages.filter((m) => m !== message);
-	redraw();
-}
-function toast(text, options = {}) {
-	const message = {
-		text,
-		bad: options.bad ?? false,
-		action: options.action
-	};
-	messages = [...messages, message].slice(-3);
-	redraw();
-	setTimeout(() => remove$1(message), message.action ? STAY_ACTION : STAY);
-}
-function Toasts() {
-	const [, draw] = s(0);
-	y(() => {
-		redraw = () => draw((n) => n + 1);
-	}, []);
-	return a("div", {
-		class: "toasts",
-		role: "status",
-		"aria-live": "polite",
-		children: messages.map((m) => a("div", {
-			class: m.bad ? "toast bad" : "toast",
-			children: [
-				a("span", { children: m.text }),
-				m.action && a("button", {
-					type: "button",
-					onClick: () => {
-						remove$1(m);
-						m.action?.run();
-					},
-					children: m.action.label
-				}),
-				a("button", {
-					type: "button",
-					class: "icon",
-					"aria-label": "Dismiss",
-					onClick: () => remove$1(m),
-					children: "×"
-				})
-			]
-		}, m))
-	});
-}
 // src/core/problems.ts
 var PATIENCE = 3;
 function problems(store, now) {
@@ -1726,7 +1730,7 @@ var __vitePreload = function preload(baseModule, deps, importerUrl) {
 	});
 };
 // src/parts/later.tsx
-var details$1 = () => again(() => __vitePreload(() => import("./details.js"), []));
+var details$1 = () => again(() => __vitePreload(() => import("./details.js").then((n) => n.t), []));
 function later$1(load, pick, small = false) {
 	let loaded;
 	return (props) => {
@@ -4819,6 +4823,7 @@ var Configs = later$1(details$1, (m) => m.Configs);
 var Events = later$1(details$1, (m) => m.Events);
 var LogsScreen = later$1(details$1, (m) => m.LogsScreen);
 var Hosts = later$1(details$1, (m) => m.Hosts);
+var HostScreen = later$1(details$1, (m) => m.HostScreen);
 var Volumes = later$1(details$1, (m) => m.Volumes);
 var VolumeScreen = later$1(details$1, (m) => m.VolumeScreen);
 var Failures = later$1(details$1, (m) => m.Failures);
@@ -4863,6 +4868,7 @@ var SCREENS = [
 		path: "hosts",
 		title: "Host names",
 		list: Hosts,
+		item: ({ path }) => a(HostScreen, { address: path.join("/") }),
 		key: "o",
 		nav: true
 	},
@@ -5736,4 +5742,4 @@ listen();
 followLinks();
 var root = document.getElementById("app");
 if (root) J(a(Page, {}), root);
-export { Ago as $, TEXTS as A, shortError as At, Mark as B, y as Bt, withLabel as C, slotOf as Ct, List as D, now as Dt, nodeWord as E, wanted as Et, docker as F, useKeys as Ft, nextFrame as G, onlyNode as H, quote as I, A as It, Confirm as J, useStore as K, skep as L, _ as Lt, removeNode as M, href as Mt, setAvailability as N, param as Nt, useNarrow as O, again as Ot, Preview as P, setParams as Pt, copyText as Q, UPDATES as R, d as Rt, text as S, kindOf$1 as St, nodeKind as T, trouble as Tt, serviceProblem as U, __vitePreload as V, $ as Vt, toast as W, openDialog as X, confirmAction as Y, Copy as Z, facts as _, SEVERITY as _t, Replicas as a, moment as at, restarted as b, ended as bt, canScale as c, short as ct, rollBack as d, get as dt, useNow as et, scaleService as f, lineSocket as ft, changes as g, store as gt, inspect as h, mayChange as ht, News as i, duration as it, applyAvailability as j, go as jt, Meter as k, plainError as kt, removeService as l, ApiError as lt, change as m, isAdmin as mt, Title as n, bytes as nt, Services as o, percent as ot, updateImage as p, stream as pt, useThrottled as q, Tabs as r, count as rt, openTerminal as s, seconds as st, Facts as t, a as tt, restartService as u, call as ut, at as v, WORDS as vt, Changes as w, taskName as wt, shortImage as x, isOfEarlierRun as xt, image as y, bad as yt, compare as z, s as zt };
+export { Ago as $, TEXTS as A, shortError as At, Mark as B, y as Bt, withLabel as C, slotOf as Ct, List as D, now as Dt, nodeWord as E, wanted as Et, docker as F, useKeys as Ft, useStore as G, onlyNode as H, quote as I, A as It, confirmAction as J, useThrottled as K, skep as L, _ as Lt, removeNode as M, href as Mt, setAvailability as N, param as Nt, useNarrow as O, again as Ot, Preview as P, setParams as Pt, copyText as Q, UPDATES as R, d as Rt, text as S, kindOf$1 as St, nodeKind as T, trouble as Tt, serviceProblem as U, __vitePreload as V, $ as Vt, nextFrame as W, toast as X, openDialog as Y, Copy as Z, facts as _, SEVERITY as _t, Replicas as a, moment as at, restarted as b, ended as bt, canScale as c, short as ct, rollBack as d, get as dt, useNow as et, scaleService as f, lineSocket as ft, changes as g, store as gt, inspect as h, mayChange as ht, News as i, duration as it, applyAvailability as j, go as jt, Meter as k, plainError as kt, removeService as l, ApiError as lt, change as m, isAdmin as mt, Title as n, bytes as nt, Services as o, percent as ot, updateImage as p, stream as pt, Confirm as q, Tabs as r, count as rt, openTerminal as s, seconds as st, Facts as t, a as tt, restartService as u, call as ut, at as v, WORDS as vt, Changes as w, taskName as wt, shortImage as x, isOfEarlierRun as xt, image as y, bad as yt, compare as z, s as zt };

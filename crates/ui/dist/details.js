@@ -1,4 +1,23 @@
-import { $ as Ago, A as TEXTS, At as shortError, B as Mark, Bt as y, C as withLabel, Ct as slotOf, D as List, Dt as now, E as nodeWord, Et as wanted, F as docker, Ft as useKeys, G as nextFrame, H as onlyNode, I as quote, It as A, J as Confirm, K as useStore, L as skep, Lt as _, M as removeNode, Mt as href, N as setAvailability, Nt as param, O as useNarrow, Ot as again, P as Preview, Pt as setParams, Q as copyText, R as UPDATES, Rt as d, S as text, St as kindOf, T as nodeKind, Tt as trouble, U as serviceProblem, V as __vitePreload, Vt as $, W as toast, X as openDialog, Y as confirmAction, Z as Copy, _ as facts, _t as SEVERITY, a as Replicas, at as moment$1, b as restarted, bt as ended, c as canScale, ct as short, d as rollBack, dt as get, et as useNow, f as scaleService, ft as lineSocket, g as changes, gt as store, h as inspect, ht as mayChange, i as News, it as duration, j as applyAvailability, jt as go, k as Meter, kt as plainError, l as removeService, lt as ApiError, m as change, mt as isAdmin, n as Title, nt as bytes, o as Services, ot as percent, p as updateImage, pt as stream, q as useThrottled, r as Tabs, rt as count, s as openTerminal, st as seconds, t as Facts$1, tt as a, u as restartService, ut as call, v as at, vt as WORDS$3, w as Changes, wt as taskName, x as shortImage, xt as isOfEarlierRun, y as image, yt as bad, z as compare, zt as s } from "./app.js";
+import { $ as Ago, A as TEXTS, At as shortError, B as Mark, Bt as y, C as withLabel, Ct as slotOf, D as List, Dt as now, E as nodeWord, Et as wanted, F as docker, Ft as useKeys, G as useStore, H as onlyNode, I as quote, It as A, J as confirmAction, K as useThrottled, L as skep, Lt as _, M as removeNode, Mt as href, N as setAvailability, Nt as param, O as useNarrow, Ot as again, P as Preview, Pt as setParams, Q as copyText, R as UPDATES, Rt as d, S as text, St as kindOf, T as nodeKind, Tt as trouble, U as serviceProblem, V as __vitePreload, Vt as $, W as nextFrame, X as toast, Y as openDialog, Z as Copy, _ as facts, _t as SEVERITY, a as Replicas, at as moment$1, b as restarted, bt as ended, c as canScale, ct as short, d as rollBack, dt as get, et as useNow, f as scaleService, ft as lineSocket, g as changes, gt as store, h as inspect, ht as mayChange, i as News, it as duration, j as applyAvailability, jt as go, k as Meter, kt as plainError, l as removeService, lt as ApiError, m as change, mt as isAdmin, n as Title, nt as bytes, o as Services, ot as percent, p as updateImage, pt as stream, q as Confirm, r as Tabs, rt as count, s as openTerminal, st as seconds, t as Facts$1, tt as a, u as restartService, ut as call, v as at, vt as WORDS$3, w as Changes, wt as taskName, x as shortImage, xt as isOfEarlierRun, y as image, yt as bad, z as compare, zt as s } from "./app.js";
+// \0rolldown/runtime.js
+var __defProp = Object.defineProperty;
+var __exportAll = (all, flags) => {
+	let target = Object.setPrototypeOf({}, null);
+	for (var name in all) __defProp(target, name, {
+		get: all[name],
+		enumerable: true
+	});
+	if (!(flags & 1)) __defProp(target, Symbol.toStringTag, { value: "Module" });
+	return flags & 2 ? target : Object.preventExtensions(target);
+};
+// src/charts/units.ts
+var plain$1 = (value) => value.toLocaleString("en", { maximumFractionDigits: 2 });
+var FORMATS = {
+	cpu: percent,
+	memory: bytes,
+	count: plain$1,
+	tasks: plain$1
+};
 // src/core/polled.ts
 var MIN_PAUSE = 2e3;
 var MAX_PAUSE = 3e4;
@@ -10,7 +29,8 @@ function load(path, source) {
 	source.abort?.abort();
 	const { signal } = source.abort = new AbortController();
 	const wait = () => {
-		const pause = Math.min(MAX_PAUSE, Math.max(MIN_PAUSE, store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK));
+		const bySize = source.reader.isSmall ? 0 : Math.max(store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK);
+		const pause = Math.min(MAX_PAUSE, Math.max(source.reader.pause, bySize));
 		source.timer = window.setTimeout(() => document.hidden ? wait() : load(path, source), pause);
 	};
 	const show = (state) => {
@@ -19,7 +39,7 @@ function load(path, source) {
 		for (const draw of source.observers) draw();
 		wait();
 	};
-	get(path, signal).then((value) => show({ value }), (cause) => show({
+	source.reader.read(path, signal).then((value) => show({ value }), (cause) => show({
 		value: source.state.value,
 		error: String(cause.message ?? cause)
 	}));
@@ -27,12 +47,16 @@ function load(path, source) {
 function refresh() {
 	for (const [path, source] of sources) load(path, source);
 }
-function usePolled(path) {
+function usePolled(path, reader = {
+	read: get,
+	pause: MIN_PAUSE
+}) {
 	const [, draw] = s(0);
 	y(() => {
 		if (!path) return;
 		const known = sources.get(path);
 		const source = known ?? {
+			reader,
 			state: {},
 			observers: new Set(),
 			timer: 0
@@ -126,7 +150,7 @@ function scaleRange(service) {
 	return max && `${label(service, "skep.scale.min") || 1} to ${max} tasks`;
 }
 function scaleTargets(service) {
-	return Object.entries(TARGETS).map(([key, word]) => [word, label(service, `skep.scale.${key}`)]).filter(([, value]) => value).map((pair) => pair.join(" ")).join(", ");
+	return Object.entries(TARGETS).map(([key, word]) => [word, label(service, `skep.scale.${key}`)]).filter(([, value]) => value).map(([word, value]) => `${word} ${value}${value?.endsWith("%") ? " of its reservation or limit" : ""}`).join(", ");
 }
 var isWatching = (service) => label(service, "skep.scale.mode") === "watch";
 function ending(service, now) {
@@ -182,6 +206,20 @@ function backupState(backup, now) {
 		text: backup.IsUnchanged ? `${age}, unchanged since` : age
 	};
 }
+function checkState({ Check }, now) {
+	if (!Check) return {
+		kind: "off",
+		text: "none"
+	};
+	const [age, all] = [duration(now - seconds(Check.Time)), count(Check.Backups, "backup")];
+	return Check.Damaged > 0 ? {
+		kind: "failed",
+		text: `${age} ago: ${Check.Damaged} of ${all} damaged`
+	} : {
+		kind: "running",
+		text: `${age} ago: no damage in ${all}`
+	};
+}
 function standbyState(standby, node, now) {
 	const on = `on ${node(standby.Node)}`;
 	if (standby.State === "current") return standby.Error ? {
@@ -223,9 +261,15 @@ function volumesOf(records, services, nodes, now) {
 		const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
 		const dump = files ? void 0 : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
 		const dumps = Object.values(dump?.Backup?.Volumes ?? {});
+		const owner = files ?? dump ?? users.find((s) => s.Backup);
 		const parts = {
-			backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0],
-			nextBackup: (files ?? dump)?.Backup?.NextRun,
+			backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
+			nextBackup: owner?.Backup?.NextRun,
+			schedule: owner && {
+				name: dump ? `${nameOf$1(dump)}.dump` : record.Name,
+				to: label(owner, "skep.backup.to"),
+				keep: label(owner, "skep.backup.keep")
+			},
 			isDump: !!dump,
 			standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
 			move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m))
@@ -283,7 +327,11 @@ function step(move, node) {
 var MAX_HOSTS = 3;
 var indexes = new WeakMap();
 var useServices = () => usePolled("/services");
-var useService = (id) => usePolled(`/services/${id}`).value;
+var useService = (id) => usePolled(`/services/${id}`, {
+	read: get,
+	pause: 2e3,
+	isSmall: true
+}).value;
 var nodeName = (id) => store.Nodes.get(id)?.Name ?? "a removed node";
 function ListedTraits({ id, fallback }) {
 	const all = useServices().value;
@@ -415,12 +463,183 @@ function obstacle(host, entry, service, now) {
 	if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
 	return certificate(host, entry, now).valid ? "" : "no valid certificate";
 }
+var hostOf = (address) => address.replace(/\/.*/, "");
+var isError = (request) => request.Status >= 500;
+function byAddress(requests, addresses) {
+	const found = new Map();
+	for (const request of requests) {
+		const segments = request.Path.split("/");
+		const paths = segments.map((_, i) => segments.slice(0, segments.length - i).join("/"));
+		const address = [request.Host, request.Host.replace(/^[^.]*/, "*")].flatMap((host) => paths.map((path) => host + path)).find((one) => addresses.has(one)) ?? request.Host;
+		if (!found.has(address)) found.set(address, []);
+		found.get(address)?.push(request);
+	}
+	return found;
+}
+var READER = {
+	pause: 5e3,
+	read: async (path, signal) => {
+		const log = {
+			requests: [],
+			missing: ""
+		};
+		await stream(path, (value) => {
+			const line = value;
+			if ("Error" in line) log.missing = line.Error;
+			else log.requests.push(line);
+		}, signal);
+		return log;
+	}
+};
+function useRequests(host) {
+	return usePolled(isAdmin() && host !== void 0 ? `/skep/v1/entry/logs?tail=500&host=${encodeURIComponent(host)}` : void 0, READER);
+}
+var took = ({ Duration }) => Duration < 1e7 ? `${(Duration / 1e3).toFixed(Duration < 1e4 ? 1 : 0)} ms` : `${Math.round(Duration / 1e6)} s`;
+var target = (r) => `${r.Method} ${r.Host}${r.Path}`;
+var Status$1 = ({ request: r }) => a($, { children: [
+	a(Mark, {
+		kind: isError(r) ? "failed" : r.Status >= 400 ? "waiting" : "done",
+		label: ""
+	}),
+	" ",
+	r.Status
+] });
+var COLUMNS$5 = [
+	{
+		id: "time",
+		title: "Time",
+		width: "6rem",
+		first: -1,
+		cell: (r) => a(Ago, { time: r.Time }),
+		sort: (r) => r.Time
+	},
+	{
+		id: "status",
+		title: "Status",
+		width: "4rem",
+		first: -1,
+		cell: (r) => a(Status$1, { request: r }),
+		sort: (r) => r.Status
+	},
+	{
+		id: "request",
+		title: "Request",
+		width: "minmax(12rem, 5fr)",
+		cell: (r) => a("span", {
+			title: target(r),
+			children: target(r)
+		}),
+		sort: (r) => r.Path
+	},
+	{
+		id: "took",
+		title: "Took",
+		width: "5rem",
+		right: true,
+		first: -1,
+		cell: took,
+		sort: (r) => r.Duration
+	},
+	{
+		id: "task",
+		title: "Task",
+		width: "minmax(7rem, 1fr)",
+		drop: 1,
+		cell: (r) => r.Task ?? a("span", {
+			class: "faint",
+			children: "none"
+		}),
+		sort: (r) => r.Task ?? ""
+	},
+	{
+		id: "node",
+		title: "Entry node",
+		width: "minmax(6rem, 1fr)",
+		drop: 3,
+		cell: (r) => r.Node,
+		sort: (r) => r.Node
+	},
+	{
+		id: "client",
+		title: "Client",
+		width: "minmax(8rem, 1fr)",
+		drop: 2,
+		cell: (r) => r.Client,
+		sort: (r) => r.Client
+	}
+];
+function Requests({ address, addresses, service, logs }) {
+	const { value, error } = useRequests(address.startsWith("*") ? "" : hostOf(address));
+	const rows = A(() => new Map(byAddress(value?.requests ?? [], addresses).get(address)?.map((r) => [`${r.Time} ${r.Node}`, r])), [
+		value,
+		address,
+		addresses
+	]);
+	if (!isAdmin()) return a("div", {
+		class: "empty",
+		children: a("p", {
+			class: "soft",
+			children: "Only admins see requests."
+		})
+	});
+	if (!value) return a(Pending, { error });
+	const scope = logs === "all" ? "" : logs === "off" ? "The log is turned off." : "Only errors are logged.";
+	return a($, { children: [
+		a(Stale, { error }),
+		value.missing && a("p", {
+			class: "notice d-break",
+			role: "note",
+			children: value.missing
+		}),
+		a(List, {
+			name: "requests",
+			rows,
+			version: 0,
+			columns: COLUMNS$5,
+			sort: "-time",
+			hint: "Filter: path, status:502",
+			tools: a("span", {
+				class: "soft",
+				children: scope
+			}),
+			fields: (r) => ({
+				name: target(r),
+				status: String(r.Status),
+				task: r.Task ?? "",
+				node: r.Node,
+				client: r.Client
+			}),
+			small: (r) => a($, { children: [a("span", {
+				class: "line1",
+				children: [a(Status$1, { request: r }), a("b", { children: [
+					r.Method,
+					" ",
+					r.Path
+				] })]
+			}), a("span", {
+				class: "line2",
+				children: [
+					a(Ago, { time: r.Time }),
+					" · ",
+					took(r),
+					" · ",
+					r.Task ?? "no task",
+					" · ",
+					r.Client
+				]
+			})] }),
+			empty: a($, { children: [a("h2", { children: "No logged requests" }), scope && a($, { children: [a("p", { children: [scope, " To log all requests:"] }), a(Copy, { text: skep("service", "update", "--label-add", "skep.host.log=all", service) })] })] })
+		})
+	] });
+}
 // src/hosts/screen.tsx
+var RECENT = 3600;
 function rowsOf(services, entry) {
 	const byName = new Map(services.map((s) => [nameOf$1(s), s]));
 	const stateOf = (s) => ({
 		asleep: !!s?.Scale?.Asleep,
-		maintenance: !!label(s, MAINTENANCE)
+		maintenance: !!label(s, MAINTENANCE),
+		logs: label(s, "skep.host.log")
 	});
 	if (entry) return entry.Hosts.map((host) => {
 		const state = stateOf(byName.get(host.Service));
@@ -458,6 +677,23 @@ function useHosts() {
 		entry: entry.value
 	};
 }
+function withErrors(rows, log) {
+	if (!log) return rows;
+	const recent = log.requests.filter((r) => now() - seconds(r.Time) < RECENT);
+	const errors = byAddress(recent.filter(isError), new Set(rows.map((r) => r.address)));
+	const more = log.missing || recent.length >= 500 ? "+" : "";
+	return rows.map((r) => r.logs === "off" ? r : {
+		...r,
+		errors: `${errors.get(r.address)?.length ?? 0}${more}`
+	});
+}
+var hostHref = (r) => href("hosts", ...r.address.split("/"));
+var errorCount = (r) => parseInt(r.errors ?? "0", 10);
+var canRenew = (r) => !!r.host?.ExpiresAt && !r.host.OwnCertificate;
+var maintain = (r) => openDialog(`Maintenance of ${r.service}`, (close) => a(Maintenance, {
+	row: r,
+	close
+}));
 var stateText = (r) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : "");
 var State = ({ row }) => a("span", {
 	class: row.obstacle ? row.kind : "soft",
@@ -506,6 +742,19 @@ var COLUMNS$4 = [
 		cell: (r) => r.host?.Tasks
 	},
 	{
+		id: "errors",
+		title: "Errors, 1 h",
+		width: "5.5rem",
+		right: true,
+		first: -1,
+		drop: 1,
+		cell: (r) => a("span", {
+			class: errorCount(r) > 0 ? "failed" : "faint",
+			children: r.errors ?? "–"
+		}),
+		sort: errorCount
+	},
+	{
 		id: "condition",
 		title: "State",
 		width: "minmax(8rem, 2fr)",
@@ -523,29 +772,25 @@ var COLUMNS$4 = [
 var ACTIONS$1 = [{
 	key: "m",
 	label: "maintenance",
-	run: (r) => openDialog(`Maintenance of ${r.service}`, (close) => a(Maintenance, {
-		row: r,
-		close
-	}))
+	run: maintain
 }, {
 	key: "r",
 	label: "renew",
 	run: renew,
-	when: (r) => !!r.host?.ExpiresAt && !r.host.OwnCertificate
+	when: canRenew
 }];
 function Hosts() {
 	const { value, error, entry } = useHosts();
-	const rows = A(() => new Map(value?.map((r) => [`${r.address} ${r.service}`, r])), [value]);
+	const log = useRequests(value?.length ? "" : void 0);
+	const rows = A(() => new Map(withErrors(value ?? [], log.error ? void 0 : log.value).map((r) => [`${r.address} ${r.service}`, r])), [
+		value,
+		log.value,
+		log.error
+	]);
 	if (!value) return a(Pending, { error });
-	const notes = entry ? entryProblems(entry, now()) : [];
 	return a($, { children: [
 		a(Stale, { error }),
-		notes.length > 0 && a("ul", {
-			class: "notice bad d-notes",
-			"aria-label": "Problems",
-			tabIndex: 0,
-			children: notes.map((note, i) => a("li", { children: note }, i))
-		}),
+		a(Problems, { entry }),
 		a(List, {
 			name: "host names",
 			rows,
@@ -554,6 +799,8 @@ function Hosts() {
 			sort: "name",
 			urgent: (r) => bad(r.kind),
 			actions: mayChange() ? ACTIONS$1 : [],
+			href: hostHref,
+			label: (r) => `Details of ${r.address}`,
 			fields: (r) => ({
 				name: r.address,
 				service: r.service,
@@ -562,7 +809,14 @@ function Hosts() {
 			hint: "Filter: name, service:web, state:bad",
 			small: (r) => a($, { children: [a("span", {
 				class: "line1",
-				children: [a(RowMark, { row: r }), a("b", { children: a(HostLink, { address: r.address }) })]
+				children: [
+					a(RowMark, { row: r }),
+					a("b", { children: r.address }),
+					errorCount(r) > 0 && a("span", {
+						class: "failed",
+						children: ["errors: ", r.errors]
+					})
+				]
 			}), a("span", {
 				class: "line2",
 				children: [
@@ -576,6 +830,72 @@ function Hosts() {
 				a("p", { children: "To add one:" }),
 				a(Copy, { text: "skep service update --label-add skep.host=app.example.com SERVICE" })
 			] })
+		})
+	] });
+}
+function Problems({ entry }) {
+	const notes = entry ? entryProblems(entry, now()) : [];
+	return notes.length > 0 ? a("ul", {
+		class: "notice bad d-notes",
+		"aria-label": "Problems",
+		tabIndex: 0,
+		children: notes.map((note, i) => a("li", { children: note }, i))
+	}) : null;
+}
+function HostScreen({ address }) {
+	useStore("Managers");
+	const { value, error, entry } = useHosts();
+	const addresses = A(() => new Set(value?.map((r) => r.address)), [value]);
+	if (!value) return a(Pending, { error });
+	const row = value.find((r) => r.address === address);
+	if (!row) return a("div", {
+		class: "empty",
+		children: [a("h1", { children: ["No service has the host name ", address] }), a("p", { children: a("a", {
+			href: href("hosts"),
+			children: "All host names"
+		}) })]
+	});
+	return a($, { children: [
+		a(Stale, { error }),
+		a(Title, {
+			kind: row.kind,
+			state: row.obstacle || (row.certificate?.text ?? "certificate unknown"),
+			name: address,
+			note: stateText(row),
+			children: isAdmin() && a("fieldset", {
+				class: "buttons d-below",
+				disabled: !mayChange(),
+				"aria-label": "Actions",
+				children: [a("button", {
+					type: "button",
+					onClick: () => maintain(row),
+					children: [row.maintenance ? "End" : "Begin", " maintenance…"]
+				}), a("button", {
+					type: "button",
+					disabled: !canRenew(row),
+					onClick: () => renew(row),
+					children: "Renew…"
+				})]
+			})
+		}),
+		a(Facts$1, { facts: [
+			["Site", a(HostLink, { address })],
+			["Service", a("a", {
+				href: href("services", row.service),
+				children: row.service
+			})],
+			["Tasks", row.host?.Tasks],
+			["Certificate", a(Certificate, { row })]
+		] }),
+		a(Problems, { entry: entry && row.host && {
+			...entry,
+			Hosts: [row.host]
+		} }),
+		a(Requests, {
+			address,
+			addresses,
+			service: row.service,
+			logs: row.logs
 		})
 	] });
 }
@@ -640,6 +960,67 @@ function Maintenance({ row, close }) {
 				children: ["To create one: ", a("code", { children: "skep config create maintenance page.html" })]
 			})
 		]
+	});
+}
+// src/volumes/backup.tsx
+var backupsPath = (volume, work) => `/skep/v1/swarm-backups/${encodeURIComponent(volume)}/${work}`;
+function complete(name, work) {
+	const isAnswer = (error) => error instanceof ApiError && error.status !== 0;
+	return again(() => call("POST", backupsPath(name, work), {}), null, isAnswer).finally(refresh);
+}
+function backUp({ Name, schedule, isDump }) {
+	if (!schedule) return;
+	confirmAction({
+		title: `Back up ${Name} now?`,
+		label: "Back up",
+		outlasts: true,
+		command: skep("volume", "backup", schedule.name),
+		children: a($, { children: [a("p", {
+			class: "d-break",
+			children: [
+				"The backup goes to ",
+				schedule.to,
+				". ",
+				isDump ? "It contains the output of the service's dump command." : "The containers are frozen for the last changes, usually for less than a second."
+			]
+		}), schedule.keep && a("p", {
+			class: "waiting",
+			role: "note",
+			children: [
+				"The service keeps ",
+				schedule.keep,
+				", so this backup replaces an earlier one of the same day or period. If data was lost since then, restore first."
+			]
+		})] }),
+		run: async () => {
+			const { Backups, Hostname } = await complete(schedule.name, "make");
+			toast(Backups.map((b) => `${b.Volume} on ${Hostname} is backed up: ${bytes(b.Size)}, of which ${bytes(b.Sent ?? 0)} were sent.`).join(" "));
+		}
+	});
+}
+function checkBackups({ Name, schedule }) {
+	if (!schedule) return;
+	confirmAction({
+		title: `Check the backups of ${Name}?`,
+		label: "Check",
+		outlasts: true,
+		command: skep("volume", "backups", "--check", schedule.name),
+		children: a("p", {
+			class: "d-break",
+			children: [
+				"A node reads all backups from ",
+				schedule.to,
+				". That can take hours, and some providers charge for it. The check ends if you close this browser tab."
+			]
+		}),
+		run: async () => {
+			const { Backups } = await complete(schedule.name, "check");
+			if (Backups.length === 0) throw new Error(`No backups were found in ${schedule.to}.`);
+			const damaged = Backups.filter((b) => b.Damaged || b.Damage);
+			const newest = damaged.at(-1);
+			if (newest) throw new Error(`${damaged.length} of ${count(Backups.length, "backup")} damaged. The backup of ${moment$1(seconds(newest.Time))}: ${newest.Damage}`);
+			toast(`No damage in ${count(Backups.length, "backup")} of ${Name}.`);
+		}
 	});
 }
 // src/volumes/follow.tsx
@@ -847,7 +1228,6 @@ function MoveDialog({ volume, close }) {
 	});
 }
 // src/volumes/restore.tsx
-var path = (volume, work) => `/skep/v1/swarm-backups/${encodeURIComponent(volume)}/${work}`;
 var describe$1 = (backup) => `${moment$1(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)})`;
 var keyOf = (backup) => `${backup.Time} ${backup.Origin}`;
 function useAnswer(target, body) {
@@ -878,7 +1258,7 @@ function Restore({ volume: { Name, NodeID }, close }) {
 	const [picked, setPicked] = s("");
 	const [flags, setFlags] = s([]);
 	const { move, follow } = useFollower(`The managers continue the restore of ${Name}.`);
-	const listed = useAnswer(path(Name, "list"), { Node: node });
+	const listed = useAnswer(backupsPath(Name, "list"), { Node: node });
 	const backups = (listed.answer?.Backups ?? []).filter((b) => !b.Damaged).toReversed();
 	const backup = backups.find((b) => keyOf(b) === picked);
 	const selection = backup ? {
@@ -890,9 +1270,9 @@ function Restore({ volume: { Name, NodeID }, close }) {
 		...selection,
 		...permits(flags)
 	} : void 0;
-	const { answer: chosen, error = listed.error ?? "" } = useAnswer(path(Name, "choose"), body);
+	const { answer: chosen, error = listed.error ?? "" } = useAnswer(backupsPath(Name, "choose"), body);
 	const run = async () => {
-		const begun = await call("POST", path(Name, "restore"), {
+		const begun = await call("POST", backupsPath(Name, "restore"), {
 			...body,
 			Node: chosen?.NodeID,
 			Backups: chosen?.Backups
@@ -1004,6 +1384,7 @@ function useVolumes() {
 var holder = (v) => v.NodeID ? nodeName(v.NodeID) : "";
 var canMove = (v) => v.Services.length > 0 && !v.move;
 var canRestore = (v) => !!v.backup && !v.isDump && !v.move;
+var canBackUp = (v) => !!v.schedule && !v.move;
 var stateWord = (v) => v.text || "backed up";
 var Words = ({ state }) => a("span", {
 	class: state.kind === "running" ? void 0 : state.kind,
@@ -1061,7 +1442,7 @@ var COLUMNS$3 = [
 	},
 	{
 		id: "backup",
-		title: "Last backup",
+		title: "Last verified backup",
 		width: "minmax(10rem, 3fr)",
 		cell: (v) => a(Saved, { volume: v }),
 		sort: (v) => seconds(v.backup?.Last?.Time)
@@ -1074,17 +1455,26 @@ var COLUMNS$3 = [
 		cell: (v) => a(Standby, { volume: v })
 	}
 ];
-var ACTIONS = [{
-	key: "r",
-	label: "restore",
-	run: restoreVolume,
-	when: canRestore
-}, {
-	key: "m",
-	label: "move",
-	run: moveVolume,
-	when: canMove
-}];
+var ACTIONS = [
+	{
+		key: "b",
+		label: "back up",
+		run: backUp,
+		when: canBackUp
+	},
+	{
+		key: "r",
+		label: "restore",
+		run: restoreVolume,
+		when: canRestore
+	},
+	{
+		key: "m",
+		label: "move",
+		run: moveVolume,
+		when: canMove
+	}
+];
 function Volumes() {
 	const { value, error } = useVolumes();
 	const rows = A(() => new Map(value?.map((v) => [v.Name, v])), [value]);
@@ -1148,20 +1538,35 @@ function VolumeScreen({ name }) {
 			name,
 			note: volume.text,
 			children: isAdmin() && a("fieldset", {
-				class: "buttons",
+				class: "buttons d-below",
 				disabled: !mayChange(),
 				"aria-label": "Actions",
-				children: [a("button", {
-					type: "button",
-					disabled: !canRestore(volume),
-					onClick: () => restoreVolume(volume),
-					children: "Restore…"
-				}), a("button", {
-					type: "button",
-					disabled: !canMove(volume),
-					onClick: () => moveVolume(volume),
-					children: "Move…"
-				})]
+				children: [
+					a("button", {
+						type: "button",
+						disabled: !canBackUp(volume),
+						onClick: () => backUp(volume),
+						children: "Back up…"
+					}),
+					a("button", {
+						type: "button",
+						disabled: !volume.schedule,
+						onClick: () => checkBackups(volume),
+						children: "Check…"
+					}),
+					a("button", {
+						type: "button",
+						disabled: !canRestore(volume),
+						onClick: () => restoreVolume(volume),
+						children: "Restore…"
+					}),
+					a("button", {
+						type: "button",
+						disabled: !canMove(volume),
+						onClick: () => moveVolume(volume),
+						children: "Move…"
+					})
+				]
 			})
 		}),
 		a("div", {
@@ -1171,7 +1576,9 @@ function VolumeScreen({ name }) {
 				a(Facts$1, { facts: [
 					["Node", holder(volume)],
 					["Used by", a(Users, { volume })],
-					["Last backup", volume.Services.length > 0 && a(Saved, { volume })],
+					["Last verified backup", volume.Services.length > 0 && a($, { children: [a(Saved, { volume }), backup?.Last && backup.StartedAt && "; one is being made"] })],
+					["Last full check", backup?.Last && a(Words, { state: checkState(backup, now()) })],
+					["Target", volume.schedule?.to],
 					["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
 					["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
 					["Standby", a(Standby, { volume })],
@@ -1277,7 +1684,7 @@ function Reachable() {
 	const blocked = (hosts ?? []).filter((h) => h.obstacle);
 	const findings = [...blocked.map((h) => ({
 		name: h.address,
-		link: href("hosts"),
+		link: hostHref(h),
 		text: h.obstacle
 	})), ...down.map((s) => ({
 		name: s.Name,
@@ -1563,7 +1970,7 @@ function Load({ query, extras, children }) {
 		class: "d-page",
 		"aria-busy": "true"
 	});
-	if (!history.Series.some((s) => s.Cpu.some((v) => v !== null))) return a("div", {
+	if (!history.Series.some((s) => s.Cpu?.some((v) => v !== null))) return a("div", {
 		class: "empty",
 		children: [a("h2", { children: "No figures yet" }), a("p", {
 			class: "soft",
@@ -1604,7 +2011,7 @@ function Figure({ title, kind, history, extras }) {
 	y(() => {
 		let ended = false;
 		again(() => __vitePreload(() => import("./charts.js"), [])).then(({ plot }) => {
-			if (!ended && box.current) chart.current = plot(box.current, kind, latest.current.history, () => latest.current.extras);
+			if (!ended && box.current) chart.current = plot(box.current, title, kind, latest.current.history, () => latest.current.extras);
 		}, () => setError("The charts could not be loaded. Reload the page."));
 		return () => {
 			ended = true;
@@ -1614,13 +2021,14 @@ function Figure({ title, kind, history, extras }) {
 	y(() => chart.current?.set(history), [history]);
 	y(() => chart.current?.draw(), [extras]);
 	const limit = extras.limit?.[kind];
+	const note = extras.target ? `target: ${FORMATS[kind](extras.target)}${kind === "cpu" ? " of a core" : ""}` : limit ? `limit of a task: ${FORMATS[kind](limit)}` : "";
 	return a("figure", {
 		class: "d-figure",
 		children: [
-			a("figcaption", { children: [title, limit ? a("span", {
+			a("figcaption", { children: [title, note && a("span", {
 				class: "soft d-plain",
-				children: [" · limit of a task: ", kind === "cpu" ? percent(limit) : bytes(limit)]
-			}) : null] }),
+				children: [" · ", note]
+			})] }),
 			error && a("p", {
 				class: "error",
 				role: "alert",
@@ -1924,7 +2332,7 @@ function merge(a, b) {
 	return out.concat(a.slice(i), b.slice(j));
 }
 // src/logs/model.ts
-var LINES$1 = 5e4;
+var LINES$2 = 5e4;
 var BATCH = 2e3;
 var LogModel = class {
 	shown;
@@ -1934,7 +2342,7 @@ var LogModel = class {
 	missed = 0;
 	paused = false;
 	received = 0;
-	constructor(size = LINES$1) {
+	constructor(size = LINES$2) {
 		this.#size = size;
 		this.shown = new LogBuffer(size);
 	}
@@ -1996,7 +2404,7 @@ function rgb(r, g, b) {
 	if (Math.max(r, g, b) < 60) return 90;
 	return 90 + (r > half ? 1 : 0) + (g > half ? 2 : 0) + (b > half ? 4 : 0);
 }
-function apply$1(state, codes) {
+function apply(state, codes) {
 	let next = { ...state };
 	for (let i = 0; i < codes.length; i += 1) {
 		const code = codes[i] ?? 0;
@@ -2041,7 +2449,7 @@ function pieces(line) {
 			style: style(state)
 		});
 		from = match.index + match[0].length;
-		if (match[2] === "m") state = apply$1(state, (match[1] || "0").split(/[;:]/).map(Number));
+		if (match[2] === "m") state = apply(state, (match[1] || "0").split(/[;:]/).map(Number));
 		if (out.length >= MAX_PIECES) break;
 	}
 	if (from < line.length) out.push({
@@ -2246,7 +2654,7 @@ function Pane({ title, model, pattern, pause, active, activate }) {
 		const line = buffer.line(number);
 		if (!line) continue;
 		const key = model.paused ? `line ${number}` : i - from;
-		rows.push(a(Line, {
+		rows.push(a(Line$1, {
 			line,
 			pattern,
 			open: i === openAt,
@@ -2315,7 +2723,7 @@ function useScroll(box, model, pause) {
 function color(line) {
 	return ((store.Tasks.get(line.Task)?.Slot ?? line.Task.charCodeAt(0)) + line.Service.charCodeAt(0)) % 6;
 }
-function Line({ line, pattern, open, cursor, click }) {
+function Line$1({ line, pattern, open, cursor, click }) {
 	const level = levelOf(line.Line);
 	const text = line.Line.length > MAX_LENGTH ? `${line.Line.slice(0, MAX_LENGTH)}…` : line.Line;
 	return a("div", {
@@ -2357,7 +2765,7 @@ function LogView({ of, split = false }) {
 		const groups = split ? of.map((id) => [id]) : [of];
 		return groups.map((group) => ({
 			group,
-			model: new LogModel(Math.ceil(LINES$1 / groups.length))
+			model: new LogModel(Math.ceil(LINES$2 / groups.length))
 		}));
 	}, [
 		ids,
@@ -2733,6 +3141,66 @@ function pauseSchedule(row, pause) {
 		}
 	});
 }
+// src/charts/scale.tsx
+var INTERVAL = 15e3;
+var TITLES = {
+	cpu: "CPU",
+	memory: "Memory",
+	connections: "Connections",
+	accepts: "New connections per second",
+	value: "Share of the value"
+};
+function ScaleCharts({ id }) {
+	const { value, error } = usePolled(`/skep/v1/services/${id}/scale-history`, {
+		read: get,
+		pause: INTERVAL
+	});
+	if (error) return a("p", {
+		class: "error",
+		role: "alert",
+		children: error
+	});
+	if (!value) return a("div", { "aria-busy": "true" });
+	if (value.Replicas.every((tasks) => tasks === null)) return a("p", {
+		class: "soft",
+		children: "The leader has recorded no load yet. It does so while the service has tasks."
+	});
+	return a($, { children: [value.Targets.map(({ Metric, Target, Averages }) => a(Line, {
+		of: value,
+		title: TITLES[Metric] ?? Metric,
+		unit: Metric === "cpu" || Metric === "memory" ? Metric : "count",
+		values: Averages,
+		target: Target
+	}, Metric)), a(Line, {
+		of: value,
+		title: "Tasks",
+		unit: "tasks",
+		values: value.Replicas,
+		target: 0
+	})] });
+}
+function Line({ of: { Start, Step }, title, unit, values, target }) {
+	const field = unit === "cpu" ? "Cpu" : unit === "memory" ? "Memory" : "Count";
+	const history = A(() => ({
+		Start,
+		Step,
+		Series: [{
+			ID: "",
+			Name: unit === "tasks" ? "tasks" : "average of the tasks",
+			[field]: values
+		}]
+	}), [values]);
+	const extras = A(() => ({
+		target,
+		changes: []
+	}), [target]);
+	return a(Figure, {
+		title,
+		kind: unit,
+		history,
+		extras
+	});
+}
 // src/service/scaling.tsx
 function state({ Asleep, Reduction, Note }, now) {
 	if (Asleep) return "Sleeps; a request starts it.";
@@ -2749,35 +3217,39 @@ function Scaling({ service }) {
 	const sleeps = label(service, "skep.scale.min") === "0";
 	return a("div", {
 		class: "d-page",
-		children: [a(Facts$1, { facts: [
-			["Range", scaleRange(service)],
-			["Target for each task", scaleTargets(service)],
-			["Sleeps after", sleeps && `${label(service, "skep.scale.idle") || "15m"} without work`],
-			["Mode", isWatching(service) && "only reports what it would do"],
-			["State", state(service.Scale ?? {}, now)]
-		] }), changes.length === 0 ? a("p", {
-			class: "soft",
-			children: "Autoscaling has not changed the number of tasks yet."
-		}) : a("table", {
-			class: "d-table",
-			"aria-label": "Changes of the number of tasks",
-			children: [a("thead", { children: a("tr", { children: [
-				a("th", { children: "Time" }),
-				a("th", { children: "Tasks" }),
-				a("th", { children: "Cause" })
-			] }) }), a("tbody", { children: changes.toReversed().map((c, i) => a("tr", { children: [
-				a("td", { children: moment$1(seconds(c.At)) }),
-				a("td", {
-					class: "d-whole",
-					children: [
-						c.From,
-						" → ",
-						c.To
-					]
-				}),
-				a("td", { children: c.Cause })
-			] }, i)) })]
-		})]
+		children: [
+			a(Facts$1, { facts: [
+				["Range", scaleRange(service)],
+				["Target for each task", scaleTargets(service)],
+				["Sleeps after", sleeps && `${label(service, "skep.scale.idle") || "15m"} without work`],
+				["Mode", isWatching(service) && "only reports what it would do"],
+				["State", state(service.Scale ?? {}, now)]
+			] }),
+			a(ScaleCharts, { id: service.ID }),
+			changes.length === 0 ? a("p", {
+				class: "soft",
+				children: "Autoscaling has not changed the number of tasks yet."
+			}) : a("table", {
+				class: "d-table",
+				"aria-label": "Changes of the number of tasks",
+				children: [a("thead", { children: a("tr", { children: [
+					a("th", { children: "Time" }),
+					a("th", { children: "Tasks" }),
+					a("th", { children: "Cause" })
+				] }) }), a("tbody", { children: changes.toReversed().map((c, i) => a("tr", { children: [
+					a("td", { children: moment$1(seconds(c.At)) }),
+					a("td", {
+						class: "d-whole",
+						children: [
+							c.From,
+							" → ",
+							c.To
+						]
+					}),
+					a("td", { children: c.Cause })
+				] }, i)) })]
+			})
+		]
 	});
 }
 // src/service/spec.tsx
@@ -3171,7 +3643,7 @@ function Tasks$1({ service, full }) {
 	})] });
 }
 // src/service/trouble.tsx
-var LINES = 4;
+var LINES$1 = 4;
 function Trouble$1({ service }) {
 	const now = useNow();
 	const summary = store.summary(service.ID);
@@ -3237,15 +3709,15 @@ function Together({ service }) {
 		]
 	});
 }
-function LastLines({ task }) {
+function LastLines({ task, tail = LINES$1 }) {
 	const [lines, setLines] = s([]);
 	y(() => {
 		const found = [];
-		const ws = lineSocket(`/skep/v1/logs?of=${encodeURIComponent(task)}&tail=${LINES}`, (value) => {
+		const ws = lineSocket(`/skep/v1/logs?of=${encodeURIComponent(task)}&tail=${tail}`, (value) => {
 			const { Line } = value;
 			if (typeof Line === "string") found.push(plain(Line));
 		});
-		ws.addEventListener("close", () => found.length > 0 && setLines(found.slice(-4)));
+		ws.addEventListener("close", () => found.length > 0 && setLines(found.slice(-tail)));
 		return () => ws.close();
 	}, [task]);
 	return lines.length > 0 ? a("pre", {
@@ -3410,9 +3882,9 @@ function ServiceScreen({ name }) {
 			})]
 		})]
 	});
-	return a(Details, { service }, service.ID);
+	return a(Details$1, { service }, service.ID);
 }
-function Details({ service }) {
+function Details$1({ service }) {
 	const change = mayChange();
 	const full = useService(service.ID);
 	useKeys("This service", [...KEYS.map(([key, tab, label]) => ({
@@ -4617,18 +5089,18 @@ function Overview({ node }) {
 	] });
 }
 // src/stacks/history.ts
-function stateAt(history, id, now) {
+function stateAt(history, id, now, tried = false) {
 	const state = new Map();
 	const position = history.findIndex((d) => d.ID === id);
 	const older = history.slice(position);
 	const names = new Set([...now.keys(), ...history.flatMap((d) => d.Services.map((s) => s.Name))]);
 	for (const name of names) {
-		const before = older.map((d) => d.Services.find((s) => s.Name === name)).find(Boolean);
+		const before = older.map((d) => d.Services.find((s) => s.Name === name && (!s.Reverted || tried && d.ID === id))).find(Boolean);
 		if (before) {
 			if (before.Change !== "removed") state.set(name, before.Spec);
 			continue;
 		}
-		const later = history.slice(0, position).reverse().map((d) => d.Services.find((s) => s.Name === name)).find(Boolean);
+		const later = history.toReversed().map((d) => d.Services.find((s) => s.Name === name)).find(Boolean);
 		if (!later) state.set(name, now.get(name));
 		else if (later.Change !== "created") state.set(name, void 0);
 	}
@@ -4677,7 +5149,7 @@ function describe(stack, history, deploy) {
 		const name = ownName(stack, s.Name);
 		if (s.Change === "created") return `+ ${name}`;
 		if (s.Change === "removed") return `− ${name}`;
-		const before = older.map((d) => d.Services.find((o) => o.Name === s.Name)).find(Boolean)?.Spec;
+		const before = older.map((d) => d.Services.find((o) => o.Name === s.Name && !o.Reverted)).find(Boolean)?.Spec;
 		if (!before) return name;
 		if (image(before) !== image(s.Spec) && tag(before) !== tag(s.Spec)) return `${name} ${tag(before)} → ${tag(s.Spec)}`;
 		const found = changes(facts(before), facts(s.Spec));
@@ -4692,25 +5164,9 @@ function moment(time) {
 		timeStyle: "short"
 	});
 }
-function options({ group, name, old, new: next }) {
-	const value = next === "\"\"" ? "" : next;
-	if (group === "Container" && name === "image" && next) return ["--image", next];
-	if (group === "Scale" && name === "replicas" && old && next) return ["--replicas", next];
-	const kind = {
-		Environment: "env",
-		Labels: "label",
-		"Container labels": "container-label"
-	}[group];
-	if (!kind) return void 0;
-	return next ? [`--${kind}-add`, `${name}=${value}`] : [`--${kind}-rm`, name];
-}
-function commands(list) {
-	const lines = list.filter((d) => d.kind !== "unknown").map((d) => {
-		if (d.kind === "removed") return docker("service", "rm", d.name);
-		const all = d.changes.map(options);
-		return d.kind === "created" || all.includes(void 0) ? "" : docker("service", "update", ...all.flatMap((o) => o ?? []), d.name);
-	});
-	return lines.includes("") ? "" : lines.join("\n");
+var hasFailed = (deploy) => deploy.State === "failed" || deploy.State === "reverting";
+function isMigration(spec, history) {
+	return !!(at(spec, "Mode", "ReplicatedJob") || at(spec, "Mode", "GlobalJob")) && !at(spec, "Labels", "skep.schedule") && !at(spec, "Labels", "skep.schedule.after") && history.some((d) => d.State);
 }
 // src/stacks/back.tsx
 async function goBack(stack, deploy, history) {
@@ -4721,43 +5177,43 @@ async function goBack(stack, deploy, history) {
 		return toast(String(error instanceof Error ? error.message : error), { bad: true });
 	}
 	const wanted = stateAt(history, deploy.ID, now);
-	const list = compareStates(now, wanted, networkName);
+	const all = compareStates(now, wanted, networkName);
+	const jobs = all.filter((d) => isMigration(wanted.get(d.name), history));
+	const notes = jobs.map((d) => `Job ${d.name} does not run again, and its changes to data are not undone.`);
+	const list = all.filter((d) => !jobs.includes(d));
 	const work = list.filter((d) => d.kind !== "unknown");
-	if (work.length === 0) return toast(`${stack} is in this state already.`);
+	if (work.length === 0) return toast([list.length > 0 ? "The settings of that time are no longer known." : `${stack} is in this state already.`, ...notes].join(" "));
 	const removed = work.filter((d) => d.kind === "removed");
 	confirmAction({
 		title: `Return ${stack} to the deploy of ${moment(deploy.Time)}?`,
 		label: `Change ${count(work.length, "service")}`,
 		danger: removed.length > 0,
 		typed: removed.length > 0 ? stack : void 0,
-		command: commands(list) || void 0,
-		children: a("div", {
+		command: skep("stack", "rollback", ...removed.length > 0 ? ["--prune"] : [], stack, deploy.ID),
+		children: a($, { children: [a("div", {
 			class: "d-scrolled",
 			children: a(Differences, {
 				stack,
 				list
 			})
-		}),
+		}), notes.map((note) => a("p", {
+			class: "waiting",
+			children: note
+		}, note))] }),
 		run: async () => {
-			await apply(stack, work, wanted);
-			toast(`${stack}: ${count(work.length, "service")} changed.`);
+			await call("POST", `/skep/v1/stacks/${encodeURIComponent(stack)}/rollback`, {
+				Deploy: deploy.ID,
+				Prune: removed.length > 0
+			});
+			refresh();
+			toast(`The rollback of ${stack} has begun.`);
+			setParams({
+				tab: "deploy",
+				deploy: "",
+				with: ""
+			});
 		}
 	});
-}
-async function apply(stack, work, wanted) {
-	const done = [];
-	const order = [...work].sort((a, b) => Number(a.kind === "removed") - Number(b.kind === "removed"));
-	for (const { name, kind } of order) try {
-		const service = (await present(stack)).get(name);
-		const spec = wanted.get(name);
-		if (kind === "removed") await call("DELETE", `/services/${service?.ID ?? name}`);
-		else if (service) await call("POST", `/services/${service.ID}/update?version=${service.Version.Index}&registryAuthFrom=spec`, spec);
-		else await call("POST", "/services/create", spec);
-		done.push(ownName(stack, name));
-	} catch (error) {
-		const message = error instanceof Error ? error.message : String(error);
-		throw new Error(`${ownName(stack, name)}: ${message}${done.length > 0 ? ` (changed before: ${done.join(", ")})` : ""}`);
-	}
 }
 // src/stacks/deploys.tsx
 var WORDS = {
@@ -4774,18 +5230,28 @@ async function present(stack, signal) {
 function specs(services) {
 	return new Map([...services].map(([name, s]) => [name, s.Spec]));
 }
-function History({ stack }) {
+var deployPath = (stack) => `/skep/v1/stacks/${encodeURIComponent(stack)}/deploy`;
+function ifMissing(fallback) {
+	return (cause) => {
+		if (cause instanceof ApiError && cause.status === 404) return fallback;
+		throw cause;
+	};
+}
+var ROLLOUT = {
+	read: (path, signal) => get(path, signal).catch(ifMissing(void 0)),
+	pause: 1e3,
+	isSmall: true
+};
+function usePast(stack) {
 	useStore("Services");
 	const [loaded, setLoaded] = s();
 	const [error, setError] = s("");
+	const latest = usePolled(loaded?.history.some((d) => d.State) ? deployPath(stack) : void 0, ROLLOUT);
 	const versions = [...store.Services.values()].filter((s) => s.Stack === stack).reduce((sum, s) => sum + (s.Version ?? 0), 0);
 	y(() => {
 		const abort = new AbortController();
-		const none = (cause) => {
-			if (cause instanceof ApiError && cause.status === 404) return [];
-			throw cause;
-		};
-		Promise.all([get(`/skep/v1/stacks/${encodeURIComponent(stack)}/history`, abort.signal).catch(none), present(stack, abort.signal)]).then(([history, now]) => {
+		const history = get(`/skep/v1/stacks/${encodeURIComponent(stack)}/history`, abort.signal).catch(ifMissing([]));
+		Promise.all([history, present(stack, abort.signal)]).then(([history, now]) => {
 			setLoaded({
 				history,
 				now: specs(now)
@@ -4793,30 +5259,34 @@ function History({ stack }) {
 			setError("");
 		}, (cause) => abort.signal.aborted || setError(String(cause.message ?? cause)));
 		return () => abort.abort();
-	}, [stack, versions]);
-	if (error) return a("div", {
-		class: "d-page",
-		children: a("p", {
-			class: "error",
-			role: "alert",
-			children: error
-		})
-	});
-	if (!loaded) return a("div", {
-		class: "d-page",
-		"aria-busy": "true"
-	});
-	if (loaded.history.length === 0) return a("div", {
+	}, [
+		stack,
+		versions,
+		latest.value?.ID,
+		latest.value?.State
+	]);
+	return {
+		value: loaded && {
+			...loaded,
+			latest: latest.value
+		},
+		error: error || (latest.error ?? "")
+	};
+}
+function History({ stack, past: { value, error } }) {
+	if (!value) return a(Pending, { error });
+	if (value.history.length === 0) return a("div", {
 		class: "empty",
 		children: [a("h2", { children: "No deploys are known" }), a("p", {
 			class: "soft",
 			children: "The next one will appear here."
 		})]
 	});
-	return a(Deploys, {
+	return a($, { children: [a(Stale, { error }), a(Deploys, {
 		stack,
-		...loaded
-	});
+		history: value.history,
+		now: value.now
+	})] });
 }
 function Deploys({ stack, history, now }) {
 	const chosen = history.find((d) => d.ID === param("deploy")) ?? history[0];
@@ -4824,7 +5294,7 @@ function Deploys({ stack, history, now }) {
 	const other = param("with") || history[position + 1]?.ID || "";
 	const differences = A(() => {
 		if (!chosen) return [];
-		const own = stateAt(history, chosen.ID, now);
+		const own = stateAt(history, chosen.ID, now, true);
 		if (other === "now") return compareStates(own, now, networkName);
 		const base = other ? stateAt(history, other, now) : new Map();
 		return history.findIndex((d) => d.ID === other) < position && other ? compareStates(own, base, networkName) : compareStates(base, own, networkName);
@@ -4848,7 +5318,14 @@ function Deploys({ stack, history, now }) {
 				}),
 				children: [a("span", {
 					class: "soft",
-					children: [a(Ago, { time: d.Time }), i === 0 && " · latest"]
+					children: [
+						a(Ago, { time: d.Time }),
+						i === 0 && " · latest",
+						hasFailed(d) && a($, { children: [" · ", a("span", {
+							class: "failed",
+							children: "failed"
+						})] })
+					]
 				}), a("span", { children: describe(stack, history, d).slice(0, 6).join(", ") })]
 			}) }, d.ID))
 		}), a("section", {
@@ -4884,6 +5361,7 @@ function Deploys({ stack, history, now }) {
 					a("span", { class: "space" }),
 					mayChange() && a("button", {
 						type: "button",
+						disabled: hasFailed(chosen),
 						onClick: () => void goBack(stack, chosen, history),
 						children: "Return to this deploy…"
 					})
@@ -4914,6 +5392,175 @@ function Differences({ stack, list }) {
 			none: ""
 		})]
 	}, d.name)) });
+}
+// src/stacks/steps.ts
+var OUTCOMES = {
+	running: ["starting", "A deploy is in progress"],
+	succeeded: ["done", "The last deploy has succeeded"],
+	reverting: ["failed", "The deploy has failed, and is being rolled back"],
+	failed: ["failed", "The last deploy has failed"]
+};
+var VERBS = {
+	create: "Creating",
+	update: "Updating",
+	remove: "Removing",
+	keep: "Not changed; starting"
+};
+function stepState(step, all) {
+	if (step.Change === "keep" && step.State !== "applied") return ["off", "Not changed"];
+	switch (step.State) {
+		case "waiting": return ["waiting", `Waiting for ${step.After.filter((name) => all.some((other) => other.Service === name && other.State !== "done")).join(", ") || "other services"}`];
+		case "applied": return ["starting", step.IsJob && step.Change !== "remove" ? "Running" : VERBS[step.Change]];
+		case "done": return ["done", step.Change === "remove" ? "Removed" : step.IsJob ? "Completed" : "Converged"];
+		case "skipped": return ["off", "Not changed"];
+		case "reverting": return ["starting", "Returning to the previous version"];
+		case "reverted": return ["off", step.Change === "create" ? "Removed again" : "Returned to the previous version"];
+		case "kept": return ["waiting", step.Change === "remove" ? "Removed" : step.IsJob ? "Its changes to data are not undone" : "Not rolled back"];
+	}
+}
+// src/stacks/rollout.tsx
+var LINES = 30;
+function RolloutNotice({ rollout }) {
+	if (rollout.State === "succeeded") return null;
+	const [kind, text] = OUTCOMES[rollout.State];
+	return a("p", {
+		class: `notice d-break${hasFailed(rollout) ? " bad" : ""}`,
+		role: "note",
+		children: [
+			a(Mark, {
+				kind,
+				label: ""
+			}),
+			" ",
+			a("b", { children: text }),
+			rollout.Errors[0] && `: ${rollout.Errors[0]}`,
+			" ",
+			a("button", {
+				type: "button",
+				class: "d-link",
+				onClick: () => setParams({
+					tab: "deploy",
+					q: "",
+					sort: ""
+				}),
+				children: "steps"
+			})
+		]
+	});
+}
+function RolloutTab({ stack, rollout, past: { history, now } }) {
+	const { ID, StartedAt, EndedAt, Steps } = rollout;
+	const [kind, text] = OUTCOMES[rollout.State];
+	const earlier = history.filter((d) => seconds(d.Time) < seconds(StartedAt));
+	const good = earlier.find((d) => !hasFailed(d));
+	const differences = A(() => {
+		if (!history.some((d) => d.ID === ID)) return [];
+		return compareStates(earlier[0] ? stateAt(history, earlier[0].ID, now) : new Map(), stateAt(history, ID, now, true), networkName);
+	}, [
+		history,
+		now,
+		ID
+	]);
+	return a("div", {
+		class: "d-page",
+		children: [
+			a("div", {
+				class: "d-compare",
+				children: [
+					a("h2", {
+						"aria-live": "polite",
+						children: [
+							a(Mark, {
+								kind,
+								label: ""
+							}),
+							" ",
+							text
+						]
+					}),
+					a("span", {
+						class: "soft",
+						children: [
+							"began ",
+							a(Ago, { time: StartedAt }),
+							EndedAt && `, took ${duration(seconds(EndedAt) - seconds(StartedAt))}`
+						]
+					}),
+					a("span", { class: "space" }),
+					mayChange() && rollout.State === "running" && a("button", {
+						type: "button",
+						onClick: () => cancel(stack),
+						children: "Cancel the deploy…"
+					}),
+					mayChange() && EndedAt && good && a("button", {
+						type: "button",
+						onClick: () => void goBack(stack, good, history),
+						children: "Roll back…"
+					})
+				]
+			}),
+			rollout.Errors.filter((error) => !Steps.some((step) => step.Error.includes(error))).map((error, i) => a("p", {
+				class: "error",
+				children: error
+			}, i)),
+			a("ol", {
+				class: "d-steps",
+				"aria-label": "Steps",
+				children: Steps.map((step) => a(StepRow, {
+					stack,
+					step,
+					all: Steps
+				}, `${step.Service} ${step.Change}`))
+			}),
+			differences.length > 0 && a("section", {
+				class: "d-fields",
+				"aria-label": "Differences",
+				children: [a("h2", { children: "Differences" }), a(Differences, {
+					stack,
+					list: differences
+				})]
+			})
+		]
+	});
+}
+function StepRow({ stack, step, all }) {
+	const [kind, text] = stepState(step, all);
+	const service = findService(step.Service);
+	const tasks = service && kind === "starting" && !step.IsJob && store.summary(service.ID);
+	const name = ownName(stack, step.Service);
+	return a("li", { children: [a("b", { children: [
+		a(Mark, {
+			kind: step.Error ? "failed" : kind,
+			label: ""
+		}),
+		" ",
+		service ? a("a", {
+			href: href("services", step.Service),
+			children: name
+		}) : name
+	] }), a("div", { children: [
+		step.Error && a("p", {
+			class: "failed",
+			children: step.Error
+		}),
+		a("p", {
+			class: "soft",
+			children: [text, tasks && `: ${tasks.running} of ${tasks.target} tasks running`]
+		}),
+		store.Tasks.has(step.Task) && a(LastLines, {
+			task: step.Task,
+			tail: LINES
+		}, step.Task)
+	] })] });
+}
+function cancel(stack) {
+	confirmAction({
+		title: `Cancel the deploy of ${stack}?`,
+		label: "Cancel the deploy",
+		danger: true,
+		children: a("p", { children: "Changed services return to their previous version. Changes that jobs have made to data are not undone." }),
+		run: () => call("DELETE", deployPath(stack)).then(refresh)
+	});
 }
 // src/stacks/screen.tsx
 function stacks() {
@@ -5026,7 +5673,11 @@ function StacksScreen() {
 			]
 		}), a("span", {
 			class: "line2",
-			children: bad(s.kind) ? a(Trouble, { stack: s }) : count(s.services.length, "service")
+			children: bad(s.kind) ? a(Trouble, { stack: s }) : a($, { children: [
+				count(s.services.length, "service"),
+				" ",
+				a(PreviewNote, { services: s.services })
+			] })
 		})] }),
 		empty: a($, { children: [
 			a("h2", { children: "No stacks yet" }),
@@ -5049,33 +5700,62 @@ function StackScreen({ name }) {
 			})]
 		})]
 	});
-	return a($, { children: [a(Title, {
-		kind: stack.kind,
-		name,
-		note: a("span", {
-			class: "d-note",
-			children: [a("span", { children: [
-				count(stack.services.length, "service"),
-				" · ",
-				stack.running,
-				" of ",
-				stack.target,
-				" tasks running"
-			] }), a(PreviewNote, { services: stack.services })]
+	return a(Details, {
+		stack,
+		services
+	}, name);
+}
+function Details({ stack, services }) {
+	const name = stack.Name;
+	const past = usePast(name);
+	const { value } = past;
+	const rollout = value?.latest;
+	return a($, { children: [
+		a(Title, {
+			kind: stack.kind,
+			name,
+			note: a("span", {
+				class: "d-note",
+				children: [a("span", { children: [
+					count(stack.services.length, "service"),
+					" · ",
+					stack.running,
+					" of ",
+					stack.target,
+					" tasks running"
+				] }), a(PreviewNote, { services: stack.services })]
+			})
+		}),
+		rollout && param("tab") !== "deploy" && a(RolloutNotice, { rollout }),
+		a(Tabs, {
+			name: `About ${name}`,
+			tabs: [
+				{
+					id: "",
+					title: "Services",
+					count: stack.services.length,
+					content: () => a(Services, { rows: services })
+				},
+				...rollout ? [{
+					id: "deploy",
+					title: "Deploy",
+					content: () => a($, { children: [a(Stale, { error: past.error }), a(RolloutTab, {
+						stack: name,
+						rollout,
+						past: value
+					})] })
+				}] : [],
+				{
+					id: "history",
+					title: "History",
+					content: () => a(History, {
+						stack: name,
+						past
+					})
+				}
+			]
 		})
-	}), a(Tabs, {
-		name: `About ${name}`,
-		tabs: [{
-			id: "",
-			title: "Services",
-			count: stack.services.length,
-			content: () => a(Services, { rows: services })
-		}, {
-			id: "history",
-			title: "History",
-			content: () => a(History, { stack: name })
-		}]
-	})] });
+	] });
 }
 // src/volumes/drain.tsx
 async function find(node) {
@@ -5202,4 +5882,25 @@ function Offer({ node, one, onChange }) {
 		]
 	})] });
 }
-export { Answers, Configs, Drain, Events, Failures, Hosts, ListedTraits, LogsScreen, Networks, NodeScreen, ScaleNote, Secrets, ServiceScreen, StackScreen, StacksScreen, VolumeScreen, Volumes };
+// src/details.tsx
+var details_exports = __exportAll({
+	Answers: () => Answers,
+	Configs: () => Configs,
+	Drain: () => Drain,
+	Events: () => Events,
+	Failures: () => Failures,
+	HostScreen: () => HostScreen,
+	Hosts: () => Hosts,
+	ListedTraits: () => ListedTraits,
+	LogsScreen: () => LogsScreen,
+	Networks: () => Networks,
+	NodeScreen: () => NodeScreen,
+	ScaleNote: () => ScaleNote,
+	Secrets: () => Secrets,
+	ServiceScreen: () => ServiceScreen,
+	StackScreen: () => StackScreen,
+	StacksScreen: () => StacksScreen,
+	VolumeScreen: () => VolumeScreen,
+	Volumes: () => Volumes
+});
+export { Answers, Configs, Drain, Events, Failures, HostScreen, Hosts, ListedTraits, LogsScreen, Networks, NodeScreen, ScaleNote, Secrets, ServiceScreen, StackScreen, StacksScreen, VolumeScreen, Volumes, FORMATS as n, details_exports as t };

@@ -1,4 +1,5 @@
 // Routes for the details of services and stacks: why, logs, shell, load, history, forecast and changes of services.
+import { latest } from "./deploys.mjs";
 import { fields, LABELS, mounts } from "./features.mjs";
 import { id, now } from "./tables.mjs";
 
@@ -148,7 +149,7 @@ function history({ world, match }) {
   const entry = (s, Change, image) => ({ ID: s.ID, Name: s.Name, Change, Spec: spec(world, s, image) });
   const [first, second = first] = of;
   return [
-    { Time: at(0.1), ID: "4", Services: [entry(first, "updated", first.Image)] },
+    { Time: at(0.1), ID: "4", State: latest(world, match[1]) ? "failed" : "", Services: [entry(first, "updated", first.Image)] },
     { Time: at(98), ID: "3", Services: [entry(second, "updated", second.Image), { ID: "gone", Name: `${match[1]}_legacy`, Change: "removed", Spec: spec(world, second, "shop/legacy:1.0") }] },
     { Time: at(220), ID: "2", Services: [...new Set([first, second])].map((s) => entry(s, "updated", older(s.Image))) },
     { Time: at(900), ID: "1", Services: [...of.map((s) => entry(s, "created", older(older(s.Image)))), { ID: "gone", Name: `${match[1]}_legacy`, Change: "created", Spec: spec(world, second, "shop/legacy:1.0") }] },

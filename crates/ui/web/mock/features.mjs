@@ -3,7 +3,7 @@ import { now } from "./tables.mjs";
 
 const HOUR = 3600;
 const at = (offset) => new Date((now() + offset) * 1000).toISOString();
-const BACKUP = { "skep.backup": "0 3 * * *", "skep.backup.to": "s3://backups/shop", "skep.backup.secret": "backup-key" };
+const BACKUP = { "skep.backup": "0 3 * * *", "skep.backup.to": "s3://backups/shop", "skep.backup.secret": "backup-key", "skep.backup.keep": "7d 4w" };
 /** Errors come from other servers, and must stay text. */
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -36,7 +36,7 @@ export function fields(world, spec) {
   switch (spec.Name) {
     case "shop_db":
       return {
-        Backup: { NextRun: at(13 * HOUR), Volumes: { shop_pgdata: { Last: BACKUPS.at(-1) } } },
+        Backup: { NextRun: at(13 * HOUR), Volumes: { shop_pgdata: { Last: world.lastBackup ?? BACKUPS.at(-1), Check: world.check } } },
         Standbys: world.hasNoStandby ? [] : [{ Volumes: ["shop_pgdata"], Node: nodeId(world, "m2"), State: "current", Since: at(-90 * HOUR) }],
       };
     case "blog_db":
@@ -64,6 +64,20 @@ function entry({ world }) {
     { Host: "blog.example.com", Path: "/", Service: "blog_web", Tasks: 2, Error: `DNS has no address for it ${MARKUP}`, NextAttempt: at(600) },
   ];
   return { CA: "https://ca.example/directory", Hosts: isShop(world) ? Hosts : [], Nodes: [{ Hostname: "m1", Error: "" }] };
+}
+
+function requests({ url, response }) {
+  const line = ([age, Host, Path, Status, Task]) => ({ Time: at(-age), Client: "203.0.113.9", Method: "GET", Host, Path, Status, Duration: Task ? 48_200 : 130, Task, Node: "m1" });
+  const all = [[2 * HOUR, "blog.example.com", "/feed", 503], [300, "eu.shop.example.com", "/cart", 500, "shop_proxy.1"], [200, "blog.example.com", `/${MARKUP}`, 502, "blog_web.2"], [90, "blog.example.com", "/", 503]];
+  const host = url.searchParams.get("host");
+  response.writeHead(200, { "Content-Type": "application/x-ndjson" });
+  response.end(all.map(line).filter((r) => !host || r.Host === host).map((r) => `${JSON.stringify(r)}\n`).join(""));
+}
+
+function scaleHistory() {
+  const load = Array.from({ length: 1440 }, (_, i) => 1.2 + 0.8 * Math.sin(i / 230) + 0.05 * Math.sin(i / 9));
+  const Replicas = load.map((_, i) => Math.max(2, Math.ceil(load[i - (i % 30)] / 0.35)));
+  return { Start: Math.floor(now()) - 24 * HOUR, Step: 60, Replicas, Targets: [{ Metric: "cpu", Target: 0.35, Averages: load.map((all, i) => all / Replicas[i]) }] };
 }
 
 function records({ world }) {
@@ -101,6 +115,12 @@ function backups({ world, match: [, volume, work], body }) {
   const NodeID = body.Node || records({ world }).find((r) => r.Name === volume).NodeID;
   const answer = { NodeID, Hostname: world.find("Nodes", NodeID).Name, Services: [{ Name: "shop_db", HasTask: true }] };
   if (work === "list") return { ...answer, Backups: BACKUPS };
+  if (work === "make" && volume === "blog_data") throw { status: 409, message: `blog_data is not backed up: the bucket is full ${MARKUP}` };
+  if (work === "make") return { ...answer, Backups: [(world.lastBackup = { Volume: volume, Time: at(0), Size: 1e10, Sent: 4e7 })] };
+  if (work === "check") {
+    world.check = { Time: at(0), Backups: 3, Damaged: 1 };
+    return { ...answer, Backups: BACKUPS.with(0, { ...BACKUPS[0], Damage: "a pack is missing" }) };
+  }
   if (work === "choose") return { ...answer, Backups: BACKUPS.filter((b) => Math.floor(Date.parse(b.Time) / 1000) <= (body.Until ?? Infinity)).slice(-1) };
   world.requests.push({ restore: volume, ...body });
   return { ...answer, ID: begin(world, volume, NodeID, true).ID, Backups: [] };
@@ -120,7 +140,9 @@ export const routes = [
   ["POST", /^\/skep\/v1\/entry\/renew$/, ({ world, body }) => void world.requests.push({ renew: body.Hosts })],
   ["GET", /^\/skep\/v1\/swarm-volumes$/, forAdmins(records)],
   ["GET", /^\/skep\/v1\/swarm\/failures$/, failures],
-  ["POST", /^\/skep\/v1\/swarm-backups\/([^/]+)\/(list|choose|restore)$/, backups],
+  ["POST", /^\/skep\/v1\/swarm-backups\/([^/]+)\/(list|choose|restore|make|check)$/, backups],
+  ["GET", /^\/skep\/v1\/entry\/logs$/, forAdmins(requests)],
+  ["GET", /^\/skep\/v1\/services\/[^/]+\/scale-history$/, scaleHistory],
   ["POST", MOVE, move],
   ["GET", MOVE, forAdmins(progress)],
   ["DELETE", MOVE, ({ world }) => Object.assign(world.move, { Step: "cancelled", Error: "a user cancelled it" })],

@@ -1,6 +1,6 @@
 // Screens that are loaded after the first view: see `later` in screens.tsx.
 export { Answers } from "./cluster/answers.tsx";
-export { Hosts } from "./hosts/screen.tsx";
+export { Hosts, HostScreen } from "./hosts/screen.tsx";
 export { LogsScreen } from "./logs/screen.tsx";
 export { Configs, Secrets } from "./screens/data.tsx";
 export { Events } from "./screens/events.tsx";

@@ -38,6 +38,7 @@ const Configs = later(details, (m) => m.Configs);
 const Events = later(details, (m) => m.Events);
 const LogsScreen = later(details, (m) => m.LogsScreen);
 const Hosts = later(details, (m) => m.Hosts);
+const HostScreen = later(details, (m) => m.HostScreen);
 const Volumes = later(details, (m) => m.Volumes);
 const VolumeScreen = later(details, (m) => m.VolumeScreen);
 const Failures = later(details, (m) => m.Failures);
@@ -47,7 +48,7 @@ export const SCREENS: readonly Screen[] = [
   { path: "services", title: "Services", list: () => <Services />, item: ({ path }) => <ServiceScreen name={path[0] ?? ""} />, key: "s", nav: true, phone: true, count: () => store.Services.size },
   { path: "stacks", title: "Stacks", list: StacksScreen, item: ({ path }) => <StackScreen name={path[0] ?? ""} />, key: "t", nav: true },
   { path: "nodes", title: "Nodes", list: Nodes, item: NodeScreen, key: "n", nav: true, phone: true, count: () => store.Nodes.size },
-  { path: "hosts", title: "Host names", list: Hosts, key: "o", nav: true },
+  { path: "hosts", title: "Host names", list: Hosts, item: ({ path }) => <HostScreen address={path.join("/")} />, key: "o", nav: true },
   { path: "volumes", title: "Volumes", list: Volumes, item: ({ path }) => <VolumeScreen name={path[0] ?? ""} />, key: "v", nav: true },
   { path: "networks", title: "Networks", list: Networks, key: "w", nav: true },
   { path: "secrets", title: "Secrets", list: Secrets, key: "p", nav: true },

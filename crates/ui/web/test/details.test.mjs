@@ -19,8 +19,9 @@ const { changes, facts, period } = await load("service/facts.ts");
 const { divide } = await load("service/slots.ts");
 const { details, summary } = await load("actions/forecast.ts");
 const { find, score } = await load("actions/words.ts");
-const { commands, compareStates, describe, stateAt } = await load("stacks/history.ts");
+const { compareStates, describe, stateAt } = await load("stacks/history.ts");
 const { lines } = await load("charts/plot.ts");
+const { byAddress } = await load("hosts/model.ts");
 const { concerns, happening } = await load("charts/events.ts");
 const { docker } = await load("actions/command.ts");
 const { withImage, tagged, scaled, restarted, shortImage } = await load("actions/spec.ts");
@@ -270,12 +271,17 @@ test("a chart shows a task and its replacements as one line, and adds up small o
   assert.deepEqual(many.at(-1).values, [10, null]);
 });
 
-test("a return to an earlier deploy is shown as commands, if there are some for each change", () => {
-  const change = (group, name, old, next) => ({ group, name, old, new: next });
-  const web = { name: "s_web", kind: "updated", changes: [change("Container", "image", "a:2", "a:1"), change("Environment", "A", "1", ""), change("Environment", "B", "", '""'), change("Scale", "replicas", "3", "2")] };
-  assert.equal(commands([web, { name: "s_old", kind: "removed", changes: [] }]), "docker service update --image a:1 --env-rm A --env-add B= --replicas 2 s_web\ndocker service rm s_old");
-  assert.equal(commands([{ ...web, changes: [change("Files", "mount /a", "", "volume x")] }]), "");
-  assert.equal(commands([{ name: "s_new", kind: "created", changes: [] }]), "");
+test("specs that a failed deploy has taken back are not a part of later states", () => {
+  const entry = (Name, Change, Spec, Reverted) => ({ Name, Change, Spec, Reverted });
+  const history = [
+    { ID: "3", Services: [entry("db", "updated", "db 3")] },
+    { ID: "2", State: "failed", Services: [entry("web", "updated", "web 2", true), entry("new", "created", "new 2", true)] },
+    { ID: "1", Services: [entry("web", "created", "web 1"), entry("db", "created", "db 1")] },
+  ];
+  const state = (id, tried) => Object.fromEntries(stateAt(history, id, new Map(), tried));
+  assert.deepEqual(state("2", true), { web: "web 2", db: "db 1", new: "new 2" });
+  assert.deepEqual(state("2", false), { web: "web 1", db: "db 1" });
+  assert.deepEqual(state("3", true), { web: "web 1", db: "db 3" });
 });
 
 test("events of the timeline become sentences, and deploys are marked", () => {
@@ -292,4 +298,10 @@ test("events of the timeline become sentences, and deploys are marked", () => {
   assert.equal(happening(event("service", "create", {})).time, 5);
   const failure = event("task", "fail", { service: "web2", node: "w1" });
   assert.deepEqual([concerns(failure, "service", "a", "web"), concerns(failure, "node", "b", "w1"), concerns(event("service", "create", {}), "service", "a", "web")], [false, true, true]);
+});
+
+test("a request belongs to the longest path of its host name, and otherwise to a wildcard", () => {
+  const addresses = new Set(["a.test", "a.test/api", "*.test"]);
+  const of = ([Host, Path]) => [...byAddress([{ Host, Path }], addresses).keys()].join();
+  assert.deepEqual([["a.test", "/api/x"], ["a.test", "/apis"], ["a.test", "/"], ["b.test", "/api"]].map(of), ["a.test/api", "a.test", "a.test", "*.test"]);
 });

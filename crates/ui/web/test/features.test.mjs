@@ -9,12 +9,15 @@ const SCREENS = [
   ["answers", "/ui/", "No: 1 host name and 1 service are unreachable", "No: 3 of 4 volumes need attention", "blog_db would wait"],
   ["failures", "/ui/failures", "skep.volume.copies=2"],
   ["hosts", "/ui/hosts", "blog.example.com: DNS has no address for it <img src=x", "valid, renews in 58 days", "own, expires in 37 days"],
+  ["host", "/ui/hosts/blog.example.com", "DNS has no address for it", "/<img src=x", "blog_web.2"],
+  ["wildcard", "/ui/hosts/*.shop.example.com", "/cart"],
   ["swarm-volumes", "/ui/volumes", "its node worker-3 is down", "failed, the last good one was 2 days ago"],
   ["volume", "/ui/volumes/blog_data", "the bucket is full <img src=x"],
   ["traits", "/ui/services?q=shop_", "scales from 2 to 8 tasks", "backup: 11 h ago"],
   ["runs", "/ui/services/data_nightly?tab=runs", "succeeded", "next run in 15 h"],
-  ["scaling", "/ui/services/shop_images?tab=scaling", "CPU 70%", "Down to 3 tasks in 3 min"],
+  ["scaling", "/ui/services/shop_images?tab=scaling", "CPU 70%", "Down to 3 tasks in 3 min", "target: 35% of a core", "average of the tasks"],
   ["sleeping", "/ui/services/old_import", "Sleeps; a request starts it."],
+  ["failed-deploy", "/ui/stacks/shop?tab=deploy", "exit (1) <img src=x", "fatal:", "Not rolled back", "Differences"],
   ["preview", "/ui/stacks/ci", "preview, ends in 2 days"],
   ["label-users", "/ui/secrets?q=backup", /shop_db, blog_db/],
 ];
@@ -118,21 +121,70 @@ test("a restore sends the backup of its question, and a move replaces files only
   await close();
 });
 
+test("a backup and a check report their results, also after their dialog is closed", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/volumes/shop_pgdata" });
+  await button(page, "Check…").click();
+  await button(page, "Check").click();
+  await sees(page, /1 of 3 backups damaged. The backup of .*: a pack is missing/);
+  await button(page, "Cancel").click();
+  await sees(page, "ago: 1 of 3 backups damaged");
+
+  await button(page, "Back up…").click();
+  await sees(page, "this backup replaces an earlier one of the same day");
+  await shot(page, "back-up");
+  const held = new Promise((resolve) => page.route("**/make", resolve, { times: 1 }));
+  await button(page, "Back up").click();
+  await button(page, "Close").click();
+  await button(page, "Move…").click();
+  await (await held).continue();
+  await sees(page, "shop_pgdata on worker-5 is backed up: 9.3 GiB, of which 38 MiB were sent.");
+  assert.equal(await page.locator("dialog[open]").count(), 1, "the end of the backup leaves another dialog open");
+
+  await visit(page, `${mock.url}/ui/volumes/blog_data`);
+  await button(page, "Back up…").click();
+  await button(page, "Back up").click();
+  await sees(page, "blog_data is not backed up: the bucket is full <img");
+  quiet(/409/);
+  await close();
+});
+
+test("a failed deploy is rolled back, the steps appear as they happen, and a deploy is cancelled", async () => {
+  const { page, mock, quiet, close } = await open({ path: "/ui/stacks/shop" });
+  await button(page, "steps").click();
+  await button(page, "Roll back…").click();
+  await sees(page, "skep stack rollback shop 3");
+  await button(page, /^Change \d+ services?$/).click();
+  await sees(page, "Waiting for shop_proxy");
+  assert.deepEqual(mock.world.requests, [{ rollback: "shop", Deploy: "3", Prune: false }]);
+  await shot(page, "running-deploy");
+  mock.world.deploys.shop.Steps[0].State = "done";
+  await sees(page, "Converged");
+  await button(page, "Cancel the deploy…").click();
+  await button(page, "Cancel the deploy").click();
+  await sees(page, "the deploy was cancelled");
+  quiet();
+  await close();
+});
+
 test("maintenance begins and ends, a certificate is renewed, and Scale mentions autoscaling", async () => {
   const { page, mock, quiet, close } = await open({ path: "/ui/hosts?q=import" });
-  const row = page.locator(".row");
-  await row.getByText("sleeps; a request starts it").click();
+  await page.getByRole("link", { name: "Details of import.example.com" }).focus();
+  await page.locator(".row.active").getByText("sleeps; a request starts it").waitFor();
   await page.keyboard.press("m");
   await page.getByLabel("Config with the page").selectOption("shop_nginx.conf");
   await button(page, "Begin maintenance").click();
-  await row.getByText("in maintenance", { exact: true }).last().click();
-  await page.keyboard.press("m");
+  await page.locator(".row").getByText("in maintenance", { exact: true }).last().waitFor();
+  await page.getByRole("link", { name: "Details of import.example.com" }).press("Enter");
+  await button(page, "End maintenance…").click();
   await button(page, "End maintenance").click();
-  await row.getByText("sleeps; a request starts it").click();
-  await page.keyboard.press("r");
+  await sees(page, "sleeps; a request starts it");
+  await button(page, "Renew…").click();
   await button(page, "Renew").click();
   await sees(page, "A new certificate for import.example.com is requested.");
   assert.deepEqual(mock.world.requests, [{ renew: ["import.example.com"] }]);
+  // One of its three errors is older than an hour.
+  await visit(page, `${mock.url}/ui/hosts?q=blog`);
+  await page.locator(".row span.failed").getByText("2", { exact: true }).waitFor();
   await visit(page, `${mock.url}/ui/services/shop_images`);
   await button(page, "Scale…").click();
   await sees(page, "Autoscaling keeps this service at 2 to 8 tasks");
@@ -143,10 +195,10 @@ test("maintenance begins and ends, a certificate is renewed, and Scale mentions 
 test("a viewer sees host names, backups and runs, and has no action", async () => {
   const { page, mock, quiet, close } = await open({ state: "viewer" });
   await sees(page, "No: 3 of 4 volumes need attention");
-  for (const [path, text] of [["hosts", "blog.example.com"], ["volumes", "11 h ago"], ["volumes/shop_pgdata", "on m2 is up to date"], ["services/data_nightly?tab=runs", "succeeded"]]) {
+  for (const [path, text] of [["hosts", "blog.example.com"], ["hosts/blog.example.com", "Only admins see requests."], ["stacks/shop?tab=deploy", "fatal:"], ["volumes", "11 h ago"], ["volumes/shop_pgdata", "on m2 is up to date"], ["services/data_nightly?tab=runs", "succeeded"]]) {
     await visit(page, `${mock.url}/ui/${path}`);
     await sees(page, text);
-    assert.equal(await page.getByRole("button", { name: /restore|move|maintenance|renew|run now|pause/i }).count(), 0, path);
+    assert.equal(await page.getByRole("button", { name: /roll back|back up|check|restore|move|maintenance|renew|run now|pause/i }).count(), 0, path);
   }
   quiet();
   await close();

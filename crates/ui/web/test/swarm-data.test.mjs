@@ -4,7 +4,8 @@
 // `wiki` sleeps. The volumes of all three are on worker1.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { launch, LIMIT, listen, quit, sees, shot, visit } from "./browser.mjs";
+import { quit, sees, shot } from "./browser.mjs";
+import { closed, enter, refused } from "./swarm.mjs";
 
 const LINK = process.env.SKEP_LINK;
 const skip = !LINK && "needs a real swarm: run `cargo xtask test -p skep-e2e page`";
@@ -12,16 +13,6 @@ const skip = !LINK && "needs a real swarm: run `cargo xtask test -p skep-e2e pag
 const UNSAFE = /No: [23] of 3 volumes need attention/;
 
 after(quit);
-
-async function enter(link) {
-  const context = await (await launch()).newContext({ viewport: { width: 1360, height: 800 }, ignoreHTTPSErrors: true, timezoneId: "UTC" });
-  context.setDefaultTimeout(LIMIT);
-  const messages = listen(context);
-  const page = await context.newPage();
-  await visit(page, link);
-  await sees(page, "live");
-  return { page, messages, at: (path) => visit(page, `${new URL(link).origin}/ui${path}`) };
-}
 
 test("a user runs a job, restores a database and drains its node", { skip }, async () => {
   const { page, messages, at } = await enter(LINK);
@@ -54,6 +45,14 @@ test("a user runs a job, restores a database and drains its node", { skip }, asy
   assert.equal(await page.getByRole("table", { name: "Runs" }).getByText("request").count(), 2, "pausing and resuming start no run");
 
   await at("/volumes/pg");
+  await press("Back up…");
+  await press("Back up");
+  await closed(page);
+  await press("Check…");
+  await press("Check");
+  await closed(page);
+  await sees(page, /ago: no damage in \d+ backups/);
+  await shot(page, "real-volume");
   await press("Restore…");
   const good = page.locator(`option[value^="${process.env.SKEP_GOOD_BACKUP}"]`);
   await page.getByLabel(/^Backup/).selectOption(await good.getAttribute("value"));
@@ -80,13 +79,7 @@ test("a user runs a job, restores a database and drains its node", { skip }, asy
   assert.deepEqual(messages, []);
 });
 
-/** Waits until a dialog has done its work. Fails with its error. */
-async function closed(page) {
-  await page.waitForFunction(() => !document.querySelector("dialog[open]") || document.querySelector("dialog .error"));
-  assert.deepEqual(await page.locator("dialog[open] .error").allTextContents(), []);
-}
-
-test("a viewer sees the backups, and the managers refuse a move and a restore", { skip }, async () => {
+test("a viewer sees the backups, and the managers refuse each action", { skip }, async () => {
   const { page, messages, at } = await enter(process.env.SKEP_VIEWER_LINK);
   await sees(page, UNSAFE);
   await at("/hosts");
@@ -94,14 +87,8 @@ test("a viewer sees the backups, and the managers refuse a move and a restore", 
   const request = page.waitForRequest(/\/services$/);
   await at("/volumes/pg");
   await sees(page, "Size of the backup");
-  assert.equal(await page.getByRole("button", { name: /Restore|Move/ }).count(), 0);
+  assert.equal(await page.getByRole("button", { name: /Back up|Check|Restore|Move/ }).count(), 0);
   assert.deepEqual(messages, []);
-  const key = (await request).headers()["x-skep-key"];
-  for (const path of ["/skep/v1/volumes/pg/move", "/skep/v1/swarm-backups/pg/restore", "/skep/v1/entry/renew"]) {
-    const send = ([path, key]) => fetch(path, { method: "POST", headers: { "X-Skep-Key": key, "Content-Type": "application/json" }, body: "{}" }).then((r) => r.status, () => 0);
-    // The browser ends requests when another test changes the interfaces of this machine.
-    let status = 0;
-    for (let attempt = 0; attempt < 10 && status === 0; attempt += 1) status = await page.evaluate(send, [path, key]);
-    assert.equal(status, 403, path);
-  }
+  const paths = ["volumes/pg/move", "swarm-backups/pg/restore", "swarm-backups/pg/make", "swarm-backups/pg/check", "entry/renew"].map((path) => `/skep/v1/${path}`);
+  for (const path of [...paths, "/services/report/update", "/nodes/worker2/update"]) await refused(page, await request, "POST", path);
 });

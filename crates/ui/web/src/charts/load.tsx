@@ -5,10 +5,10 @@ import { get } from "../core/api.ts";
 import { again } from "../core/request.ts";
 import { at } from "../actions/spec.ts";
 import { inspect } from "../actions/update.ts";
-import { bytes, percent } from "../core/format.ts";
 import type { Node, Service } from "../core/rows.ts";
-import type { Chart, Extras, History } from "./plot.ts";
+import type { Chart, Extras, History, Unit } from "./plot.ts";
 import { Timeline, useMarks, useTimeline } from "./timeline.tsx";
+import { FORMATS } from "./units.ts";
 
 /** Time between two samples of the nodes is longer; more frequent requests would bring nothing new. */
 const REFRESH = 30_000;
@@ -56,7 +56,7 @@ function Load({ query, extras, children }: { query: string; extras: Extras; chil
   }, [query]);
   if (error && !history) return <div class="d-page"><p class="error" role="alert">{error}</p></div>;
   if (!history) return <div class="d-page" aria-busy="true" />;
-  if (!history.Series.some((s) => s.Cpu.some((v) => v !== null))) {
+  if (!history.Series.some((s) => s.Cpu?.some((v) => v !== null))) {
     return <div class="empty"><h2>No figures yet</h2><p class="soft">The nodes record the load from now on. The first figures arrive within a minute.</p></div>;
   }
   return (
@@ -68,7 +68,7 @@ function Load({ query, extras, children }: { query: string; extras: Extras; chil
   );
 }
 
-function Figure({ title, kind, history, extras }: { title: string; kind: "cpu" | "memory"; history: History; extras: Extras }) {
+export function Figure({ title, kind, history, extras }: { title: string; kind: Unit; history: History; extras: Extras }) {
   const box = useRef<HTMLDivElement>(null);
   const chart = useRef<Chart | undefined>(undefined);
   const latest = useRef({ history, extras });
@@ -77,7 +77,7 @@ function Figure({ title, kind, history, extras }: { title: string; kind: "cpu" |
   useEffect(() => {
     let ended = false;
     again(() => import("./plot.ts")).then(({ plot }) => {
-      if (!ended && box.current) chart.current = plot(box.current, kind, latest.current.history, () => latest.current.extras);
+      if (!ended && box.current) chart.current = plot(box.current, title, kind, latest.current.history, () => latest.current.extras);
     }, () => setError("The charts could not be loaded. Reload the page."));
     return () => {
       ended = true;
@@ -87,9 +87,10 @@ function Figure({ title, kind, history, extras }: { title: string; kind: "cpu" |
   useEffect(() => chart.current?.set(history), [history]);
   useEffect(() => chart.current?.draw(), [extras]);
   const limit = extras.limit?.[kind];
+  const note = extras.target ? `target: ${FORMATS[kind](extras.target)}${kind === "cpu" ? " of a core" : ""}` : limit ? `limit of a task: ${FORMATS[kind](limit)}` : "";
   return (
     <figure class="d-figure">
-      <figcaption>{title}{limit ? <span class="soft d-plain"> · limit of a task: {kind === "cpu" ? percent(limit) : bytes(limit)}</span> : null}</figcaption>
+      <figcaption>{title}{note && <span class="soft d-plain"> · {note}</span>}</figcaption>
       {error && <p class="error" role="alert">{error}</p>}
       <div ref={box} />
     </figure>

@@ -2,21 +2,28 @@
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { compare } from "../core/filter.ts";
-import { bytes, moment, percent } from "../core/format.ts";
+import { moment } from "../core/format.ts";
+import { FORMATS } from "./units.ts";
 
-/** Response of `GET /skep/v1/load`. */
+/** Response of `GET /skep/v1/load`, or other figures in its form. */
 export interface History {
   /** Seconds between two values. */
   Step: number;
   /** Time of the first value, in seconds since 1970. */
   Start: number;
-  Series: { ID: string; Name: string; Cpu: (number | null)[]; Memory: (number | null)[] }[];
+  Series: { ID: string; Name: string; Cpu?: Values; Memory?: Values; Count?: Values }[];
 }
+
+export type Values = (number | null)[];
+/** Cores, bytes, any other number, or tasks. The last two have their values in `Count`. */
+export type Unit = "cpu" | "memory" | "count" | "tasks";
 
 /** What a chart shows besides the load. */
 export interface Extras {
   /** Cores or bytes that each task may use at most. */
-  limit?: { cpu: number; memory: number };
+  limit?: Partial<Record<Unit, number>>;
+  /** The value that autoscaling aims at. Unlike a limit, it is always in view. */
+  target?: number;
   /** Times of changes in seconds since 1970, oldest first. */
   changes: readonly { time: number; text: string }[];
 }
@@ -38,6 +45,10 @@ const COLORS = ["#2b78d8", "#2f9e62", "#b26a00", "#9a5bc4", "#cc3325", "#1b9aa0"
 /** Distances between the lines of the grid, so that labels are round numbers. */
 const CORES = [0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100];
 const SIZES = Array.from({ length: 24 }, (_, i) => 2 ** (18 + i));
+const COUNTS = Array.from({ length: 12 }, (_, i) => [1, 2, 5].map((first) => first * 10 ** i)).flat();
+const GRIDS: Record<Unit, number[]> = { cpu: CORES, memory: SIZES, count: [0.1, 0.2, 0.5, ...COUNTS], tasks: COUNTS };
+/** Lowest end of the vertical axis. */
+const LEAST: Record<Unit, number> = { cpu: 0.05, memory: 1 << 20, count: 1, tasks: 2 };
 const HOURS: uPlot.Axis.Values = [
   [3600, "{HH}:00", "\n{D} {MMM}", null, null, null, null, null, 1],
   [60, "{HH}:{mm}", "\n{D} {MMM}", null, null, null, null, null, 1],
@@ -47,10 +58,10 @@ const HOURS: uPlot.Axis.Values = [
 type Line = { name: string; values: (number | null)[] };
 
 /** The largest series by their latest values, and the sum of the others. A task and its replacements are one line. */
-export function lines(history: History, kind: "cpu" | "memory"): Line[] {
+export function lines(history: History, kind: Unit): Line[] {
   const byName = new Map<string, Line>();
   for (const series of history.Series) {
-    const values = kind === "cpu" ? series.Cpu : series.Memory;
+    const values = (kind === "cpu" ? series.Cpu : kind === "memory" ? series.Memory : series.Count) ?? [];
     const before = byName.get(series.Name)?.values ?? [];
     const length = Math.max(values.length, before.length);
     byName.set(series.Name, { name: series.Name, values: Array.from({ length }, (_, i) => values[i] ?? before[i] ?? null) });
@@ -84,20 +95,19 @@ function latest(chart: uPlot): void {
 /** Part of a limit from which on it is shown. A limit far above the load would press all lines to the ground. */
 const NEAR = 1 / 3;
 
-function top(kind: "cpu" | "memory", max: number, limit: number): number {
-  const least = kind === "cpu" ? 0.05 : 1 << 20;
-  return Math.max(max * 1.1, least, limit && max > limit * NEAR ? limit * 1.1 : 0);
+function top(kind: Unit, max: number, limit: number): number {
+  return Math.max(max * 1.1, LEAST[kind], limit && max > limit * NEAR ? limit * 1.1 : 0);
 }
 
-/** Draws the limit and the changes as dashed lines with their names. */
-function annotate(chart: uPlot, limit: number, changes: Extras["changes"], colour: string): void {
+/** Draws the limit, the target and the changes as dashed lines with their names. */
+function annotate(chart: uPlot, limit: number, { changes, target }: Extras, colour: string): void {
   const { ctx: pen, bbox: area } = chart;
   const line = (x1: number, y1: number, x2: number, y2: number, text: string) => {
     pen.beginPath();
     pen.moveTo(x1, y1);
     pen.lineTo(x2, y2);
     pen.stroke();
-    pen.fillText(text, x1 + 4 * devicePixelRatio, y1 + 12 * devicePixelRatio);
+    pen.fillText(text, x1 + 4 * devicePixelRatio, y1 + (y1 === y2 ? -4 : 12) * devicePixelRatio);
   };
   pen.save();
   pen.strokeStyle = pen.fillStyle = colour;
@@ -114,15 +124,16 @@ function annotate(chart: uPlot, limit: number, changes: Extras["changes"], colou
     line(x, area.top, x, area.top + area.height, x >= free ? text : "");
     if (x >= free) free = x + pen.measureText(text).width + 8 * devicePixelRatio;
   }
-  if (limit && limit <= (chart.scales["y"]?.max ?? 0)) {
-    const y = chart.valToPos(limit, "y", true);
-    line(area.left, y, area.left + area.width, y, "limit of a task");
+  for (const [value, text] of [[limit, "limit of a task"], [target, "target"]] as const) {
+    if (!value || value > (chart.scales["y"]?.max ?? 0)) continue;
+    const y = chart.valToPos(value, "y", true);
+    line(area.left, y, area.left + area.width, y, text);
   }
   pen.restore();
 }
 
-export function plot(box: HTMLElement, kind: "cpu" | "memory", first: History, extras: () => Extras): Chart {
-  const format = kind === "cpu" ? percent : bytes;
+export function plot(box: HTMLElement, title: string, kind: Unit, first: History, extras: () => Extras): Chart {
+  const format = FORMATS[kind];
   const dark = matchMedia("(prefers-color-scheme: dark)");
   let chart: uPlot | undefined;
   let history = first;
@@ -145,16 +156,16 @@ export function plot(box: HTMLElement, kind: "cpu" | "memory", first: History, e
       // Without a pointer, the legend shows the latest values.
       hooks: {
         setCursor: [latest], ready: [latest], setData: [latest],
-        draw: [(drawn) => annotate(drawn, extras().limit?.[kind] ?? 0, extras().changes, axis.stroke)],
+        draw: [(drawn) => annotate(drawn, extras().limit?.[kind] ?? 0, extras(), axis.stroke)],
       },
-      scales: { y: { range: (_, __, max) => [0, top(kind, max, extras().limit?.[kind] ?? 0)] } },
-      axes: [{ ...axis, space: 80, values: HOURS }, { ...axis, size: 72, incrs: kind === "cpu" ? CORES : SIZES, values: (_, splits) => splits.map(format) }],
+      scales: { y: { range: (_, __, max) => [0, top(kind, Math.max(max, extras().target ?? 0), extras().limit?.[kind] ?? 0)] } },
+      axes: [{ ...axis, space: 80, values: HOURS }, { ...axis, size: 72, incrs: GRIDS[kind], values: (_, splits) => splits.map(format) }],
       series: [
         { value: (_, time) => (time ? moment(time) : "") },
         ...of.map((l, i) => series(l, i, format)),
       ],
     }, data(of), box);
-    chart.root.querySelector("table")?.setAttribute("aria-label", kind === "cpu" ? "CPU" : "Memory");
+    chart.root.querySelector("table")?.setAttribute("aria-label", title);
   };
   draw();
   const resized = new ResizeObserver(() => {

@@ -6,7 +6,7 @@ import { usePolled } from "../core/polled.ts";
 import { store } from "../core/store.ts";
 import { bad, SEVERITY, type Kind } from "../core/summary.ts";
 import { href } from "../core/url.ts";
-import { useHosts } from "../hosts/screen.tsx";
+import { hostHref, useHosts } from "../hosts/screen.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { useVolumes } from "../volumes/screen.tsx";
 
@@ -56,7 +56,7 @@ function Reachable() {
   }), version, []);
   const blocked = (hosts ?? []).filter((h) => h.obstacle);
   const findings = [
-    ...blocked.map((h) => ({ name: h.address, link: href("hosts"), text: h.obstacle })),
+    ...blocked.map((h) => ({ name: h.address, link: hostHref(h), text: h.obstacle })),
     ...down.map((s) => ({ name: s.Name, link: href("services", s.Name), text: "no task runs" })),
   ];
   const parts = [blocked.length > 0 && count(blocked.length, "host name"), down.length > 0 && count(down.length, "service")].filter(Boolean);

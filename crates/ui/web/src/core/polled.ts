@@ -16,7 +16,16 @@ const MAX_PAUSE = 30_000;
 const PER_SERVICE = 30;
 const PER_TASK = 3;
 
+/** For responses that are not one JSON value, or that cost more or less than others. `pause` is the shortest one, in milliseconds. */
+export interface Reader<T> {
+  read: (path: string, signal: AbortSignal) => Promise<T>;
+  pause: number;
+  /** True if the cost does not depend on the size of the swarm. */
+  isSmall?: boolean;
+}
+
 interface Source {
+  reader: Reader<unknown>;
   state: Polled<unknown>;
   observers: Set<() => void>;
   timer: number;
@@ -31,7 +40,8 @@ function load(path: string, source: Source): void {
   source.abort?.abort();
   const { signal } = (source.abort = new AbortController());
   const wait = () => {
-    const pause = Math.min(MAX_PAUSE, Math.max(MIN_PAUSE, store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK));
+    const bySize = source.reader.isSmall ? 0 : Math.max(store.Services.size * PER_SERVICE, store.Tasks.size * PER_TASK);
+    const pause = Math.min(MAX_PAUSE, Math.max(source.reader.pause, bySize));
     source.timer = window.setTimeout(() => (document.hidden ? wait() : load(path, source)), pause);
   };
   const show = (state: Polled<unknown>) => {
@@ -40,7 +50,7 @@ function load(path: string, source: Source): void {
     for (const draw of source.observers) draw();
     wait();
   };
-  get(path, signal).then((value) => show({ value }), (cause) => show({ value: source.state.value, error: String(cause.message ?? cause) }));
+  source.reader.read(path, signal).then((value) => show({ value }), (cause) => show({ value: source.state.value, error: String(cause.message ?? cause) }));
 }
 
 /** Requests everything that is shown again, after a change. */
@@ -49,12 +59,12 @@ export function refresh(): void {
 }
 
 /** Returns the latest response to `GET path`. Components with the same path share their requests. */
-export function usePolled<T>(path: string | undefined): Polled<T> {
+export function usePolled<T>(path: string | undefined, reader: Reader<T> = { read: get, pause: MIN_PAUSE }): Polled<T> {
   const [, draw] = useState(0);
   useEffect(() => {
     if (!path) return;
     const known = sources.get(path);
-    const source = known ?? { state: {}, observers: new Set<() => void>(), timer: 0 };
+    const source = known ?? { reader, state: {}, observers: new Set<() => void>(), timer: 0 };
     const observer = () => draw((n) => n + 1);
     source.observers.add(observer);
     sources.set(path, source);

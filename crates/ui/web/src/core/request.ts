@@ -5,14 +5,14 @@
 /** Pauses before the further attempts, in milliseconds. After the last one, the server itself must be gone. */
 const PAUSES = [50, 250, 1000];
 
-/** Runs `attempt` again if it fails. */
-export async function again<T>(attempt: () => Promise<T>, signal?: AbortSignal | null): Promise<T> {
+/** Runs `attempt` again if it fails, unless `isFinal` is true for its error. */
+export async function again<T>(attempt: () => Promise<T>, signal?: AbortSignal | null, isFinal?: (error: unknown) => boolean): Promise<T> {
   for (let n = 0; ; n += 1) {
     try {
       return await attempt();
     } catch (error) {
       const pause = PAUSES[n];
-      if (pause === undefined || signal?.aborted) throw error;
+      if (pause === undefined || signal?.aborted || isFinal?.(error)) throw error;
       await new Promise((resolve) => setTimeout(resolve, pause));
     }
   }

@@ -68,3 +68,33 @@ export function obstacle(host: Host, entry: Entry, service: { asleep: boolean; m
   if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
   return certificate(host, entry, now).valid ? "" : "no valid certificate";
 }
+
+/** Line of `GET /skep/v1/entry/logs`. `Duration` is in microseconds. */
+export interface LoggedRequest {
+  Time: string;
+  Client: string;
+  Method: string;
+  Host: string;
+  Path: string;
+  Status: number;
+  Duration: number;
+  Task?: string;
+  Node: string;
+}
+
+export const hostOf = (address: string) => address.replace(/\/.*/, "");
+export const isError = (request: LoggedRequest) => request.Status >= 500;
+
+/** Groups requests by the address that serves them. As in the entry, the longest path wins, and a name wins over a wildcard. */
+export function byAddress(requests: readonly LoggedRequest[], addresses: ReadonlySet<string>): Map<string, LoggedRequest[]> {
+  const found = new Map<string, LoggedRequest[]>();
+  for (const request of requests) {
+    const segments = request.Path.split("/");
+    const paths = segments.map((_, i) => segments.slice(0, segments.length - i).join("/"));
+    const candidates = [request.Host, request.Host.replace(/^[^.]*/, "*")].flatMap((host) => paths.map((path) => host + path));
+    const address = candidates.find((one) => addresses.has(one)) ?? request.Host;
+    if (!found.has(address)) found.set(address, []);
+    found.get(address)?.push(request);
+  }
+  return found;
+}

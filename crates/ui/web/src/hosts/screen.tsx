@@ -5,6 +5,8 @@ import { withLabel } from "../actions/spec.ts";
 import { change } from "../actions/update.ts";
 import { call } from "../core/api.ts";
 import { now } from "../core/clock.ts";
+import { useStore } from "../core/draw.ts";
+import { seconds } from "../core/format.ts";
 import { refresh, usePolled, type Polled } from "../core/polled.ts";
 import { isAdmin, mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
@@ -15,11 +17,16 @@ import { Confirm, confirmAction, openDialog } from "../parts/dialog.tsx";
 import { List, type Column, type RowAction } from "../parts/list.tsx";
 import { Mark } from "../parts/mark.tsx";
 import { Pending, Stale } from "../parts/pending.tsx";
+import { Facts, Title } from "../parts/title.tsx";
 import { toast } from "../parts/toast.tsx";
 import { hostsOf, label, MAINTENANCE, nameOf, type FullService } from "../service/full.ts";
 import { useServices } from "../service/traits.tsx";
 import { HostLink } from "./link.tsx";
-import { addressOf, certificate, entryProblems, obstacle, type Entry, type Host } from "./model.ts";
+import { addressOf, byAddress, certificate, entryProblems, isError, obstacle, type Entry, type Host } from "./model.ts";
+import { Requests, TAIL, useRequests, type RequestLog } from "./requests.tsx";
+
+/** Errors of this many seconds are counted. */
+const RECENT = 3600;
 
 export interface HostRow {
   address: string;
@@ -29,6 +36,10 @@ export interface HostRow {
   obstacle: string;
   asleep: boolean;
   maintenance: boolean;
+  /** The label `skep.host.log`. */
+  logs: string;
+  /** Number of recent errors. It ends with `+` if the known requests do not cover the whole time, or all nodes. */
+  errors?: string;
   /** Absent for viewers. */
   host?: Host;
   certificate?: { kind: Kind; text: string };
@@ -36,7 +47,7 @@ export interface HostRow {
 
 function rowsOf(services: readonly FullService[], entry: Entry | undefined): HostRow[] {
   const byName = new Map(services.map((s) => [nameOf(s), s]));
-  const stateOf = (s: FullService | undefined) => ({ asleep: !!s?.Scale?.Asleep, maintenance: !!label(s, MAINTENANCE) });
+  const stateOf = (s: FullService | undefined) => ({ asleep: !!s?.Scale?.Asleep, maintenance: !!label(s, MAINTENANCE), logs: label(s, "skep.host.log") });
   if (entry) {
     return entry.Hosts.map((host) => {
       const state = stateOf(byName.get(host.Service));
@@ -61,6 +72,18 @@ export function useHosts(): Polled<HostRow[]> & { entry: Entry | undefined } {
   return { value, error: entry.error ?? services.error ?? "", entry: entry.value };
 }
 
+function withErrors(rows: readonly HostRow[], log: RequestLog | undefined): readonly HostRow[] {
+  if (!log) return rows;
+  const recent = log.requests.filter((r) => now() - seconds(r.Time) < RECENT);
+  const errors = byAddress(recent.filter(isError), new Set(rows.map((r) => r.address)));
+  const more = log.missing || recent.length >= TAIL ? "+" : "";
+  return rows.map((r) => (r.logs === "off" ? r : { ...r, errors: `${errors.get(r.address)?.length ?? 0}${more}` }));
+}
+
+export const hostHref = (r: HostRow) => href("hosts", ...r.address.split("/"));
+const errorCount = (r: HostRow) => parseInt(r.errors ?? "0", 10);
+const canRenew = (r: HostRow) => !!r.host?.ExpiresAt && !r.host.OwnCertificate;
+const maintain = (r: HostRow) => openDialog(`Maintenance of ${r.service}`, (close) => <Maintenance row={r} close={close} />);
 const stateText = (r: HostRow) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : "");
 const State = ({ row }: { row: HostRow }) => <span class={row.obstacle ? row.kind : "soft"}>{stateText(row)}</span>;
 const Certificate = ({ row: { certificate: c } }: { row: HostRow }) => <span class={c && c.kind !== "running" ? c.kind : "soft"}>{c?.text ?? "shown to admins"}</span>;
@@ -71,30 +94,62 @@ const COLUMNS: Column<HostRow>[] = [
   { id: "name", title: "Host name", width: "minmax(11rem, 3fr)", cell: (r) => <b><HostLink address={r.address} /></b>, sort: (r) => r.address },
   { id: "service", title: "Service", width: "minmax(8rem, 2fr)", drop: 1, cell: (r) => <a href={href("services", r.service)}>{r.service}</a>, sort: (r) => r.service },
   { id: "tasks", title: "Tasks", width: "3.5rem", right: true, drop: 2, cell: (r) => r.host?.Tasks },
+  { id: "errors", title: "Errors, 1 h", width: "5.5rem", right: true, first: -1, drop: 1, cell: (r) => <span class={errorCount(r) > 0 ? "failed" : "faint"}>{r.errors ?? "–"}</span>, sort: errorCount },
   { id: "condition", title: "State", width: "minmax(8rem, 2fr)", cell: (r) => <State row={r} />, sort: stateText },
   { id: "certificate", title: "Certificate", width: "minmax(11rem, 3fr)", cell: (r) => <Certificate row={r} />, sort: (r) => r.host?.ExpiresAt ?? "" },
 ];
 
 const ACTIONS: RowAction<HostRow>[] = [
-  { key: "m", label: "maintenance", run: (r) => openDialog(`Maintenance of ${r.service}`, (close) => <Maintenance row={r} close={close} />) },
-  { key: "r", label: "renew", run: renew, when: (r) => !!r.host?.ExpiresAt && !r.host.OwnCertificate },
+  { key: "m", label: "maintenance", run: maintain },
+  { key: "r", label: "renew", run: renew, when: canRenew },
 ];
 
 export function Hosts() {
   const { value, error, entry } = useHosts();
-  const rows = useMemo(() => new Map(value?.map((r) => [`${r.address} ${r.service}`, r])), [value]);
+  const log = useRequests(value?.length ? "" : undefined);
+  const rows = useMemo(() => new Map(withErrors(value ?? [], log.error ? undefined : log.value).map((r) => [`${r.address} ${r.service}`, r])), [value, log.value, log.error]);
   if (!value) return <Pending error={error} />;
-  const notes = entry ? entryProblems(entry, now()) : [];
   return (
     <>
       <Stale error={error} />
-      {notes.length > 0 && <ul class="notice bad d-notes" aria-label="Problems" tabIndex={0}>{notes.map((note, i) => <li key={i}>{note}</li>)}</ul>}
+      <Problems entry={entry} />
       <List
         name="host names" rows={rows} version={0} columns={COLUMNS} sort="name" urgent={(r) => bad(r.kind)} actions={mayChange() ? ACTIONS : []}
+        href={hostHref} label={(r) => `Details of ${r.address}`}
         fields={(r) => ({ name: r.address, service: r.service, state: bad(r.kind) ? "bad" : "ok" })} hint="Filter: name, service:web, state:bad"
-        small={(r) => <><span class="line1"><RowMark row={r} /><b><HostLink address={r.address} /></b></span><span class="line2">{r.service} · {r.obstacle ? <State row={r} /> : <Certificate row={r} />}</span></>}
+        small={(r) => <><span class="line1"><RowMark row={r} /><b>{r.address}</b>{errorCount(r) > 0 && <span class="failed">errors: {r.errors}</span>}</span><span class="line2">{r.service} · {r.obstacle ? <State row={r} /> : <Certificate row={r} />}</span></>}
         empty={<><h2>No service has a host name</h2><p>To add one:</p><Copy text="skep service update --label-add skep.host=app.example.com SERVICE" /></>}
       />
+    </>
+  );
+}
+
+function Problems({ entry }: { entry: Entry | undefined }) {
+  const notes = entry ? entryProblems(entry, now()) : [];
+  return notes.length > 0 ? <ul class="notice bad d-notes" aria-label="Problems" tabIndex={0}>{notes.map((note, i) => <li key={i}>{note}</li>)}</ul> : null;
+}
+
+export function HostScreen({ address }: { address: string }) {
+  useStore("Managers");
+  const { value, error, entry } = useHosts();
+  const addresses = useMemo(() => new Set(value?.map((r) => r.address)), [value]);
+  if (!value) return <Pending error={error} />;
+  const row = value.find((r) => r.address === address);
+  if (!row) return <div class="empty"><h1>No service has the host name {address}</h1><p><a href={href("hosts")}>All host names</a></p></div>;
+  return (
+    <>
+      <Stale error={error} />
+      <Title kind={row.kind} state={row.obstacle || (row.certificate?.text ?? "certificate unknown")} name={address} note={stateText(row)}>
+        {isAdmin() && (
+          <fieldset class="buttons d-below" disabled={!mayChange()} aria-label="Actions">
+            <button type="button" onClick={() => maintain(row)}>{row.maintenance ? "End" : "Begin"} maintenance…</button>
+            <button type="button" disabled={!canRenew(row)} onClick={() => renew(row)}>Renew…</button>
+          </fieldset>
+        )}
+      </Title>
+      <Facts facts={[["Site", <HostLink address={address} />], ["Service", <a href={href("services", row.service)}>{row.service}</a>], ["Tasks", row.host?.Tasks], ["Certificate", <Certificate row={row} />]]} />
+      <Problems entry={entry && row.host && { ...entry, Hosts: [row.host] }} />
+      <Requests address={address} addresses={addresses} service={row.service} logs={row.logs} />
     </>
   );
 }

@@ -2,6 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Copy } from "./copy.tsx";
+import { toast } from "./toast.tsx";
 
 type Content = (close: () => void) => ComponentChildren;
 
@@ -68,6 +69,8 @@ export interface Action {
   danger?: boolean;
   /** Name that must be typed first. */
   typed?: string | undefined;
+  /** True if `run` continues when the dialog is closed. Its error then becomes a message. */
+  outlasts?: boolean;
   /** Sends the request. A rejection stays visible in the dialog. */
   run: () => Promise<unknown>;
 }
@@ -82,6 +85,8 @@ export function Confirm(props: Action & { close: () => void; disabled?: boolean 
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
   const [name, setName] = useState("");
+  // Empty after the user has closed the dialog. Another one may be open when the action ends.
+  const form = useRef<HTMLFormElement>(null);
   const ready = !busy && !props.disabled && (!props.typed || name === props.typed);
   const submit = async (event: Event) => {
     event.preventDefault();
@@ -90,14 +95,16 @@ export function Confirm(props: Action & { close: () => void; disabled?: boolean 
     setError("");
     try {
       await props.run();
-      props.close();
+      if (form.current) props.close();
     } catch (cause) {
-      setError(cause instanceof Error ? cause.message : String(cause));
+      const text = cause instanceof Error ? cause.message : String(cause);
+      if (!form.current && props.outlasts) toast(text, { bad: true });
+      setError(text);
       setBusy(false);
     }
   };
   return (
-    <form onSubmit={submit}>
+    <form ref={form} onSubmit={submit}>
       <h2>{props.title}</h2>
       {props.children}
       {props.typed && (

@@ -19,6 +19,8 @@ export interface Backup {
   Last?: { Time: string; Size: number };
   Failure?: { Time: string; Error: string };
   Warning?: string;
+  /** The latest check that has read all backups. */
+  Check?: { Time: string; Backups: number; Damaged: number };
 }
 
 export interface Standby {
@@ -108,10 +110,10 @@ export function scaleRange(service: Inspected | undefined): string {
   return max && `${label(service, "skep.scale.min") || 1} to ${max} tasks`;
 }
 
-/** `CPU 70%, connections 100`. */
+/** `CPU 0.7, connections 100`. */
 export function scaleTargets(service: Inspected): string {
   const targets = Object.entries(TARGETS).map(([key, word]) => [word, label(service, `skep.scale.${key}`)]);
-  return targets.filter(([, value]) => value).map((pair) => pair.join(" ")).join(", ");
+  return targets.filter(([, value]) => value).map(([word, value]) => `${word} ${value}${value?.endsWith("%") ? " of its reservation or limit" : ""}`).join(", ");
 }
 
 /** True if autoscaling only reports what it would do. */

@@ -1,4 +1,5 @@
 // Autoscaling of a service: its range and targets, what it does next, and its latest changes.
+import { ScaleCharts } from "../charts/scale.tsx";
 import { count, duration, moment, seconds } from "../core/format.ts";
 import { useNow } from "../parts/ago.tsx";
 import { Facts } from "../parts/title.tsx";
@@ -29,6 +30,7 @@ export function Scaling({ service }: { service: FullService }) {
           ["State", state(service.Scale ?? {}, now)],
         ]}
       />
+      <ScaleCharts id={service.ID} />
       {changes.length === 0 ? <p class="soft">Autoscaling has not changed the number of tasks yet.</p> : (
         <table class="d-table" aria-label="Changes of the number of tasks">
           <thead><tr><th>Time</th><th>Tasks</th><th>Cause</th></tr></thead>

@@ -1,4 +1,5 @@
 // Host names, schedule, autoscaling, backups and end of a service in one line, for lists and headings.
+import { get } from "../core/api.ts";
 import { now } from "../core/clock.ts";
 import { usePolled, type Polled } from "../core/polled.ts";
 import type { Service } from "../core/rows.ts";
@@ -14,7 +15,7 @@ const MAX_HOSTS = 3;
 const indexes = new WeakMap<FullService[], Map<string, FullService>>();
 
 export const useServices = (): Polled<FullService[]> => usePolled("/services");
-export const useService = (id: string): FullService | undefined => usePolled<FullService>(`/services/${id}`).value;
+export const useService = (id: string): FullService | undefined => usePolled<FullService>(`/services/${id}`, { read: get, pause: 2_000, isSmall: true }).value;
 export const nodeName = (id: string): string => store.Nodes.get(id)?.Name ?? "a removed node";
 
 /** For a row of a list. All rows share one request. `fallback` is shown if the service has no such facts. */

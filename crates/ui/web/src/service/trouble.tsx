@@ -47,15 +47,15 @@ function Together({ service }: { service: Service }) {
 }
 
 /** The end of a task's log. Until the lines of the next failure have arrived, those of the previous one stay. */
-function LastLines({ task }: { task: string }) {
+export function LastLines({ task, tail = LINES }: { task: string; tail?: number }) {
   const [lines, setLines] = useState<string[]>([]);
   useEffect(() => {
     const found: string[] = [];
-    const ws = lineSocket(`/skep/v1/logs?of=${encodeURIComponent(task)}&tail=${LINES}`, (value) => {
+    const ws = lineSocket(`/skep/v1/logs?of=${encodeURIComponent(task)}&tail=${tail}`, (value) => {
       const { Line } = value as Partial<LogLine>;
       if (typeof Line === "string") found.push(plain(Line));
     });
-    ws.addEventListener("close", () => found.length > 0 && setLines(found.slice(-LINES)));
+    ws.addEventListener("close", () => found.length > 0 && setLines(found.slice(-tail)));
     return () => ws.close();
   }, [task]);
   return lines.length > 0 ? <pre aria-label="Last lines of the log">{lines.join("\n")}</pre> : null;

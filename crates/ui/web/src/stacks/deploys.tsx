@@ -2,15 +2,18 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { ApiError, get } from "../core/api.ts";
 import { useStore } from "../core/draw.ts";
+import { usePolled, type Polled, type Reader } from "../core/polled.ts";
 import { mayChange } from "../core/session.ts";
 import { store } from "../core/store.ts";
 import { param, setParams } from "../core/url.ts";
 import type { Inspected } from "../actions/spec.ts";
 import { Ago } from "../parts/ago.tsx";
+import { Pending, Stale } from "../parts/pending.tsx";
 import { Changes } from "../service/changes.tsx";
 import { networkName } from "../service/spec.tsx";
 import { goBack } from "./back.tsx";
-import { compareStates, describe, moment, ownName, stateAt, type Deploy, type Difference, type State } from "./history.ts";
+import { compareStates, describe, hasFailed, moment, ownName, stateAt, type Deploy, type Difference, type State } from "./history.ts";
+import type { Rollout } from "./steps.ts";
 
 const WORDS: Record<Difference["kind"], string> = { created: "new", removed: "removed", updated: "", unknown: "its settings at that time are no longer known" };
 
@@ -25,25 +28,48 @@ export function specs(services: ReadonlyMap<string, Inspected>): State {
   return new Map([...services].map(([name, s]) => [name, s.Spec]));
 }
 
-export function History({ stack }: { stack: string }) {
+/** The deploys of a stack, newest first, its present specs, and the latest deploy that the managers have carried out. */
+export interface Past {
+  history: Deploy[];
+  now: State;
+  latest: Rollout | undefined;
+}
+
+export const deployPath = (stack: string) => `/skep/v1/stacks/${encodeURIComponent(stack)}/deploy`;
+
+function ifMissing<T>(fallback: T) {
+  return (cause: unknown) => {
+    if (cause instanceof ApiError && cause.status === 404) return fallback;
+    throw cause;
+  };
+}
+
+/** A deploy is small, and its steps follow each other within seconds. */
+const ROLLOUT: Reader<Rollout | undefined> = { read: (path, signal) => get<Rollout>(path, signal).catch(ifMissing(undefined)), pause: 1_000, isSmall: true };
+
+export function usePast(stack: string): Polled<Past> {
   useStore("Services");
   const [loaded, setLoaded] = useState<{ history: Deploy[]; now: State }>();
   const [error, setError] = useState("");
+  const latest = usePolled(loaded?.history.some((d) => d.State) ? deployPath(stack) : undefined, ROLLOUT);
   const versions = [...store.Services.values()].filter((s) => s.Stack === stack).reduce((sum, s) => sum + (s.Version ?? 0), 0);
   useEffect(() => {
     const abort = new AbortController();
     // Nothing is known about services that have not changed since an upgrade from an older release.
-    const none = (cause: unknown) => { if (cause instanceof ApiError && cause.status === 404) return []; throw cause; };
-    Promise.all([get<Deploy[]>(`/skep/v1/stacks/${encodeURIComponent(stack)}/history`, abort.signal).catch(none), present(stack, abort.signal)]).then(
+    const history = get<Deploy[]>(`/skep/v1/stacks/${encodeURIComponent(stack)}/history`, abort.signal).catch(ifMissing([]));
+    Promise.all([history, present(stack, abort.signal)]).then(
       ([history, now]) => { setLoaded({ history, now: specs(now) }); setError(""); },
       (cause) => abort.signal.aborted || setError(String(cause.message ?? cause)),
     );
     return () => abort.abort();
-  }, [stack, versions]);
-  if (error) return <div class="d-page"><p class="error" role="alert">{error}</p></div>;
-  if (!loaded) return <div class="d-page" aria-busy="true" />;
-  if (loaded.history.length === 0) return <div class="empty"><h2>No deploys are known</h2><p class="soft">The next one will appear here.</p></div>;
-  return <Deploys stack={stack} {...loaded} />;
+  }, [stack, versions, latest.value?.ID, latest.value?.State]);
+  return { value: loaded && { ...loaded, latest: latest.value }, error: error || (latest.error ?? "") };
+}
+
+export function History({ stack, past: { value, error } }: { stack: string; past: Polled<Past> }) {
+  if (!value) return <Pending error={error} />;
+  if (value.history.length === 0) return <div class="empty"><h2>No deploys are known</h2><p class="soft">The next one will appear here.</p></div>;
+  return <><Stale error={error} /><Deploys stack={stack} history={value.history} now={value.now} /></>;
 }
 
 function Deploys({ stack, history, now }: { stack: string; history: Deploy[]; now: State }) {
@@ -53,7 +79,7 @@ function Deploys({ stack, history, now }: { stack: string; history: Deploy[]; no
   const other = param("with") || history[position + 1]?.ID || "";
   const differences = useMemo(() => {
     if (!chosen) return [];
-    const own = stateAt(history, chosen.ID, now);
+    const own = stateAt(history, chosen.ID, now, true);
     if (other === "now") return compareStates(own, now, networkName);
     const base = other ? stateAt(history, other, now) : new Map();
     // From the older to the newer one, in whichever order they were chosen.
@@ -66,7 +92,7 @@ function Deploys({ stack, history, now }: { stack: string; history: Deploy[]; no
         {history.map((d, i) => (
           <li key={d.ID}>
             <button type="button" aria-pressed={d === chosen} onClick={() => setParams({ deploy: d.ID, with: "" })}>
-              <span class="soft"><Ago time={d.Time} />{i === 0 && " · latest"}</span>
+              <span class="soft"><Ago time={d.Time} />{i === 0 && " · latest"}{hasFailed(d) && <> · <span class="failed">failed</span></>}</span>
               <span>{describe(stack, history, d).slice(0, 6).join(", ")}</span>
             </button>
           </li>
@@ -82,7 +108,7 @@ function Deploys({ stack, history, now }: { stack: string; history: Deploy[]; no
             </select>
           </label>
           <span class="space" />
-          {mayChange() && <button type="button" onClick={() => void goBack(stack, chosen, history)}>Return to this deploy…</button>}
+          {mayChange() && <button type="button" disabled={hasFailed(chosen)} onClick={() => void goBack(stack, chosen, history)}>Return to this deploy…</button>}
         </div>
         <Differences stack={stack} list={differences} />
       </section>

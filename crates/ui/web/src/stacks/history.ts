@@ -1,15 +1,17 @@
 // Deploys of a stack: the state after each of them, and the differences between two states. Pure functions.
 import { count } from "../core/format.ts";
-import { docker } from "../actions/command.ts";
 import type { Json } from "../actions/spec.ts";
-import { image, shortImage } from "../actions/spec.ts";
+import { at, image, shortImage } from "../actions/spec.ts";
 import { changes, facts, type Change } from "../service/facts.ts";
 
 /** An entry of `GET /skep/v1/stacks/NAME/history`, which lists the newest first. */
 export interface Deploy {
   Time: string;
   ID: string;
-  Services: { ID: string; Name: string; Change: "created" | "updated" | "removed"; Spec: Json }[];
+  /** Empty unless the managers have carried it out. */
+  State?: string;
+  /** `Reverted` marks a spec that was tried and taken back. */
+  Services: { ID: string; Name: string; Change: "created" | "updated" | "removed"; Spec: Json; Reverted?: boolean }[];
 }
 
 /** Specs of a stack's services by name. `undefined` means that the spec of that time is no longer known. */
@@ -21,20 +23,20 @@ export interface Difference {
   changes: Change[];
 }
 
-/** The state after a deploy. `now` is the present state: services that no entry mentions have not changed. */
-export function stateAt(history: readonly Deploy[], id: string, now: State): State {
+/** The state after a deploy, or the one that it has `tried`. `now` is the present state, for services that no entry mentions. */
+export function stateAt(history: readonly Deploy[], id: string, now: State, tried = false): State {
   const state = new Map<string, Json | undefined>();
   const position = history.findIndex((d) => d.ID === id);
   const older = history.slice(position);
   const names = new Set([...now.keys(), ...history.flatMap((d) => d.Services.map((s) => s.Name))]);
   for (const name of names) {
-    const before = older.map((d) => d.Services.find((s) => s.Name === name)).find(Boolean);
+    const before = older.map((d) => d.Services.find((s) => s.Name === name && (!s.Reverted || (tried && d.ID === id)))).find(Boolean);
     if (before) {
       if (before.Change !== "removed") state.set(name, before.Spec);
       continue;
     }
-    // The first later entry tells whether the service existed at that time.
-    const later = history.slice(0, position).reverse().map((d) => d.Services.find((s) => s.Name === name)).find(Boolean);
+    // The first entry tells whether the service existed at that time.
+    const later = history.toReversed().map((d) => d.Services.find((s) => s.Name === name)).find(Boolean);
     if (!later) state.set(name, now.get(name));
     else if (later.Change !== "created") state.set(name, undefined);
   }
@@ -74,7 +76,7 @@ export function describe(stack: string, history: readonly Deploy[], deploy: Depl
     const name = ownName(stack, s.Name);
     if (s.Change === "created") return `+ ${name}`;
     if (s.Change === "removed") return `− ${name}`;
-    const before = older.map((d) => d.Services.find((o) => o.Name === s.Name)).find(Boolean)?.Spec;
+    const before = older.map((d) => d.Services.find((o) => o.Name === s.Name && !o.Reverted)).find(Boolean)?.Spec;
     if (!before) return name;
     if (image(before) !== image(s.Spec) && tag(before) !== tag(s.Spec)) return `${name} ${tag(before)} → ${tag(s.Spec)}`;
     const found = changes(facts(before), facts(s.Spec));
@@ -89,22 +91,10 @@ export function moment(time: string): string {
   return new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
 }
 
-/** Options of `docker service update` for a change, or `undefined` if there are none. */
-function options({ group, name, old, new: next }: Change): string[] | undefined {
-  const value = next === '""' ? "" : next;
-  if (group === "Container" && name === "image" && next) return ["--image", next];
-  if (group === "Scale" && name === "replicas" && old && next) return ["--replicas", next];
-  const kind = { Environment: "env", Labels: "label", "Container labels": "container-label" }[group];
-  if (!kind) return undefined;
-  return next ? [`--${kind}-add`, `${name}=${value}`] : [`--${kind}-rm`, name];
-}
+export const hasFailed = (deploy: { State?: string }) => deploy.State === "failed" || deploy.State === "reverting";
 
-/** The differences as commands, or an empty text if a command cannot express one of them. */
-export function commands(list: readonly Difference[]): string {
-  const lines = list.filter((d) => d.kind !== "unknown").map((d) => {
-    if (d.kind === "removed") return docker("service", "rm", d.name);
-    const all = d.changes.map(options);
-    return d.kind === "created" || all.includes(undefined) ? "" : docker("service", "update", ...all.flatMap((o) => o ?? []), d.name);
-  });
-  return lines.includes("") ? "" : lines.join("\n");
+/** True for a job that each update runs. The managers leave it out of a rollback once they have carried out a deploy of its stack. */
+export function isMigration(spec: Json | undefined, history: readonly Deploy[]): boolean {
+  const isJob = at(spec, "Mode", "ReplicatedJob") || at(spec, "Mode", "GlobalJob");
+  return !!isJob && !at(spec, "Labels", "skep.schedule") && !at(spec, "Labels", "skep.schedule.after") && history.some((d) => d.State);
 }

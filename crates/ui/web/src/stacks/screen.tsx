@@ -5,17 +5,19 @@ import { count } from "../core/format.ts";
 import type { Service } from "../core/rows.ts";
 import { store } from "../core/store.ts";
 import { bad, SEVERITY, trouble, WORDS, type Kind } from "../core/summary.ts";
-import { href } from "../core/url.ts";
+import { href, param } from "../core/url.ts";
 import { Ago } from "../parts/ago.tsx";
 import { Copy } from "../parts/copy.tsx";
 import { List, type Column } from "../parts/list.tsx";
 import { Mark } from "../parts/mark.tsx";
+import { Stale } from "../parts/pending.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Title } from "../parts/title.tsx";
 import { Services } from "../screens/services.tsx";
 import { PreviewNote } from "../service/traits.tsx";
-import { History } from "./deploys.tsx";
+import { History, usePast } from "./deploys.tsx";
 import { ownName } from "./history.ts";
+import { RolloutNotice, RolloutTab } from "./rollout.tsx";
 
 interface Stack {
   Name: string;
@@ -65,7 +67,7 @@ export function StacksScreen() {
     <List
       name="stacks" rows={rows} version={version} columns={COLUMNS} sort="name" urgent={(s) => bad(s.kind)} href={(s) => href("stacks", s.Name)} label={(s) => s.Name}
       fields={(s) => ({ name: s.Name, service: s.services.map((o) => o.Name), state: [WORDS[s.kind], bad(s.kind) ? "bad" : "ok"] })}
-      small={(s) => <><span class="line1"><Mark kind={s.kind} /><b>{s.Name}</b>{s.running}/{s.target}</span><span class="line2">{bad(s.kind) ? <Trouble stack={s} /> : count(s.services.length, "service")}</span></>}
+      small={(s) => <><span class="line1"><Mark kind={s.kind} /><b>{s.Name}</b>{s.running}/{s.target}</span><span class="line2">{bad(s.kind) ? <Trouble stack={s} /> : <>{count(s.services.length, "service")} <PreviewNote services={s.services} /></>}</span></>}
       empty={<><h2>No stacks yet</h2><p>A stack is a group of services from one Compose file. Deploy one with:</p><Copy text="skep stack deploy --compose-file compose.yml shop" /></>}
     />
   );
@@ -78,14 +80,24 @@ export function StackScreen({ name }: { name: string }) {
   if (!stack) {
     return <div class="empty"><h1>There is no stack {name}</h1><p class="soft">It has no services any more. <a href={href("stacks")}>All stacks</a></p></div>;
   }
+  return <Details key={name} stack={stack} services={services} />;
+}
+
+function Details({ stack, services }: { stack: Stack; services: ReadonlyMap<string, Service> }) {
+  const name = stack.Name;
+  const past = usePast(name);
+  const { value } = past;
+  const rollout = value?.latest;
   return (
     <>
       <Title kind={stack.kind} name={name} note={<span class="d-note"><span>{count(stack.services.length, "service")} · {stack.running} of {stack.target} tasks running</span><PreviewNote services={stack.services} /></span>} />
+      {rollout && param("tab") !== "deploy" && <RolloutNotice rollout={rollout} />}
       <Tabs
         name={`About ${name}`}
         tabs={[
           { id: "", title: "Services", count: stack.services.length, content: () => <Services rows={services} /> },
-          { id: "history", title: "History", content: () => <History stack={name} /> },
+          ...(rollout ? [{ id: "deploy", title: "Deploy", content: () => <><Stale error={past.error} /><RolloutTab stack={name} rollout={rollout} past={value} /></> }] : []),
+          { id: "history", title: "History", content: () => <History stack={name} past={past} /> },
         ]}
       />
     </>

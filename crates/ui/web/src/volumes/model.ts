@@ -1,6 +1,6 @@
 // Volumes of the swarm: the managers' records, joined with the backups, standbys and moves of their services. Pure functions.
 import { at, text } from "../actions/spec.ts";
-import { bytes, duration, seconds } from "../core/format.ts";
+import { bytes, count, duration, seconds } from "../core/format.ts";
 import type { Node } from "../core/rows.ts";
 import type { Kind } from "../core/summary.ts";
 import { label, nameOf, type Backup, type FullService, type Move, type Standby } from "../service/full.ts";
@@ -23,6 +23,8 @@ export interface State {
 export interface Volume extends VolumeRecord, State {
   backup: Backup | undefined;
   nextBackup: string | undefined;
+  /** Name of the scheduled backups in their target, the target, and the numbers to keep. */
+  schedule: { name: string; to: string; keep: string } | undefined;
   /** True if the backups contain the output of a command instead of the files. */
   isDump: boolean;
   standby: Standby | undefined;
@@ -38,6 +40,13 @@ export function backupState(backup: Backup | undefined, now: number): State {
   if (!age) return { kind: "waiting", text: backup.StartedAt ? "the first one is running" : "none yet" };
   if (backup.Warning) return { kind: "waiting", text: `${age}, with a warning` };
   return { kind: "running", text: backup.IsUnchanged ? `${age}, unchanged since` : age };
+}
+
+/** The result of the latest check that has read all backups. */
+export function checkState({ Check }: Backup, now: number): State {
+  if (!Check) return { kind: "off", text: "none" };
+  const [age, all] = [duration(now - seconds(Check.Time)), count(Check.Backups, "backup")];
+  return Check.Damaged > 0 ? { kind: "failed", text: `${age} ago: ${Check.Damaged} of ${all} damaged` } : { kind: "running", text: `${age} ago: no damage in ${all}` };
 }
 
 export function standbyState(standby: Standby, node: (id: string) => string, now: number): State {
@@ -69,9 +78,12 @@ export function volumesOf(records: readonly VolumeRecord[], services: readonly F
     const files = users.find((s) => s.Backup?.Volumes[record.Name] && !label(s, "skep.backup.dump"));
     const dump = files ? undefined : users.find((s) => s.Backup && label(s, "skep.backup.dump"));
     const dumps = Object.values(dump?.Backup?.Volumes ?? {});
+    // The backups of a service name its volumes only when the first one is due.
+    const owner = files ?? dump ?? users.find((s) => s.Backup);
     const parts = {
-      backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0],
-      nextBackup: (files ?? dump)?.Backup?.NextRun,
+      backup: files?.Backup?.Volumes[record.Name] ?? dumps.find((one) => backupState(one, now).kind !== "running") ?? dumps[0] ?? (owner && {}),
+      nextBackup: owner?.Backup?.NextRun,
+      schedule: owner && { name: dump ? `${nameOf(dump)}.dump` : record.Name, to: label(owner, "skep.backup.to"), keep: label(owner, "skep.backup.keep") },
       isDump: !!dump,
       standby: users.flatMap((s) => s.Standbys ?? []).find((s) => s.Volumes.includes(record.Name)),
       move: users.map((s) => s.VolumeMove).find((m) => m?.Volumes.includes(record.Name) && !hasEnded(m)),

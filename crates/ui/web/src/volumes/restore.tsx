@@ -9,29 +9,12 @@ import { store } from "../core/store.ts";
 import { Confirm, openDialog } from "../parts/dialog.tsx";
 import { toast } from "../parts/toast.tsx";
 import { nodeName } from "../service/traits.tsx";
+import { backupsPath, type Answer, type Stored } from "./backup.tsx";
 import { NodeChoice, Permissions, permits, type Flag } from "./fields.tsx";
 import { Progress, useFollower } from "./follow.tsx";
 import { targets } from "./leaving.ts";
 import { step, type Volume } from "./model.ts";
 
-interface Stored {
-  Volume: string;
-  Time: string;
-  Origin: string;
-  Size: number;
-  Damaged?: boolean;
-}
-
-/** Response of `POST /skep/v1/swarm-backups/NAME/WORK`. */
-interface Answer {
-  ID: string;
-  NodeID: string;
-  Hostname: string;
-  Services: { Name: string; HasTask: boolean }[];
-  Backups: Stored[];
-}
-
-const path = (volume: string, work: string) => `/skep/v1/swarm-backups/${encodeURIComponent(volume)}/${work}`;
 const describe = (backup: Stored) => `${moment(seconds(backup.Time))} (${duration(now() - seconds(backup.Time))} ago, ${bytes(backup.Size)})`;
 const keyOf = (backup: Stored) => `${backup.Time} ${backup.Origin}`;
 
@@ -61,15 +44,15 @@ function Restore({ volume: { Name, NodeID }, close }: { volume: Volume; close: (
   const [picked, setPicked] = useState("");
   const [flags, setFlags] = useState<Flag[]>([]);
   const { move, follow } = useFollower(`The managers continue the restore of ${Name}.`);
-  const listed = useAnswer(path(Name, "list"), { Node: node });
+  const listed = useAnswer(backupsPath(Name, "list"), { Node: node });
   const backups = (listed.answer?.Backups ?? []).filter((b) => !b.Damaged).toReversed();
   // The newest backup may come from a volume that has started empty. Without a choice, the managers select the origin.
   const backup = backups.find((b) => keyOf(b) === picked);
   const selection = backup ? { Until: Math.floor(seconds(backup.Time)), Origin: backup.Origin } : {};
   const body = backups.length > 0 ? { Node: node, ...selection, ...permits(flags) } : undefined;
-  const { answer: chosen, error = listed.error ?? "" } = useAnswer(path(Name, "choose"), body);
+  const { answer: chosen, error = listed.error ?? "" } = useAnswer(backupsPath(Name, "choose"), body);
   const run = async () => {
-    const begun = await call<Answer>("POST", path(Name, "restore"), { ...body, Node: chosen?.NodeID, Backups: chosen?.Backups });
+    const begun = await call<Answer>("POST", backupsPath(Name, "restore"), { ...body, Node: chosen?.NodeID, Backups: chosen?.Backups });
     toast(step(await follow(Name, begun.ID), nodeName));
   };
   const options = [...(backup ? ["--at", `${backup.Time.slice(0, 19)}Z`, "--origin", backup.Origin] : []), ...(node ? ["--node", nodeName(node)] : []), ...flags];

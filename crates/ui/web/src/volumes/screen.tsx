@@ -14,8 +14,9 @@ import { Mark } from "../parts/mark.tsx";
 import { Pending, Stale } from "../parts/pending.tsx";
 import { Facts, Title } from "../parts/title.tsx";
 import { nodeName, useServices } from "../service/traits.tsx";
+import { backUp, checkBackups } from "./backup.tsx";
 import { Progress } from "./follow.tsx";
-import { backupState, recordsOf, standbyState, step, volumesOf, type State, type Volume, type VolumeRecord } from "./model.ts";
+import { backupState, checkState, recordsOf, standbyState, step, volumesOf, type State, type Volume, type VolumeRecord } from "./model.ts";
 import { moveVolume } from "./move.tsx";
 import { restoreVolume } from "./restore.tsx";
 
@@ -33,6 +34,7 @@ export function useVolumes(): Polled<Volume[]> {
 const holder = (v: Volume) => (v.NodeID ? nodeName(v.NodeID) : "");
 const canMove = (v: Volume) => v.Services.length > 0 && !v.move;
 const canRestore = (v: Volume) => !!v.backup && !v.isDump && !v.move;
+const canBackUp = (v: Volume) => !!v.schedule && !v.move;
 const stateWord = (v: Volume) => v.text || "backed up";
 
 const Words = ({ state }: { state: State }) => <span class={state.kind === "running" ? undefined : state.kind} title={state.text}>{state.text}</span>;
@@ -48,11 +50,12 @@ const COLUMNS: Column<Volume>[] = [
   { id: "name", title: "Name", width: "minmax(9rem, 2fr)", cell: (v) => <b>{v.Name}</b>, sort: (v) => v.Name },
   { id: "node", title: "Node", width: "minmax(7rem, 2fr)", cell: (v) => <Holder volume={v} />, sort: holder },
   { id: "services", title: "Used by", width: "minmax(8rem, 2fr)", drop: 1, cell: (v) => <Users volume={v} />, sort: (v) => v.Services.join() },
-  { id: "backup", title: "Last backup", width: "minmax(10rem, 3fr)", cell: (v) => <Saved volume={v} />, sort: (v) => seconds(v.backup?.Last?.Time) },
+  { id: "backup", title: "Last verified backup", width: "minmax(10rem, 3fr)", cell: (v) => <Saved volume={v} />, sort: (v) => seconds(v.backup?.Last?.Time) },
   { id: "standby", title: "Standby", width: "minmax(10rem, 3fr)", drop: 2, cell: (v) => <Standby volume={v} /> },
 ];
 
 const ACTIONS: RowAction<Volume>[] = [
+  { key: "b", label: "back up", run: backUp, when: canBackUp },
   { key: "r", label: "restore", run: restoreVolume, when: canRestore },
   { key: "m", label: "move", run: moveVolume, when: canMove },
 ];
@@ -87,7 +90,9 @@ export function VolumeScreen({ name }: { name: string }) {
       <Stale error={error} />
       <Title kind={volume.kind} state={stateWord(volume)} name={name} note={volume.text}>
         {isAdmin() && (
-          <fieldset class="buttons" disabled={!mayChange()} aria-label="Actions">
+          <fieldset class="buttons d-below" disabled={!mayChange()} aria-label="Actions">
+            <button type="button" disabled={!canBackUp(volume)} onClick={() => backUp(volume)}>Back up…</button>
+            <button type="button" disabled={!volume.schedule} onClick={() => checkBackups(volume)}>Check…</button>
             <button type="button" disabled={!canRestore(volume)} onClick={() => restoreVolume(volume)}>Restore…</button>
             <button type="button" disabled={!canMove(volume)} onClick={() => moveVolume(volume)}>Move…</button>
           </fieldset>
@@ -99,7 +104,9 @@ export function VolumeScreen({ name }: { name: string }) {
           facts={[
             ["Node", holder(volume)],
             ["Used by", <Users volume={volume} />],
-            ["Last backup", volume.Services.length > 0 && <Saved volume={volume} />],
+            ["Last verified backup", volume.Services.length > 0 && <><Saved volume={volume} />{backup?.Last && backup.StartedAt && "; one is being made"}</>],
+            ["Last full check", backup?.Last && <Words state={checkState(backup, now())} />],
+            ["Target", volume.schedule?.to],
             ["Size of the backup", backup?.Last && bytes(backup.Last.Size)],
             ["Next backup", nextBackup && `in ${duration(seconds(nextBackup) - now())}`],
             ["Standby", <Standby volume={volume} />],
