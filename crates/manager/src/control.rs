@@ -2,6 +2,7 @@
 //! from outdated tables.
 
 mod backup;
+mod backup_now;
 mod cluster;
 mod expiry;
 mod file;
@@ -125,6 +126,7 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::GetStackHistory { stack } => Ok(history::of_stack(&store, &stack)),
         ControlRequest::Deploy { stack, request } => crate::deploys::answer(shared, &stack, request).await,
         ControlRequest::TryScale { target, labels } => scale::replay(shared, &store, &target, &labels),
+        ControlRequest::GetScaleHistory { target } => scale::history(shared, &store, &target),
         ControlRequest::GetLoads => {
             let tasks = shared.loads.readings().iter().map(|(task, load)| (task, *load)).collect();
             Ok(ControlResponse::Loads { now: shared.clock.now(), tasks })
@@ -152,7 +154,8 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
         ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
         ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
         ControlRequest::MoveVolume(_) => moving::require_support(store),
-        ControlRequest::Backups(_) => restore::require_support(store),
+        ControlRequest::Backups(request) => restore::require_support(store, request),
+        ControlRequest::GetScaleHistory { .. } => require_managers(store, Feature::ScaleHistory),
         ControlRequest::Deploy { .. } => require_managers(store, Feature::Deploys),
         ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
         _ => Ok(()),
@@ -168,7 +171,7 @@ pub(crate) fn addresses(store: &Store, network: NetworkId) -> ControlResponse {
 #[must_use]
 pub fn writes(r: &ControlRequest) -> bool {
     match r {
-        ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_)),
+        ControlRequest::Backups(request) => matches!(request.goal, BackupGoal::Restore(_) | BackupGoal::Make(_)),
         ControlRequest::Deploy { request, .. } => *request != DeployRequest::Get,
         ControlRequest::GetCluster
         | ControlRequest::PageAccess(PageRequest::List)
@@ -189,6 +192,7 @@ pub fn writes(r: &ControlRequest) -> bool {
         | ControlRequest::GetStackHistory { .. }
         | ControlRequest::GetLoads
         | ControlRequest::TryScale { .. }
+        | ControlRequest::GetScaleHistory { .. }
         | ControlRequest::MoveVolume(MoveRequest::Get { .. })
         | ControlRequest::Alerts(AlertRequest::Get | AlertRequest::Test)
         | ControlRequest::Entry(EntryRequest::Get) => false,
