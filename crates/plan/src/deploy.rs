@@ -221,12 +221,14 @@ fn results<'a>(
 }
 
 /// True if a step no longer has to wait for an earlier one.
-fn is_met(store: &Store, dependency: &StepDependency, earlier: &DeployStep, now: Time) -> bool {
+fn is_met(store: &Store, step: &DeployStep, dependency: &StepDependency, earlier: &DeployStep, now: Time) -> bool {
     let Some(service) = store.service_by_name(&earlier.service).filter(|_| earlier.state == StepState::Applied) else {
         return earlier.state == StepState::Done;
     };
-    // While a database restarts, new tasks of its clients would crash, and fail their update.
-    if dependency.is_start_enough && (earlier.change != StepChange::Update || earlier.is_job) {
+    // While a database restarts, new tasks of its clients would crash, and fail their update. But the main service of a group may
+    // only become healthy through its member.
+    let is_member = step.spec.as_ref().is_some_and(|spec| spec.labels.get(skep_options::GROUP) == Some(&earlier.service));
+    if dependency.is_start_enough && (earlier.change != StepChange::Update || earlier.is_job || is_member) {
         let mut tasks = store.tasks_of_service(service.id).filter(|task| task.iteration == service.iteration());
         return tasks.any(|task| (TaskState::Starting..=TaskState::Failed).contains(&task.status.state));
     }
@@ -238,8 +240,9 @@ fn apply(deploy: &mut Deploy, writer: &mut dyn ServiceWriter, now: Time) {
     let mut earlier: BTreeMap<&str, &DeployStep> = BTreeMap::new();
     let mut is_in_order = true;
     for step in &mut deploy.steps {
-        let is_met =
-            |one: &StepDependency| earlier.get(&*one.service).is_some_and(|other| is_met(writer.tables(), one, other, now));
+        let is_met = |one: &StepDependency| {
+            earlier.get(&*one.service).is_some_and(|other| is_met(writer.tables(), step, one, other, now))
+        };
         if step.state == StepState::Waiting && !writer.is_full() && step.after.iter().all(is_met) {
             match apply_step(step, writer, now) {
                 Err(cause) if is_in_order => return add_error(step, &format!("{} cannot be changed: {cause}", step.service)),

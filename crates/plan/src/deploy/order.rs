@@ -19,6 +19,14 @@ fn step(spec: &ServiceSpec, change: StepChange) -> DeployStep {
     DeployStep { service: spec.name.clone(), change, is_job, ..DeployStep::default() }
 }
 
+/// Compares a requested spec with a stored one, which also has the values that the managers derive from its labels.
+fn is_same(stored: &ServiceSpec, requested: &ServiceSpec) -> bool {
+    let mut requested = requested.clone();
+    requested.traefik.clone_from(&stored.traefik);
+    requested.task.userns.clone_from(&stored.task.userns);
+    requested == *stored
+}
+
 /// Returns the steps of a request.
 ///
 /// # Errors
@@ -42,7 +50,7 @@ pub fn steps(store: &Store, stack: &str, order: &DeployOrder) -> Result<Vec<Depl
         let new = spec.as_ref().or(old).ok_or_else(|| format!("service {name} does not exist, so it needs a spec"))?;
         let change = match old {
             None => StepChange::Create,
-            Some(old) if old == new => StepChange::Keep,
+            Some(old) if is_same(old, new) => StepChange::Keep,
             Some(old) if old.mode.as_str() == new.mode.as_str() => StepChange::Update,
             Some(_) => {
                 removals.insert(name);
