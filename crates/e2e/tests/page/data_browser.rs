@@ -10,8 +10,8 @@ use crate::browser::node;
 use crate::details_browser::Site;
 use crate::needs;
 
-/// Prints the file that the task finds when it starts. Only the first task fills it.
-const DATABASE: &str = "echo $NODE has $(cat /data/file); test -e /data/file || echo rows > /data/file; exec sleep 100000";
+/// Prints the file that the task finds when it starts. Only the first task fills it. With a host name, a task runs only once it listens.
+const DATABASE: &str = "echo $NODE has $(cat /data/file); test -e /data/file || echo rows > /data/file; exec httpd -f";
 
 /// Creates a service that runs on a worker.
 fn create(bed: &Testbed, options: &str, rest: &[&str]) {

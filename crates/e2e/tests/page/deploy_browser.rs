@@ -40,8 +40,8 @@ fn missing_certificate_and_failed_deploy_in_a_browser() {
     bed.load(archive(&busybox().unwrap_or_else(|| panic!("no busybox on this machine")), "busybox:1"));
     let skep = |line: &str| bed.skep("manager", &line.split(' ').collect::<Vec<_>>());
     let _ = skep("entry set --ca https://127.0.0.1:9/directory").ok();
-    let labels = "-l skep.host=shop.test -l skep.host.port=80 --scale 1..2 --scale-connections 50";
-    let _ = skep(&format!("service create -d --name site --stop-grace-period 0s {labels} busybox:1 sleep 100000")).ok();
+    let labels = "-l skep.host=shop.test -l skep.host.port=80 -l skep.host.log=all --scale 1..2 --scale-connections 50";
+    let _ = skep(&format!("service create -d --name site --stop-grace-period 0s {labels} busybox:1 httpd -f")).ok();
     std::fs::write(bed.scratch().join("compose.yaml"), PROJECT).expect("written");
     let up = |version: &str| Run::of(bed.skep_command("manager", &["up"]).current_dir(bed.scratch()).env("V", version));
     let version = || bed.skep("manager", &["service", "exec", "shop_web.1", "sh", "-c", "echo $V"]).ok();
@@ -50,7 +50,7 @@ fn missing_certificate_and_failed_deploy_in_a_browser() {
     wait("a failed request", || {
         let url = format!("http://{}/cart", bed.address("manager"));
         let page = Run::of(Command::new("curl").args(["-si", "--noproxy", "*", "-m", "30", "-H", "Host: shop.test", &url]));
-        that(page.out.starts_with("HTTP/1.1 502"), page.out)
+        that(page.out.starts_with("HTTP/1.1 404"), page.out)
     });
 
     let site = Site::open(&bed, "manager");

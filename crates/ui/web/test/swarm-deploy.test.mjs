@@ -1,7 +1,7 @@
 // A failed deploy and a missing certificate in a real swarm. `crates/e2e/tests/page/deploy_browser.rs` creates it and passes its links.
 //
 // The second deploy of `shop` has updated `web`, which does not return on its own, and then its migration has failed. Nothing listens
-// on the port of `site`, or at the address of the certificate authority.
+// at the address of the certificate authority.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { quit, sees, shot } from "./browser.mjs";
@@ -32,7 +32,7 @@ test("a user finds why a certificate is missing, and rolls back a failed deploy"
   await page.getByRole("region", { name: "Is everything reachable?" }).getByRole("link", { name: "shop.test" }).click();
   await sees(page, "waits after an error");
   await page.getByRole("list", { name: "Problems" }).getByText(/127\.0\.0\.1:9.*refused/).waitFor();
-  await page.getByRole("row").filter({ hasText: /502\s*GET shop.test\/cart/ }).first().waitFor();
+  await page.getByRole("row").filter({ hasText: /404\s*GET shop.test\/cart/ }).first().waitFor();
   await shot(page, "real-host");
 
   await at("/stacks/shop");
