@@ -159,7 +159,7 @@ fn commands_of_the_doctor_open_each_firewall_also_after_a_boot() {
                 .all(|word| run.out.contains(word));
             that(run.code == 1 && is_named, &run.out).map(|()| run.out)
         });
-        eprintln!("{report}");
+        assert!(!report.contains("except for"), "{report}");
         let commands: Vec<&str> = report.lines().filter(|line| line.starts_with("      ")).collect();
         shell(&bed, firewall, &format!("resume\n{}", commands.join("\n")));
         bed.d(host, "network create later").ok();

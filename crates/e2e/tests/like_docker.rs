@@ -218,9 +218,11 @@ fn mount_on_another_kind_of_file_names_the_path() {
     let Some(bed) = Testbed::with_busybox() else { return };
     classic_build(&bed, "FROM busybox\nRUN touch /f\nVOLUME /f", "").fails("file exists /f");
     classic_build(&bed, "FROM busybox\nRUN touch /f", "-t file").ok();
-    bed.d(HOST, "run --rm -v /f file true").fails("cannot mount a directory on /f");
-    let file = bed.scratch().join("context/Dockerfile");
-    bed.d(HOST, &format!("run --rm -v {}:/tmp file true", file.display())).fails("cannot mount a file on /tmp");
+    let file = format!("{}/context/Dockerfile:/tmp", bed.scratch().display());
+    for (mount, text) in [("/f", "cannot mount a directory on /f"), (&file, "cannot mount a file on /tmp")] {
+        let run = bed.d(HOST, &format!("run --rm -v {mount} file true"));
+        assert!(run.code != 0 && run.err.contains(text), "{run:?}");
+    }
 }
 
 #[test]

@@ -233,7 +233,8 @@ impl RuleInput<'_> {
             (1, 9, IpVersion::V4) | (1, 6, IpVersion::V6) => self.protocol(),
             (1, 12, IpVersion::V4) | (1, 8, IpVersion::V6) => address(packet.source)?,
             (1, 16, IpVersion::V4) | (1, 24, IpVersion::V6) => address(packet.destination)?,
-            (2, 0, _) => SOURCE_PORT.to_be_bytes().into(),
+            // A rule may load both ports at once.
+            (2, 0, _) => [SOURCE_PORT].into_iter().chain(packet.port).flat_map(u16::to_be_bytes).collect(),
             (2, 2, _) => packet.port?.to_be_bytes().into(),
             (2, 13, _) => vec![tcp_flags(packet)],
             _ => return None,
