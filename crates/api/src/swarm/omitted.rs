@@ -4,7 +4,7 @@
 use serde_json::{Map, Value};
 use skep_types::spec::{OmittedParts, RestartPolicy, UpdateConfig};
 
-use super::membership::nanos;
+use crate::time::nanos;
 
 /// Parent and key of each part, inner parts first. The positions are stored as bits, so they must not change.
 const PARTS: [(&str, &str); 9] = [

@@ -20,7 +20,7 @@ x-idle: &idle
 struct Project(Testbed);
 
 impl Project {
-    fn new(hosts: usize) -> Self {
+    fn new(hosts: u8) -> Self {
         let bed = Testbed::swarm(hosts, 1);
         let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
         bed.load(images::archive(&image, "busybox:1.28"));
