@@ -155,7 +155,17 @@ async fn repeat<T>(
 
 #[cfg(test)]
 mod tests {
+    use skep_cli::commands::node::volumes::Policy;
+    use skep_cli::grammar::{find, read};
+
     use super::*;
+
+    #[test]
+    fn upgrade_has_the_policy_for_volumes() {
+        let words = ["host", "upgrade", "--reboot", "--volumes", "refuse"].map(str::to_owned);
+        let (command, path, used) = find(crate::COMMANDS, &words).unwrap();
+        assert_eq!(Policy::of(&read::read(command, &path, &words[used..]).unwrap()), Ok(Policy::Refuse));
+    }
 
     #[tokio::test]
     async fn call_is_repeated_only_without_a_leader() {

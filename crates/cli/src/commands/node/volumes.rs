@@ -195,7 +195,7 @@ mod tests {
     fn policy_is_one_of_three_words() {
         let policy = |line: &str| Policy::of(&read(line)).map_err(|e| e.message);
         assert_eq!(policy("node update --availability drain n"), Ok(Policy::Ask));
-        assert_eq!(policy("host upgrade --reboot --volumes refuse"), Ok(Policy::Refuse));
+        assert_eq!(policy("node update --volumes refuse n"), Ok(Policy::Refuse));
         assert!(policy("node update --volumes no n").unwrap_err().contains("must be ask, leave, move or refuse"));
     }
 }
