@@ -177,6 +177,11 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     let mut out = Vec::new();
     out.push(match all {
         0 if replicas == Some(0) => format!("{service_name} is scaled to 0 replicas."),
+        0 if !service["JobStatus"].is_null()
+            && tasks.iter().any(|t| matches!(text(t, "/Status/State"), "failed" | "rejected")) =>
+        {
+            format!("{service_name} has no active task, and an earlier one has failed.")
+        }
         0 => format!("{service_name} has no tasks: no node is suitable, or the managers have not created them yet."),
         _ => format!("{service_name}: {running} of {all} tasks running{}.", scale::limits(service)),
     });

@@ -278,6 +278,8 @@ mod tests {
         all["DeviceRequests"] =
             json!([{"Count": -1, "Capabilities": [["gpu"]]}, {"Driver": "cdi", "DeviceIDs": ["a.org/b=c"]}]);
         all["Devices"] = json!([{"PathOnHost": "/dev/fuse", "PathInContainer": "/dev/f", "CgroupPermissions": "rw"}]);
+        all["PostStart"] = json!([{"Cmd": ["a"], "Env": ["A=1"], "User": "u", "WorkingDir": "/w", "Privileged": true}]);
+        all["PreStop"] = json!([{"Cmd": ["b", "c"]}]);
         all["SecurityOpt"] = json!(["systempaths=unconfined", "seccomp:unconfined", "no-new-privileges:true"]);
         assert_eq!(inspected(&all), Ok(all.clone()));
         for name in FIELDS {

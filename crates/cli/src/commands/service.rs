@@ -186,7 +186,7 @@ pub const GROUP: Command = Command::group(
         Command::new(
             "run",
             "[OPTIONS] SERVICE[.SLOT] COMMAND [ARG...]",
-            "Run a command in a new container with the settings of a service",
+            "Run a command in a new container of a service, without input",
             Arity::AtLeast(2),
             &[run::FLAGS],
             |a, m| Box::pin(run::run(a, m)),

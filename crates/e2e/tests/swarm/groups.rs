@@ -189,7 +189,11 @@ configs: {greeting: {content: hello}}";
         let run = project.script("run -e B=c -u 12 app_db", &script);
         assert_eq!((run.code, run.out.trim(), run.err.trim()), (7, "a c 12 hello", "hello"));
     }
-    project.skep("service run app_db no-such-program").fails("no-such-program");
+    let missing = project.skep("service run app_db no-such-program");
+    assert!(missing.code == 125 && missing.err.contains("no-such-program"), "{missing:?}");
+    let mut with_input = project.0.skep_command("manager", &["service", "run", "app_db", "cat"]);
+    let output = with_input.stdin(std::process::Stdio::piped()).output().expect("ended");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("gets no input"), "{output:?}");
     project.skep("service run app_db.2 true").fails("no such task");
     let mut command = project.0.skep_command("manager", &["service", "run", "app_db", "sleep", "1000"]);
     let mut child = command.spawn().expect("started");

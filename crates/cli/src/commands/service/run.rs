@@ -2,6 +2,7 @@
 //! removed afterwards.
 
 use std::hash::{BuildHasher, RandomState};
+use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -130,6 +131,10 @@ async fn job_for(client: &Client, argument: &str) -> Result<Value, Failure> {
 pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let mut spec = job_for(client, matches.arg(0)).await?;
+    // Not an error, because ssh and CI jobs provide a pipe even without input.
+    if std::fs::metadata("/dev/stdin").is_ok_and(|input| input.is_file() || input.file_type().is_fifo()) {
+        warn("WARNING: the command gets no input. To send some, use service exec -i");
+    }
     apply_options(&mut spec["TaskTemplate"]["ContainerSpec"], matches);
     let (name, image) = (text(&spec["Name"]), text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]));
     let header = matches.on("with-registry-auth").then(|| auth::header(&app.config, image));

@@ -220,7 +220,8 @@ impl TieFinder<'_> {
             }
         }
         if known.is_empty() && !is_chosen {
-            let (having, is_everywhere) = self.nodes_with_files(group, nodes).await.map_err(|e| refusal(first, &e.message))?;
+            let (having, is_everywhere) =
+                self.nodes_with_files(group, members, nodes).await.map_err(|e| refusal(first, &e.message))?;
             if is_everywhere && !is_written {
                 return Ok(None);
             }
@@ -273,7 +274,12 @@ impl TieFinder<'_> {
     }
 
     /// Returns the nodes that have files of the group, and whether each node has all of them.
-    async fn nodes_with_files(&self, group: &Group, nodes: &[Value]) -> Result<(BTreeSet<String>, bool), Failure> {
+    async fn nodes_with_files(
+        &self,
+        group: &Group,
+        members: &[&StackService],
+        nodes: &[Value],
+    ) -> Result<(BTreeSet<String>, bool), Failure> {
         let (mut having, mut is_everywhere) = (BTreeSet::new(), true);
         for files in &group.files {
             let found = match files {
@@ -286,9 +292,14 @@ impl TieFinder<'_> {
                     let found = self.path_nodes(path, nodes).await?;
                     is_everywhere &= found.len() == nodes.len();
                     let filled = found.into_iter().filter(|(_, described)| described["Empty"] != true);
-                    // Nodes with the same directory, for example of a file server, count as one.
-                    let distinct: BTreeMap<String, String> =
-                        filled.rev().map(|(node, described)| (described.to_string(), node)).collect();
+                    // Nodes with the same directory, for example of a file server, count as one: the first that can run the tasks.
+                    let mut distinct: BTreeMap<String, String> = BTreeMap::new();
+                    for (node, described) in filled {
+                        let chosen = distinct.entry(described.to_string()).or_insert_with(|| node.clone());
+                        if *chosen != node && self.place(members, Some(chosen.as_str())).await?.is_none() {
+                            *chosen = node;
+                        }
+                    }
                     having.extend(distinct.into_values());
                     continue;
                 }
