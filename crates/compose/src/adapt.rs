@@ -1,6 +1,7 @@
 //! Gives the keys of a project the effect that they have in Docker Compose, by rewriting them to keys that work in a swarm. A key whose
 //! effect a swarm cannot provide is an error. `convert::settings` has the keys that need no rewriting.
 
+mod braces;
 mod groups;
 mod labels;
 mod networks;
@@ -16,6 +17,7 @@ use crate::node::{Map, Value, YamlNode};
 use crate::report::{FileErrors, ProblemReport};
 use crate::stack::PullPolicy;
 use crate::volumes::SELINUX;
+pub use braces::BRACES_LABEL;
 pub(crate) use groups::{NAMESPACES, lender};
 pub(crate) use pre_start::IMAGE_OF;
 
@@ -47,6 +49,7 @@ impl Project {
         volumes::adapt(&mut self.root, stack, &stages, &mut report);
         pre_start::adapt(&mut self.root, &mut report);
         groups::adapt(&mut self.root, &mut report);
+        braces::adapt(&mut self.root);
         self.warnings.extend(report.finish()?);
         Ok(())
     }

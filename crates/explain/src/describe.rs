@@ -176,7 +176,10 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     let all = replicas.unwrap_or(active.len());
     let mut out = Vec::new();
     out.push(match all {
-        0 if replicas == Some(0) => format!("{service_name} is scaled to 0 replicas."),
+        0 if replicas == Some(0) => match service["Spec"]["Labels"][skep_options::GROUP].as_str() {
+            Some(main) => format!("{service_name} is scaled to 0 replicas, together with {main}."),
+            None => format!("{service_name} is scaled to 0 replicas."),
+        },
         0 if !service["JobStatus"].is_null()
             && tasks.iter().any(|t| matches!(text(t, "/Status/State"), "failed" | "rejected")) =>
         {

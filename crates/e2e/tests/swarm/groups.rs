@@ -181,13 +181,13 @@ fn run_returns_output_and_exit_code_and_leaves_nothing() {
     let project = Project::new(1);
     let file = "
 services:
-  db: {<<: *idle, command: httpd -f -h /, configs: [greeting], environment: {A: a, B: b}}
+  db: {<<: *idle, command: httpd -f -h /, configs: [greeting], environment: {A: '{{.Name}}{{.Node.Platform.OS}}', B: b}}
 configs: {greeting: {content: hello}}";
     let _ = project.up(file).ok();
     for pause in [0, 2] {
         let script = format!("echo $A $B $(id -u) $(cat /greeting); sleep {pause}; wget -qO- http://db/greeting >&2; exit 7");
         let run = project.script("run -e B=c -u 12 app_db", &script);
-        assert_eq!((run.code, run.out.trim(), run.err.trim()), (7, "a c 12 hello", "hello"));
+        assert_eq!((run.code, run.out.trim(), run.err.trim()), (7, "{{.Name}}linux c 12 hello", "hello"));
     }
     let missing = project.skep("service run app_db no-such-program");
     assert!(missing.code == 125 && missing.err.contains("no-such-program"), "{missing:?}");

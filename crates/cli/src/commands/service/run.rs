@@ -27,8 +27,8 @@ pub(super) const FLAGS: &str = "
 const POLL: Duration = Duration::from_millis(200);
 /// Exit code if the command could not run, as with `docker run`.
 const NOT_RUN: u8 = 125;
-/// Labels of the service that decide where the job runs.
-const LABELS: [&str; 2] = [GROUP, VOLUME_WAIT];
+/// Labels of the service that decide where the job runs, or that its variables need.
+const LABELS: [&str; 3] = [GROUP, VOLUME_WAIT, skep_compose::BRACES_LABEL];
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
