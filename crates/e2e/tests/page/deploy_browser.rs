@@ -14,7 +14,7 @@ use crate::needs;
 const PROJECT: &str = r#"
 name: shop
 services:
-  web:
+  web: &idle
     image: busybox:1
     pull_policy: never
     command: sleep 100000
@@ -25,10 +25,12 @@ services:
   migrate:
     image: busybox:1
     pull_policy: never
-    restart: 'no'
     command: sh -c '[ $$V = one ] || { echo "no column <img src=x>"; exit 1; }'
     environment: [V]
     depends_on: [web]
+  worker:
+    <<: *idle
+    depends_on: {migrate: {condition: service_completed_successfully}}
 "#;
 
 #[test]

@@ -41,7 +41,7 @@ test("a user finds why a certificate is missing, and rolls back a failed deploy"
   await page.getByRole("region", { name: "Differences" }).locator("ins").getByText("two").first().waitFor();
   await shot(page, "real-failed-deploy");
   await press("Roll back…");
-  await sees(page, "Job shop_migrate does not run again");
+  await page.locator("dialog ins").getByText("one").waitFor();
   await shot(page, "real-rollback");
   await press("Change 1 service");
   await closed(page);
