@@ -137,18 +137,21 @@ fn standbys_without_quorum(node: &str, services: &[Value], names: &Names) -> Vec
     problems
 }
 
+/// Returns the paths of its node in which a service keeps data.
+fn written_paths(service: &Value) -> impl Iterator<Item = &str> {
+    let mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
+    let written =
+        mounts.filter(|mount| mount["Type"] == "bind" && mount["ReadOnly"] != true).map(|mount| text(mount, "/Source"));
+    written.filter(|source| !SYSTEM_PATHS.iter().any(|system| std::path::Path::new(source).starts_with(system)))
+}
+
 /// Returns the services that start on other nodes without the directories of this node to which they write.
 fn lost_bind_mounts(forecast: &Value, hostname: &str, services: &[Value]) -> Vec<LossProblem> {
     let moved: BTreeSet<&str> = forecast["Moves"].as_array().into_iter().flatten().map(|row| text(row, "/Service")).collect();
-    let holds_data = |mount: &&Value| {
-        let source = std::path::Path::new(text(mount, "/Source"));
-        mount["Type"] == "bind" && mount["ReadOnly"] != true && !SYSTEM_PATHS.iter().any(|system| source.starts_with(system))
-    };
     let mut problems = Vec::new();
     for service in services.iter().filter(|service| moved.contains(text(service, "/ID"))) {
         let name = text(service, "/Spec/Name");
-        let mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
-        for source in mounts.filter(holds_data).map(|mount| text(mount, "/Source")) {
+        for source in written_paths(service) {
             let text = format!(
                 "{name} starts elsewhere without its files in {source} of {hostname}, unless the nodes share that path"
             );
@@ -203,7 +206,14 @@ fn waiting(forecast: &Value, (node, hostname): (&str, &str), services: &[Value],
             Some(all) => format!(" ({count} of {all} tasks)"),
             None => format!(" ({count} tasks)"),
         };
-        let text = format!("{}{tasks} waits: {}", names.service(id), other_nodes(reason, hostname));
+        // `skep up` ties a service to its directories with this constraint.
+        let paths: Vec<&str> = service.into_iter().flat_map(written_paths).collect();
+        let cause = if !paths.is_empty() && reason.contains(&format!("node.id=={node}")) {
+            format!("its files in {} are only on {hostname}, and cannot move", paths.join(", "))
+        } else {
+            other_nodes(reason, hostname)
+        };
+        let text = format!("{}{tasks} waits: {cause}", names.service(id));
         LossProblem::new("waits", names.service(id), text)
     };
     waiting.iter().map(problem).collect()

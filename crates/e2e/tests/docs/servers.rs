@@ -197,7 +197,9 @@ impl Drop for Testbed {
         }
         let name = self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let find = format!("find /sys/fs/cgroup -depth -type d -path '*/{name}*'");
-        let cgroups = format!("{find} -exec rmdir {{}} ';'; [ -z \"$({find})\" ]");
+        // With cgroup v1, a frozen container does not end at a signal.
+        let thaw = format!("echo THAWED | tee $(find /sys/fs/cgroup -path '*/{name}*' -name freezer.state) > /dev/null");
+        let cgroups = format!("{thaw}; {find} -exec rmdir {{}} +; [ -z \"$({find})\" ]");
         for _ in 0..50 {
             let removed = Command::new("sh").args(["-c", &cgroups]).stderr(Stdio::null()).status();
             if removed.is_ok_and(|status| status.success()) && std::fs::remove_dir_all(&self.dir).is_ok() {

@@ -94,6 +94,7 @@ fn up_completes_the_stack_after_it_or_the_leader_is_killed() {
         let _ = up(&bed, &shop, &[]).ok();
         check_stack(&bed, "manager", step);
         let _ = up(&bed, &shop, &["--down"]).ok();
+        bed.skep("manager", &["stack", "history", "shop"]).fails("nothing found in stack");
     }
 
     let leader = wait("a leader", || bed.leader("manager"));

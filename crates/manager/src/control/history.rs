@@ -142,6 +142,12 @@ pub(super) fn update(store: &Store, old: &Service, new: &ServiceSpec, now: Time)
     Some(put(old, stack, changes))
 }
 
+/// Returns another service of the same stack.
+pub(super) fn sibling<'a>(store: &'a Store, service: &Service) -> Option<&'a Service> {
+    let name = stack(&service.spec)?;
+    store.services().find(|other| other.id != service.id && stack(&other.spec) == Some(name)).map(|other| &**other)
+}
+
 /// Returns the operations that record the removal of a service.
 pub(crate) fn remove(store: &Store, old: &Service, now: Time) -> Vec<Op> {
     let Some(name) = stack(&old.spec) else { return Vec::new() };
@@ -150,8 +156,7 @@ pub(crate) fn remove(store: &Store, old: &Service, now: Time) -> Vec<Op> {
         .map(|history| &**history)
         .filter(|history| history.stack == *name && history.id != old.id && store.service(history.id).is_none())
         .collect();
-    let is_last = !store.services().any(|service| service.id != old.id && stack(&service.spec) == Some(name));
-    if is_last {
+    if sibling(store, old).is_none() {
         let own = store.history(old.id).map(|history| history.id);
         return removed.iter().map(|history| history.id).chain(own).map(Op::DeleteHistory).collect();
     }

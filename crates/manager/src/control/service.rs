@@ -244,7 +244,9 @@ pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlRespo
             let now = shared.clock.now();
             let mut ops = history::remove(store, &old, now);
             ops.push(Op::DeleteService(old.id));
-            Ok((Transaction::new(now, vec![], ops), ()))
+            // Clients remove the services of a stack concurrently. One of the requests must see that it is the last, and delete the history.
+            let sibling = history::sibling(store, &old).map(|other| (ObjectKey::Service(other.id), other.meta.version));
+            Ok((Transaction::new(now, sibling.into_iter().collect(), ops), ()))
         })
         .await?;
     Ok(ControlResponse::Done)

@@ -67,7 +67,7 @@ pub async fn history(app: &App, matches: &Matches) -> Result<u8, Failure> {
         ("State", "STATE"),
         ("ID", "ID"),
     ];
-    let table = "{{.Deploy}}\t{{.Created}}\t{{.Services}}\t{{.Changed}}\t{{.State}}";
+    let table = "{{.Deploy}}\t{{.Created}}\t{{.Services}}\t{{.Changed}}\t{{.State}}\t{{.ID}}";
     List { table, quiet: "{{.Deploy}}", columns, rows: rows(&deploys) }
         .show(matches.text_or_empty("format"), matches.on("quiet"))?;
     Ok(0)

@@ -4,7 +4,7 @@
 #   probe once NAME [AWAITED…]    the same without a server
 #   probe mark FILE               writes a file into each directory
 #   probe look NAME…              prints what the container sees
-mounts() { cut -d ' ' -f 5 /proc/self/mountinfo | grep -Ev '^/($|proc|sys|dev|etc/(hosts|hostname|resolv.conf)$|run/secrets$|.*-init$)' | sort -u; }
+mounts() { cut -d ' ' -f 5 /proc/self/mountinfo | grep -Ev '^/($|proc|sys|dev|etc/(hosts|hostname|resolv.conf)$|run/secrets|.*-init$)' | sort -u; }
 lasting() { for path in $(mounts); do [ ! -d "$path" ] || [ "$(stat -f -c %T "$path")" = tmpfs ] || echo "$path"; done; }
 mark() { for path in $(lasting); do (echo "$1" > "$path/$1") 2> /dev/null; done; true; }
 answers() { for name; do echo "$name: $(timeout 5 wget -qO- "http://$name:8000/" 2> /dev/null)"; done; }
@@ -33,7 +33,8 @@ case $action in
         (cd /sys/fs/cgroup && cat memory.max memory/memory.limit_in_bytes pids.max pids/pids.max cpu.max cpu/cpu.cfs_quota_us) 2> /dev/null
         echo "servers: $(pidof httpd | wc -w | sed 's/[1-9]/some/'), first: $(grep -c httpd /proc/1/comm), shm: $(stat -f -c %b /dev/shm)"
         echo "devices: $(ls /dev | grep -E '^(extra|kmsg)$' | xargs), links: $(grep -c -m 1 eth /proc/net/dev)"
-        grep -h example /etc/hosts /etc/resolv.conf
+        grep example /etc/hosts | sed -E 's/^(10|172)[.0-9]*/own/'
+        grep -rs . /run/secrets
         for path in / $(mounts); do
             [ ! -d "$path" ] || echo "$path: $(touch -c "$path" 2> /dev/null && echo writable)"
             [ "$path" = / ] || find "$path" | sort | while read -r file; do
