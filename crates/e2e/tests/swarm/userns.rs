@@ -149,7 +149,7 @@ fn label_and_previews_give_tasks_a_namespace() {
     create("bad --label skep.userns=auto --network host").fails("a user namespace and --network host");
     let end = Run::of(std::process::Command::new("date").args(["-ud", "tomorrow", "+%FT%TZ"])).ok();
     for (name, options, has_namespace) in
-        [("preview", "--mount src=v,dst=/v", true), ("high", "--user 70000", false), ("off", "--label skep.userns=host", false)]
+        [("preview", "--mount src=v,dst=/v", true), ("high", "--user 70000", true), ("off", "--label skep.userns=host", false)]
     {
         create(&format!("{name} --label skep.expires={end} {options}")).ok();
         await_task(&bed, name, has_namespace);

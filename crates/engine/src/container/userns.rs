@@ -18,6 +18,8 @@ use crate::error::{Result, conflict, internal, invalid};
 const SUBUID: &str = "/etc/subuid";
 /// The IDs without such a line: above those that `useradd` assigns, up to the last one that systemd reserves for containers.
 const DEFAULT_POOL: IdRange = IdRange { first: 0x4000_0000, size: 0x3000_0000 };
+/// Max number of IDs that a preview gets without a label, so that its images cannot use up those of the host.
+const MAX_PREVIEW_SIZE: u32 = 1 << 20;
 const WITHOUT: &str = "set --userns or the label skep.userns to host";
 
 /// The engine's state for user namespaces.
@@ -38,8 +40,12 @@ impl Engine {
     /// Replaces defaults in the mode of a new container, and checks it. `user` is the container's `user[:group]`.
     pub(super) fn choose_userns(&self, host: &mut HostConfig, user: &str) -> Result<()> {
         if matches!(host.sharing.userns.as_str(), "" | PREFERRED) {
-            let is_used = self.config.defaults.userns || host.sharing.userns == PREFERRED && self.suits_userns(host, user);
-            host.sharing.userns = if is_used { AUTO } else { "" }.to_owned();
+            let is_used = self.config.defaults.userns || host.sharing.userns == PREFERRED && self.suits_userns(host);
+            host.sharing.userns = match (is_used, host.sharing.userns == PREFERRED) {
+                (true, true) => preview_mode(user, &host.groups),
+                (true, false) => AUTO.to_owned(),
+                (false, _) => String::new(),
+            };
         }
         if userns::size(&host.sharing.userns).is_none() {
             return Ok(());
@@ -54,7 +60,7 @@ impl Engine {
     }
 
     /// True if a task works in a user namespace as it does without one.
-    fn suits_userns(&self, host: &HostConfig, user: &str) -> bool {
+    fn suits_userns(&self, host: &HostConfig) -> bool {
         let is_mapped = |mount: &Mount| match mount.kind {
             MountKind::Bind => false,
             MountKind::Volume => match self.volumes.get(&mount.source) {
@@ -63,12 +69,10 @@ impl Engine {
             },
             MountKind::Tmpfs | MountKind::Image => true,
         };
-        let mut ids = user.split(':').chain(host.groups.iter().map(String::as_str)).filter_map(|id| id.parse::<u32>().ok());
         let has_namespace =
             |name| self.find(name).is_ok_and(|other| other.read(|info| userns::size(&info.host.sharing.userns).is_some()));
         userns::conflict(host).is_none()
             && host.mounts.iter().all(is_mapped)
-            && ids.all(|id| id < DEFAULT_SIZE)
             && other_container(&host.network_mode).is_none_or(has_namespace)
             && self.without_userns().is_none()
     }
@@ -78,11 +82,15 @@ impl Engine {
         let Some(size) = userns::size(&host.sharing.userns) else { return Ok(None) };
         let _choice = crate::lock(&self.users.choice);
         let ids = match other_container(&host.network_mode) {
-            Some(name) => self.find(name)?.read(|info| info.ids).filter(|ids| ids.size >= size).ok_or_else(|| {
-                conflict(format!(
-                    "cannot join the network of container {name}, which has no user namespace of {size} IDs: {WITHOUT}"
-                ))
-            })?,
+            Some(other) => {
+                let (name, ids) = self.find(other)?.read(|info| (info.name.clone(), info.ids));
+                ids.filter(|ids| ids.size >= size).ok_or_else(|| {
+                    conflict(format!(
+                        "cannot join the network of container {name}, which has no user namespace of {size} IDs: give both the \
+                         same value of --userns or of the label skep.userns"
+                    ))
+                })?
+            }
             None => self.free_ids(container, size)?,
         };
         let _ = container.note(|record| record.info.ids = Some(ids));
@@ -103,6 +111,15 @@ impl Engine {
                 "no {size} IDs are free for a user namespace: stop a container, or give skep more IDs in {SUBUID}"
             ))
         })
+    }
+}
+
+/// Returns a mode whose range includes the numeric user and groups. They may come from the image, so they never remove the namespace.
+fn preview_mode(user: &str, groups: &[String]) -> String {
+    let ids = user.split(':').chain(groups.iter().map(String::as_str)).filter_map(|id| id.parse::<u32>().ok());
+    match ids.max() {
+        Some(id @ DEFAULT_SIZE..MAX_PREVIEW_SIZE) => format!("{AUTO}:size={}", id + 1),
+        _ => AUTO.to_owned(),
     }
 }
 

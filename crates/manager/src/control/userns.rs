@@ -3,7 +3,7 @@
 use skep_options::{EXPIRES, USERNS};
 use skep_types::container::HostConfig;
 use skep_types::control::ControlError;
-use skep_types::spec::ServiceSpec;
+use skep_types::spec::{HostSettings, ServiceSpec};
 use skep_types::userns::{self, PREFERRED};
 
 use crate::error::invalid;
@@ -22,6 +22,15 @@ pub(super) fn apply(mut spec: ServiceSpec, old: Option<&ServiceSpec>) -> Result<
     if userns::size(mode).is_some() {
         let container = &spec.task.container;
         let settings = container.settings.as_deref().cloned().unwrap_or_default();
+        let lenders = [&settings.host.sharing.pid, &settings.host.ipc_mode].map(|mode| HostSettings::lender(mode));
+        if let Some(lender) = lenders.into_iter().flatten().next()
+            && HostSettings::lender(&settings.host.network_mode).is_none()
+        {
+            return Err(invalid(format!(
+                "a service with a user namespace shares processes or IPC with {lender} only together with its network: add the \
+                 network mode service:{lender}, and give both services the label {USERNS}={mode}"
+            )));
+        }
         let network = spec.task.networks.iter().find_map(|network| network.target.predefined_name()).unwrap_or_default();
         let host = HostConfig { mounts: container.mounts.clone(), network_mode: network.to_owned(), ..settings.host };
         if let Some(setting) = userns::conflict(&host) {
