@@ -90,9 +90,20 @@ fn doctor(bed: &Testbed, host: &str) -> Run {
     bed.skep(host, if host == HOST { &["network", "doctor", "--node", HOST] } else { &["network", "doctor"] })
 }
 
+/// Runs a function for all hosts at the same time, with their positions in [`FIREWALLS`].
+fn on_each(work: impl Fn(usize) + Sync) {
+    let work = &work;
+    std::thread::scope(|scope| {
+        for index in 0..FIREWALLS.len() {
+            scope.spawn(move || work(index));
+        }
+    });
+}
+
 /// Uses every kind of traffic on each host, and checks that other ports stay closed.
 fn use_all_traffic(bed: &Testbed) {
-    for (index, (host, _)) in FIREWALLS.into_iter().enumerate() {
+    on_each(|index| {
+        let (host, _) = FIREWALLS[index];
         let (next, _) = FIREWALLS[(index + 1) % FIREWALLS.len()];
         let address = bed.address(host);
         let get = |port: u16| {
@@ -117,7 +128,7 @@ fn use_all_traffic(bed: &Testbed) {
         };
         wait("the port for HTTPS", || connect(443).map_err(|e| e.to_string()));
         assert!(connect(9000).is_err(), "the firewall of {host} is open");
-    }
+    });
     wait("a report without firewalls", || {
         let run = bed.skep(HOST, &["network", "doctor"]);
         that(run.code == 0 && !run.out.contains(" drops ") && !run.out.contains("unreachable"), run.out)
@@ -150,7 +161,8 @@ fn commands_of_the_doctor_open_each_firewall_also_after_a_boot() {
     for (host, _) in FIREWALLS {
         bed.await_running(HOST, host, 1);
     }
-    for firewall @ (host, _) in FIREWALLS {
+    on_each(|index| {
+        let firewall @ (host, _) = FIREWALLS[index];
         shell(&bed, firewall, "configure; boot");
         let report = wait("the dropped traffic", || {
             let run = doctor(&bed, host);
@@ -164,7 +176,7 @@ fn commands_of_the_doctor_open_each_firewall_also_after_a_boot() {
         shell(&bed, firewall, &format!("resume\n{}", commands.join("\n")));
         bed.d(host, "network create later").ok();
         bed.d(host, &format!("run -d --name box --network later -p 8000:80 {server}")).ok();
-    }
+    });
     use_all_traffic(&bed);
     for firewall in FIREWALLS {
         shell(&bed, firewall, "nft flush ruleset; boot");

@@ -85,10 +85,15 @@ pub(crate) async fn create(State(app): State<ApiState>, Extension(version): Exte
 pub(crate) fn read(mut body: JsonFields) -> Handled<NetworkDraft> {
     let mut ipam = body.object("IPAM")?;
     let ipam_driver: String = ipam.get("Driver")?;
+    let mut subnets = subnets(ipam.objects("Config")?)?;
+    if ipam_driver == "null" {
+        // `inspect` shows 0.0.0.0/0, and clients may send it back.
+        subnets.retain(|subnet| subnet.net.prefix > 0);
+    }
     let addressing = Addressing {
         ipv4: body.option("EnableIPv4")?,
         ipv6: body.option("EnableIPv6")?,
-        subnets: subnets(ipam.objects("Config")?)?,
+        subnets,
         ipam_driver: if ipam_driver == "default" { String::new() } else { ipam_driver },
         ipam_options: ipam.get("Options")?,
     };

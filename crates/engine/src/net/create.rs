@@ -129,8 +129,7 @@ impl Core {
         let is_of_user = link.as_ref().is_some_and(|link| link.of_user.is_some());
         network.user_link = is_of_user.then_some(UserLink { assign: false, assign6: false });
         if network.spec.ipam_driver == NO_ADDRESSES {
-            // `inspect` shows 0.0.0.0/0, and clients may send it back.
-            if network.spec.subnet.is_some_and(|net| net.prefix > 0) || network.spec.subnet6.is_some() {
+            if network.spec.subnet.is_some() || network.spec.subnet6.is_some() {
                 return Err(invalid("null ipam driver does not handle specific address pool requests"));
             }
             return Ok(network);

@@ -53,7 +53,7 @@ async fn gateway_mode_decides_what_other_machines_reach() {
     let mut web = request("web", 4);
     (web.networks, web.ports) = (vec![on("routed")], vec![published(8081)]);
     let ports = host.run(web).await.ports;
-    assert!(ports[0].routed && ports[0].host_port == 0, "{ports:?}");
+    assert!(ports.last().is_some_and(|port| port.host_ip.is_ipv4() && port.routed && port.host_port == 0), "{ports:?}");
 
     let client = format!(" {}", bed.client_addr());
     assert!(bed.client_tcp("10.1.1.2:80").is_err());
