@@ -19,7 +19,7 @@ use crate::stack::PullPolicy;
 use crate::volumes::SELINUX;
 pub use braces::BRACES_LABEL;
 pub(crate) use groups::{NAMESPACES, lender};
-pub(crate) use pre_start::IMAGE_OF;
+pub(crate) use pre_start::{IMAGE_OF, IS_STEP};
 
 impl Project {
     /// Rewrites a project of [`crate::load_as_compose`] for the stack with this name.

@@ -7,6 +7,8 @@ use skep_types::container::{ContainerState, TASK_LABEL};
 use skep_types::control::Assignment;
 use skep_types::exec::ExecConfig;
 
+/// Time in which the engine notices the end of a container that has killed its hook.
+const EXIT_WAIT: Duration = Duration::from_secs(1);
 /// Default seconds between the stop signal and SIGKILL, as in Docker.
 const DEFAULT_GRACE: i64 = 10;
 
@@ -30,6 +32,14 @@ pub(crate) async fn post_start(engine: &dyn TaskEngine, assignment: &Assignment,
     let Some(settings) = &assignment.spec.container.settings else { return Ok(()) };
     let result = run(engine, container, "post_start", &settings.post_start).await;
     if result.is_err() {
+        // A hook dies with its container, whose own exit is the better explanation.
+        if let Ok(mut phase) = engine.watch(container) {
+            let has_ended =
+                tokio::time::timeout(EXIT_WAIT, phase.wait_for(|phase| phase.state != ContainerState::Running)).await.is_ok();
+            if has_ended && phase.borrow().exit_code != 0 {
+                return Ok(());
+            }
+        }
         let grace =
             assignment.spec.container.stop_grace.map_or(DEFAULT_GRACE, |grace| grace.as_secs().try_into().unwrap_or(i64::MAX));
         // Fails if the container has ended, which may be the cause.

@@ -1,15 +1,17 @@
 //! `pre_start`: each step becomes a job that waits for the previous one, and the service waits for the last.
 
-use skep_options::VOLUME_WAIT;
+use skep_options::{USERNS, VOLUME_WAIT};
 
-use super::{section, text};
+use super::section;
 use crate::node::{Value, YamlNode, mapping};
 use crate::report::ProblemReport;
 
 /// Key of a step that names the service whose image it gets, which may still have to be built. It is not valid in files.
 pub(crate) const IMAGE_OF: &str = "(image of)";
+/// Key that marks a step, which gets the volumes of the first slot, as in Compose.
+pub(crate) const IS_STEP: &str = "(step)";
 /// Keys that a step gets from its service.
-const INHERITED: [&str; 15] = [
+const INHERITED: [&str; 16] = [
     "configs",
     "depends_on",
     "dns",
@@ -24,13 +26,13 @@ const INHERITED: [&str; 15] = [
     "pull_policy",
     "secrets",
     "userns_mode",
+    "volumes",
     "working_dir",
 ];
-/// Labels of the service that decide which files a step finds.
-const LABELS: [&str; 2] = [VOLUME_WAIT, "com.skep.shared-paths"];
+/// Labels of the service that decide which files a step finds, and how it is confined.
+const LABELS: [&str; 3] = [USERNS, VOLUME_WAIT, "com.skep.shared-paths"];
 
 pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
-    let volumes = root.get("volumes").cloned();
     let Some(services) = root.get_mut("services") else { return };
     for key in services.entries().map(|(key, _)| key.clone()).collect::<Vec<_>>() {
         let Some(steps) = services.get_mut(&key).and_then(|service| service.take("pre_start")) else { continue };
@@ -44,7 +46,7 @@ pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
                 report.error(at, format!("services.{key}.pre_start: per_replica is not supported: {remedy}"));
             }
             let Some(service) = services.get_mut(&key) else { continue };
-            let job = job(&key, service, step, volumes.as_ref());
+            let job = job(&key, service, step);
             section(section(service, "depends_on"), &name)
                 .set("condition", YamlNode::text(at, "service_completed_successfully"));
             services.set(&name, job);
@@ -58,7 +60,7 @@ fn copy(from: &YamlNode, keys: &[&str], to: &mut YamlNode) {
     }
 }
 
-fn job(key: &str, service: &YamlNode, step: &YamlNode, volumes: Option<&YamlNode>) -> YamlNode {
+fn job(key: &str, service: &YamlNode, step: &YamlNode) -> YamlNode {
     let (at, mut job) = (&step.at, mapping(&step.at, []));
     copy(service, &INHERITED, &mut job);
     if step.get("image").is_none() {
@@ -73,13 +75,7 @@ fn job(key: &str, service: &YamlNode, step: &YamlNode, volumes: Option<&YamlNode
     for (_, network) in job.get_mut("networks").and_then(YamlNode::map_mut).into_iter().flatten() {
         network.node.take("aliases");
     }
-    for mount in service.list("volumes") {
-        let volume = volumes.and_then(|volumes| volumes.get(text(mount, "source")));
-        // A step runs once, so it cannot have the files of each slot.
-        if volume.is_none_or(|volume| !text(volume, "name").contains("{{")) {
-            job.push("volumes", mount.clone());
-        }
-    }
+    job.set(IS_STEP, YamlNode::new(at, Value::Bool(true)));
     job.set("restart", YamlNode::text(at, "no"));
     section(&mut job, "healthcheck").set("disable", YamlNode::new(at, Value::Bool(true)));
     let deploy = section(&mut job, "deploy");

@@ -5,7 +5,7 @@ use serde_json::json;
 use skep_options::GROUP;
 
 use super::{IMAGE, JsonObject, StackBuilder, flag, mode, pairs, text, texts};
-use crate::adapt::lender;
+use crate::adapt::{IS_STEP, lender};
 use crate::node::{Value, YamlNode};
 
 /// File mode of secrets and configs if the file specifies none.
@@ -69,7 +69,13 @@ impl StackBuilder<'_> {
         dns.filled("Nameservers", texts(node, "dns")).filled("Search", texts(node, "dns_search"));
         dns.filled("Options", texts(node, "dns_opt"));
         body.filled("DNSConfig", dns.done());
-        body.filled("Mounts", self.mounts(node, path));
+        let mut mounts = self.mounts(node, path);
+        if node.get(IS_STEP).is_some() {
+            for source in mounts.iter_mut().filter_map(|mount| mount.get_mut("Source")) {
+                *source = json!(source.as_str().map(|name| name.replace("{{.Task.Slot}}", "1")));
+            }
+        }
+        body.filled("Mounts", mounts);
         body.filled("Secrets", self.references(node, "secrets", path));
         body.filled("Configs", self.references(node, "configs", path));
         body.filled("Sysctls", pairs(node, "sysctls"));

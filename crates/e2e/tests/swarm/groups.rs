@@ -189,6 +189,8 @@ configs: {greeting: {content: hello}}";
         let run = project.script("run -e B=c -u 12 app_db", &script);
         assert_eq!((run.code, run.out.trim(), run.err.trim()), (7, "{{.Name}}linux c 12 hello", "hello"));
     }
+    let binary = project.script("run app_db", r"printf 'a\377'");
+    assert!(binary.code == 125 && binary.err.contains("output is damaged"), "{binary:?}");
     let missing = project.skep("service run app_db no-such-program");
     assert!(missing.code == 125 && missing.err.contains("no-such-program"), "{missing:?}");
     let mut with_input = project.0.skep_command("manager", &["service", "run", "app_db", "cat"]);

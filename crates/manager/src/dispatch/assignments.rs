@@ -112,7 +112,7 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
     let mesh = service.into_iter().flat_map(|s| &s.ports).filter(|p| p.mode == PublishMode::Ingress);
     let mut ports: Vec<PortConfig> = t.host_ports.iter().chain(mesh).cloned().collect();
     // The entries of all nodes use the port of a host name, which is not published.
-    for target in service.map(|s| hosts::routed_ports(&s.spec)).unwrap_or_default() {
+    for target in service.map(|s| hosts::routed_ports(&s.spec)).unwrap_or_default().into_iter().chain(lent_ports(store, t)) {
         let (protocol, mode) = (Protocol::Tcp, PublishMode::Ingress);
         if !ports.iter().any(|port| (port.protocol, port.mode, port.target) == (protocol, mode, target)) {
             ports.push(PortConfig { name: String::new(), protocol, target, published: 0, mode, host_ip: None });
@@ -128,4 +128,17 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
         trial: skep_plan::deploy::trial(store, t),
         is_server: service.is_some_and(|s| hosts::has_host(&s.spec) || skep_options::scales_to_zero(&s.spec.labels)),
     })
+}
+
+/// Returns the TCP ports of the service whose network a task joins. The task may serve them, so an update must wait until they listen.
+fn lent_ports(store: &Store, task: &Task) -> Vec<u16> {
+    let settings = store.revision(task.service, task.revision).and_then(|spec| spec.container.settings.as_ref());
+    let name = settings.and_then(|settings| skep_types::spec::HostSettings::lender(&settings.host.network_mode));
+    match name.and_then(|name| store.service_by_name(name)) {
+        Some(lender) if task.iteration.is_none() => {
+            let published = lender.ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.target);
+            published.chain(hosts::routed_ports(&lender.spec)).collect()
+        }
+        _ => Vec::new(),
+    }
 }

@@ -77,6 +77,11 @@ pub(crate) async fn copy(mut stream: ResponseStream, tty: bool) -> Result<u8, Fa
         }
         return Ok(0);
     }
+    copy_frames(stream, |_, _| {}).await
+}
+
+/// Copies a response with frames like [`copy`], and passes each with its stream number to `inspect`.
+pub(crate) async fn copy_frames(mut stream: ResponseStream, mut inspect: impl FnMut(u8, &[u8])) -> Result<u8, Failure> {
     let mut out = BufferedOutput::default();
     while let Some(head) = stream.exactly(8).await? {
         let Some(bytes) = stream.exactly(length(&head)?).await? else { break };
@@ -84,6 +89,7 @@ pub(crate) async fn copy(mut stream: ResponseStream, tty: bool) -> Result<u8, Fa
             out.flush()?;
             write_to(3, &bytes)?;
         }
+        inspect(head[0], &bytes);
         out.buffer_for(head[0])?.extend_from_slice(&bytes);
         out.flush_if_idle(stream.is_idle())?;
     }

@@ -2,17 +2,18 @@
 //! removed afterwards.
 
 use std::hash::{BuildHasher, RandomState};
+use std::io::IsTerminal;
 use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skep_options::{GROUP, VOLUME_WAIT};
+use skep_options::{EXPIRES, GROUP, USERNS, VOLUME_WAIT};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::find;
 use crate::app::{App, Failure};
-use crate::client::{Client, query};
-use crate::commands::container::output::copy;
+use crate::client::{Client, ResponseStream, query};
+use crate::commands::container::output::copy_frames;
 use crate::config::auth;
 use crate::grammar::Matches;
 use crate::output::warn;
@@ -27,8 +28,8 @@ pub(super) const FLAGS: &str = "
 const POLL: Duration = Duration::from_millis(200);
 /// Exit code if the command could not run, as with `docker run`.
 const NOT_RUN: u8 = 125;
-/// Labels of the service that decide where the job runs, or that its variables need.
-const LABELS: [&str; 3] = [GROUP, VOLUME_WAIT, skep_compose::BRACES_LABEL];
+/// Labels of the service that decide where the job runs and how it is confined, or that its variables need.
+const LABELS: [&str; 5] = [EXPIRES, GROUP, USERNS, VOLUME_WAIT, skep_compose::BRACES_LABEL];
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -161,9 +162,19 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     result
 }
 
+/// Shows a log. Returns true if standard output had bytes that logs cannot store, and replace by U+FFFD.
+async fn show(log: ResponseStream) -> Result<bool, Failure> {
+    let mut is_damaged = false;
+    copy_frames(log, |stream, bytes| {
+        is_damaged |= stream == 1 && String::from_utf8_lossy(bytes).contains(char::REPLACEMENT_CHARACTER);
+    })
+    .await?;
+    Ok(is_damaged)
+}
+
 /// Shows the output of the job, and returns its exit code.
 async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
-    let (mut is_shown, mut reason) = (false, String::new());
+    let (mut is_shown, mut is_damaged, mut reason) = (false, false, String::new());
     loop {
         // A task is replaced if its volumes move before it starts.
         let task =
@@ -173,7 +184,14 @@ async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
         match (state, code) {
             ("complete", _) | ("failed", Some(1..)) => {
                 if !is_shown {
-                    copy(client.open("GET", &format!("/tasks/{id}/logs?stdout=1&stderr=1"), &[]).await?, false).await?;
+                    is_damaged = show(client.open("GET", &format!("/tasks/{id}/logs?stdout=1&stderr=1"), &[]).await?).await?;
+                }
+                if is_damaged && !std::io::stdout().is_terminal() {
+                    let cause = "its output is damaged, because it is not UTF-8 text: use service exec for binary data";
+                    return Err(Failure::with_code(
+                        NOT_RUN,
+                        format!("the command ended with {}, but {cause}", code.unwrap_or(0)),
+                    ));
                 }
                 return Ok(code.unwrap_or(0));
             }
@@ -187,7 +205,7 @@ async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
                 if let Ok(node) = at.client().await
                     && let Ok(stream) = node.open("GET", path, &[]).await
                 {
-                    copy(stream, false).await?;
+                    is_damaged = show(stream).await?;
                     is_shown = true;
                 }
             }
@@ -198,5 +216,17 @@ async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
             _ => {}
         }
         tokio::time::sleep(POLL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn job_keeps_the_confinement_but_not_the_host_names() {
+        let labels = json!({"skep.userns": "auto", "skep.expires": "2030-01-01T00:00:00Z", "skep.host": "a.test"});
+        let made = job(&json!({"Spec": {"Name": "web", "Labels": labels}}), 1, None).map_err(|e| e.message).unwrap();
+        assert_eq!(made["Labels"], json!({"skep.userns": "auto", "skep.expires": "2030-01-01T00:00:00Z"}));
     }
 }

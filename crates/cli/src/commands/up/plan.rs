@@ -309,6 +309,10 @@ impl StackChange {
             parts.extend(self.effects.get(&service.name).map(TaskEffects::text).filter(|text| !text.is_empty()));
             if sign == ' ' {
                 parts = vec!["unchanged".to_owned()];
+                let settings = &service.body["TaskTemplate"]["ContainerSpec"]["HostConfig"];
+                let modes = ["NetworkMode", "PidMode", "IpcMode"].map(|field| text(&settings[field]).strip_prefix("service:"));
+                let is_replaced = |name: &&str| self.effects.get(*name).is_some_and(|effects| effects.replaced > 0);
+                parts.extend(modes.into_iter().flatten().find(is_replaced).map(|name| format!("restarts with {name}")));
             }
             let line = format!("  {sign} service {:<width$}   {}", service.name, parts.join(", "));
             out += &format!("{}\n", line.trim_end());
