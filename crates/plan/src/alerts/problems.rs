@@ -196,6 +196,9 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
         // After a failure, its reason is more useful than the state of the next task.
         let reason = match latest_failure(&waiting) {
             Some(failed) if task.status.err.is_none() => error(failed),
+            _ if task.status.err.is_none() && task.status.state == TaskState::Starting => {
+                "the container is not healthy yet, or does not listen on its ports".to_owned()
+            }
             _ if task.status.err.is_none() => task.status.state.as_str().to_owned(),
             _ => error(task),
         };
