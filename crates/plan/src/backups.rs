@@ -45,6 +45,8 @@ const MAX_ATTEMPTS_AT_ONCE: usize = 32;
 const WRONG_CLOCK: Duration = Duration::from_secs(3600);
 /// Max length of an error in characters.
 const MAX_ERROR: usize = 300;
+/// Start of the warning after a check that has found no backup.
+const UNREADABLE: &str = "a check could not read it";
 
 /// The result of an attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -332,7 +334,19 @@ pub fn with_check(service: &Service, volume: &str, checked: &[BackupInfo], now: 
     own().next()?;
     let damaged = own().filter(|backup| backup.is_damaged || !backup.damage.is_empty()).count() as u64;
     let mut next = after_check(service, volume, checked).unwrap_or_else(|| service.clone());
-    next.backup.as_mut()?.items.get_mut(volume)?.check = Some(BackupCheck { at: now, backups: own().count() as u64, damaged });
+    let item = next.backup.as_mut()?.items.get_mut(volume)?;
+    item.warning.take_if(|warning| warning.starts_with(UNREADABLE));
+    item.check = Some(BackupCheck { at: now, backups: own().count() as u64, damaged });
+    Some(next)
+}
+
+/// Returns the service after a check has failed, or has found an empty target. `None` if no backup should be there.
+#[must_use]
+pub fn after_failed_check(service: &Service, volume: &str, cause: &str) -> Option<Service> {
+    let mut next = service.clone();
+    let item = next.backup.as_mut()?.items.get_mut(volume).filter(|item| item.last.is_some())?;
+    item.warning = Some(brief(&format!("{UNREADABLE}: {cause}"), MAX_ERROR));
+    (item.unchanged, item.check) = (None, None);
     Some(next)
 }
 

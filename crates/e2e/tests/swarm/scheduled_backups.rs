@@ -114,6 +114,18 @@ fn scheduled_backup_is_made_on_request() {
     let files = bed.scratch().join("files");
     let _ = target.skep(&bed, "manager", &format!("volume restore pg --to {}", files.display())).ok();
     assert_eq!(read(&files.join("file")), "rows\n");
+
+    // The file server is not mounted for a while.
+    let check = || bed.skep("manager", &["volume", "backups", "--check", "pg"]);
+    let away = bed.scratch().join("away");
+    std::fs::rename(&target.directory, &away).and_then(|()| std::fs::create_dir(&target.directory)).expect("replaced");
+    check().fails("there are no backups of pg");
+    let why = bed.skep("manager", &["why", "db"]).ok();
+    assert!(why.contains(", but a check could not read it: "), "{why}");
+    std::fs::rename(&away, &target.directory).expect("returned");
+    let _ = check().ok();
+    let checked = state(&bed, "manager", "pg");
+    assert!(checked["Warning"].is_null() && checked["Check"]["Damaged"] == 0, "{checked}");
 }
 
 #[test]

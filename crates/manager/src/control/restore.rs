@@ -176,7 +176,7 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
             let id = id.unwrap_or_else(|| MoveId(shared.clock.new_id()));
             let report = read(shared, request, &job, id, Some(reading)).await?;
             if let (Reading::Check, RestoreSource::Scheduled(service)) = (reading, &job.source) {
-                note_check(shared, *service, &request.volume, &report).await;
+                note_check(shared, *service, &request.volume, job.node.id, &report).await;
             }
             Ok(job.answer(&store, id, report))
         }
@@ -184,10 +184,23 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
 }
 
 /// Stores the result of a check, so that `skep why` does not call a damaged backup good. The user gets the report in any case.
-async fn note_check(shared: &Shared, service: ServiceId, volume: &str, report: &VolumeReport) {
-    let changed = |store: &Store| match require_managers(store, Feature::RequestedBackups) {
-        Ok(()) => backups::with_check(store.service(service)?, volume, &report.listed, shared.clock.now()),
-        Err(_) => backups::after_check(store.service(service)?, volume, &report.listed),
+async fn note_check(shared: &Shared, service: ServiceId, volume: &str, node: NodeId, report: &VolumeReport) {
+    let failure = match &report.state {
+        OrderState::Working => return,
+        OrderState::Failed(text) | OrderState::Impossible(text) => Some(text.as_str()),
+        OrderState::Complete => report.listed.is_empty().then_some("the target has no backups"),
+    };
+    let changed = |store: &Store| {
+        let old = store.service(service)?;
+        match failure {
+            // Only the node that makes the backups must reach their target.
+            Some(_) if scheduled(store, volume, "--from").ok()?.1 != Some(node) => None,
+            Some(cause) => backups::after_failed_check(old, volume, cause),
+            None if require_managers(store, Feature::RequestedBackups).is_ok() => {
+                backups::with_check(old, volume, &report.listed, shared.clock.now())
+            }
+            None => backups::after_check(old, volume, &report.listed),
+        }
     };
     if changed(&shared.store()).is_none() {
         return;
