@@ -169,10 +169,10 @@ function traits(service, now) {
 	].filter(Boolean);
 }
 // src/hosts/link.tsx
-function HostLink({ address }) {
+function HostLink({ address, plain }) {
 	if (!/^[a-z0-9.-]+(\/[\w./~%-]*)?$/i.test(address)) return a($, { children: address });
 	return a("a", {
-		href: `https://${address}`,
+		href: `${plain ? "http" : "https"}://${address}`,
 		target: "_blank",
 		rel: "noreferrer",
 		children: address
@@ -461,7 +461,7 @@ function obstacle(host, entry, service, now) {
 	if (entry.Nodes.every((node) => node.Error)) return "no node accepts requests";
 	if (service.maintenance) return "in maintenance";
 	if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
-	return certificate(host, entry, now).valid ? "" : "no valid certificate";
+	return service.plain || certificate(host, entry, now).valid ? "" : "no valid certificate";
 }
 var hostOf = (address) => address.replace(/\/.*/, "");
 var isError = (request) => request.Status >= 500;
@@ -639,13 +639,14 @@ function rowsOf(services, entry) {
 	const stateOf = (s) => ({
 		asleep: !!s?.Scale?.Asleep,
 		maintenance: !!label(s, MAINTENANCE),
+		plain: label(s, "skep.host.plain") === "allow",
 		logs: label(s, "skep.host.log")
 	});
 	if (entry) return entry.Hosts.map((host) => {
 		const state = stateOf(byName.get(host.Service));
 		const found = certificate(host, entry, now());
 		const text = obstacle(host, entry, state, now());
-		const kind = state.maintenance ? "waiting" : text && found.valid ? "failed" : found.kind;
+		const kind = state.maintenance ? "waiting" : text && (found.valid || host.Tasks === 0 && !state.asleep) ? "failed" : found.kind;
 		return {
 			address: addressOf(host),
 			service: host.Service,
@@ -694,7 +695,8 @@ var maintain = (r) => openDialog(`Maintenance of ${r.service}`, (close) => a(Mai
 	row: r,
 	close
 }));
-var stateText = (r) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : "");
+var isOnlyPlain = (r) => r.plain && r.certificate?.valid === false;
+var stateText = (r) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : isOnlyPlain(r) ? "HTTP only" : "");
 var State = ({ row }) => a("span", {
 	class: row.obstacle ? row.kind : "soft",
 	children: stateText(row)
@@ -719,7 +721,10 @@ var COLUMNS$4 = [
 		id: "name",
 		title: "Host name",
 		width: "minmax(11rem, 3fr)",
-		cell: (r) => a("b", { children: a(HostLink, { address: r.address }) }),
+		cell: (r) => a("b", { children: a(HostLink, {
+			address: r.address,
+			plain: isOnlyPlain(r)
+		}) }),
 		sort: (r) => r.address
 	},
 	{
@@ -879,7 +884,10 @@ function HostScreen({ address }) {
 			})
 		}),
 		a(Facts$1, { facts: [
-			["Site", a(HostLink, { address })],
+			["Site", a(HostLink, {
+				address,
+				plain: isOnlyPlain(row)
+			})],
 			["Service", a("a", {
 				href: href("services", row.service),
 				children: row.service
@@ -1681,7 +1689,7 @@ function Reachable() {
 		const summary = store.summary(s.ID);
 		return !s.Mode?.endsWith("job") && summary.running === 0 && summary.target > 0;
 	}), version, []);
-	const blocked = (hosts ?? []).filter((h) => h.obstacle);
+	const blocked = (hosts ?? []).filter((h) => h.obstacle).sort((a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind));
 	const findings = [...blocked.map((h) => ({
 		name: h.address,
 		link: hostHref(h),
@@ -5159,10 +5167,7 @@ function describe(stack, history, deploy) {
 	});
 }
 function moment(time) {
-	return new Date(time).toLocaleString(void 0, {
-		dateStyle: "medium",
-		timeStyle: "short"
-	});
+	return moment$1(seconds(time));
 }
 var hasFailed = (deploy) => deploy.State === "failed" || deploy.State === "reverting";
 function isMigration(spec, history) {
@@ -5808,7 +5813,7 @@ function Drain({ node, close }) {
 		...one,
 		to
 	} : one));
-	const commands = [...moving.map((one) => skep("volume", "move", one.volume, nodeName(one.to))), docker("node", "update", "--availability", "drain", node.Name)];
+	const commands = [...moving.map((one) => skep("volume", "move", one.volume, nodeName(one.to))), (moving.length > 0 ? skep : docker)("node", "update", "--availability", "drain", node.Name)];
 	return a(Confirm, {
 		title: `Drain ${node.Name}?`,
 		label: moving.length > 0 ? "Move and drain" : "Drain",

@@ -29,7 +29,7 @@ pub(super) const UI: Command = Command::new(
     Arity::None,
     &["
     --no-open bool Only print the link
-    --port uint Port on 127.0.0.1 (default: a free one)"],
+    --port uint Port on 127.0.0.1 (default: 7537, or a free one)"],
     |a, m| Box::pin(serve(a, m)),
 )
 .with_examples(&["ui", "ui --no-open --port 9000"]);

@@ -21,7 +21,7 @@ const { details, summary } = await load("actions/forecast.ts");
 const { find, score } = await load("actions/words.ts");
 const { compareStates, describe, stateAt } = await load("stacks/history.ts");
 const { lines } = await load("charts/plot.ts");
-const { byAddress } = await load("hosts/model.ts");
+const { byAddress, obstacle } = await load("hosts/model.ts");
 const { concerns, happening } = await load("charts/events.ts");
 const { docker } = await load("actions/command.ts");
 const { withImage, tagged, scaled, restarted, shortImage } = await load("actions/spec.ts");
@@ -304,4 +304,9 @@ test("a request belongs to the longest path of its host name, and otherwise to a
   const addresses = new Set(["a.test", "a.test/api", "*.test"]);
   const of = ([Host, Path]) => [...byAddress([{ Host, Path }], addresses).keys()].join();
   assert.deepEqual([["a.test", "/api/x"], ["a.test", "/apis"], ["a.test", "/"], ["b.test", "/api"]].map(of), ["a.test/api", "a.test", "a.test", "*.test"]);
+});
+
+test("a host name that allows plain HTTP is reachable without a certificate", () => {
+  const of = (plain) => obstacle({ Tasks: 1 }, { CA: "", Nodes: [{}] }, { plain }, 0);
+  assert.deepEqual([of(false), of(true)], ["no valid certificate", ""]);
 });

@@ -54,7 +54,7 @@ function Reachable() {
     const summary = store.summary(s.ID);
     return !s.Mode?.endsWith("job") && summary.running === 0 && summary.target > 0;
   }), version, []);
-  const blocked = (hosts ?? []).filter((h) => h.obstacle);
+  const blocked = (hosts ?? []).filter((h) => h.obstacle).sort((a, b) => SEVERITY.indexOf(a.kind) - SEVERITY.indexOf(b.kind));
   const findings = [
     ...blocked.map((h) => ({ name: h.address, link: hostHref(h), text: h.obstacle })),
     ...down.map((s) => ({ name: s.Name, link: href("services", s.Name), text: "no task runs" })),

@@ -62,11 +62,11 @@ export function entryProblems(entry: Entry, now: number): string[] {
 }
 
 /** Why requests for a host name do not reach its service, as far as the managers know. Empty if nothing is in the way. */
-export function obstacle(host: Host, entry: Entry, service: { asleep: boolean; maintenance: boolean }, now: number): string {
+export function obstacle(host: Host, entry: Entry, service: { asleep: boolean; maintenance: boolean; plain: boolean }, now: number): string {
   if (entry.Nodes.every((node) => node.Error)) return "no node accepts requests";
   if (service.maintenance) return "in maintenance";
   if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
-  return certificate(host, entry, now).valid ? "" : "no valid certificate";
+  return service.plain || certificate(host, entry, now).valid ? "" : "no valid certificate";
 }
 
 /** Line of `GET /skep/v1/entry/logs`. `Duration` is in microseconds. */

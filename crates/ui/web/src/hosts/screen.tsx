@@ -36,24 +36,26 @@ export interface HostRow {
   obstacle: string;
   asleep: boolean;
   maintenance: boolean;
+  /** True if requests without TLS are answered. */
+  plain: boolean;
   /** The label `skep.host.log`. */
   logs: string;
   /** Number of recent errors. It ends with `+` if the known requests do not cover the whole time, or all nodes. */
   errors?: string;
   /** Absent for viewers. */
   host?: Host;
-  certificate?: { kind: Kind; text: string };
+  certificate?: { kind: Kind; text: string; valid: boolean };
 }
 
 function rowsOf(services: readonly FullService[], entry: Entry | undefined): HostRow[] {
   const byName = new Map(services.map((s) => [nameOf(s), s]));
-  const stateOf = (s: FullService | undefined) => ({ asleep: !!s?.Scale?.Asleep, maintenance: !!label(s, MAINTENANCE), logs: label(s, "skep.host.log") });
+  const stateOf = (s: FullService | undefined) => ({ asleep: !!s?.Scale?.Asleep, maintenance: !!label(s, MAINTENANCE), plain: label(s, "skep.host.plain") === "allow", logs: label(s, "skep.host.log") });
   if (entry) {
     return entry.Hosts.map((host) => {
       const state = stateOf(byName.get(host.Service));
       const found = certificate(host, entry, now());
       const text = obstacle(host, entry, state, now());
-      const kind = state.maintenance ? "waiting" : text && found.valid ? "failed" : found.kind;
+      const kind = state.maintenance ? "waiting" : text && (found.valid || host.Tasks === 0 && !state.asleep) ? "failed" : found.kind;
       return { address: addressOf(host), service: host.Service, kind, obstacle: text, ...state, host, certificate: found };
     });
   }
@@ -84,14 +86,15 @@ export const hostHref = (r: HostRow) => href("hosts", ...r.address.split("/"));
 const errorCount = (r: HostRow) => parseInt(r.errors ?? "0", 10);
 const canRenew = (r: HostRow) => !!r.host?.ExpiresAt && !r.host.OwnCertificate;
 const maintain = (r: HostRow) => openDialog(`Maintenance of ${r.service}`, (close) => <Maintenance row={r} close={close} />);
-const stateText = (r: HostRow) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : "");
+const isOnlyPlain = (r: HostRow) => r.plain && r.certificate?.valid === false;
+const stateText = (r: HostRow) => r.obstacle || (r.host?.RedirectsTo ? `redirects to ${r.host.RedirectsTo}` : r.asleep ? "sleeps; a request starts it" : isOnlyPlain(r) ? "HTTP only" : "");
 const State = ({ row }: { row: HostRow }) => <span class={row.obstacle ? row.kind : "soft"}>{stateText(row)}</span>;
 const Certificate = ({ row: { certificate: c } }: { row: HostRow }) => <span class={c && c.kind !== "running" ? c.kind : "soft"}>{c?.text ?? "shown to admins"}</span>;
 const RowMark = ({ row }: { row: HostRow }) => <Mark kind={row.kind} label={row.obstacle || (row.certificate?.text ?? "certificate unknown")} />;
 
 const COLUMNS: Column<HostRow>[] = [
   { id: "state", title: "", width: "16px", cell: (r) => <RowMark row={r} />, sort: (r) => SEVERITY.indexOf(r.kind) },
-  { id: "name", title: "Host name", width: "minmax(11rem, 3fr)", cell: (r) => <b><HostLink address={r.address} /></b>, sort: (r) => r.address },
+  { id: "name", title: "Host name", width: "minmax(11rem, 3fr)", cell: (r) => <b><HostLink address={r.address} plain={isOnlyPlain(r)} /></b>, sort: (r) => r.address },
   { id: "service", title: "Service", width: "minmax(8rem, 2fr)", drop: 1, cell: (r) => <a href={href("services", r.service)}>{r.service}</a>, sort: (r) => r.service },
   { id: "tasks", title: "Tasks", width: "3.5rem", right: true, drop: 2, cell: (r) => r.host?.Tasks },
   { id: "errors", title: "Errors, 1 h", width: "5.5rem", right: true, first: -1, drop: 1, cell: (r) => <span class={errorCount(r) > 0 ? "failed" : "faint"}>{r.errors ?? "–"}</span>, sort: errorCount },
@@ -147,7 +150,7 @@ export function HostScreen({ address }: { address: string }) {
           </fieldset>
         )}
       </Title>
-      <Facts facts={[["Site", <HostLink address={address} />], ["Service", <a href={href("services", row.service)}>{row.service}</a>], ["Tasks", row.host?.Tasks], ["Certificate", <Certificate row={row} />]]} />
+      <Facts facts={[["Site", <HostLink address={address} plain={isOnlyPlain(row)} />], ["Service", <a href={href("services", row.service)}>{row.service}</a>], ["Tasks", row.host?.Tasks], ["Certificate", <Certificate row={row} />]]} />
       <Problems entry={entry && row.host && { ...entry, Hosts: [row.host] }} />
       <Requests address={address} addresses={addresses} service={row.service} logs={row.logs} />
     </>

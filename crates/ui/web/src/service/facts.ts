@@ -179,7 +179,7 @@ function files(r: Reader): void {
   for (const mount of r.list(...CONTAINER, "Mounts")) {
     const source = text(at(mount, "Source") || (at(mount, "Type") === "volume" ? "a new volume" : ""));
     const write = at(mount, "ReadOnly") ? ", read-only" : "";
-    r.add(group, `mount ${text(at(mount, "Target"))}`, `${text(at(mount, "Type") || "bind")} ${source}`.trim() + write);
+    r.add(group, `mount ${text(at(mount, "Target"))}`, `${text(at(mount, "Type") || "bind")} ${source.replace(/^(sha256:\w{12})\w+$/, "$1")}`.trim() + write);
   }
   for (const [key, kind] of [["Secrets", "Secret"], ["Configs", "Config"]] as const) {
     for (const entry of r.list(...CONTAINER, key)) {

@@ -1,5 +1,5 @@
 // Deploys of a stack: the state after each of them, and the differences between two states. Pure functions.
-import { count } from "../core/format.ts";
+import { count, moment as exact, seconds } from "../core/format.ts";
 import type { Json } from "../actions/spec.ts";
 import { at, image, shortImage } from "../actions/spec.ts";
 import { changes, facts, type Change } from "../service/facts.ts";
@@ -86,9 +86,9 @@ export function describe(stack: string, history: readonly Deploy[], deploy: Depl
   });
 }
 
-/** Date and time of a deploy, to the minute. */
+/** Date and time of a deploy. */
 export function moment(time: string): string {
-  return new Date(time).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
+  return exact(seconds(time));
 }
 
 export const hasFailed = (deploy: { State?: string }) => deploy.State === "failed" || deploy.State === "reverting";

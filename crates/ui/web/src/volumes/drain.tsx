@@ -59,7 +59,7 @@ export function Drain({ node, close }: { node: Node; close: () => void }) {
     await applyAvailability(node, "drain");
   };
   const choose = (volume: string, to: string) => setVolumes((all) => all?.map((one) => (one.volume === volume ? { ...one, to } : one)));
-  const commands = [...moving.map((one) => skep("volume", "move", one.volume, nodeName(one.to))), docker("node", "update", "--availability", "drain", node.Name)];
+  const commands = [...moving.map((one) => skep("volume", "move", one.volume, nodeName(one.to))), (moving.length > 0 ? skep : docker)("node", "update", "--availability", "drain", node.Name)];
   return (
     <Confirm title={`Drain ${node.Name}?`} label={moving.length > 0 ? "Move and drain" : "Drain"} close={close} run={run} disabled={!volumes && !error} command={commands.join(" &&\n")}>
       <p>{TEXTS.drain.note}</p>
