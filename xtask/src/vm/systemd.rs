@@ -98,7 +98,8 @@ fn await_store(native: &NativeNode, node: &str) -> Result<(), String> {
 fn move_volume(native: &NativeNode, debian: &mut VirtualMachine) -> Result<(), String> {
     native.ok("skep service update --detach --constraint-rm node.hostname==debian store")?;
     for node in ["native", "debian"] {
-        native.ok(&format!("skep volume move data {node}"))?;
+        // On a busy host, the emulator can miss the time limit of a TLS handshake.
+        native.until(&format!("skep volume move data {node}"))?;
         await_store(native, node)?;
     }
     check(debian, "moved")
