@@ -109,7 +109,7 @@ impl Rollback {
     /// later services are removed.
     ///
     /// # Errors
-    /// There is no such deploy, or it has failed.
+    /// There is no such deploy, it has failed, or it is no longer known completely.
     pub fn plan(stack: &str, versions: &[StackVersion], current: &[Value], target: &str, prunes: bool) -> Result<Self, String> {
         let current: BTreeMap<&str, &Value> = current.iter().map(|service| (text(service, "/Spec/Name"), service)).collect();
         let rolled_back = current.iter().filter(|(_, service)| text(service, "/UpdateStatus/State").starts_with("rollback_"));
@@ -123,20 +123,35 @@ impl Rollback {
             ));
         }
         let (mut body, mut warnings) = (DeployBody::default(), Vec::new());
-        if prunes {
-            body.remove
-                .extend(current.keys().filter(|name| !version.services.contains_key(**name)).map(|name| (*name).to_owned()));
+        for name in current.keys().filter(|name| !version.services.contains_key(**name)) {
+            if prunes {
+                body.remove.push((*name).to_owned());
+            } else {
+                warnings.push(format!(
+                    "service {name} was added later and stays: `stack rollback --prune` or `service rm` removes it"
+                ));
+            }
         }
-        let has_migrations = versions.iter().any(|version| version.state.is_some());
+        // The services of `skep up` belong to one version, and its jobs are migrations.
+        let is_managed = versions.iter().any(|version| version.state.is_some());
         for (name, spec) in &version.services {
             let service = current.get(name.as_str());
-            if spec.is_null() {
-                warnings.push(format!("service {name} is not changed, because its settings at that time are no longer known"));
-            } else if !has_migrations || !runs_at_each_update(spec) {
+            let known = if spec.is_null() { service.map_or(spec, |service| &service["Spec"]) } else { spec };
+            if is_managed && runs_at_each_update(known) {
+                if service.is_none_or(|service| service["Spec"] != *spec) {
+                    warnings.push(format!("job {name} does not run again, and its changes to data are not undone"));
+                }
+            } else if !spec.is_null() {
                 let spec = service.map_or_else(|| spec.clone(), |service| restored(spec, service));
                 body.services.push(ServiceBody { name: name.clone(), spec: Some(spec), ..ServiceBody::default() });
-            } else if service.is_none_or(|service| service["Spec"] != *spec) {
-                warnings.push(format!("job {name} does not run again, and its changes to data are not undone"));
+            } else if is_managed {
+                return Err(format!(
+                    "stack {stack} cannot return to deploy {}: the settings of {name} at that time are no longer known. Choose a later \
+                     deploy, or run `skep up` with the files of that version",
+                    version.number
+                ));
+            } else {
+                warnings.push(format!("service {name} is not changed, because its settings at that time are no longer known"));
             }
         }
         Ok(Self { number: version.number, warnings, body })
@@ -213,6 +228,16 @@ mod tests {
         assert_eq!(target(&both, &["web", "worker"]), Some(1));
         assert_eq!(target(&[change(4, &["db"]), change(3, &["web"]), bad.clone(), good.clone()], &["web"]), None);
         assert_eq!(target(&[bad, good], &[]), None);
+    }
+
+    #[test]
+    fn rollback_mixes_no_versions_and_names_later_services() {
+        let mut all =
+            [listed(2, &[["web", "updated", "2"], ["worker", "updated", "2"]]), listed(1, &[["web", "updated", "1"]])];
+        all[0]["State"] = json!("succeeded");
+        let plan = |target| Rollback::plan("app", &versions(&all), &[json!({"Spec": {"Name": "new"}})], target, false);
+        assert!(plan("1").unwrap_err().contains("settings of worker at that time are no longer known"));
+        assert!(plan("2").unwrap().warnings.concat().starts_with("service new was added later"));
     }
 
     #[test]

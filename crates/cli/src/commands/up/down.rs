@@ -30,7 +30,8 @@ pub(in crate::commands) const DOWN: Command = Command::new(
 /// Removes the stack that the files and the options name.
 pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let preview = PreviewRequest::read(matches)?;
-    let files = files::load(matches)?;
+    let files = files::load(matches)
+        .map_err(|e| Failure::new(format!("{}\nWithout its files, use: skep stack rm STACK", e.message)))?;
     let name = preview.as_ref().map_or_else(|| files.name.clone(), |preview| preview.stack(&files.name));
     check_manager(app).await?;
     let existing = address::services(app.client().await?, &name).await?;
