@@ -135,7 +135,9 @@ test("a refused link leaves the session, and a new link in the same tab begins o
 });
 
 test("a session that another tab has begun replaces that of this tab", async () => {
-  const { page, mock, close } = await open();
+  // The first screen repeats its requests, and would notice the new session before the click.
+  const { page, mock, close } = await open({ path: "/ui/nodes" });
+  await sees(page, "live");
   const other = await page.context().newPage();
   await visit(other, `${mock.url}/ui/#k=next`);
   await sees(other, "worker-1");
@@ -181,6 +183,8 @@ test("a lost connection is announced, and the page continues when it returns", a
 
 test("requests that the browser ends, as after a change of the network, are sent again", async () => {
   const { page, mock, quiet, close } = await open();
+  // The repeated requests of the first screen must not be counted.
+  await page.goto("about:blank");
   const seen = new Set();
   await page.route(/details\.js|charts\.js|\/ui\/session|\/skep\/v1\//, (route) => {
     const url = route.request().url();

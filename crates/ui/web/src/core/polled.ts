@@ -1,6 +1,7 @@
 // State that the stream of rows does not contain. It is requested again and again while a component shows it.
 import { useEffect, useState } from "preact/hooks";
 import { get } from "./api.ts";
+import { pageKey } from "./session.ts";
 import { store } from "./store.ts";
 
 /** After a failure, `value` is the last response. */
@@ -50,6 +51,8 @@ function load(path: string, source: Source): void {
     for (const draw of source.observers) draw();
     wait();
   };
+  // A source outlives its last observer for a moment, also at the end of the session.
+  if (!pageKey()) return wait();
   source.reader.read(path, signal).then((value) => show({ value }), (cause) => show({ value: source.state.value, error: String(cause.message ?? cause) }));
 }
 
