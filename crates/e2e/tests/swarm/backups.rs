@@ -77,7 +77,8 @@ fn container_continues_after_the_daemon_was_killed_during_a_backup() {
     let (bed, target, key) = host_with_target();
     let (target, key) = (target.display().to_string(), key.display().to_string());
     let backup = ["volume", "backup", "pg", "--to", &target, "--key", &key];
-    let paused = || bed.d("manager", "inspect --format {{.State.Paused}} db").out;
+    // On a busy machine, the start of a client can take longer than the container is frozen.
+    let paused = || bed.api("manager", "GET", "/containers/db/json", None).unwrap_or_default()["State"]["Paused"].to_string();
 
     // Looking at so many files takes longer than the intervals of this test.
     let script = "cd /data; seq 1 50000 | xargs touch; touch /ready; while true; do date > /data/now; done";

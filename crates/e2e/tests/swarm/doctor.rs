@@ -29,7 +29,9 @@ fn doctor(bed: &Testbed, host: &str, args: &[&str]) -> Run {
 fn finds(bed: &Testbed, args: &[&str], words: &[&str]) {
     wait(&format!("the doctor to say {words:?}"), || {
         let run = doctor(bed, "manager", args);
-        let line = run.out.lines().any(|l| l.contains("FAULT") && words.iter().all(|w| l.contains(w)));
+        // The commands that repair a fault are indented below it.
+        let line =
+            run.out.replace("\n           ", " ").lines().any(|l| l.contains("FAULT") && words.iter().all(|w| l.contains(w)));
         that(line && run.code == 1, format!("exit code {}\n{}{}", run.code, run.out, run.err))
     });
 }
