@@ -22,8 +22,10 @@ pub(crate) fn cause(info: &ContainerInfo) -> Option<String> {
         return None;
     }
     let command = line(&check.test.get(1..)?.join(" "));
-    // The last probe may have been interrupted by the stop, without any output.
-    let failures = health.log.iter().rev().take_while(|probe| probe.exit_code != 0);
+    // Probes after the decisive one may have failed only because of the stop. The log has just the latest ones.
+    let later = usize::try_from(health.failing_streak - check.max_failures()).unwrap_or(usize::MAX);
+    let failures =
+        health.log.iter().rev().skip(later.min(health.log.len().saturating_sub(1))).take_while(|probe| probe.exit_code != 0);
     Some(match failures.map(|probe| line(&probe.output)).find(|output| !output.is_empty()) {
         Some(output) => format!("health check `{command}` failed with `{output}`"),
         None => format!("health check `{command}` failed without output"),
@@ -53,6 +55,7 @@ mod tests {
         assert_eq!(after(&["one failure is tolerated"]), None);
         let failed = after(&["refused", "500 Internal\nServer Error\n", ""]);
         assert_eq!(failed.as_deref(), Some("health check `curl -f` failed with `500 Internal Server Error`"));
+        assert_eq!(after(&["refused", "500 Internal Server Error", "the container has ended"]), failed);
         assert_eq!(after(&["", ""]).as_deref(), Some("health check `curl -f` failed without output"));
         assert_eq!(line(&"ä".repeat(500)), "ä".repeat(MAX_PART) + "…");
     }
