@@ -251,8 +251,9 @@ pub enum DaemonStop {
 ///   ([`crate::site::AccountBinding`])
 /// - 13: other spellings of values in labels, which only managers need
 /// - 14: settings of standalone containers in services ([`crate::spec::HostSettings`]), which the managers and the nodes of their tasks
-///   must support, and IPv6 addresses of published ports ([`crate::spec::PortConfig::host_ip`])
-pub const OBJECT_FORMAT: u32 = 14;
+///   must support, IPv6 addresses of published ports ([`crate::spec::PortConfig::host_ip`]), deploys, groups and user namespaces
+/// - 15: the functions that [`crate::Feature::since`] lists with this number
+pub const OBJECT_FORMAT: u32 = 15;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
