@@ -82,12 +82,14 @@ fn counts(store: &Store, is_leader: bool) -> SwarmCounts {
         *counts.nodes.entry(node.state.as_str()).or_default() += 1;
     }
     let mut tasks: BTreeMap<ServiceId, (u64, u64)> = BTreeMap::new();
-    for task in store.tasks() {
-        *counts.tasks.entry(task.status.state.as_str()).or_default() += 1;
-        if task.is_desired() && !task.status.state.is_terminal() {
-            let (running, desired) = tasks.entry(task.service).or_default();
-            *running += u64::from(task.status.state == TaskState::Running);
-            *desired += 1;
+    for (class, count) in store.task_counts() {
+        *counts.tasks.entry(class.state.as_str()).or_default() += count;
+        if class.is_desired && !class.state.is_terminal() {
+            let (running, desired) = tasks.entry(class.service).or_default();
+            if class.state == TaskState::Running {
+                *running += count;
+            }
+            *desired += count;
         }
     }
     if is_leader {
@@ -101,7 +103,7 @@ impl Manager {
     /// Returns the number of objects in the swarm, and measurements of this manager.
     #[must_use]
     pub fn counts(&self) -> SwarmCounts {
-        let durations = *self.shared.measurements.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let durations = self.shared.measurements.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         SwarmCounts { durations, ..counts(&self.shared.store(), self.is_leader()) }
     }
 }

@@ -1,7 +1,7 @@
 //! Records the load of services on the leader, so that users can try other settings of autoscaling with the load of the last day. A new leader
 //! starts a new record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use skep_plan::scale::{LoadRecord, measure, next_evaluation};
@@ -51,8 +51,7 @@ pub(crate) async fn run(shared: &Shared) {
         tokio::time::sleep(next_evaluation(now).since(now)).await;
         let (store, readings) = (shared.store(), shared.loads.readings());
         // A stopped service keeps its record.
-        let known: BTreeSet<ServiceId> = store.services().map(|service| service.id).collect();
-        shared.records.lock().retain(|id, _| known.contains(id));
+        shared.records.lock().retain(|id, _| store.service(*id).is_some());
         for service in recorded(&store) {
             let now = shared.clock.now();
             let loads = measure(&store, &service, &readings, now);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use skep_pki::{JoinToken, PkiError, RootCa};
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{NodeTag, ObjectKey, Op, Store, Transaction};
 use skep_types::control::ControlError;
 use skep_types::object::{Cluster, Node, NodeState, RootRotation, TlsInfo};
 use skep_types::session::ManagerMessage;
@@ -116,7 +116,7 @@ fn step(store: &Store, room: usize, time: Time, mut secret: impl FnMut() -> [u8;
         t.ops.push(Op::PutNode(Box::new(new)));
     };
     let Some(rotation) = &c.root_rotation else {
-        store.nodes().filter(|n| n.renew).take(BATCH).for_each(|n| set(n, false));
+        store.nodes_with(NodeTag::Renewing).take(BATCH).for_each(|n| set(n, false));
         return Ok(t);
     };
     let desired = skep_pki::desired_info(&c.root_ca_cert, &rotation.cert)?;

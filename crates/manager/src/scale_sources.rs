@@ -11,7 +11,7 @@ use futures_util::stream::iter;
 use serde_json::Value;
 use skep_options::scale::Source;
 use skep_plan::scale::{INTERVAL, next_evaluation};
-use skep_state::Store;
+use skep_state::{ServiceTag, Store};
 use skep_types::load::SourceReading;
 use skep_types::object::{Service, Task, TaskState};
 use skep_types::spec::ServiceMode;
@@ -78,7 +78,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     loop {
         let sources: BTreeMap<ServiceId, Source> = {
             let store = shared.store();
-            store.services().filter_map(|service| Some((service.id, source(&store, service)?))).collect()
+            store.services_with(ServiceTag::Scaled).filter_map(|service| Some((service.id, source(&store, service)?))).collect()
         };
         known.retain(|id, last| sources.get(id) == Some(&last.source));
         shared.loads.retain_sources(|id| known.contains_key(&id));

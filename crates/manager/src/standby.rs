@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_plan::standby::{StandbyReports, add_ends, advance, orders};
-use skep_state::{Store, Transaction};
+use skep_state::{NodeTag, Store, Transaction};
 use skep_types::moving::{VolumeAction, VolumeOrder};
 use skep_types::object::{NodeState, Service};
 use skep_types::standby::{CopyAge, Standby, StandbyOrders, StandbyReport, StandbyStep};
@@ -108,7 +108,7 @@ fn all_orders(shared: &Shared) -> BTreeMap<NodeId, StandbyOrders> {
     let mut all = orders(&store);
     let reported: Vec<NodeId> =
         shared.standbys.lock().iter().filter(|(_, all)| !all.is_empty()).map(|(node, _)| *node).collect();
-    for node in store.nodes().filter(|node| node.description.has_standbys).map(|node| node.id).chain(reported) {
+    for node in store.nodes_with(NodeTag::Standbys).map(|node| node.id).chain(reported) {
         all.entry(node).or_default();
     }
     all.retain(|node, _| store.node(*node).is_some_and(|node| matches!(node.state, NodeState::Ready | NodeState::Unknown)));

@@ -308,8 +308,8 @@ impl SwarmNode {
                 info.error = m.disk_trouble().unwrap_or_default();
             }
             let store = m.store();
-            info.nodes = Some(store.nodes().count() as u64);
-            info.manager_count = Some(store.nodes().filter(|n| n.role == Role::Manager).count() as u64);
+            info.nodes = Some(store.node_counts().1 as u64);
+            info.manager_count = Some(store.managers().filter(|n| n.role == Role::Manager).count() as u64);
             info.cluster = store.cluster().map(|c| Arc::new(skep_manager::shown(c)));
         }
         info

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use skep_options::ServiceOptions;
 use skep_options::backup::{BACKUP, Backup};
-use skep_state::Store;
+use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
 use skep_types::object::{NodeState, Service, Task};
 use skep_types::schedule::OffsetChange;
@@ -158,14 +158,14 @@ pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
         let has_woken = !is_stopped(service) && state.items.values().any(|item| item.unchanged.is_some());
         waiting.chain(next).chain(overdue).chain(has_woken.then_some(now)).min().map(|since| (since, service.id))
     };
-    let mut found: Vec<(Time, ServiceId)> = store.services().filter_map(of).collect();
+    let mut found: Vec<(Time, ServiceId)> = store.services_with(ServiceTag::Backups).filter_map(of).collect();
     found.sort_unstable();
     found.into_iter().map(|(_, id)| id).collect()
 }
 
 /// Returns the attempts of all services: the service, the name of the backup, and the attempt.
 pub fn attempts(store: &Store) -> impl Iterator<Item = (&Arc<Service>, &String, BackupAttempt)> {
-    store.services().flat_map(|service| {
+    store.services_with(ServiceTag::Backups).flat_map(|service| {
         let items = service.backup.as_deref().into_iter().flat_map(|state| &state.items);
         items.filter_map(move |(name, item)| Some((service, name, item.attempt?)))
     })

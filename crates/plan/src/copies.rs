@@ -32,7 +32,7 @@ fn score(node: NodeId, image: &str) -> u64 {
 pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
     let may_keep =
         |n: &Node| n.role == Role::Manager && n.state == NodeState::Ready && n.description.supports(Feature::NodeImages);
-    let mut all: Vec<NodeId> = store.nodes().filter(|n| may_keep(n)).map(|n| n.id).collect();
+    let mut all: Vec<NodeId> = store.managers().filter(|n| may_keep(n)).map(|n| n.id).collect();
     all.sort_by_key(|id| (std::cmp::Reverse(score(*id, image)), *id));
     all.truncate(COPIES);
     all

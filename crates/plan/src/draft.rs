@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{NodeTag, ObjectKey, Op, Store, Transaction};
 use skep_types::object::{Network, Service, SlotKey, Task};
 use skep_types::spec::TaskSpec;
 use skep_types::{Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
@@ -97,7 +97,9 @@ impl<'a> Draft<'a> {
 
     /// Nodes drained with `skep.drain=update`. No step of a plan changes this list.
     pub(crate) fn nodes_drained_in_order(&mut self) -> Vec<NodeId> {
-        self.drained_in_order.get_or_insert_with(|| drain::nodes_drained_in_order(self.tables.nodes())).clone()
+        self.drained_in_order
+            .get_or_insert_with(|| drain::nodes_drained_in_order(self.tables.nodes_with(NodeTag::Drained)))
+            .clone()
     }
 
     /// Creates the id of a new task: 64 random bits followed by 64 bits shared by all tasks of this plan.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use skep_options::hosts::uses_file;
 use skep_options::{EXPIRES, expires};
-use skep_state::{ObjectKey, Store};
+use skep_state::{ObjectKey, ServiceTag, Store};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::history::STACK_LABEL;
 use skep_types::object::{Meta, NodeState, Task};
@@ -78,7 +78,7 @@ impl Lifetime {
 #[must_use]
 pub fn is_needed(store: &Store) -> bool {
     let has_end = |labels: &Labels| labels.contains_key(EXPIRES);
-    store.services().any(|service| has_end(&service.spec.labels))
+    store.services_with(ServiceTag::Expiring).next().is_some()
         || store.networks().any(|network| has_end(&network.spec.labels))
         || files(store).any(|file| has_end(&file.spec.labels))
 }
@@ -92,7 +92,7 @@ fn files(store: &Store) -> impl Iterator<Item = &StoredFile> {
 pub fn expired(store: &Store, clock: &SteadyClock) -> Vec<ObjectKey> {
     let mut stacks: BTreeMap<&str, Lifetime> = BTreeMap::new();
     let mut services = Vec::new();
-    for service in store.services() {
+    for service in store.services_with(ServiceTag::Expiring) {
         let Some(own) = Lifetime::of(&service.spec.labels, &service.meta) else { continue };
         let stack = service.spec.labels.get(STACK_LABEL).map(String::as_str);
         if let Some(stack) = stack {
@@ -122,7 +122,9 @@ pub fn expired(store: &Store, clock: &SteadyClock) -> Vec<ObjectKey> {
 fn is_network_used(store: &Store, id: NetworkId) -> bool {
     // A node that is down does not report the end of its tasks, and they become orphaned only after a day.
     let is_lost = |task: &Task| task.node.and_then(|id| store.node(id)).is_some_and(|node| node.state == NodeState::Down);
-    store.services().any(|service| service.spec.task.networks.iter().any(|network| network.target == id))
+    store
+        .services_with(ServiceTag::Network(id))
+        .any(|service| service.spec.task.networks.iter().any(|network| network.target == id))
         || store.tasks_of_network(id).any(|task| !is_lost(task))
         || store.attached(id).next().is_some()
 }

@@ -143,7 +143,7 @@ fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
 /// standby would stop a healthy database.
 #[must_use]
 pub fn ends_quorum(store: &Store, node: &Node) -> bool {
-    node.role == Role::Manager && store.nodes().filter(|other| other.role == Role::Manager).nth(2).is_none()
+    node.role == Role::Manager && store.managers().filter(|other| other.role == Role::Manager).nth(2).is_none()
 }
 
 /// Returns the volumes of a slot and the others on its node that are tied to them, with all users.

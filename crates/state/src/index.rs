@@ -15,8 +15,8 @@ use skep_types::spec::{PortConfig, Protocol, PublishMode, TaskSpec};
 use skep_types::volume::on_node;
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
-use crate::Rejection;
 use crate::table::{KeyTable, Table};
+use crate::{NodeTag, Rejection, ServiceTag, TaskClass};
 
 /// The owner of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,18 +53,11 @@ pub(crate) struct Indexes {
     pub(crate) file_names: OrdMap<(FileKind, String), FileId>,
     /// The parsed labels of the services that have options.
     pub(crate) options: OrdMap<ServiceId, Arc<ServiceOptions>>,
-    /// Global services.
-    pub(crate) globals: OrdSet<ServiceId>,
-    /// Jobs that run after other jobs.
-    pub(crate) followers: OrdSet<ServiceId>,
+    pub(crate) node_tags: OrdSet<(NodeTag, NodeId)>,
+    pub(crate) service_tags: OrdSet<(ServiceTag, ServiceId)>,
+    pub(crate) task_counts: OrdMap<TaskClass, u64>,
     /// Members of groups, by the name of their main service.
     pub(crate) members: OrdSet<(String, ServiceId)>,
-    /// Services whose tasks move to nodes that have fewer of them.
-    pub(crate) rebalanced: OrdSet<ServiceId>,
-    /// Services whose volumes move to another node.
-    pub(crate) moving: OrdSet<ServiceId>,
-    /// Services that have or need standbys.
-    pub(crate) with_standbys: OrdSet<ServiceId>,
     /// The nodes with records of volumes. While a transaction changes the holder, a name has two.
     pub(crate) holders: OrdSet<(String, NodeId)>,
     /// The nodes that report a name of a volume.
@@ -98,6 +91,8 @@ pub(crate) struct Indexes {
     /// Host names of services.
     pub(crate) hosts: OrdMap<HostPath, ServiceId>,
     pub(crate) addresses: Table<(NetworkId, Ipv4Addr), AddressOwner>,
+    /// Free addresses that follow one in use.
+    gaps: KeyTable<(NetworkId, Ipv4Addr)>,
     pub(crate) vnis: OrdMap<u32, NetworkId>,
     pub(crate) ingress: Option<NetworkId>,
 }
@@ -135,6 +130,28 @@ fn swap<K: Ord + Clone>(set: &mut KeyTable<K>, old: Option<&Task>, new: Option<&
     }
 }
 
+/// Moves a task from one counter to another. Counters at zero are removed.
+fn count<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, old: Option<&Task>, new: Option<&Task>, key: impl Fn(&Task) -> K) {
+    let (old, new) = (old.map(&key), new.map(&key));
+    if old == new {
+        return;
+    }
+    if let Some(key) = old {
+        match counts.get_mut(&key) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(counts.remove(&key)),
+        }
+    }
+    if let Some(key) = new {
+        *counts.entry(key).or_default() += 1;
+    }
+}
+
+/// Returns the address at a distance from another one.
+fn beside(addr: Ipv4Addr, distance: i32) -> Ipv4Addr {
+    u32::from(addr).wrapping_add_signed(distance).into()
+}
+
 impl Indexes {
     /// Creates a copy for a draft. Indexes that grow with the number of tasks get a separate layer for changes; the
     /// others are small or rarely written.
@@ -151,6 +168,7 @@ impl Indexes {
             spread: self.spread.draft(),
             spread_ranked: self.spread_ranked.draft(),
             addresses: self.addresses.draft(),
+            gaps: self.gaps.draft(),
             ..self.clone()
         }
     }
@@ -165,10 +183,27 @@ impl Indexes {
 
     fn hold(&mut self, network: NetworkId, addr: Ipv4Addr, owner: AddressOwner) {
         self.addresses.put((network, addr), owner);
+        self.gaps.remove(&(network, addr));
+        let next = (network, beside(addr, 1));
+        if self.addresses.get(&next).is_none() {
+            self.gaps.put(next, ());
+        }
     }
 
     fn release(&mut self, network: NetworkId, addr: Ipv4Addr) {
         self.addresses.remove(&(network, addr));
+        self.gaps.remove(&(network, beside(addr, 1)));
+        if self.addresses.get(&(network, beside(addr, -1))).is_some() {
+            self.gaps.put((network, addr), ());
+        }
+    }
+
+    /// Returns the first address without an owner, beginning at `from`.
+    pub(crate) fn next_unused(&self, network: NetworkId, from: Ipv4Addr) -> Option<Ipv4Addr> {
+        if self.addresses.get(&(network, from)).is_none() {
+            return Some(from);
+        }
+        self.gaps.keys_in((network, from)..=(network, Ipv4Addr::BROADCAST)).next().map(|(_, addr)| *addr)
     }
 
     pub(crate) fn check_service(&self, service: &Service, name_of: impl Fn(ServiceId) -> String) -> Result<(), Rejection> {
@@ -213,21 +248,7 @@ impl Indexes {
         if parsed != ServiceOptions::NONE {
             self.options.insert(service.id, Arc::new(parsed));
         }
-        if service.spec.mode.is_global() {
-            self.globals.insert(service.id);
-        }
-        if skep_options::follows_jobs(&service.spec.labels) {
-            self.followers.insert(service.id);
-        }
-        if skep_options::rebalances(&service.spec.labels) || service.rebalance.is_some() {
-            self.rebalanced.insert(service.id);
-        }
-        if service.volume_move.as_ref().is_some_and(|volumes| !volumes.is_confirmed) {
-            self.moving.insert(service.id);
-        }
-        if skep_options::standby::is_requested(&service.spec.labels) || !service.standbys.is_empty() {
-            self.with_standbys.insert(service.id);
-        }
+        self.service_tags.extend(ServiceTag::of(service).map(|tag| (tag, service.id)));
         self.mounts.extend(mounts(service));
         self.members.extend(skep_options::main_service(&service.spec).map(|main| (main.to_owned(), service.id)));
         for port in published(service) {
@@ -244,14 +265,12 @@ impl Indexes {
     pub(crate) fn remove_service(&mut self, service: &Service) {
         self.service_names.remove(&service.spec.name);
         self.options.remove(&service.id);
-        self.globals.remove(&service.id);
-        self.followers.remove(&service.id);
-        self.rebalanced.remove(&service.id);
+        for tag in ServiceTag::of(service) {
+            self.service_tags.remove(&(tag, service.id));
+        }
         if let Some(main) = skep_options::main_service(&service.spec) {
             self.members.remove(&(main.to_owned(), service.id));
         }
-        self.moving.remove(&service.id);
-        self.with_standbys.remove(&service.id);
         for key in mounts(service) {
             self.mounts.remove(&key);
         }
@@ -297,7 +316,8 @@ impl Indexes {
         });
         swap(&mut self.stopping, old, new, |t| (!t.is_desired() && is_assigned(t)).then_some((t.service, t.id)));
         swap(&mut self.by_node, old, new, |t| t.node.map(|n| (n, t.service, t.id)));
-        self.count_revisions(old, new);
+        count(&mut self.of_revision, old, new, |t| (t.service, t.revision));
+        count(&mut self.task_counts, old, new, TaskClass::of);
         self.change_ports(old, new);
         self.change_addresses(old, new);
         let taken =
@@ -308,22 +328,6 @@ impl Indexes {
                     self.change_load(n, t, spec, add);
                 }
             }
-        }
-    }
-
-    fn count_revisions(&mut self, old: Option<&Task>, new: Option<&Task>) {
-        let key = |t: &Task| (t.service, t.revision);
-        if old.map(key) == new.map(key) {
-            return;
-        }
-        if let Some(key) = old.map(key) {
-            match self.of_revision.get(&key).copied() {
-                Some(n) if n > 1 => drop(self.of_revision.insert(key, n - 1)),
-                _ => drop(self.of_revision.remove(&key)),
-            }
-        }
-        if let Some(key) = new.map(key) {
-            *self.of_revision.entry(key).or_default() += 1;
         }
     }
 
@@ -496,6 +500,7 @@ impl Indexes {
     }
 
     pub(crate) fn add_node(&mut self, node: &Node) {
+        self.node_tags.extend(NodeTag::of(node).map(|tag| (tag, node.id)));
         self.holders.extend(node.volumes.keys().map(|name| (name.clone(), node.id)));
         self.reported_volumes.extend(reported_volumes(node));
         for (network, addr) in self.addresses_of_node(node) {
@@ -507,6 +512,9 @@ impl Indexes {
     }
 
     pub(crate) fn remove_node(&mut self, node: &Node) {
+        for tag in NodeTag::of(node) {
+            self.node_tags.remove(&(tag, node.id));
+        }
         for name in node.volumes.keys() {
             self.holders.remove(&(name.clone(), node.id));
         }

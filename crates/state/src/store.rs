@@ -1,6 +1,5 @@
 //! The tables and their queries. Only [`Store::apply`] and [`Store::stage`] change them.
 
-use std::cmp::Ordering;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,11 +17,11 @@ use skep_types::site::{Issuer, Site};
 use skep_types::spec::{Protocol, TaskSpec};
 use skep_types::{FileId, Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
 
-use crate::ObjectKey;
 use crate::codec::Unknown;
 use crate::index::{AddressOwner, Indexes, NodeReservations};
 use crate::table::Table;
 use crate::timeline::Timeline;
+use crate::{ObjectKey, ServiceTag};
 
 /// All tables of a cluster. Cloning takes O(1), and a clone is not affected by later changes.
 #[derive(Debug, Clone, Default)]
@@ -406,27 +405,27 @@ impl Store {
 
     /// All global services.
     pub fn globals(&self) -> impl Iterator<Item = ServiceId> {
-        self.index.globals.iter().copied()
+        self.services_with(ServiceTag::Global).map(|service| service.id)
     }
 
     /// All jobs that run after other jobs.
     pub fn followers(&self) -> impl Iterator<Item = &Arc<Service>> {
-        self.index.followers.iter().filter_map(|id| self.services.get(id))
+        self.services_with(ServiceTag::Follower)
     }
 
     /// Services whose tasks move to nodes that have fewer of them.
     pub fn rebalanced(&self) -> impl Iterator<Item = ServiceId> {
-        self.index.rebalanced.iter().copied()
+        self.services_with(ServiceTag::Rebalanced).map(|service| service.id)
     }
 
     /// Services with a move of volumes that the two nodes have not completed.
     pub fn moving(&self) -> impl Iterator<Item = &Arc<Service>> {
-        self.index.moving.iter().filter_map(|id| self.services.get(id))
+        self.services_with(ServiceTag::Moving)
     }
 
     /// Services that have or need standbys.
     pub fn with_standbys(&self) -> impl Iterator<Item = &Arc<Service>> {
-        self.index.with_standbys.iter().filter_map(|id| self.services.get(id))
+        self.services_with(ServiceTag::Standbys)
     }
 
     /// Ids of up to `max` services that have tasks, starting at `from`. Includes deleted services.
@@ -483,15 +482,11 @@ impl Store {
             let is = |other: &Ipv4Addr| u32::from(*other) == address;
             is(&subnet.gateway) || subnet.auxiliary.values().any(is) || reserved.iter().any(is)
         };
-        let next_allowed = |from: u32| (from..=last).find(|address| !is_reserved(*address));
-        let mut address = next_allowed(first)?;
-        // Skip the addresses in use until there is a gap.
-        for ((_, held), _) in self.index.addresses.range((network.id, address.into())..=(network.id, last.into())) {
-            match u32::from(*held).cmp(&address) {
-                Ordering::Less => {}
-                Ordering::Equal => address = next_allowed(address.checked_add(1)?)?,
-                Ordering::Greater => break,
-            }
+        let next_unused =
+            |from: u32| self.index.next_unused(network.id, from.into()).map(u32::from).filter(|next| *next <= last);
+        let mut address = next_unused(first)?;
+        while is_reserved(address) {
+            address = next_unused(address.checked_add(1)?)?;
         }
         Some(Ipv4Net::new(address.into(), net.prefix))
     }

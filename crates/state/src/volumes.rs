@@ -1,10 +1,10 @@
 //! The table of volumes: the records that are stored with the nodes, the files that nodes report, and the services that mount them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use skep_types::object::{Cluster, Node, Service, Version};
+use skep_types::object::{Cluster, Node, Service, Task, Version};
 use skep_types::stamp::{MAX_VOLUMES, NodeVolume};
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{NodeId, ServiceId};
@@ -60,6 +60,12 @@ impl Store {
     pub fn members<'a>(&'a self, main: &str) -> impl Iterator<Item = &'a Arc<Service>> + use<'a> {
         let ids = self.has_groups().then(|| under(&self.index.members, main, SERVICES));
         ids.into_iter().flatten().filter_map(|id| self.services.get(&id))
+    }
+
+    /// The tasks of [`Store::services_near_volume`].
+    pub fn tasks_near_volume<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let services: BTreeSet<ServiceId> = self.services_near_volume(name).map(|service| service.id).collect();
+        services.into_iter().flat_map(move |id| self.tasks_of_service(id))
     }
 
     /// The services that may mount a volume: those with its name, and those with placeholders in a name.

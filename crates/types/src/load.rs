@@ -85,6 +85,12 @@ pub struct LoadReadings {
 }
 
 impl LoadReadings {
+    /// Returns the number of tasks with a reading.
+    #[must_use]
+    pub fn task_count(&self) -> usize {
+        self.tasks.len()
+    }
+
     /// Returns the latest reading of a task. `None` if there is none yet, or if the task's node does not report load. The caller
     /// decides from [`TaskLoad::at`] whether the reading is too old.
     #[must_use]

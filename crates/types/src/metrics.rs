@@ -104,12 +104,14 @@ pub struct HostCounters {
 }
 
 /// Durations that a manager has measured since it started.
-#[derive(Debug, Clone, Copy, PartialEq, Default)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct ManagerDurations {
     /// From the proposal of a transaction until it is applied.
     pub transactions: Durations,
     /// From the creation of a task until it runs.
     pub scheduling: Durations,
+    /// The steps of the leader's loops, by the name of the loop. Time in which a loop waits is not included.
+    pub loops: BTreeMap<&'static str, Durations>,
 }
 
 /// The runs of a scheduled job.

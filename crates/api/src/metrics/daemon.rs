@@ -97,6 +97,11 @@ impl MetricsPage {
             self.metric(name, MetricKind::Histogram, help);
             self.durations(name, &[], durations);
         }
+        let name = "skep_leader_loop_seconds";
+        self.metric(name, MetricKind::Histogram, "Time that a loop of the leader works between two waits");
+        for (label, durations) in &swarm.durations.loops {
+            self.durations(name, &[("loop", label)], durations);
+        }
         self.services(&swarm.by_service);
     }
 

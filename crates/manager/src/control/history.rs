@@ -10,7 +10,7 @@ use std::io::{Read, Write};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
-use skep_state::{Op, Store};
+use skep_state::{Op, ServiceTag, Store};
 use skep_types::control::{ControlError, ControlResponse};
 use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::file::Bytes;
@@ -145,7 +145,7 @@ pub(super) fn update(store: &Store, old: &Service, new: &ServiceSpec, now: Time)
 /// Returns another service of the same stack.
 pub(super) fn sibling<'a>(store: &'a Store, service: &Service) -> Option<&'a Service> {
     let name = stack(&service.spec)?;
-    store.services().find(|other| other.id != service.id && stack(&other.spec) == Some(name)).map(|other| &**other)
+    store.services_with(ServiceTag::Stack(name.clone())).find(|other| other.id != service.id).map(|other| &**other)
 }
 
 /// Returns the operations that record the removal of a service.
@@ -184,7 +184,7 @@ pub(super) fn of_stack(store: &Store, name: &str) -> ControlResponse {
         };
         changes.into_iter().map(one)
     };
-    let present = store.services().filter(|service| stack(&service.spec).is_some_and(|stack| stack == name));
+    let present = store.services_with(ServiceTag::Stack(name.to_owned()));
     let removed = store.histories().filter(|history| history.stack == name && store.service(history.id).is_none());
     let present = present.flat_map(|service| shown(service.id, current(store, service)));
     ControlResponse::StackHistory(present.chain(removed.flat_map(|history| shown(history.id, unpack(history)))).collect())

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use skep_options::hosts;
 use skep_pki::ServerCertificate;
 use skep_plan::certificates;
-use skep_state::Store;
+use skep_state::{ServiceTag, Store};
 use skep_types::control::ControlError;
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::file::{FileKind, StoredFile};
@@ -92,7 +92,8 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
         let text = format!("port {port} is needed for {first}: do not publish it, the containers are reached without it");
         return Err(invalid(text));
     }
-    let others = || store.services().filter(|other| Some(other.id) != id);
+    let publishers = |port| store.services_with(ServiceTag::Port(Protocol::Tcp, port));
+    let others = || publishers(HTTPS).chain(publishers(HTTP)).filter(|other| Some(other.id) != id);
     if let Some((other, port)) = others().find_map(|other| Some((other, entry_port(&other.ports)?))) {
         let name = &other.spec.name;
         return Err(invalid(format!("port {port} is published by service {name}: remove it, or route {first} there")));

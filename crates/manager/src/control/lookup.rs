@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_state::Store;
+use skep_state::{NodeTag, Store};
 use skep_types::control::{Code, ControlError};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::object::{Network, Node, Service, Task};
@@ -47,7 +47,10 @@ fn find<'a, T: 'a>(
 
 /// Finds a node. Names of nodes are not unique.
 pub(crate) fn node(store: &Store, target: &str) -> Result<Arc<Node>, ControlError> {
-    let exact = Exact { by_id: target.parse().ok().and_then(|id| store.node(id)), by_name: None };
+    let is_named = |n: &&Arc<Node>| n.description.hostname == target || n.spec.name.as_deref() == Some(target);
+    let named: Vec<_> = store.nodes_with(NodeTag::Name(target.to_lowercase())).filter(is_named).collect();
+    let by_name = if let [only] = named[..] { Some(only) } else { None };
+    let exact = Exact { by_id: target.parse().ok().and_then(|id| store.node(id)), by_name };
     let names = |n: &Node| n.spec.name.iter().cloned().chain([n.description.hostname.clone()]).collect();
     find("node", target, exact, store.nodes(), |n| n.id.to_string(), names)
 }

@@ -247,7 +247,7 @@ fn running(store: &Store, volume: &str, from: Option<NodeId>) -> Result<(User, N
         let has_it = |service: &Arc<Service>| slot_volumes(service, task.slot).contains(volume);
         task.is_desired() && task.status.state == TaskState::Running && store.service(task.service).is_some_and(has_it)
     };
-    let all: Vec<&Arc<Task>> = store.tasks().filter(uses).collect();
+    let all: Vec<&Arc<Task>> = store.tasks_near_volume(volume).filter(uses).collect();
     let nodes: BTreeSet<String> = all.iter().filter_map(|task| Some(name(store, task.node?))).collect();
     let tasks: Vec<&Arc<Task>> = all.into_iter().filter(|task| from.is_none() || task.node == from).collect();
     let task = match tasks[..] {

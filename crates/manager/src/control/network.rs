@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use skep_plan::allocate;
-use skep_state::{ObjectKey, Op, Transaction};
+use skep_state::{ObjectKey, Op, ServiceTag, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Meta, Network, Node, TaskState};
 use skep_types::spec::NetworkSpec;
@@ -160,11 +160,14 @@ pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlRespo
         .decide(|store| -> Result<_, DecisionError> {
             let n = lookup::network(store, target)?;
             let used = |by: String| rpc(Code::FailedPrecondition, format!("network {} is in use by {by}", n.id));
-            if let Some(x) = store.services().find(|x| x.spec.task.networks.iter().any(|a| a.target == n.id)) {
+            if let Some(x) =
+                store.services_with(ServiceTag::Network(n.id)).find(|x| x.spec.task.networks.iter().any(|a| a.target == n.id))
+            {
                 return Err(used(format!("service {}", x.id)).into());
             }
             if n.spec.ingress
-                && let Some(x) = store.services().find(|x| x.vips.iter().any(|v| v.network == n.id))
+                && let Some(x) =
+                    store.services_with(ServiceTag::Network(n.id)).find(|x| x.vips.iter().any(|v| v.network == n.id))
             {
                 let text = format!("ingress network cannot be removed because service {} depends on it", x.id);
                 return Err(rpc(Code::FailedPrecondition, text).into());

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::hash::Hasher;
 
 use skep_options::hosts::{self, traefik};
-use skep_state::{Op, Store};
+use skep_state::{Op, ServiceTag, Store};
 use skep_types::control::ControlError;
 use skep_types::digest::Fnv;
 use skep_types::file::{FileKind, FileSpec, StoredFile};
@@ -41,7 +41,10 @@ impl<'a> Translator<'a> {
     pub(super) fn read(&self, spec: &ServiceSpec) -> Result<(Vec<HostOptions>, Vec<StoredFile>), String> {
         let middlewares = self.middlewares.get_or_init(|| {
             let mut all = traefik::Middlewares::new(compile);
-            self.store.services().filter(|other| Some(other.id) != self.replaced).for_each(|other| all.add(&other.spec.labels));
+            self.store
+                .services_with(ServiceTag::Traefik)
+                .filter(|other| Some(other.id) != self.replaced)
+                .for_each(|other| all.add(&other.spec.labels));
             all
         });
         let (mut groups, mut secrets) = (Vec::new(), Vec::new());

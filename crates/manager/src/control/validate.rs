@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use skep_plan::constraint::Constraint;
-use skep_state::{ObjectKey, Store};
+use skep_state::{ObjectKey, ServiceTag, Store};
 use skep_types::control::{Code, ControlError};
 use skep_types::file::{FileKind, FileRef};
 use skep_types::object::{Network, Node, Version};
@@ -229,8 +229,7 @@ fn readable(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
 /// Checks that every node can read objects of this format ([`skep_types::object::OBJECT_FORMAT`]). Nodes that are still joining
 /// have not reported their format and are ignored.
 pub(super) fn require_support(store: &Store, form: u32, about: &str, what: &str) -> Result<(), ControlError> {
-    let old = |n: &&Arc<Node>| n.description.form < form && !n.description.engine_version.is_empty();
-    match store.nodes().find(old) {
+    match store.nodes_before(form).next() {
         Some(n) => Err(rpc(
             Code::FailedPrecondition,
             format!(
@@ -259,7 +258,7 @@ fn require_managers_for(store: &Store, feature: Feature, what: &str) -> Result<(
     let is_old = |n: &&Arc<Node>| {
         n.spec.role == Role::Manager && !n.description.supports(feature) && !n.description.engine_version.is_empty()
     };
-    let old: Vec<String> = store.nodes().filter(is_old).map(|n| format!("{} ({})", n.description.hostname, n.id)).collect();
+    let old: Vec<String> = store.managers().filter(is_old).map(|n| format!("{} ({})", n.description.hostname, n.id)).collect();
     if old.is_empty() {
         return Ok(());
     }
@@ -272,7 +271,7 @@ fn require_managers_for(store: &Store, feature: Feature, what: &str) -> Result<(
 /// Checks that no other service publishes one of the ports. An ingress port conflicts with ingress and host ports.
 fn ports_are_free(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
     for p in spec.endpoint.ports.iter().filter(|p| p.published != 0) {
-        for other in store.services().filter(|s| Some(s.id) != id) {
+        for other in store.services_with(ServiceTag::Port(p.protocol, p.published)).filter(|s| Some(s.id) != id) {
             for o in other.ports.iter().filter(|o| o.protocol == p.protocol && o.published == p.published) {
                 let how = match (p.mode, o.mode) {
                     (_, PublishMode::Ingress) => "an ingress port",

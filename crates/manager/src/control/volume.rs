@@ -44,7 +44,7 @@ pub(super) async fn choose(shared: &Shared, volume: &str, node: &str, empty: boo
 /// Returns the transaction that makes a node the holder of a volume and of those that are tied to it.
 fn chosen(store: &Store, volume: &str, node: &Node, empty: bool, now: Time) -> Result<Transaction, ControlError> {
     let ties = tied(store, [volume.to_owned()]);
-    let is_mounted = || store.tasks().any(|task| mounts(store, task, volume));
+    let is_mounted = || store.tasks_near_volume(volume).any(|task| mounts(store, task, volume));
     if ties.users.is_empty() && (is_mounted() || (store.volume(volume).is_none() && !may_have(node, volume))) {
         let (task, service) = movable(store, volume, node)?;
         return Ok(moved(&task, &service, node.id, now));
@@ -154,7 +154,7 @@ fn mounts(store: &Store, task: &Task, volume: &str) -> bool {
 /// Finds the only task that uses the volume, and checks that it can run on the node.
 fn movable(store: &Store, volume: &str, node: &Node) -> Result<(Arc<Task>, Arc<Service>), ControlError> {
     let refuse = |text: String| Err(rpc(Code::FailedPrecondition, text));
-    let tasks: Vec<&Arc<Task>> = store.tasks().filter(|task| mounts(store, task, volume)).collect();
+    let tasks: Vec<&Arc<Task>> = store.tasks_near_volume(volume).filter(|task| mounts(store, task, volume)).collect();
     let [task] = tasks[..] else {
         let text = match tasks.len() {
             0 => format!("no task of a replicated service uses the volume {volume} at present"),

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use skep_state::Store;
+use skep_state::{NodeTag, Store};
 use skep_types::NodeId;
 use skep_types::object::{Node, NodeDescription, NodeState};
 use skep_types::stamp::NodeVolumes;
@@ -74,7 +74,7 @@ pub(super) fn address(store: &Store, node: NodeId, claimed: Option<Ipv4Addr>, pe
     };
     let Some(addr) = claimed else { return source };
     let is_change = store.node(node).and_then(|own| own.addr).is_some_and(|old| old != addr);
-    let is_taken = || store.nodes().any(|other| other.id != node && other.addr == claimed && other.state == NodeState::Ready);
+    let is_taken = || store.nodes_with(NodeTag::Address(addr)).any(|other| other.id != node && other.state == NodeState::Ready);
     if is_change && claimed != source && !is_manager(store, node) && is_taken() {
         tracing::warn!(%node, %addr, "session: ignored the new address of a node, because another node has it");
         return None;
@@ -94,9 +94,9 @@ pub(super) fn correct(store: &Store, node: &Node, new: &mut NodeDescription, is_
     if !is_worker || *old == NodeDescription::default() {
         return String::new();
     }
-    let others = || store.nodes().filter(|other| other.id != node.id);
-    let has_key = |other: &Node| other.description.wireguard == new.wireguard && other.state != NodeState::Down;
-    if new.wireguard.is_some() && new.wireguard != old.wireguard && others().any(|other| has_key(other)) {
+    let others = |tag| store.nodes_with(tag).filter(|other| other.id != node.id);
+    let is_taken = |key| others(NodeTag::Key(key)).any(|other| other.state != NodeState::Down);
+    if new.wireguard != old.wireguard && new.wireguard.is_some_and(is_taken) {
         tracing::warn!(node = %node.id, "session: ignored the new key of a node, because another node has it");
         new.wireguard = old.wireguard;
     }
@@ -107,18 +107,15 @@ pub(super) fn correct(store: &Store, node: &Node, new: &mut NodeDescription, is_
     if new.hostname == old.hostname {
         return String::new();
     }
-    let Some(owner) = others().find(|other| is_named(other, &new.hostname)) else { return String::new() };
+    // Names and ids select nodes in constraints, which ignore the case of letters.
+    let name = new.hostname.to_lowercase();
+    let by_id = name.parse().ok().and_then(|id| store.node(id)).filter(|other| other.id != node.id);
+    let Some(owner) = others(NodeTag::Name(name)).next().or(by_id) else { return String::new() };
     let claimed = std::mem::replace(&mut new.hostname, old.hostname.clone());
     format!(
         "its new host name {claimed} is ignored, because node {} has it: remove that node, then restart the daemon",
         owner.id
     )
-}
-
-/// True if a name selects a node in constraints, labels or commands. Constraints ignore the case of letters.
-fn is_named(node: &Node, name: &str) -> bool {
-    let (id, name) = (node.id.to_string(), name.to_lowercase());
-    [&node.description.hostname, &id].into_iter().chain(&node.spec.name).any(|own| own.to_lowercase() == name)
 }
 
 /// Treats files with a generation that the managers cannot have issued as files that no swarm has recorded. Otherwise the tasks on the

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_plan::transfers::SourceRequest;
-use skep_state::Store;
+use skep_state::{ServiceTag, Store};
 use skep_types::image::{HeldImage, ImageHolder};
 use skep_types::object::{NodeState, TaskState};
 use skep_types::spec::TaskSpec;
@@ -39,7 +39,7 @@ pub(super) fn nodes_with_image(
 /// Returns nodes that have an image.
 fn complete(store: &Store, digest: &str) -> Vec<NodeId> {
     let mut nodes = BTreeSet::new();
-    for service in store.services().filter(|service| refers_to(&service.spec.task, digest)) {
+    for service in store.services_with(ServiceTag::Digest(digest.to_owned())) {
         for node in nodes_with_image(store, service.id, |spec| refers_to(spec, digest)) {
             nodes.insert(node);
             if nodes.len() == MAX_COMPLETE {

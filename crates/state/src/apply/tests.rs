@@ -173,6 +173,14 @@ proptest! {
             prop_assert_eq!(a.address_owner(NetworkId(1), t.networks[0].addr.addr), Some(crate::AddressOwner::Task(t.id)));
         }
         prop_assert_eq!(held.len(), a.index.addresses.iter().count());
+        for from in 0..20 {
+            let mut later = (from..=u8::MAX).map(|last| Ipv4Addr::new(10, 0, 0, last));
+            prop_assert_eq!(a.index.next_unused(NetworkId(1), Ipv4Addr::new(10, 0, 0, from)), later.find(|addr| !held.contains(addr)));
+        }
+        prop_assert_eq!(a.task_counts_of(ServiceId(1)).map(|(_, count)| count).sum::<u64>(), a.tasks().count() as u64);
+        for (class, count) in a.task_counts() {
+            prop_assert_eq!(a.tasks().filter(|task| crate::TaskClass::of(task) == class).count() as u64, count);
+        }
         let r = Store::restore(a.dump()).unwrap();
         prop_assert_eq!(r.tasks().collect::<Vec<_>>(), a.tasks().collect::<Vec<_>>());
         prop_assert_eq!(r.index.addresses, a.index.addresses.clone());
