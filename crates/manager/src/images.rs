@@ -8,7 +8,7 @@
 mod list;
 mod sources;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use skep_plan::transfers::Fetches;
@@ -28,26 +28,31 @@ use crate::error::rpc;
 use crate::shared::Shared;
 use crate::{Manager, ca, callers, logs};
 
-/// Lists of images that a manager sends at once. The others follow with the next presence report, half a second later.
-const MAX_LISTS: usize = 10;
+/// A presence report takes no further list after this many bytes. The others follow with the next one.
+const REPORT_BYTES: usize = 4 << 20;
+/// Bytes of an image or a list in a report, besides IDs and names.
+const OVERHEAD: usize = 100;
 /// Max bytes of the IDs and names in a list: five times those of a usual full list. Presence reports carry the lists, and a manager
 /// whose reports are too large for the leader loses all its agents.
 const MAX_LIST_BYTES: usize = 512 << 10;
 
-/// The images of an agent with a session on this manager.
-#[derive(Debug)]
+/// The images of the agents that have had a session on this manager.
+#[derive(Debug, Default)]
 struct AgentImages {
-    images: Arc<Vec<HeldImage>>,
-    /// The term whose leader has this list. 0 if none has it.
-    reported_in: u64,
+lists: BTreeMap<NodeId, Vec<HeldImage>>,
+/// Nodes whose list the leader of `term` lacks.
+unreported: BTreeSet<NodeId>,
+term: u64,
 }
 
 /// The lists of images that a manager has.
 #[derive(Debug, Default)]
 pub(crate) struct Images {
-    agents: Mutex<BTreeMap<NodeId, AgentImages>>,
+    agents: Mutex<AgentImages>,
     /// On the leader: the images of all nodes. Those of nodes that were lost in an earlier term may be outdated.
     all: Mutex<Arc<BTreeMap<NodeId, Arc<Vec<HeldImage>>>>>,
+    /// The IDs in `all`, each with the nodes that have it. Only changed while `all` is locked.
+    holders: Mutex<BTreeSet<(String, NodeId)>>,
     /// On the leader: large images that nodes get from registries, by the digest in the tasks' specs.
     fetches: Mutex<BTreeMap<String, Fetches>>,
 }
@@ -55,34 +60,48 @@ pub(crate) struct Images {
 /// Images that the leader does not have yet, by node.
 pub(crate) type NewLists = Vec<(NodeId, Vec<HeldImage>)>;
 
+/// Returns the bytes of an image's ID and names.
+fn text_bytes(image: &HeldImage) -> usize {
+image.id.len() + image.names.iter().map(|name| name.len() + 8).sum::<usize>()
+}
+
 impl Images {
     /// Replaces the list of an agent.
     pub(crate) fn receive(&self, store: &Store, node: NodeId, mut images: Vec<HeldImage>) {
         images.truncate(MAX_REPORTED);
-        keep_within(&mut images, MAX_LIST_BYTES, |image| {
-            image.id.len() + image.names.iter().map(|name| name.len() + 8).sum::<usize>()
-        });
-        let mut agents = lock(&self.agents);
-        agents.retain(|node, _| store.node(*node).is_some());
-        agents.insert(node, AgentImages { images: Arc::new(images), reported_in: 0 });
-    }
+keep_within(&mut images, MAX_LIST_BYTES, text_bytes);
+let mut agents = lock(&self.agents);
+if agents.lists.len() > store.node_counts().1 {
+agents.lists.retain(|node, _| store.node(*node).is_some());
+agents.unreported.retain(|node| store.node(*node).is_some());
+}
+agents.lists.insert(node, images);
+agents.unreported.insert(node);
+}
 
-    /// Returns lists that the leader of this term lacks. `connected` are the nodes with a session on this manager: others may have
+    /// Returns lists that the leader of this term lacks. `connected` are the nodes with a session on this manager, sorted: others may have
     /// sent a newer list to another manager.
     pub(crate) fn next_lists(&self, term: u64, connected: &[(NodeId, u32)]) -> NewLists {
-        let agents = lock(&self.agents);
-        let is_new = |(node, agent): &(&NodeId, &AgentImages)| {
-            agent.reported_in != term && connected.iter().any(|(connected, _)| connected == *node)
-        };
-        agents.iter().filter(is_new).take(MAX_LISTS).map(|(node, agent)| (*node, agent.images.to_vec())).collect()
-    }
+let mut agents = lock(&self.agents);
+if agents.term != term {
+agents.term = term;
+agents.unreported = agents.lists.keys().copied().collect();
+}
+let (mut lists, mut bytes) = (Vec::new(), 0);
+for node in agents.unreported.iter().filter(|node| connected.binary_search_by_key(*node, |(id, _)| *id).is_ok()) {
+let images = agents.lists.get(node).cloned().unwrap_or_default();
+bytes += OVERHEAD + images.iter().map(|image| OVERHEAD + text_bytes(image)).sum::<usize>();
+lists.push((*node, images));
+if bytes >= REPORT_BYTES { break; }
+}
+lists
+}
 
     /// Records that the leader has received lists.
     pub(crate) fn reported(&self, term: u64, lists: &[(NodeId, Vec<HeldImage>)]) {
         let mut agents = lock(&self.agents);
         for (node, images) in lists {
-            if let Some(agent) = agents.get_mut(node).filter(|agent| *agent.images == *images) {
-                agent.reported_in = term;
+if agents.term == term && agents.lists.get(node) == Some(images) { agents.unreported.remove(node);
             }
         }
     }
@@ -94,22 +113,30 @@ impl Images {
         }
         let mut guard = lock(&self.all);
         let all = Arc::make_mut(&mut guard);
-        all.extend(lists.into_iter().map(|(node, images)| (node, Arc::new(images))));
-        all.retain(|node, _| store.node(*node).is_some());
-    }
+let mut holders = lock(&self.holders);
+for (node, images) in lists {
+let images = Arc::new(images);
+for old in all.insert(node, images.clone()).iter().flat_map(|list| list.iter()) { holders.remove(&(old.id.clone(), node)); }
+holders.extend(images.iter().map(|image| (image.id.clone(), node)));
+}
+if all.len() > store.node_counts().1 {
+all.retain(|node, _| store.node(*node).is_some());
+holders.retain(|(_, node)| all.contains_key(node));
+}
+}
 
     /// Returns the nodes that have an image, those with the latest build first. For a name, these are only managers.
     fn find(&self, store: &Store, request: &FindImages) -> Vec<ImageHolder> {
         let all = lock(&self.all).clone();
         // Full names begin with their registry. A worker could report one as an ID, too.
-        let is_name = request.target.contains('/');
-        let mut found: Vec<ImageHolder> = all
-            .iter()
-            .filter(|(node, _)| !is_name || callers::is_manager(store, **node))
-            .filter_map(|(node, images)| {
-                Some(holder(store.node(*node)?, images.iter().find(|i| i.is(&request.target))?.clone()))
-            })
-            .collect();
+let nodes: Vec<NodeId> = if request.target.contains('/') {
+store.managers().map(|node| node.id).filter(|node| callers::is_manager(store, *node)).collect()
+} else {
+let range = (request.target.clone(), NodeId(0))..=(request.target.clone(), NodeId(u128::MAX));
+lock(&self.holders).range(range).map(|(_, node)| *node).collect()
+};
+let held = |node| Some(holder(store.node(node)?, all.get(&node)?.iter().find(|image| image.is(&request.target))?.clone()));
+let mut found: Vec<ImageHolder> = nodes.into_iter().filter_map(held).collect();
         let is_known = |node: NodeId| found.iter().any(|holder| holder.node == node);
         if let Some(node) = request.node.filter(|node| !is_known(*node)).and_then(|node| store.node(node)) {
             let image = HeldImage { id: request.target.clone(), ..HeldImage::default() };
