@@ -19,9 +19,11 @@ use tokio::time::Instant;
 
 use crate::control::require_managers;
 use crate::error::{WriteError, invalid, rpc};
-use crate::ingress;
 use crate::shared::Shared;
+use crate::{ingress, leader};
 
+/// Name of the loop in the metrics.
+pub(crate) const NAME: &str = "alerts";
 /// Shortest and longest interval between two looks for problems. Longer delays of the alerts need fewer.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
 /// Share of the time that looking for problems may take, as a divisor. With a million tasks, one look takes a second.
@@ -180,7 +182,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         }
         let (begin, now, notices) = (Instant::now(), shared.clock.now(), shared.notices(&store));
         let look = move || problems(&store, &notices, now);
-        let found = if shared.clock.is_simulated() { Ok(look()) } else { tokio::task::spawn_blocking(look).await };
+        let found = leader::compute(shared, NAME, look).await;
         // Without an answer, the problems are not over.
         let Ok(found) = found else { continue };
         took = begin.elapsed();

@@ -24,6 +24,7 @@ use crate::ca;
 use crate::control::{entry_status, needs_dns_hook, require_managers};
 use crate::error::WriteError;
 use crate::shared::Shared;
+use crate::topics::Topic;
 
 pub use authority::{CertificateAuthority, Misdirected, PlacedOrder};
 pub use skep_plan::certificates::{AuthorityError, RenewalAdvice};
@@ -321,7 +322,7 @@ async fn create_account(shared: &Shared, authority: &dyn CertificateAuthority) -
 pub(crate) async fn run(shared: &Arc<Shared>) {
     let Some(authority) = shared.config.authority.clone() else { return std::future::pending().await };
     let authority = &*authority;
-    let mut changed = shared.tables.watch();
+    let mut changed = shared.tables.topics.watch(Topic::Objects);
     let (mut running, mut steps) = (BTreeMap::new(), FuturesUnordered::new());
     let mut creates_account = false;
     // Names whose latest step was a check.
@@ -352,6 +353,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             steps.push(perform.boxed());
         }
         let is_idle = follows && store.sites().next().is_none();
+        drop(store);
         // The steps continue during the pause. Each of them changes the tables, so otherwise only ten would end in a second.
         let gathered = async {
             let result = changed.changed().await;

@@ -12,6 +12,7 @@ use skep_types::object::{Service, TaskState};
 use skep_types::schedule::{JobSchedule, RunOutcome};
 use skep_types::spec::ServiceMode;
 use skep_types::{ServiceId, Time};
+use tokio::time::Instant;
 
 use crate::Manager;
 
@@ -30,16 +31,25 @@ impl Measurements {
         self.with(|all| all.transactions.add(took));
     }
 
-    /// Records how long the tasks took to run that a report shows as running for the first time. `store` is from before the report.
-    pub(crate) fn started<'a>(&self, store: &Store, reports: impl Iterator<Item = &'a StatusReport>, now: Time) {
-        for report in reports.filter(|report| report.status.state == TaskState::Running) {
-            if let Some(task) = store.task(report.task)
-                && task.running_since.is_none()
-            {
-                self.with(|all| all.scheduling.add(now.since(task.meta.created_at)));
-            }
-        }
+    /// Runs a step of one of the leader's loops, and records its duration.
+    pub(crate) fn step<T>(&self, name: &'static str, work: impl FnOnce() -> T) -> T {
+        let began = Instant::now();
+        let result = work();
+        let took = began.elapsed();
+        self.with(|all| all.loops.entry(name).or_default().add(took));
+        result
     }
+
+    /// Records that tasks with these times of creation run now.
+    pub(crate) fn started(&self, created: &[Time], now: Time) {
+        self.with(|all| created.iter().for_each(|created| all.scheduling.add(now.since(*created))));
+    }
+}
+
+/// Returns the times of creation of the tasks that reports show as running for the first time. `store` is from before the reports.
+pub(crate) fn starting<'a>(store: &Store, reports: impl Iterator<Item = &'a StatusReport>) -> Vec<Time> {
+    let tasks = reports.filter(|report| report.status.state == TaskState::Running).filter_map(|report| store.task(report.task));
+    tasks.filter(|task| task.running_since.is_none()).map(|task| task.meta.created_at).collect()
 }
 
 fn runs(schedule: &JobSchedule) -> JobRuns {
@@ -179,7 +189,10 @@ mod tests {
             report.status.state = state;
             report
         };
-        measured.started(&store, [report(2, TaskState::Running), report(3, TaskState::Failed)].iter(), Time(3_000_000_001));
+        measured.started(
+            &starting(&store, [report(2, TaskState::Running), report(3, TaskState::Failed)].iter()),
+            Time(3_000_000_001),
+        );
         let scheduling = measured.0.lock().unwrap().scheduling;
         assert_eq!((scheduling.total, scheduling.seconds), (1, 3.0));
     }

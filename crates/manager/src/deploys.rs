@@ -1,9 +1,9 @@
 //! Starts deploys, and advances them while this manager is the leader. `skep_plan::deploy` decides the steps.
 
+mod follow;
 mod writer;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use skep_plan::deploy::{self, ServiceWrite};
 use skep_raft::MAX_PROPOSAL_BYTES;
@@ -13,40 +13,18 @@ use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::deploy::{Deploy, DeployOrder, DeployRecord, DeployRequest, DeployState, DeployStep, StepChange};
 use skep_types::spec::ServiceSpec;
 
+pub(crate) use self::follow::run;
 use self::writer::{BATCH_BYTES, Batch};
 use crate::client;
 use crate::control::DecisionError;
 use crate::shared::Shared;
 
-/// Interval at which a deploy in progress is compared with its tasks.
-const INTERVAL: Duration = Duration::from_millis(100);
 /// Earlier deploys whose result is kept. The specs of a service reach back less far.
 const MAX_EARLIER: usize = 50;
 /// Room in a log entry for the state and the errors of a step.
 const STEP_BYTES: usize = 1 << 10;
 /// Copies of a spec in the change of its service: current and previous spec, revision and history.
 const COPIES: usize = 4;
-
-/// Advances the deploys in progress.
-pub(crate) async fn run(shared: &Arc<Shared>) {
-    let mut changed = shared.tables.watch();
-    loop {
-        changed.mark_unchanged();
-        let open: Vec<Arc<Deploy>> =
-            shared.store().deploys().filter(|deploy| !deploy.record.state.is_final()).cloned().collect();
-        for deploy in &open {
-            let next = advance(shared, &deploy.stack, |store, now| latest(store, &deploy.stack, now));
-            if let Err(error) = client::on_behalf(deploy.client.clone(), next).await {
-                tracing::warn!(stack = deploy.stack, error = error.message, "deploys: a step was not written; trying again");
-                tokio::time::sleep(10 * INTERVAL).await;
-            }
-        }
-        if open.is_empty() && changed.changed().await.is_err() {
-            return;
-        }
-        tokio::time::sleep(INTERVAL).await;
-    }
-}
 
 /// Answers a request with the deploy of the stack.
 pub(crate) async fn answer(shared: &Shared, stack: &str, request: DeployRequest) -> Result<ControlResponse, ControlError> {

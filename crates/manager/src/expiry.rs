@@ -11,13 +11,14 @@ use tokio::time::Instant;
 use crate::control::record_removal;
 use crate::error::WriteError;
 use crate::shared::Shared;
+use crate::topics::Topic;
 
 /// Interval at which the leader compares the clocks and looks for objects whose time is over.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Removes objects while this manager is the leader.
 pub(crate) async fn run(shared: &Arc<Shared>) {
-    let mut changed = shared.tables.watch();
+    let mut changed = shared.tables.topics.watch(Topic::Objects);
     let (mut clock, mut last) = (SteadyClock::new(shared.clock.now()), Instant::now());
     loop {
         changed.mark_unchanged();

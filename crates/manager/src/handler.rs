@@ -346,6 +346,8 @@ impl Handler for ManagerHandler {
                 _ => return refused(),
             }
         }
+        // While a snapshot is held, each write copies the parts of the tables that it changes.
+        drop(store);
         self.0.answer(call).await
     }
 

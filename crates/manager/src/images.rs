@@ -39,10 +39,10 @@ const MAX_LIST_BYTES: usize = 512 << 10;
 /// The images of the agents that have had a session on this manager.
 #[derive(Debug, Default)]
 struct AgentImages {
-lists: BTreeMap<NodeId, Vec<HeldImage>>,
-/// Nodes whose list the leader of `term` lacks.
-unreported: BTreeSet<NodeId>,
-term: u64,
+    lists: BTreeMap<NodeId, Vec<HeldImage>>,
+    /// Nodes whose list the leader of `term` lacks.
+    unreported: BTreeSet<NodeId>,
+    term: u64,
 }
 
 /// The lists of images that a manager has.
@@ -62,46 +62,49 @@ pub(crate) type NewLists = Vec<(NodeId, Vec<HeldImage>)>;
 
 /// Returns the bytes of an image's ID and names.
 fn text_bytes(image: &HeldImage) -> usize {
-image.id.len() + image.names.iter().map(|name| name.len() + 8).sum::<usize>()
+    image.id.len() + image.names.iter().map(|name| name.len() + 8).sum::<usize>()
 }
 
 impl Images {
     /// Replaces the list of an agent.
     pub(crate) fn receive(&self, store: &Store, node: NodeId, mut images: Vec<HeldImage>) {
         images.truncate(MAX_REPORTED);
-keep_within(&mut images, MAX_LIST_BYTES, text_bytes);
-let mut agents = lock(&self.agents);
-if agents.lists.len() > store.node_counts().1 {
-agents.lists.retain(|node, _| store.node(*node).is_some());
-agents.unreported.retain(|node| store.node(*node).is_some());
-}
-agents.lists.insert(node, images);
-agents.unreported.insert(node);
-}
+        keep_within(&mut images, MAX_LIST_BYTES, text_bytes);
+        let mut agents = lock(&self.agents);
+        if agents.lists.len() > store.node_counts().1 {
+            agents.lists.retain(|node, _| store.node(*node).is_some());
+            agents.unreported.retain(|node| store.node(*node).is_some());
+        }
+        agents.lists.insert(node, images);
+        agents.unreported.insert(node);
+    }
 
     /// Returns lists that the leader of this term lacks. `connected` are the nodes with a session on this manager, sorted: others may have
     /// sent a newer list to another manager.
     pub(crate) fn next_lists(&self, term: u64, connected: &[(NodeId, u32)]) -> NewLists {
-let mut agents = lock(&self.agents);
-if agents.term != term {
-agents.term = term;
-agents.unreported = agents.lists.keys().copied().collect();
-}
-let (mut lists, mut bytes) = (Vec::new(), 0);
-for node in agents.unreported.iter().filter(|node| connected.binary_search_by_key(*node, |(id, _)| *id).is_ok()) {
-let images = agents.lists.get(node).cloned().unwrap_or_default();
-bytes += OVERHEAD + images.iter().map(|image| OVERHEAD + text_bytes(image)).sum::<usize>();
-lists.push((*node, images));
-if bytes >= REPORT_BYTES { break; }
-}
-lists
-}
+        let mut agents = lock(&self.agents);
+        if agents.term != term {
+            agents.term = term;
+            agents.unreported = agents.lists.keys().copied().collect();
+        }
+        let (mut lists, mut bytes) = (Vec::new(), 0);
+        for node in agents.unreported.iter().filter(|node| connected.binary_search_by_key(*node, |(id, _)| *id).is_ok()) {
+            let images = agents.lists.get(node).cloned().unwrap_or_default();
+            bytes += OVERHEAD + images.iter().map(|image| OVERHEAD + text_bytes(image)).sum::<usize>();
+            lists.push((*node, images));
+            if bytes >= REPORT_BYTES {
+                break;
+            }
+        }
+        lists
+    }
 
     /// Records that the leader has received lists.
     pub(crate) fn reported(&self, term: u64, lists: &[(NodeId, Vec<HeldImage>)]) {
         let mut agents = lock(&self.agents);
         for (node, images) in lists {
-if agents.term == term && agents.lists.get(node) == Some(images) { agents.unreported.remove(node);
+            if agents.term == term && agents.lists.get(node) == Some(images) {
+                agents.unreported.remove(node);
             }
         }
     }
@@ -113,30 +116,33 @@ if agents.term == term && agents.lists.get(node) == Some(images) { agents.unrepo
         }
         let mut guard = lock(&self.all);
         let all = Arc::make_mut(&mut guard);
-let mut holders = lock(&self.holders);
-for (node, images) in lists {
-let images = Arc::new(images);
-for old in all.insert(node, images.clone()).iter().flat_map(|list| list.iter()) { holders.remove(&(old.id.clone(), node)); }
-holders.extend(images.iter().map(|image| (image.id.clone(), node)));
-}
-if all.len() > store.node_counts().1 {
-all.retain(|node, _| store.node(*node).is_some());
-holders.retain(|(_, node)| all.contains_key(node));
-}
-}
+        let mut holders = lock(&self.holders);
+        for (node, images) in lists {
+            let images = Arc::new(images);
+            for old in all.insert(node, images.clone()).iter().flat_map(|list| list.iter()) {
+                holders.remove(&(old.id.clone(), node));
+            }
+            holders.extend(images.iter().map(|image| (image.id.clone(), node)));
+        }
+        if all.len() > store.node_counts().1 {
+            all.retain(|node, _| store.node(*node).is_some());
+            holders.retain(|(_, node)| all.contains_key(node));
+        }
+    }
 
     /// Returns the nodes that have an image, those with the latest build first. For a name, these are only managers.
     fn find(&self, store: &Store, request: &FindImages) -> Vec<ImageHolder> {
         let all = lock(&self.all).clone();
         // Full names begin with their registry. A worker could report one as an ID, too.
-let nodes: Vec<NodeId> = if request.target.contains('/') {
-store.managers().map(|node| node.id).filter(|node| callers::is_manager(store, *node)).collect()
-} else {
-let range = (request.target.clone(), NodeId(0))..=(request.target.clone(), NodeId(u128::MAX));
-lock(&self.holders).range(range).map(|(_, node)| *node).collect()
-};
-let held = |node| Some(holder(store.node(node)?, all.get(&node)?.iter().find(|image| image.is(&request.target))?.clone()));
-let mut found: Vec<ImageHolder> = nodes.into_iter().filter_map(held).collect();
+        let nodes: Vec<NodeId> = if request.target.contains('/') {
+            store.managers().map(|node| node.id).filter(|node| callers::is_manager(store, *node)).collect()
+        } else {
+            let range = (request.target.clone(), NodeId(0))..=(request.target.clone(), NodeId(u128::MAX));
+            lock(&self.holders).range(range).map(|(_, node)| *node).collect()
+        };
+        let held =
+            |node| Some(holder(store.node(node)?, all.get(&node)?.iter().find(|image| image.is(&request.target))?.clone()));
+        let mut found: Vec<ImageHolder> = nodes.into_iter().filter_map(held).collect();
         let is_known = |node: NodeId| found.iter().any(|holder| holder.node == node);
         if let Some(node) = request.node.filter(|node| !is_known(*node)).and_then(|node| store.node(node)) {
             let image = HeldImage { id: request.target.clone(), ..HeldImage::default() };

@@ -5,6 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::task::JoinError;
+use tokio::time::Instant;
+
 use crate::shared::Shared;
 use crate::{
     alerts, backups, certificates, deploys, expiry, ingress, liveness, moving, planner, records, roles, rotation,
@@ -47,28 +52,9 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         if let Some(o) = &shared.config.observer {
             o.leads(term);
         }
-        let duties = async {
-            tokio::join!(
-                planner::run(&shared),
-                liveness::run(&shared),
-                roles::run(&shared),
-                rotation::run(&shared),
-                ingress::run(&shared),
-                zones::run(&shared),
-                alerts::run(&shared),
-                certificates::run(&shared),
-                scale_sources::run(&shared),
-                records::run(&shared),
-                moving::run(&shared),
-                backups::run(&shared),
-                standby::run(&shared),
-                deploys::run(&shared),
-                expiry::run(&shared)
-            );
-        };
         tokio::select! {
             biased;
-            () = duties => {}
+            () = run_loops(&shared) => {}
             () = quorum_lost(&shared) => tracing::warn!(term, "the quorum is lost; pausing leader tasks"),
             _ = leadership.wait_for(|l| !l.is_leader || l.term != term) => {}
             _ = stop.wait_for(|stopped| *stopped) => {}
@@ -81,10 +67,49 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     }
 }
 
+/// Runs the loops of a leader and measures their steps. An event wakes only the loops that wait for it.
+async fn run_loops(shared: &Arc<Shared>) {
+    let loops = [
+        (planner::NAME, planner::run(shared).boxed()),
+        ("liveness", liveness::run(shared).boxed()),
+        ("roles", roles::run(shared).boxed()),
+        ("rotation", rotation::run(shared).boxed()),
+        ("ingress", ingress::run(shared).boxed()),
+        ("zones", zones::run(shared).boxed()),
+        (alerts::NAME, alerts::run(shared).boxed()),
+        ("certificates", certificates::run(shared).boxed()),
+        ("scale_sources", scale_sources::run(shared).boxed()),
+        ("records", records::run(shared).boxed()),
+        ("moving", moving::run(shared).boxed()),
+        ("backups", backups::run(shared).boxed()),
+        ("standby", standby::run(shared).boxed()),
+        ("deploys", deploys::run(shared).boxed()),
+        ("expiry", expiry::run(shared).boxed()),
+    ];
+    let mut running = FuturesUnordered::new();
+    for (name, mut work) in loops {
+        running.push(std::future::poll_fn(move |context| shared.measurements.step(name, || work.poll_unpin(context))));
+    }
+    while running.next().await.is_some() {}
+}
+
+/// Runs a long step of the loop `name` on another thread, where it delays no heartbeat.
+pub(crate) async fn compute<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    name: &'static str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    if shared.clock.is_simulated() {
+        return Ok(work());
+    }
+    let shared = shared.clone();
+    tokio::task::spawn_blocking(move || shared.measurements.step(name, work)).await
+}
+
 /// Waits until this leader has had no quorum for a while. If it is cut off or its disk is stuck, it may be the last to
 /// learn about a new leader.
 async fn quorum_lost(shared: &Shared) {
-    let mut until = tokio::time::Instant::now();
+    let mut until = Instant::now();
     loop {
         if let Some(new) = shared.raft.quorum_until() {
             until = new;
@@ -94,7 +119,7 @@ async fn quorum_lost(shared: &Shared) {
             return;
         }
         // The limit cannot expire earlier. Until then, this manager wakes up for other work anyway.
-        let soon = tokio::time::Instant::now() + QUORUM_TIMEOUT / 10;
+        let soon = Instant::now() + QUORUM_TIMEOUT / 10;
         let turn = shared.last_turn(until, QUORUM_TIMEOUT);
         tokio::time::sleep_until(if turn > soon { turn } else { until.max(soon) }).await;
     }

@@ -50,6 +50,7 @@ mod statuses;
 mod tables;
 mod task_command;
 mod tokens;
+mod topics;
 mod tunnel;
 mod zones;
 

@@ -57,7 +57,7 @@ fn runs(store: &Store, task: TaskId, node: Option<NodeId>) -> bool {
 
 /// True if the service of a task follows its load.
 fn is_scaled(store: &Store, task: TaskId) -> bool {
-store.task(task).and_then(|task| store.service(task.service)).is_some_and(|service| service.scale.is_some())
+    store.task(task).and_then(|task| store.service(task.service)).is_some_and(|service| service.scale.is_some())
 }
 
 impl Loads {
@@ -66,24 +66,24 @@ impl Loads {
         lock(&self.waiting_ports).extend(report.ports.iter().take(MAX_REPORTED));
         let services = report.services.iter().take(MAX_REPORTED).filter(|id| store.service(**id).is_some());
         lock(&self.waiting_services).extend(services);
-let own = report.received(now).filter(|(task, _)| runs(store, *task, Some(node)));
-let (scaled, others): (Vec<_>, Vec<_>) = own.partition(|(task, _)| is_scaled(store, *task));
-for (queue, readings) in [(&self.waiting_scaled, scaled), (&self.waiting, others)] {
-let mut waiting = lock(queue);
-waiting.extend(readings);
-let excess = waiting.len().saturating_sub(MAX_WAITING);
-waiting.drain(..excess);
-}
-}
+        let own = report.received(now).filter(|(task, _)| runs(store, *task, Some(node)));
+        let (scaled, others): (Vec<_>, Vec<_>) = own.partition(|(task, _)| is_scaled(store, *task));
+        for (queue, readings) in [(&self.waiting_scaled, scaled), (&self.waiting, others)] {
+            let mut waiting = lock(queue);
+            waiting.extend(readings);
+            let excess = waiting.len().saturating_sub(MAX_WAITING);
+            waiting.drain(..excess);
+        }
+    }
 
     /// Returns the next readings for the leader. They are not repeated if they do not arrive: new ones follow within seconds.
     pub(crate) fn next_report(&self, now: Time) -> LoadReport {
-let mut tasks = Vec::new();
-for queue in [&self.waiting_scaled, &self.waiting] {
-let mut waiting = lock(queue);
-let count = waiting.len().min(MAX_REPORTED - tasks.len());
-tasks.extend(waiting.drain(..count));
-}
+        let mut tasks = Vec::new();
+        for queue in [&self.waiting_scaled, &self.waiting] {
+            let mut waiting = lock(queue);
+            let count = waiting.len().min(MAX_REPORTED - tasks.len());
+            tasks.extend(waiting.drain(..count));
+        }
         let ports = std::mem::take(&mut *lock(&self.waiting_ports)).into_iter().collect();
         let services = std::mem::take(&mut *lock(&self.waiting_services)).into_iter().collect();
         LoadReport { sent: now, tasks, ports, services }
@@ -106,8 +106,10 @@ tasks.extend(waiting.drain(..count));
         let is_asleep = |id: &ServiceId| store.service(*id).is_some_and(|s| s.scale.as_ref().is_some_and(|s| s.is_asleep));
         let woken = owners.filter(is_asleep).collect();
         for (task, load) in report.received(now).filter(|(task, _)| runs(store, *task, None)) {
-if all.task_count() < MAX_KEPT || all.get(task).is_some() || is_scaled(store, task) { all.put(task, load); }
-}
+            if all.task_count() < MAX_KEPT || all.get(task).is_some() || is_scaled(store, task) {
+                all.put(task, load);
+            }
+        }
         if is_due {
             all.retain(|task| runs(store, task, None));
             all.retain_requested(|id| store.service(id).is_some());
@@ -191,17 +193,21 @@ mod tests {
         assert_eq!(ids(&loads.readings()), [1, 2]);
     }
 
-#[test]
-fn readings_for_autoscaling_survive_a_flood_of_others() {
-let count = 2 * MAX_WAITING as u128;
-let (mut store, loads) = (tables(count), Loads::default());
-let service = Service { scale: Some(Box::default()), ..Service::new(ServiceId(2), ServiceSpec::default(), Time(1)) };
-let task = Task { node: Some(NODE), ..Task::new(TaskId(0), service.id, "scaled") };
-store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(service)), Op::PutTask(Box::new(task))])).unwrap();
-for first in (0..count).step_by(100) { loads.receive(&store, NODE, report(first..first + 100, 5), Time(5)); }
-let sent = loads.next_report(Time(5)).tasks;
-assert_eq!((sent[0].0, sent.len()), (TaskId(0), MAX_REPORTED));
-}
+    #[test]
+    fn readings_for_autoscaling_survive_a_flood_of_others() {
+        let count = 2 * MAX_WAITING as u128;
+        let (mut store, loads) = (tables(count), Loads::default());
+        let service = Service { scale: Some(Box::default()), ..Service::new(ServiceId(2), ServiceSpec::default(), Time(1)) };
+        let task = Task { node: Some(NODE), ..Task::new(TaskId(0), service.id, "scaled") };
+        store
+            .apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(service)), Op::PutTask(Box::new(task))]))
+            .unwrap();
+        for first in (0..count).step_by(100) {
+            loads.receive(&store, NODE, report(first..first + 100, 5), Time(5));
+        }
+        let sent = loads.next_report(Time(5)).tasks;
+        assert_eq!((sent[0].0, sent.len()), (TaskId(0), MAX_REPORTED));
+    }
 
     #[test]
     fn requests_wake_only_sleeping_services() {

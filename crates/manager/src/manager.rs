@@ -31,6 +31,7 @@ use crate::presence::{self, LastHeard};
 use crate::scale_sources::NumberSources;
 use crate::shared::Shared;
 use crate::tables::Tables;
+use crate::topics::Topic;
 use crate::zones::TimeZones;
 use crate::{
     AlertSender, CertificateAuthority, ManagerError, Observer, SecretDrivers, ca, leader, logs, reachability, statuses, tokens,
@@ -524,7 +525,7 @@ impl Manager {
 
 /// Applies the cluster's snapshot settings to this manager.
 async fn follow_settings(shared: Arc<Shared>) {
-    let (mut changed, mut stop) = (shared.tables.watch(), shared.stop.subscribe());
+    let (mut changed, mut stop) = (shared.tables.topics.watch(Topic::Cluster), shared.stop.subscribe());
     loop {
         changed.mark_unchanged();
         if let Some(c) = shared.store().cluster() {

@@ -10,15 +10,18 @@ use skep_types::{ServiceId, Time};
 use tokio::time::Instant;
 
 use crate::error::WriteError;
+use crate::leader;
 use crate::liveness::HEARTBEAT;
 use crate::shared::Shared;
 
+/// Name of the loop in the metrics.
+pub(crate) const NAME: &str = "planner";
 /// Interval of the periodic scan, which finds changes that no event has reported.
 const FULL_PASS: Duration = Duration::from_secs(10);
-/// Number of services in one slice of the scan, so that an event never waits for more than a few thousand tasks.
+/// Max services in one slice of the scan.
 const SLICE: usize = 50;
-/// Delay between two slices.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Delay between two slices. A million tasks are then scanned in about two minutes, with a few percent of a core.
+const PAUSE: Duration = Duration::from_millis(250);
 /// Delay after a write that failed for a reason other than a conflict.
 const RETRY: Duration = Duration::from_millis(200);
 /// If more deadlines than this are pending, they are replaced by a full scan at the first of them.
@@ -85,16 +88,17 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 if next.is_some() { Instant::now() + PAUSE } else { shared.last_turn(Instant::now() + FULL_PASS, HEARTBEAT) };
             dirty = slice;
         }
-        let loads = dirty.loads.clone();
-        match step(shared, dirty).await {
+        let dirty = Arc::new(dirty);
+        match step(shared, dirty.clone()).await {
             Ok(p) => {
                 waiting.add(p.due);
                 shared.tables.more_dirty(p.rest);
             }
             Err(e) => {
                 // Restore the work that was not planned.
-                shared.tables.all_dirty();
-                shared.tables.more_dirty(Dirty { loads, ..Dirty::default() });
+                let mut dirty = Arc::unwrap_or_clone(dirty);
+                dirty.all |= !matches!(e, WriteError::Rejected(_));
+                shared.tables.more_dirty(dirty);
                 if matches!(e, WriteError::Rejected(_)) {
                     tracing::debug!(error = %e, "planner: the tables have changed; planning again");
                 } else {
@@ -111,17 +115,13 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     }
 }
 
-async fn step(shared: &Arc<Shared>, dirty: Dirty) -> Result<Plan, WriteError> {
+async fn step(shared: &Arc<Shared>, dirty: Arc<Dirty>) -> Result<Plan, WriteError> {
     let store = shared.store();
     let now = shared.clock.now();
     let clock = shared.clock.clone();
     let readings = shared.loads.readings();
     let work = move || plan(&store, &dirty, &readings, now, &mut || clock.new_id());
-    let mut p = if shared.clock.is_simulated() {
-        work()
-    } else {
-        tokio::task::spawn_blocking(work).await.map_err(|e| WriteError::Encode(format!("planner failed: {e}")))?
-    };
+    let mut p = leader::compute(shared, NAME, work).await.map_err(|e| WriteError::Encode(format!("planner failed: {e}")))?;
     if let Some(t) = p.transaction.take() {
         shared.write(&t).await?;
     }

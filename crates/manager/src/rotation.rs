@@ -15,10 +15,13 @@ use skep_types::{NodeId, Time};
 
 use crate::error::{WriteError, invalid};
 use crate::shared::Shared;
+use crate::topics::Topic;
 
 /// Number of nodes asked to renew per period, as in Docker. The leader must sign every certificate, and each agent
 /// opens a connection.
 const BATCH: usize = 30;
+/// Changes of nodes within this time are handled together, because each step examines all nodes.
+const GATHER: Duration = Duration::from_millis(100);
 /// Length of a period.
 const PERIOD: Duration = Duration::from_secs(3);
 
@@ -142,11 +145,13 @@ fn step(store: &Store, room: usize, time: Time, mut secret: impl FnMut() -> [u8;
 
 /// Runs rotations on the leader.
 pub(crate) async fn run(shared: &Arc<Shared>) {
-    let mut changed = shared.tables.watch();
+    let mut changed = shared.tables.topics.watch(Topic::Cluster);
+    let mut nodes = shared.tables.topics.watch(Topic::Nodes);
     let mut period = tokio::time::Instant::now();
     let mut asked = 0;
     loop {
         changed.mark_unchanged();
+        nodes.mark_unchanged();
         let current = shared.last_turn(tokio::time::Instant::now(), PERIOD);
         if current > period {
             (period, asked) = (current, 0);
@@ -167,11 +172,20 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 }
             }
         }
+        let is_rotating = store.cluster().is_some_and(|cluster| cluster.root_rotation.is_some())
+            || store.nodes_with(NodeTag::Renewing).next().is_some();
+        drop(store);
+        let renewed = async {
+            // The sender lives as long as the manager.
+            let _ = nodes.changed().await;
+            tokio::time::sleep(GATHER).await;
+        };
         // Continue even without a change: more nodes can be asked in the next period.
         tokio::select! {
             biased;
             () = tokio::time::sleep_until(shared.next_turn(PERIOD)) => {}
             _ = changed.changed() => {}
+            () = renewed, if is_rotating => {}
         }
     }
 }

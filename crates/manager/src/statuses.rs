@@ -10,6 +10,7 @@ use skep_types::control::{ControlError, StatusReport};
 use skep_wire::{ControlAnswer, ControlCall};
 use tokio::sync::mpsc;
 
+use crate::counts::starting;
 use crate::dispatch::{MAX_STATUSES, status_groups};
 use crate::error::WriteError;
 use crate::shared::Shared;
@@ -100,10 +101,10 @@ async fn deliver_group(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) ->
 pub(crate) async fn write(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) -> Result<(), ControlError> {
     // A manager of the previous release has not limited them.
     for chunk in status_groups(reports, shared.clock.now()).into_iter().filter(|group| !group.is_empty()) {
-        let before = shared.store();
-        let ops = chunk.iter().map(|(node, report)| Op::Status { node: *node, report: report.clone() }).collect();
+        let created = starting(&shared.store(), chunk.iter().map(|(_, report)| report));
+        let ops = chunk.into_iter().map(|(node, report)| Op::Status { node, report }).collect();
         shared.write_ops(ops).await.map_err(WriteError::into_control)?;
-        shared.measurements.started(&before, chunk.iter().map(|(_, report)| report), shared.clock.now());
+        shared.measurements.started(&created, shared.clock.now());
     }
     Ok(())
 }

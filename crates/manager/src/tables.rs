@@ -15,11 +15,14 @@ use tokio::sync::{Notify, watch};
 
 use crate::Observer;
 use crate::events::EventPublisher;
+use crate::topics::Topics;
 
 /// Changes are collected for this long before sessions are notified.
 const GATHER: Duration = Duration::from_millis(20);
 /// If more objects than this need planning, planning everything is cheaper.
 const MAX_DIRTY: usize = 10_000;
+/// The limit grows by this number for each node, because planning everything then costs more, too.
+const DIRTY_PER_NODE: usize = 20;
 
 /// The result of applying a log entry.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -110,6 +113,7 @@ pub struct Tables {
     publisher: Option<EventPublisher>,
     dirty: Mutex<Dirty>,
     pub(crate) planner: Notify,
+    pub(crate) topics: Topics,
 }
 
 /// Whether no user has changed the spec of a service in between. Load changes the number of tasks at any time, but never from or to 0.
@@ -158,6 +162,7 @@ impl Tables {
             gathered: watch::channel(0).0,
             dirty: Mutex::new(Dirty::all()),
             planner: Notify::new(),
+            topics: Topics::default(),
         }
     }
 
@@ -266,10 +271,15 @@ impl StateMachine for Tables {
                     Ok(changes) => {
                         let mut d = lock(&self.dirty);
                         changes.iter().for_each(|c| d.note(c));
-                        if d.len() > MAX_DIRTY {
+                        let nodes = if d.all { 0 } else { store.node_counts().1 };
+                        if d.len() > MAX_DIRTY + DIRTY_PER_NODE * nodes {
                             *d = Dirty::all();
                         }
+                        if !d.is_empty() {
+                            self.planner.notify_one();
+                        }
                         drop(d);
+                        self.topics.publish(&t);
                         if let Some(publisher) = &self.publisher {
                             publisher.publish(&changes, t.time);
                         }
@@ -282,7 +292,6 @@ impl StateMachine for Tables {
             }
         };
         self.changed.send_replace(index);
-        self.planner.notify_one();
         // Serializing this small enum cannot fail. An empty answer would be reported as unreadable.
         skep_msgpack::to_vec(&applied).unwrap_or_default()
     }
@@ -304,6 +313,7 @@ impl StateMachine for Tables {
         lock(&self.ring).clear(index);
         drop(current);
         self.changed.send_replace(index);
+        self.topics.publish_all();
         self.all_dirty();
         Ok(())
     }

@@ -91,6 +91,23 @@ pub fn advance(deploy: &mut Deploy, writer: &mut dyn ServiceWriter, now: Time) {
     }
 }
 
+/// Returns the next time at which [`advance`] can make a step although no service, task or node has changed.
+#[must_use]
+pub fn next_deadline(deploy: &Deploy, store: &Store, now: Time) -> Option<Time> {
+    let is_open =
+        |step: &&DeployStep| step.state == StepState::Reverting || step.state == StepState::Applied && step.error.is_empty();
+    let open = || deploy.steps.iter().filter(is_open);
+    let progressed = deploy.steps.iter().map(|step| step.since).chain(open().filter_map(|step| step.troubled)).max()?;
+    let deadlines = open().filter_map(|step| {
+        let service = store.service_by_name(&step.service)?;
+        let monitor = readiness::monitor(service);
+        let stable = store.tasks_of_service(service.id).filter_map(move |task| Some(task.running_since?.after(monitor)));
+        let own = skep_options::deadline(&service.spec.labels).map(|deadline| step.since.after(deadline));
+        Some(stable.chain(own).chain([progressed.after(PATIENCE.max(monitor))]))
+    });
+    deadlines.flatten().filter(|at| *at > now).min()
+}
+
 /// Ends a deploy where it is. Its specs are dropped, because they can contain passwords.
 pub fn end(deploy: &mut Deploy, state: DeployState, now: Time) {
     deploy.record.state = state;

@@ -5,9 +5,13 @@ use std::sync::Arc;
 
 use skep_state::{Change, Store};
 use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
-use skep_types::{NodeId, ServiceId};
+use skep_types::spec::ServiceMode;
+use skep_types::{NodeId, ServiceId, Time};
 
-use crate::{Due, volume};
+use crate::{Due, group, volume};
+
+/// A slice of the scan ends after this many tasks, so that events wait only some milliseconds for it.
+const SLICE_TASKS: u64 = 2000;
 
 /// The set of objects that need planning.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,6 +24,8 @@ pub struct Dirty {
     pub slots: BTreeSet<(ServiceId, SlotKey)>,
     /// Nodes whose state or spec changed.
     pub nodes: BTreeSet<NodeId>,
+    /// Plan all nodes without the slots of their tasks, which the scan reaches through their services.
+    pub scans_nodes: bool,
     /// Services whose number of tasks must be compared with their load.
     pub loads: BTreeSet<ServiceId>,
     /// Resources, ports or addresses may have become free, so tasks without a node should be scheduled again.
@@ -38,18 +44,25 @@ impl Dirty {
     /// includes all nodes.
     #[must_use]
     pub fn slice(store: &Store, from: ServiceId, max: usize) -> (Self, Option<ServiceId>) {
-        let mut services: BTreeSet<ServiceId> = store.services_from(from).take(max).map(|s| s.id).collect();
-        services.extend(store.services_with_tasks(from, max));
-        let services: BTreeSet<ServiceId> = services.into_iter().take(max).collect();
-        let is_last = services.len() < max;
-        let next = services.last().and_then(|l| l.0.checked_add(1)).map(ServiceId);
-        let next = if is_last { None } else { next };
-        let mut dirty = Self { services, capacity_freed: true, ..Self::default() };
-        if next.is_none() {
-            dirty.nodes = store.nodes().map(|n| n.id).collect();
-            dirty.nodes.extend(store.nodes_with_tasks());
+        let mut ids: BTreeSet<ServiceId> = store.services_from(from).take(max + 1).map(|s| s.id).collect();
+        ids.extend(store.services_with_tasks(from, max + 1));
+        let (mut dirty, mut tasks) = (Self::default(), 0);
+        for id in ids {
+            if dirty.services.len() == max || tasks >= SLICE_TASKS {
+                return (dirty, Some(id));
+            }
+            dirty.services.insert(id);
+            tasks += store.task_counts_of(id).map(|(_, count)| count).sum::<u64>();
         }
-        (dirty, next)
+        (Self { scans_nodes: true, capacity_freed: true, ..dirty }, None)
+    }
+
+    /// Marks everything that may have work or a deadline, without reading the tasks of services that simply run.
+    pub(crate) fn unsettled(store: &Store) -> Self {
+        let ids = store.services().map(|service| service.id).chain(store.task_counts().map(|(class, _)| class.service));
+        let services = ids.filter(|id| store.service(*id).is_none_or(|service| !is_settled(store, service))).collect();
+        let nodes = store.nodes_with_tasks().into_iter().filter(|id| store.node(*id).is_none_or(|node| !node.accepts_tasks()));
+        Self { services, nodes: nodes.collect(), scans_nodes: true, capacity_freed: true, ..Self::default() }
     }
 
     /// True if there is nothing to plan.
@@ -67,6 +80,7 @@ impl Dirty {
     /// Adds everything that is marked in `other`.
     pub fn merge(&mut self, other: Self) {
         self.all |= other.all;
+        self.scans_nodes |= other.scans_nodes;
         self.capacity_freed |= other.capacity_freed;
         self.services.extend(other.services);
         self.slots.extend(other.slots);
@@ -140,6 +154,29 @@ impl Dirty {
             }
         }
     }
+}
+
+/// True if all replicas of a service run its current spec, and only an event can change that.
+fn is_settled(store: &Store, service: &Service) -> bool {
+    let mut running = 0;
+    for (class, count) in store.task_counts_of(service.id) {
+        if class.is_desired && class.state == TaskState::Running {
+            running += count;
+        } else if class.is_desired || !class.state.is_terminal() {
+            return false;
+        }
+    }
+    let is_outdated = |revision| {
+        revision != service.revision
+            && store.desired_tasks(service.id, revision, Time(i64::MIN)..=Time(i64::MAX)).next().is_some()
+    };
+    service.spec.mode == ServiceMode::Replicated { replicas: running }
+        && service.update_status.as_ref().is_none_or(|update| !update.state.is_under_way())
+        && !store.revisions(service.id).any(|(revision, _)| is_outdated(revision))
+        && service.rebalance.is_none()
+        && !skep_options::rebalances(&service.spec.labels)
+        && !volume::has_volumes(service)
+        && !group::is_grouped(store, service)
 }
 
 /// Whether a changed task needs planning. A task that progresses normally does not: the plan that created it has

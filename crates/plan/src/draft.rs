@@ -78,6 +78,11 @@ impl<'a> Draft<'a> {
         self.share = self.bytes + (MAX_BYTES.saturating_sub(self.bytes) / count.max(1)).max(MIN_SHARE);
     }
 
+    /// Ends the current share early, so that failed tasks are replaced while large services fill one plan after the other.
+    pub(crate) fn leave_room(&mut self) {
+        self.share = self.share.min(MAX_BYTES - MAX_BYTES / 8);
+    }
+
     /// Removes the limit of the current share. Only the limit of the whole plan remains.
     pub(crate) fn end_shares(&mut self) {
         self.share = MAX_BYTES;

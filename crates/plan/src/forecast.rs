@@ -173,15 +173,10 @@ pub(crate) struct Simulation {
 
 impl Simulation {
     fn new(store: &Store, now: Time) -> Self {
-        Self {
-            tables: store.clone(),
-            now,
-            // The deadlines of existing objects are only known after planning them.
-            dirty: Dirty::all(),
-            due: BTreeSet::new(),
-            orders: store.tasks().map(|task| task.id).collect(),
-            changed: BTreeSet::new(),
-        }
+        // The deadlines of existing objects are only known after planning them.
+        let dirty = Dirty::unsettled(store);
+        let orders = dirty.services.iter().flat_map(|id| store.tasks_of_service(*id)).map(|task| task.id).collect();
+        Self { tables: store.clone(), now, dirty, due: BTreeSet::new(), orders, changed: BTreeSet::new() }
     }
 
     fn write(&mut self, ops: Vec<Op>) -> Result<(), Rejection> {

@@ -100,9 +100,11 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
     let mut draft = Draft::new(store, now, ids);
     let mut nodes: BTreeSet<NodeId> = dirty.nodes.clone();
     let (mut services, mut slots) = (dirty.services.clone(), dirty.slots.clone());
-    if dirty.all {
+    if dirty.all || dirty.scans_nodes {
         nodes.extend(store.nodes().map(|n| n.id));
         nodes.extend(store.nodes_with_tasks());
+    }
+    if dirty.all {
         services.extend(store.services().map(|s| s.id));
         services.extend(store.services_with_tasks(ServiceId(0), usize::MAX));
     }
@@ -131,6 +133,9 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
         services.iter().partition(|id| store.service(**id).is_some_and(|s| group::main_of(store, s).is_some()));
     for s in others.into_iter().chain(members) {
         draft.begin_share(remaining);
+        if !slots.is_empty() {
+            draft.leave_room();
+        }
         remaining -= 1;
         plan_service(&mut draft, *s);
     }

@@ -10,7 +10,7 @@ use crate::shared::Shared;
 
 pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer {
     // The returned index must cover everything that any manager has sent to this agent before.
-    if shared.raft.read_barrier().await.is_err() {
+    if !shared.barrier.pass(async { shared.raft.read_barrier().await.is_ok() }).await {
         return ControlAnswer::Error(shared.no_leader());
     }
     let store = shared.store();
@@ -21,6 +21,7 @@ pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer
     let mut description = r.description.clone();
     limit_description(&mut description);
     let message = correct(&store, node, &mut description, shared.known_nodes.contains(r.node));
+    drop(store);
     shared.heard.note(r.node);
     let written = shared
         .edit_node(r.node, |n| {

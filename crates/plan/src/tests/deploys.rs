@@ -77,7 +77,14 @@ impl Testbed {
 
     fn deploy_for_a_second(&mut self, deploy: &mut Deploy) {
         let now = self.now;
+        let before = deploy.clone();
         deploy::advance(deploy, self, now);
+        if *deploy == before {
+            // The leader sleeps until the deadline, so no step may be possible earlier.
+            let deadline = deploy::next_deadline(deploy, &self.store, now).unwrap_or(Time(now.0 + 3600 * SECOND));
+            deploy::advance(deploy, self, Time(deadline.0 - 1));
+            assert_eq!(*deploy, before);
+        }
         self.plan();
         let is_on_node = |task: &&Arc<Task>| (TaskState::Assigned..=TaskState::Running).contains(&task.status.state);
         for task in self.store.tasks().filter(is_on_node).cloned().collect::<Vec<_>>() {
