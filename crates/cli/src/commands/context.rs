@@ -1,5 +1,7 @@
-//! The `context` commands: named daemon endpoints in the storage format of Docker's client. None of them contacts a
-//! daemon.
+//! The `context` commands: named daemon endpoints in the storage format of Docker's client. Only `create --swarm-host`
+//! contacts a daemon.
+
+mod swarm_host;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -21,7 +23,9 @@ const MAX_EXPORT: u64 = 64 << 20;
 const CHANGE: &str = "
     --description string Description of the context
     --docker string Set the docker endpoint: host=tcp://HOST:PORT[,ca=FILE,cert=FILE,key=FILE,skip-tls-verify=true]";
-const CREATE: &str = "--from string Create context from a named context";
+const CREATE: &str = "
+    --from string Create context from a named context
+    --swarm-host bool Use the swarm socket of the current manager, through which containers run on all nodes";
 const LS: &str = "-q --quiet bool Only show context names";
 const RM: &str = "-f --force bool Force the removal of a context in use";
 
@@ -36,6 +40,7 @@ pub(super) const GROUP: Command = Command::group(
         .with_examples(&[
             "context create far --docker host=ssh://me@far.example",
             "context create far --docker host=tcp://far:2376,ca=ca.pem,cert=cert.pem,key=key.pem",
+            "context create fleet --swarm-host",
         ]),
         Command::new(
             "export",
@@ -150,8 +155,11 @@ async fn create(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new(format!("context {name:?} already exists")));
     }
     let mut context = load(app, matches.text("from").unwrap_or(&app.context))?;
-    if !matches.given("from") && !matches.given("docker") {
+    if !matches.given("from") && !matches.given("docker") && !matches.on("swarm-host") {
         return Err(Failure::new("docker endpoint configuration is required"));
+    }
+    if matches.on("swarm-host") {
+        context.0["Endpoints"]["docker"]["Host"] = swarm_host::find(app, matches).await?.into();
     }
     context.0["Name"] = name.into();
     if !matches.given("from") {
