@@ -43,6 +43,7 @@ fn playground_serves_its_user_and_leaves_nothing_behind() {
     has("rebooted", "The hosts of the playground are running again");
     assert_eq!(part("volumes"), ["kept", ""], "{text}");
     has("fresh", "docker node ls");
+    has("swarm socket", "unix:///run/skep-playground/swarm.sock\nplaced");
     assert_eq!(part("down"), ["The playground is removed."], "{text}");
     assert_eq!(part("down again"), ["There is no playground."], "{text}");
     assert_eq!(part("contexts"), ["default false\nmine true"], "{text}");

@@ -76,6 +76,11 @@ echo '{' > /var/lib/skep-playground/state.json
 echo 0 > /proc/sys/net/ipv4/ip_forward
 echo "== fresh"; playground up --fresh --hosts 1 --no-service
 echo "== volumes"; ann docker --context skep-playground volume ls -q
+ann skep --context skep-playground context create fleet --swarm-host > /dev/null 2>&1
+echo "== swarm socket"; ann skep context inspect --format '{{.Endpoints.docker.Host}}' fleet
+ann docker --context fleet run -d --name placed skep/whoami > /dev/null
+ann docker --context fleet ps --format '{{.Names}}'
+ann skep context rm fleet > /dev/null
 ann skep context use skep-playground > /dev/null 2>&1
 echo "== down"; playground down
 echo "== down again"; playground down

@@ -109,7 +109,8 @@ impl Playground {
     pub(crate) fn share_sockets(&self) -> Result<(), PlaygroundError> {
         let clients = PlaygroundState::read(&self.place)?.clients;
         let Some(user) = clients.iter().rfind(|client| client.uid != 0) else { return Ok(()) };
-        for socket in self.hosts.iter().map(|host| host.socket(&self.place)).filter(|socket| socket.exists()) {
+        let sockets = self.hosts.iter().flat_map(|host| [host.socket(&self.place), host.swarm_socket(&self.place)]);
+for socket in sockets.filter(|socket| socket.exists()) {
             std::os::unix::fs::chown(&socket, Some(user.uid), None)
                 .map_err(|e| PlaygroundError::host(format!("change the owner of {}", socket.display()), e))?;
         }

@@ -12,7 +12,7 @@ use skep_cli::client::Client;
 use skep_linux::{cgroup, host as processes, share};
 
 use crate::lan::{Lan, netns_path};
-use crate::{PlaygroundConfig, PlaygroundError};
+use crate::{PlaygroundConfig, PlaygroundError, SwarmSockets};
 
 /// Time limit for a new daemon to answer. Only a daemon that hangs reaches it, and a busy machine needs a multiple of the usual time.
 const START_LIMIT: Duration = Duration::from_secs(120);
@@ -43,7 +43,17 @@ impl PlaygroundHost {
     /// Returns the path of the API socket.
     #[must_use]
     pub fn socket(&self, config: &PlaygroundConfig) -> PathBuf {
+        if config.swarm_sockets == SwarmSockets::Instead { self.swarm_socket(config) } else { self.own_socket(config) }
+    }
+
+    fn own_socket(&self, config: &PlaygroundConfig) -> PathBuf {
         config.run.join(format!("{}.sock", self.name))
+    }
+
+    /// Returns the path of the swarm socket, which works while the host is a manager.
+    #[must_use]
+    pub fn swarm_socket(&self, config: &PlaygroundConfig) -> PathBuf {
+        config.run.join(if self.number == 1 { "swarm.sock".to_owned() } else { format!("swarm-{}.sock", self.name) })
     }
 
     /// Returns the exec root. It is lost in a power failure.
@@ -133,7 +143,7 @@ impl PlaygroundHost {
             .arg(&config.binary)
             .arg("daemon")
             .arg("-H")
-            .arg(format!("unix://{}", self.socket(config).display()))
+            .arg(format!("unix://{}", self.own_socket(config).display()))
             .arg("--data-root")
             .arg(self.data_root(config))
             .arg("--exec-root")
@@ -146,6 +156,9 @@ impl PlaygroundHost {
             .args(&self.flags)
             // Images are loaded from archives, and there may be no registry.
             .env("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE", "1");
+        if config.swarm_sockets != SwarmSockets::Off {
+            command.arg("--swarm-host").arg(format!("unix://{}", self.swarm_socket(config).display()));
+        }
         command
     }
 
@@ -217,7 +230,8 @@ impl PlaygroundHost {
         share::remove(&parent);
         // The next `up` or `down` removes what cannot be removed now.
         let _ = std::fs::remove_dir_all(self.exec_root(config));
-        let _ = std::fs::remove_file(self.socket(config));
+        let _ = std::fs::remove_file(self.own_socket(config));
+let _ = std::fs::remove_file(self.swarm_socket(config));
         let _ = std::fs::remove_file(self.pid_file(config));
     }
 }

@@ -61,6 +61,17 @@ impl PlaygroundError {
     }
 }
 
+/// Whether the daemons of a playground have swarm sockets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SwarmSockets {
+    /// They have none.
+    Off,
+    /// Each daemon has one beside its own socket.
+    Beside,
+    /// Clients get the swarm socket instead of the daemon's own, so that tests of one host run on a swarm.
+    Instead,
+}
+
 /// Names, directories and addresses of a playground. Tests run several playgrounds at once, each with its own
 /// configuration.
 #[derive(Debug, Clone)]
@@ -82,6 +93,8 @@ pub struct PlaygroundConfig {
     /// True if the hosts reach everything that the machine can reach. Hosts of tests only reach each other and the
     /// machine.
     pub outside: bool,
+    /// Whether the daemons have swarm sockets.
+    pub swarm_sockets: SwarmSockets,
 }
 
 impl PlaygroundConfig {
@@ -104,6 +117,7 @@ impl PlaygroundConfig {
             bridge: "skep-lan".to_owned(),
             binary,
             outside: true,
+swarm_sockets: SwarmSockets::Beside,
         }
     }
 
@@ -123,6 +137,7 @@ impl PlaygroundConfig {
             bridge: format!("skep-lan{number}"),
             binary,
             outside: false,
+swarm_sockets: SwarmSockets::Off,
         }
     }
 

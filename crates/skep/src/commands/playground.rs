@@ -160,6 +160,9 @@ async fn status(playground: &Playground) {
         let socket = host.socket(&playground.place);
         say(format_args!("{:<12} {:<14} {daemon:<9} {swarm:<16} {}", host.name, host.address, socket.display()));
     }
+    if let Some(first) = playground.hosts.first() {
+        say(format_args!("\nAll hosts as one Docker host: {}", first.swarm_socket(&playground.place).display()));
+    }
 }
 
 fn exec(playground: &Playground, name: &str, command: &[OsString]) -> Result<ExitCode, PlaygroundError> {
