@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::packages::program;
 
 /// Packages for Node, with their versions.
-const NODE: &[&str] = &["dockerode@5.0.1"];
+const NODE: &[&str] = &["dockerode@5.0.1", "testcontainers@11.14.0", "@testcontainers/postgresql@11.14.0"];
 /// Packages for Python, with their versions.
 const PYTHON: &[&str] = &[
     "docker==7.2.0",

@@ -1,6 +1,8 @@
 //! The hosts of one test, with a client for their daemons. Everything is removed when the value is dropped, also after
 //! a panic.
 
+mod swarm_host;
+
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
@@ -8,7 +10,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use skep_cli::client::ClientError;
-use skep_playground::PlaygroundConfig;
+use skep_playground::{PlaygroundConfig, SwarmSockets};
 use skep_playground::host::PlaygroundHost;
 use skep_playground::swarm::{Playground, down, host_names};
 pub use skep_testkit::LONG;
@@ -111,7 +113,7 @@ impl Testbed {
             skip("needs the static busybox");
             return None;
         };
-        let bed = Self::bare(1, &[]);
+        let bed = Self::one_host(|_| Vec::new());
         bed.load(archive(&busybox, "busybox:latest"));
         Some(bed)
     }
@@ -131,9 +133,13 @@ impl Testbed {
     /// If the hosts cannot be made.
     #[must_use]
     pub fn bare_of(program: PathBuf, hosts: u8, flags: impl FnOnce(&PlaygroundConfig) -> Vec<String>) -> Self {
+        Self::start(program, hosts, SwarmSockets::Off, flags)
+    }
+
+    fn start(program: PathBuf, hosts: u8, swarm_sockets: SwarmSockets, flags: impl FnOnce(&PlaygroundConfig) -> Vec<String>) -> Self {
         let (number, claim) = claim();
         let runtime = Runtime::new().unwrap_or_else(|e| panic!("make a runtime: {e}"));
-        let place = PlaygroundConfig::test(number, program);
+        let place = PlaygroundConfig { swarm_sockets, ..PlaygroundConfig::test(number, program) };
         let mut half = Half(Some(place.clone()));
         let flags = flags(&place);
         let playground = runtime

@@ -2,6 +2,9 @@
 //!
 //! `cargo xtask test` installs them into a folder of the target folder and passes its path in `SKEP_CLIENTS`.
 
+#[path = "clients/swarm_host/mod.rs"]
+mod swarm_host;
+
 use std::io::Write;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -45,6 +48,17 @@ fn python(bed: &Testbed, clients: &Path, name: &str) -> Command {
     command
 }
 
+/// Lets `act` run a workflow that must succeed, and returns its output.
+fn run_workflow(bed: &Testbed, act: &mut Command) -> String {
+    let work = bed.scratch().join("work");
+    std::fs::create_dir_all(&work).expect("a folder");
+    std::fs::copy(file("ci.yml"), work.join("workflow.yml")).expect("copied");
+    act.current_dir(&work).args(["push", "-W", "workflow.yml", "-P", "ubuntu-latest=busybox:latest", "--pull=false"]);
+    let out = Run::of(act).ok();
+    assert!(out.contains("Job succeeded"), "{out}");
+    out
+}
+
 #[test]
 fn sdks_and_tools_work_on_one_host() {
     let Some(clients) = clients() else { return };
@@ -70,14 +84,8 @@ fn sdks_and_tools_work_on_one_host() {
         assert!(out.contains(changed), "{run} run of the playbook:\n{out}");
     }
 
-    let work = bed.scratch().join("work");
-    std::fs::create_dir_all(&work).expect("a folder");
-    std::fs::copy(file("ci.yml"), work.join("workflow.yml")).expect("copied");
-    let mut act = python(&bed, &clients, "act");
-    act.current_dir(&work).args(["push", "-W", "workflow.yml", "-P", "ubuntu-latest=busybox:latest", "--pull=false"]);
-    act.args(["--container-daemon-socket", "-"]);
-    let out = Run::of(&mut act).ok();
-    assert!(out.contains("ran in 8 characters") && out.contains("Job succeeded"), "{out}");
+    let out = run_workflow(&bed, python(&bed, &clients, "act").args(["--container-daemon-socket", "-"]));
+    assert!(out.contains("ran in 8 characters"), "{out}");
 
     // The terminal shows the containers until `q` is typed.
     let screen = bed.scratch().join("screen");

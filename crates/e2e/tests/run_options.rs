@@ -63,7 +63,7 @@ fn options_take_effect_inside_the_container() {
         skip("needs the static busybox");
         return;
     };
-    let bed = Testbed::bare_with(1, |place| {
+    let bed = Testbed::one_host(|place| {
         let runtime = runc().map(|path| format!("--add-runtime=other={path}"));
         runtime.into_iter().chain([format!("--cdi-spec-dir={}", place.run.join("cdi").display())]).collect()
     });

@@ -118,6 +118,22 @@ pub fn redis() -> Option<ImageBuilder> {
     Some(image)
 }
 
+/// Returns an image of the PostgreSQL whose programs are in `bin`. It creates the user `POSTGRES_USER` without a password, and listens
+/// on port 5432. `None` if busybox is not installed.
+#[must_use]
+pub fn postgres(bin: &Path) -> Option<ImageBuilder> {
+    let home = bin.parent()?;
+    let programs = ["bin/postgres", "bin/initdb", "bin/pg_isready", "lib/plpgsql.so", "lib/dict_snowball.so"];
+    let image = programs.iter().fold(busybox()?, |image, name| with_program(image, &home.join(name)));
+    let mut shared = vec!["/usr/share/zoneinfo/UTC".into()];
+    wordpress::files(&Path::new("/usr/share/postgresql").join(home.file_name()?), &|_| true, &mut shared);
+    let image = shared.iter().fold(image, |image, path| image.file(&path.to_string_lossy(), wordpress::bytes(path), 0o644));
+    let script = "initdb --no-sync -A trust -U $POSTGRES_USER && echo host all all all trust >> $PGDATA/pg_hba.conf \
+                  && exec postgres -h '*' -k /tmp";
+    let image = image.link("/bin/pg_isready", &bin.join("pg_isready").to_string_lossy()).env("PGDATA", "/tmp/data");
+    Some(image.user("nobody").cmd(&["sh", "-c", &format!("PATH=$PATH:{}; {script}", bin.display())]).expose("5432/tcp"))
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

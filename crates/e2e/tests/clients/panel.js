@@ -1,4 +1,4 @@
-// Helpers for the tests that make the calls of web panels.
+// Helpers for the tests that make the calls of web panels and CI systems.
 'use strict';
 const assert = require('node:assert');
 

@@ -95,12 +95,12 @@ if (!defined('ABSPATH')) define('ABSPATH', __DIR__ . '/');
 require_once ABSPATH . 'wp-settings.php';
 "#;
 
-fn bytes(path: &Path) -> Vec<u8> {
+pub(super) fn bytes(path: &Path) -> Vec<u8> {
     std::fs::read(path).unwrap_or_else(|e| panic!("pack {}: {e}", path.display()))
 }
 
 /// Collects the files below a directory that satisfy `selected`. Symbolic links are followed.
-fn files(dir: &Path, selected: &dyn Fn(&Path) -> bool, out: &mut Vec<PathBuf>) {
+pub(super) fn files(dir: &Path, selected: &dyn Fn(&Path) -> bool, out: &mut Vec<PathBuf>) {
     let entries = std::fs::read_dir(dir).unwrap_or_else(|e| panic!("pack {}: {e}", dir.display()));
     let mut paths: Vec<PathBuf> = entries.flatten().map(|e| e.path()).collect();
     paths.sort();
