@@ -20,6 +20,7 @@ mod script;
 mod single;
 mod skep;
 mod stack;
+mod swarm_host;
 mod table;
 mod volumes;
 
@@ -72,6 +73,9 @@ pub(crate) const USAGE: &str = "\
                          --smoke     a debug build, a few services
   bench plan [--smoke]   the planner alone, up to a million tasks on 10,000 nodes
                          --smoke     a debug build, a hundredth of all
+  bench swarm-host [--smoke | --binary FILE]
+                         `run`, 100 containers at once and `ps` through the swarm socket, beside the hosts' own sockets; needs root
+                         --smoke     a debug build, a few containers
   bench volumes [files] [--smoke]
                          PostgreSQL with 10 GB under load: move, standby, failover, backup; needs root, postgresql and 50 GB of disk
                          files       instead, the standby of 100,000 small files
@@ -83,6 +87,7 @@ pub(crate) use self::net::run as run_net;
 pub(crate) use self::overload::run as run_overload;
 pub(crate) use self::page::run as run_page;
 pub(crate) use self::plan::run as run_plan;
+pub(crate) use self::swarm_host::run as run_swarm_host;
 pub(crate) use self::volumes::run as run_volumes;
 
 /// Image of the benchmark's services on all contestants.

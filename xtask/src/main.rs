@@ -43,6 +43,7 @@ fn main() -> ExitCode {
         ["bench", "overload", options @ ..] => bench::run_overload(options),
         ["bench", "page", options @ ..] => bench::run_page(options),
         ["bench", "plan", options @ ..] => bench::run_plan(options),
+        ["bench", "swarm-host", options @ ..] => bench::run_swarm_host(options),
         ["bench", "volumes", options @ ..] => bench::run_volumes(options),
         ["commands"] => commands::run(),
         ["cross", options @ ..] => cross::run(options),

@@ -10,9 +10,9 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use skep_cli::client::ClientError;
-use skep_playground::{PlaygroundConfig, SwarmSockets};
 use skep_playground::host::PlaygroundHost;
 use skep_playground::swarm::{Playground, down, host_names};
+use skep_playground::{PlaygroundConfig, SwarmSockets};
 pub use skep_testkit::LONG;
 use skep_testkit::images::{archive, busybox};
 use skep_testkit::skip;
@@ -136,7 +136,12 @@ impl Testbed {
         Self::start(program, hosts, SwarmSockets::Off, flags)
     }
 
-    fn start(program: PathBuf, hosts: u8, swarm_sockets: SwarmSockets, flags: impl FnOnce(&PlaygroundConfig) -> Vec<String>) -> Self {
+    fn start(
+        program: PathBuf,
+        hosts: u8,
+        swarm_sockets: SwarmSockets,
+        flags: impl FnOnce(&PlaygroundConfig) -> Vec<String>,
+    ) -> Self {
         let (number, claim) = claim();
         let runtime = Runtime::new().unwrap_or_else(|e| panic!("make a runtime: {e}"));
         let place = PlaygroundConfig { swarm_sockets, ..PlaygroundConfig::test(number, program) };

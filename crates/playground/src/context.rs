@@ -110,7 +110,7 @@ impl Playground {
         let clients = PlaygroundState::read(&self.place)?.clients;
         let Some(user) = clients.iter().rfind(|client| client.uid != 0) else { return Ok(()) };
         let sockets = self.hosts.iter().flat_map(|host| [host.socket(&self.place), host.swarm_socket(&self.place)]);
-for socket in sockets.filter(|socket| socket.exists()) {
+        for socket in sockets.filter(|socket| socket.exists()) {
             std::os::unix::fs::chown(&socket, Some(user.uid), None)
                 .map_err(|e| PlaygroundError::host(format!("change the owner of {}", socket.display()), e))?;
         }

@@ -231,7 +231,7 @@ impl PlaygroundHost {
         // The next `up` or `down` removes what cannot be removed now.
         let _ = std::fs::remove_dir_all(self.exec_root(config));
         let _ = std::fs::remove_file(self.own_socket(config));
-let _ = std::fs::remove_file(self.swarm_socket(config));
+        let _ = std::fs::remove_file(self.swarm_socket(config));
         let _ = std::fs::remove_file(self.pid_file(config));
     }
 }

@@ -117,7 +117,7 @@ impl PlaygroundConfig {
             bridge: "skep-lan".to_owned(),
             binary,
             outside: true,
-swarm_sockets: SwarmSockets::Beside,
+            swarm_sockets: SwarmSockets::Beside,
         }
     }
 
@@ -137,7 +137,7 @@ swarm_sockets: SwarmSockets::Beside,
             bridge: format!("skep-lan{number}"),
             binary,
             outside: false,
-swarm_sockets: SwarmSockets::Off,
+            swarm_sockets: SwarmSockets::Off,
         }
     }
 

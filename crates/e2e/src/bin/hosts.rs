@@ -24,7 +24,9 @@ fn main() -> ExitCode {
     let bed = match &swarm_host {
         Some(word) => {
             let flag = word.split_once('=').map(|(_, allowed)| format!("--swarm-host-allow={allowed}"));
-            let Some(bed) = Testbed::swarm_host(hosts, managers, |_| flag.into_iter().collect()) else { return ExitCode::FAILURE };
+            let Some(bed) = Testbed::swarm_host(hosts, managers, |_| flag.into_iter().collect()) else {
+                return ExitCode::FAILURE;
+            };
             bed
         }
         None if managers == 0 => Testbed::bare(hosts, &[]),

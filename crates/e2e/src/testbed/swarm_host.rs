@@ -40,7 +40,8 @@ impl Testbed {
         if std::env::var_os("SKEP_SWARM_HOST").is_none() {
             return Self::bare_with(1, flags);
         }
-        let mut bed = Self::start(binary(), 1, SwarmSockets::Beside, |place| [flags(place), vec![ALLOW_ALL.to_owned()]].concat());
+        let mut bed =
+            Self::start(binary(), 1, SwarmSockets::Beside, |place| [flags(place), vec![ALLOW_ALL.to_owned()]].concat());
         bed.form(1);
         bed.playground.place.swarm_sockets = SwarmSockets::Instead;
         bed

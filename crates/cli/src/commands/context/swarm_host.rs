@@ -7,13 +7,17 @@ use crate::grammar::Matches;
 /// Requests the swarm sockets of the current daemon, and returns the address for a new context.
 pub(super) async fn find(app: &App, matches: &Matches) -> Result<String, Failure> {
     if matches.given("from") || matches.given("docker") {
-        return Err(Failure::new("--swarm-host cannot be combined with --from or --docker: select the manager with --context or -H"));
+        return Err(Failure::new(
+            "--swarm-host cannot be combined with --from or --docker: select the manager with --context or -H",
+        ));
     }
     let current = app.unversioned().host();
     let fail = |cause: &str| Failure::new(format!("find the swarm socket of {current}: {cause}"));
     let is_tcp = current.starts_with("tcp://");
     if is_tcp && app.context == DEFAULT {
-        return Err(fail("certificates are only copied from a context. Create one for the manager, and select it with --context"));
+        return Err(fail(
+            "certificates are only copied from a context. Create one for the manager, and select it with --context",
+        ));
     }
     let info = app.client().await?.call("GET", "/info", None).await?;
     let mut sockets = info["SkepSwarmHosts"].as_array().into_iter().flatten().filter_map(|socket| socket.as_str());

@@ -13,7 +13,9 @@ use super::{HOSTS, Process, Socket};
 
 #[test]
 fn docker_and_compose_use_all_nodes() {
-    let Some((_, usr)) = unpacked().into_iter().next() else { return skip("needs the clients that `cargo xtask test` unpacks") };
+    let Some((_, usr)) = unpacked().into_iter().next() else {
+        return skip("needs the clients that `cargo xtask test` unpacks");
+    };
     let Some(bed) = Testbed::swarm_host(3, 1, |_| Vec::new()) else { return };
     let socket = Socket { bed: &bed, manager: "manager" };
     context_shows_the_sum_of_all_nodes(socket);
@@ -155,7 +157,8 @@ fn compose_builds_and_replaces_containers(socket: Socket<'_>, usr: &Path) {
     let dir = socket.bed.scratch().join("shop");
     std::fs::create_dir(&dir).expect("a folder");
     std::fs::write(dir.join("compose.yaml"), PROJECT).expect("a project");
-    std::os::unix::fs::symlink(usr.join("libexec/docker/cli-plugins"), socket.bed.scratch().join("cli-plugins")).expect("a link");
+    std::os::unix::fs::symlink(usr.join("libexec/docker/cli-plugins"), socket.bed.scratch().join("cli-plugins"))
+        .expect("a link");
     let compose = |line: &str| Run::of(socket.command(&format!("compose {line}")).current_dir(&dir)).ok();
     for version in ["first", "second"] {
         std::fs::write(dir.join("Dockerfile"), format!("FROM busybox\nRUN echo {version} > /page\n")).expect("a Dockerfile");

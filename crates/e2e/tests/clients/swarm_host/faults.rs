@@ -36,7 +36,8 @@ fn builds_fill_the_nodes_and_fail_with_their_node() {
 
     let (lost, others): (Vec<String>, Vec<String>) = agents.into_iter().partition(|name| socket.host_of(name) == "worker2");
     drive(&mut jenkins, "finish", &others[..4], "removed");
-    let mut steps = ["exec {} -- echo begun; sleep 1000", "attach --no-stdin {}"].map(|line| socket.spawn(&line.replace("{}", &lost[0])));
+    let mut steps =
+        ["exec {} -- echo begun; sleep 1000", "attach --no-stdin {}"].map(|line| socket.spawn(&line.replace("{}", &lost[0])));
     wait("both clients to be connected", || {
         socket.ok(&format!("exec {} -- echo begun > /proc/1/fd/1", lost[0]));
         that(steps.iter().all(|step| step.text().contains("begun")), "no output")

@@ -84,7 +84,14 @@ fn check_switches(socket: Socket<'_>, dir: &str, allowed: &[&str]) {
 }
 
 fn swarm_is_hidden(socket: Socket<'_>) {
-    for line in ["secret inspect password", "config ls", "service ps db", "node ls", "swarm join-token manager", "service scale -d db=1"] {
+    for line in [
+        "secret inspect password",
+        "config ls",
+        "service ps db",
+        "node ls",
+        "swarm join-token manager",
+        "service scale -d db=1",
+    ] {
         socket.bed.d("manager", line).ok();
         let run = socket.run(line);
         assert_ne!(run.code, 0, "{run:?}");

@@ -26,7 +26,8 @@ pub(super) fn node(Socket { bed, manager }: Socket<'_>, clients: &Path, script: 
 fn sdks_and_ci_programs_need_no_switch() {
     let Some(clients) = clients() else { return };
     let Some(postgres) = database::programs() else { return skip("needs postgresql") };
-    let Some(bed) = Testbed::swarm_host(3, 1, |place| vec![format!("--insecure-registry={}:{REGISTRY}", place.machine())]) else {
+    let Some(bed) = Testbed::swarm_host(3, 1, |place| vec![format!("--insecure-registry={}:{REGISTRY}", place.machine())])
+    else {
         return;
     };
     let socket = Socket { bed: &bed, manager: "manager" };
