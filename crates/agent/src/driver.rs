@@ -154,9 +154,8 @@ impl Driver {
             // Releasing a task that is being prepared does not interrupt the preparation.
             let _ = target.wait_for(|g| !matches!(g, DesiredTask::Desired(d) if *d <= TaskState::Complete)).await;
         };
-        let assignment = &self.assignment;
-        let plane = &self.plane;
         let work = async {
+            let (assignment, plane) = (&self.assignment, &self.plane);
             match step {
                 Step::Prepare => {
                     plane.wait_until_applied().await;
@@ -177,13 +176,28 @@ impl Driver {
                     Err(e) => Err(e),
                 }
                 .map_or_else(failed, ended),
-                _ => executor.wait(id).await.map_or_else(failed, ended),
+                _ => self.watch(m).await,
             }
         };
         tokio::select! {
             biased;
             o = work => Some(o),
             () = target_changed => None,
+        }
+    }
+
+    /// Waits until the container ends or becomes unhealthy. Until then, reports whether it is busy.
+    async fn watch(&mut self, machine: &mut Machine) -> Outcome {
+        let (id, executor) = (self.assignment.task.id, self.executor.clone());
+        let mut end = executor.wait(id);
+        loop {
+            let next = !machine.status().is_busy();
+            tokio::select! {
+                biased;
+                event = &mut end => return event.map_or_else(failed, ended),
+                () = executor.wait_until_busy_is(id, next), if self.assignment.spec.can_be_busy => machine.set_busy(next),
+            }
+            self.note(machine.status());
         }
     }
 

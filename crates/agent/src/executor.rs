@@ -177,6 +177,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns [`ExecError`] if the container does not exist.
     async fn wait(&self, task: TaskId) -> Result<ContainerEvent, ExecError>;
 
+    /// Waits until the health check finds the task busy, or no longer busy. Never returns for a container that has ended.
+    async fn wait_until_busy_is(&self, _task: TaskId, _is_busy: bool) {
+        std::future::pending::<()>().await;
+    }
+
     /// Stops the container: sends its stop signal, then SIGKILL after `grace`. Succeeds if the container is not running
     /// or does not exist.
     ///

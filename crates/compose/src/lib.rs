@@ -49,4 +49,5 @@ pub use convert::{check_name, path_name, version_name};
 pub use dependencies::{Condition, Dependency};
 pub use load::{FileReader, LoadOptions, Project, load, load_as_compose, with_variables};
 pub use report::{ComposeWarning, FileError, FileErrors, SourcePosition, WarningKind};
+pub use skep_types::program::is_program;
 pub use stack::{Data, FILE_LABELS, Object, PullPolicy, Stack, StackNetwork, StackService};

@@ -32,7 +32,7 @@ pub trait Images: Send + Sync + 'static {
 
     /// Pulls images.
     async fn pull(&self, transfer: Transfer) -> Result<mpsc::Receiver<Progress>>;
-    /// Gets an image that no registry has from another node of the swarm. Returns its ID.
+    /// Gets an image that no registry has from another node of the swarm, or the archive of a program. Returns its ID.
     async fn fetch(&self, reference: &str) -> Result<String>;
     /// Pushes images.
     async fn push(&self, transfer: Transfer) -> Result<mpsc::Receiver<Progress>>;

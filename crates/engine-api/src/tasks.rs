@@ -38,6 +38,8 @@ pub struct Phase {
     pub oom: bool,
     /// Result of the health check, if the container has one.
     pub health: Option<HealthStatus>,
+    /// True if the health check reports work in progress.
+    pub is_busy: bool,
     /// True if the container has been removed.
     pub removed: bool,
 }

@@ -21,6 +21,7 @@ mod namespaces;
 mod network;
 mod pause;
 mod plugin_volumes;
+mod program;
 mod reach;
 mod relocate;
 mod remove;
@@ -160,7 +161,8 @@ impl Container {
     /// Creates the container's representation in memory. The receiver is for the [`ContainerDriver`] that will own the container.
     pub(crate) fn new(record: ContainerRecord, dir: PathBuf, bundle: PathBuf) -> (Self, mpsc::Receiver<DriverCall>) {
         let health = record.info.health.as_ref().map(|h| h.status);
-        let phase = Phase { state: record.info.state, exit_code: record.info.exit_code, health, ..Phase::default() };
+        let is_busy = record.info.health.as_ref().is_some_and(|h| h.is_busy);
+        let phase = Phase { state: record.info.state, exit_code: record.info.exit_code, health, is_busy, ..Phase::default() };
         let (calls, receiver) = driver::queue();
         let container = Self {
             id: record.info.id.clone(),
@@ -290,6 +292,7 @@ impl Container {
             phase.error.clone_from(&info.error);
             phase.oom = info.oom_killed;
             phase.health = info.health.as_ref().map(|h| h.status);
+            phase.is_busy = info.health.as_ref().is_some_and(|h| h.is_busy);
             *phase != before
         });
         record

@@ -1,5 +1,6 @@
 //! Settings of the daemon for containers that do not specify them.
 
+use skep_types::program::HostPrograms;
 use skep_types::container::HostConfig;
 use skep_types::spec::{Seccomp, Ulimit};
 
@@ -28,6 +29,8 @@ pub struct ContainerDefaults {
     pub seccomp: Seccomp,
     /// Give each container a user namespace.
     pub userns: bool,
+    /// Users and paths that containers of `host:` may have.
+    pub host_programs: HostPrograms,
 }
 
 /// Returns the container's own list, or the default if it is empty.

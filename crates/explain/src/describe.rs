@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use skep_types::object::TaskStatus;
 use skep_plan::{MOVING, waits_for_volumes};
 use skep_units::date::Moment;
 
@@ -33,6 +34,7 @@ fn describe_state(task: &Value, names: &Names) -> String {
         "starting" => format!(
             "starting on {node}; waiting for its health check to pass, or without one for its program to listen{because}"
         ),
+        "running" if is_busy(task) => format!("running on {node}, and busy"),
         "running" => format!("running on {node}"),
         other => format!("{other}{because}"),
     }
@@ -136,6 +138,18 @@ fn waiting_tasks(service: &Value, active: &[&Value], swarm: Swarm<'_>, names: &N
     out
 }
 
+/// True if the health command of a running task reports work in progress.
+#[must_use]
+pub fn is_busy(task: &Value) -> bool {
+    text(task, "/Status/State") == "running" && text(task, "/Status/Message") == TaskStatus::BUSY
+}
+
+fn busy_tasks(running: &[&Value], names: &Names) -> Option<String> {
+    let mut busy: Vec<String> = running.iter().filter(|task| is_busy(task)).map(|task| name(task, names)).collect();
+    busy.sort();
+    (!busy.is_empty()).then(|| format!("  {}: busy; scaling in stops other tasks first", busy.join(", ")))
+}
+
 fn describe_update(update: &Value) -> Option<String> {
     let message = text(update, "/Message");
     Some(match text(update, "/State") {
@@ -194,6 +208,8 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     }
     out.extend(volumes::moving(service, running > 0, names, now));
     out.extend(waiting_tasks(service, &active, swarm, names));
+    out.extend(fit::refused_program(service, swarm.nodes));
+    out.extend(busy_tasks(&running_tasks, names));
     out.extend(crate::standby::lines(service, &running_tasks, swarm.nodes, names, now));
     out.extend(volumes::other_files(&running_tasks, swarm.nodes, names, now));
     out.extend(backups::lines(service, now));

@@ -30,7 +30,9 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
 pub fn permitted_nodes(spec: &Value, nodes: &[Value]) -> usize {
     let constraints = items(spec, "/TaskTemplate/Placement/Constraints").filter_map(Value::as_str);
     let constraints: Vec<String> = constraints.map(str::to_owned).collect();
-    nodes.iter().filter(|one| skep_plan::constraint::fits_all(&constraints, &node(one))).count()
+    let container = program(&spec["TaskTemplate"]["ContainerSpec"]);
+    let allowing = nodes.iter().map(node).filter(|node| node.description.program_refusal(&container).is_none());
+    allowing.filter(|node| skep_plan::constraint::fits_all(&constraints, node)).count()
 }
 
 fn number(v: &Value, path: &str) -> u64 {
@@ -67,6 +69,27 @@ fn platform(v: &Value) -> (String, String) {
     (text(v, "/OS").to_owned(), text(v, "/Architecture").to_owned())
 }
 
+/// Reads the parts of a container that decide whether a node allows it as a host program.
+fn program(container: &Value) -> ContainerSpec {
+    let words = items(container, "/Command").chain(items(container, "/Args")).filter_map(Value::as_str);
+    ContainerSpec {
+        image: text(container, "/Image").to_owned(),
+        user: text(container, "/User").to_owned(),
+        args: words.map(str::to_owned).collect(),
+        ..ContainerSpec::default()
+    }
+}
+
+/// Returns the next step if a service is a host program that all nodes refuse.
+pub(crate) fn refused_program(service: &Value, nodes: &[Value]) -> Option<String> {
+    let container = program(&service["Spec"]["TaskTemplate"]["ContainerSpec"]);
+    let (user, program) = container.host_program()?;
+    let user = if user.is_empty() { "root" } else { user };
+    nodes.iter().all(|one| node(one).description.program_refusal(&container).is_some()).then(|| {
+        format!("  no node allows host programs such as {program} for {user}: list both under host-programs in a node's daemon.json")
+    })
+}
+
 /// Reads the parts of a task's spec that matter for the choice of a node.
 fn spec(task: &Value) -> TaskSpec {
     let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
@@ -84,7 +107,7 @@ fn spec(task: &Value) -> TaskSpec {
         container: ContainerSpec {
             settings: some(text(task, "/Spec/ContainerSpec/HostConfig/Runtime")).map(settings),
             mounts: items(task, "/Spec/ContainerSpec/Mounts").map(mount).collect(),
-            ..ContainerSpec::default()
+            ..program(&task["Spec"]["ContainerSpec"])
         },
         resources: Resources {
             reserve_nano_cpus: number(task, "/Spec/Resources/Reservations/NanoCPUs"),

@@ -23,7 +23,7 @@ use skep_units::date::{Moment, parse, span};
 use skep_units::text::printable;
 
 pub use backups::not_backed_up;
-pub use describe::{service, task};
+pub use describe::{is_busy, service, task};
 pub use failures::{LossProblem, NodeLoss, SoleNodes, failures};
 pub use fit::permitted_nodes;
 pub use names::{Names, name};

@@ -194,6 +194,9 @@ pub struct ShimConfig {
     /// The container's user namespace. With one, the owners in `files` and `spec` are IDs of the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<UserMapping>,
+    /// If set, the root of the host replaces the layers, and the program must be in one of these paths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_paths: Option<Vec<String>>,
 }
 
 /// The user namespace of a container.
@@ -269,6 +272,9 @@ pub struct ExecRequest {
     pub stdin: bool,
     /// True if the process gets all capabilities and no seccomp filter.
     pub privileged: bool,
+    /// The current value of [`ShimConfig::host_paths`], for a container that has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub host_paths: Vec<String>,
     /// Initial size of the terminal: rows, columns.
     #[serde(default)]
     pub console_size: Option<(u16, u16)>,

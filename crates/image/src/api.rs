@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
+use skep_types::program::is_program;
 use skep_dockerfile::Platform;
 use skep_engine_api::{
     Archive, Containers, Distribution, EventPublisher, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, NewImage,
@@ -121,7 +122,7 @@ impl Images for LocalImages {
     }
 
     async fn get(&self, reference: &str) -> Result<ImageInfo> {
-        Ok(self.store.get(reference)?)
+        Ok(self.store.runnable(reference)?)
     }
 
     async fn get_for(&self, reference: &str, platform: &str) -> Result<ImageInfo> {
@@ -137,6 +138,9 @@ impl Images for LocalImages {
     }
 
     async fn fetch(&self, reference: &str) -> Result<String> {
+        if is_program(reference) {
+            return Ok(self.store.fetch_program(reference).await?);
+        }
         let id = self.store.fetch_named(reference).await?;
         self.publish("pull", &id, &familiar(reference));
         Ok(id)
@@ -180,6 +184,10 @@ impl Images for LocalImages {
     /// As in Docker, errors that occur before the download are returned directly.
     async fn pull(&self, transfer: Transfer) -> Result<mpsc::Receiver<Progress>> {
         let Transfer { reference, platform, auth } = transfer;
+        if is_program(&reference) {
+            self.store.fetch_program(&reference).await?;
+            return Ok(mpsc::channel(1).1);
+        }
         let platform = platform_of(&platform)?;
         let name = Reference::parse(&reference).map_err(ImageError::from)?;
         let references = if name.tag.is_none() && name.digest.is_none() {
@@ -231,6 +239,9 @@ impl Images for LocalImages {
     }
 
     async fn distribution(&self, reference: &str, auth: RegistryAuth) -> Result<Distribution> {
+        if is_program(reference) {
+            return Err(ControlError::new(Code::NotFound, format!("{reference} is a program, which no registry has")));
+        }
         Ok(self.store.resolve(reference, &auth).await?)
     }
 

@@ -41,7 +41,7 @@ impl ImageStore {
         })
     }
 
-    fn import_from(
+    pub(crate) fn import_from(
         self: &Arc<Self>,
         archive: impl Read + Send,
         import: &ImportParameters,

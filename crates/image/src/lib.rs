@@ -33,6 +33,7 @@ mod neighbours;
 mod outage;
 mod pace;
 mod platform;
+mod program;
 mod rebuild;
 mod receive;
 mod registry;

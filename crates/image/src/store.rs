@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::SystemTime;
 
+use skep_types::program::is_program;
 use skep_dockerfile::Platform;
 use skep_engine_api::SwarmImages;
 use skep_types::host::{ImageInfo, ManifestInfo};
@@ -81,6 +82,9 @@ pub(crate) fn tag_of(name: &str) -> Result<Reference> {
     {
         let why = "refusing to create an ambiguous tag using digest algorithm as name";
         return Err(ImageError::Rejected(why.to_owned()));
+    }
+    if is_program(name) {
+        return Err(ImageError::Rejected(format!("{name} stands for a program without an image: choose another name")));
     }
     let name = Reference::parse(name)?;
     if name.digest.is_some() {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use skep_types::program::is_program;
 use skep_engine_api::{Archive, ContainerImages, Result, SwarmImages, TaskImages};
 use skep_types::control::{Code, ControlError};
 use skep_types::host::{ImageInfo, RegistryAuth};
@@ -124,7 +125,7 @@ impl HostImages {
 
 impl ContainerImages for HostImages {
     fn image(&self, reference: &str) -> Result<ImageInfo> {
-        Ok(self.store.get(reference)?)
+        Ok(self.store.runnable(reference)?)
     }
 
     fn count(&self) -> usize {
@@ -139,12 +140,15 @@ impl ContainerImages for HostImages {
 #[async_trait]
 impl TaskImages for HostImages {
     fn has(&self, reference: &str) -> bool {
-        self.store.get(reference).is_ok()
+        self.store.runnable(reference).is_ok()
     }
 
     async fn pull(&self, reference: &str, auth: RegistryAuth) -> Result<()> {
         let turn = self.turn(reference);
         let _turn = turn.lock().await;
+        if is_program(reference) {
+            return Ok(self.store.fetch_program(reference).await.map(drop)?);
+        }
         let name = Reference::parse(reference).map_err(ImageError::from)?.with_default_tag();
         let scope = scope(&self.store.options(), &name);
         lock(&self.unreachable).retain(|_, (since, _)| since.elapsed() < FAILURE_REUSED);

@@ -13,6 +13,8 @@ mod executed;
 mod external;
 mod fence;
 mod files;
+mod host_program;
+mod host_root;
 mod init;
 mod late;
 mod launch;
@@ -140,7 +142,10 @@ fn run(bundle: &Path) -> Result<(), ShimStartError> {
     let owner = mapped.as_ref().map(|mapped| mapped.namespace.own_files()).transpose()?;
     files::make(bundle, &config.files, &mut std::io::stdin().lock())?;
     drop(owner);
-    rootfs::prepare(&mut config, mapped.as_ref())?;
+    match config.host_paths {
+        Some(_) => host_root::prepare(&mut config)?,
+        None => rootfs::prepare(&mut config, mapped.as_ref())?,
+    }
     let listener = server::listen(bundle)?;
     let (container, init) = match launch::create(bundle, &config, shared, mapped.map(|mapped| mapped.namespace)) {
         Ok(made) => made,

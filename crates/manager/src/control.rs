@@ -14,6 +14,7 @@ mod moving;
 mod network;
 mod node;
 mod options;
+mod program;
 mod rebalance;
 mod restore;
 mod scale;

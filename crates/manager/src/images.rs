@@ -175,6 +175,9 @@ impl Images {
             return;
         }
         let image = &task.container.image;
+        if skep_types::program::is_program(image) {
+            return;
+        }
         let has_digest = image.contains('@');
         let is_same = |old: &TaskSpec| is_same_image(&old.container.image, image);
         if let Some(old) = old.map(|old| &old.spec.task).filter(|old| is_same(old))

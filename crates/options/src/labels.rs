@@ -21,6 +21,8 @@ pub const PREFER: &str = "skep.mesh.prefer";
 pub const REBALANCE: &str = "skep.rebalance";
 /// Service option: with the value `auto`, each task has a user namespace.
 pub const USERNS: &str = "skep.userns";
+/// Service option: with the value `busy`, tasks whose health command ends with code 2 are the last to stop.
+pub const STOP_LAST: &str = "skep.stop.last";
 /// Service option: times at which a job runs, such as `0 3 * * *`.
 pub const SCHEDULE: &str = "skep.schedule";
 /// Service option: time zone of the schedule.
@@ -97,6 +99,12 @@ pub fn prefers_local(service: &Labels) -> bool {
 #[must_use]
 pub fn rebalances(service: &Labels) -> bool {
     value(service, REBALANCE).is_some_and(|v| v == "on")
+}
+
+/// Returns true if busy tasks are the last to stop when the service scales in.
+#[must_use]
+pub fn stops_busy_last(service: &Labels) -> bool {
+    value(service, STOP_LAST).is_some_and(|v| v == "busy")
 }
 
 /// Returns the name of the main service, if this one is a member of its group.
@@ -203,6 +211,7 @@ pub(crate) fn check_values(labels: &Labels) -> Result<(), String> {
         GROUP => (!v.trim().is_empty()).then_some(()).ok_or("the name of a service"),
         standby::COPIES => matches!(v.trim(), "1" | "2").then_some(()).ok_or("2 for a standby, or 1"),
         USERNS => (v == "host" || userns::size(v).is_some()).then_some(()).ok_or(userns::MODES),
+        STOP_LAST => (v == "busy").then_some(()).ok_or("busy"),
         REBALANCE => matches!(v, "on" | "off").then_some(()).ok_or("on or off"),
         _ if [SCHEDULE, SCALE, hosts::HOST, backup::BACKUP].into_iter().any(|start| key.starts_with(start)) => Ok(()),
         _ => duration(v).map(drop).ok_or("a duration above zero, such as 90s or 1h30m"),

@@ -149,6 +149,7 @@ pub fn features(labels: &Labels, old: Option<&Labels>) -> Vec<(Feature, String)>
         (standby::COPIES, Feature::Standbys),
         (EXPIRES, Feature::Previews),
         (USERNS, Feature::UserNamespaces),
+        (STOP_LAST, Feature::BusyTasks),
     ];
     let used = groups.into_iter().filter(|(start, _)| labels.keys().any(|key| key.starts_with(start)));
     all.extend(used.map(|(_, feature)| (feature, feature.name().to_owned())));

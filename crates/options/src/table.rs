@@ -86,6 +86,7 @@ pub const LABELS: &[Label] = &[
     label("skep.schedule.pause", Form::TrueOrFalse, "`false`", "no run starts automatically"),
     label("skep.schedule.spread", Form::Duration, "`0`", "range of a delay that is fixed for each job"),
     label("skep.schedule.zone", Form::Text, "`UTC`", "time zone of the schedule"),
+    label("skep.stop.last", Form::Word, "", "with `busy`, exit code 2 of the health command means [busy](scaling.md#busy-tasks), and scaling in stops other tasks first"),
     label("skep.update.deadline", Form::Duration, "", "an update whose new tasks do not run within this time fails, whatever its failure ratio"),
     label("skep.userns", Form::Word, "that of the node", "with `auto` or `auto:size=N`, each task has a [user namespace](confinement.md#user-namespaces); with `host`, none"),
     label("skep.volume.before", Form::Text, "", "command that runs in the container before its volumes [move](volumes.md#move-a-volume)"),

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
+use skep_types::spec::TaskSpec;
 use skep_types::Ipv4Net;
 use skep_types::object::Node;
 use skep_units::architecture;
@@ -156,4 +157,9 @@ pub fn repinned(constraints: &[String], from: &Node, to: &Node) -> Vec<String> {
 #[must_use]
 pub fn fits_all(constraints: &[String], n: &Node) -> bool {
     constraints.iter().all(|c| Constraint::parse(c).is_ok_and(|c| c.fits(n)))
+}
+
+/// True if a node meets the constraints of a task, and allows its program.
+pub(crate) fn admits(spec: &TaskSpec, node: &Node) -> bool {
+    fits_all(&spec.placement.constraints, node) && node.description.program_refusal(&spec.container).is_none()
 }

@@ -194,6 +194,8 @@ fn needs_planning(old: Option<&Task>, new: Option<&Task>) -> bool {
     let reason = |task: &Task| task.home.as_ref().and(task.status.err.clone());
     let chosen = |task: &Task| task.home.as_ref().filter(|home| home.is_chosen).map(|home| home.node);
     (waits(new) != old.is_some_and(waits))
+        // Rebalancing waits for a task that is not busy.
+        || (old.is_some_and(|old| old.status.is_busy()) && !new.status.is_busy())
         || (waits(new) && reason(new) != old.and_then(reason))
         || (is_placed(new) && !old.is_some_and(is_placed))
         || (chosen(new).is_some() && chosen(new) != old.and_then(chosen))

@@ -7,7 +7,7 @@ use skep_types::NodeId;
 use skep_types::object::{NodeState, Service, SlotKey, TaskState};
 use skep_types::spec::Availability;
 
-use crate::constraint::fits_all;
+use crate::constraint::admits;
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, ended_on_its_own, read_slot};
@@ -30,7 +30,7 @@ pub(crate) fn run(draft: &mut Draft<'_>, service: &Service) {
 pub(crate) fn plan_node(draft: &mut Draft<'_>, service: &Service, id: NodeId) {
     let key = SlotKey::node(id);
     let node = draft.tables.node(id).cloned();
-    let unfit = node.as_ref().is_some_and(|n| !fits_all(&service.spec.task.placement.constraints, n));
+    let unfit = node.as_ref().is_some_and(|n| !admits(&service.spec.task, n));
     let may_stay =
         !unfit && node.as_ref().is_some_and(|n| n.state != NodeState::Down && n.spec.availability != Availability::Drain);
     let accepts_tasks = node.as_ref().is_some_and(|n| n.accepts_tasks());

@@ -70,7 +70,7 @@ pub(crate) fn is_filled(draft: &Draft<'_>, service: &Service, slot: &Slot) -> bo
 
 /// Selects the slots to remove. Tasks without a node go first, then tasks on the nodes with the most replicas, then
 /// tasks that are not running, then the highest slot numbers. One slot stays on each of the `holders` for as long as possible: the other
-/// replicas have their own files under the name of a volume, which began empty.
+/// replicas have their own files under the name of a volume, which began empty. Apart from that, busy tasks go last.
 fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<NodeId>) -> Vec<SlotKey> {
     let best = |s: &Slot| s.desired_tasks().max_by_key(|t| t.status.state == TaskState::Running).cloned();
     let mut order: Vec<(SlotKey, Option<NodeId>, bool)> = filled
@@ -81,11 +81,12 @@ fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<No
             (*n, t.and_then(|t| t.node), running)
         })
         .collect();
-    // Count running tasks and low slot numbers first, so that the other replicas on a node are removed first.
-    order.sort_by_key(|(n, _, running)| (!running, *n));
+    let is_busy = |key: &SlotKey| filled[key].desired_tasks().any(|task| task.status.is_busy());
+    // Count busy tasks, running tasks and low slot numbers first, so that the other replicas on a node are removed first.
+    order.sort_by_cached_key(|(n, _, running)| (!is_busy(n), !running, *n));
     let mut copies: BTreeMap<NodeId, u64> = BTreeMap::new();
     let mut unused = holders.clone();
-    let mut ranked: Vec<(bool, u64, bool, SlotKey)> = order
+    let mut ranked: Vec<(bool, bool, u64, bool, SlotKey)> = order
         .into_iter()
         .map(|(number, node, running)| {
             let nth = node.map_or(u64::MAX, |n| {
@@ -95,7 +96,7 @@ fn victims(filled: &BTreeMap<SlotKey, Slot>, count: usize, holders: &BTreeSet<No
             });
             let home = || best(&filled[&number])?.home.as_ref().map(|home| home.node);
             let has_files = node.or_else(home).is_some_and(|node| unused.remove(&node));
-            (!has_files, nth, !running, number)
+            (!has_files, !is_busy(&number), nth, !running, number)
         })
         .collect();
     ranked.sort_unstable();

@@ -7,7 +7,7 @@ use skep_types::Time;
 use skep_types::object::{Service, SlotKey, Task, TaskState};
 use skep_types::spec::{Availability, RestartCondition, RestartPolicy};
 
-use crate::constraint::fits_all;
+use crate::constraint::admits;
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, read_slot};
@@ -99,8 +99,7 @@ fn loss(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<Loss> {
     // Tasks on a paused node keep running.
     let node = given.and_then(|n| draft.tables.node(n)).filter(|n| n.spec.availability == Availability::Active)?;
     let spec = draft.tables.revision(task.service, task.revision)?;
-    let constraints = &spec.placement.constraints;
-    if !constraints.is_empty() && !fits_all(constraints, node) {
+    if !admits(spec, node) {
         return Some(Loss { reason: Some(UNFIT), at_once: true });
     }
     let (reserved, available, load) = (&spec.resources, &node.description, draft.tables.load(node.id));

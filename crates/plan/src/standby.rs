@@ -17,7 +17,7 @@ use skep_types::standby::{CopyAge, Failover, Standby, StandbyDuty, StandbyOrders
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{Feature, MoveId, NodeId, Time, backup};
 
-use crate::constraint::fits_all;
+use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
 use crate::needs_no_update;
 use crate::placement::can_run;
@@ -220,7 +220,7 @@ fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -
     }
     let is_unsuitable = (node.state != NodeState::Ready && now.since(node.state_since) > REPLACE_AFTER)
         || (node.spec.availability == Availability::Drain && !is_returning(node))
-        || !fits_all(&service.spec.task.placement.constraints, node)
+        || !admits(&service.spec.task, node)
         || standby.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
     let other = || choose(store, service, standby.slot, standby.primary).filter(|other| *other != standby.node);
     let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));

@@ -21,6 +21,7 @@ mod modes;
 mod moving;
 mod options;
 mod placement;
+mod programs;
 mod random;
 mod rebalance;
 mod records;

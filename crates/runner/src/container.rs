@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_types::health::BUSY_LABEL;
 use skep_types::NetworkId;
 pub(crate) use skep_types::container::TASK_LABEL;
 use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap};
@@ -21,6 +22,7 @@ pub(crate) fn request(assignment: &Assignment, c: &ContainerSpec) -> CreateConta
         ("com.docker.swarm.service.id".to_owned(), task.service.to_string()),
         ("com.docker.swarm.service.name".to_owned(), task.service_name.to_string()),
     ]);
+    labels.extend(spec.can_be_busy.then(|| (BUSY_LABEL.to_owned(), String::new())));
     let driver_opts = |id: NetworkId| {
         let of = spec.networks.iter().find(|n| n.target == id);
         of.map(|n| n.driver_opts.clone()).unwrap_or_default()

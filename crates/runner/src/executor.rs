@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use skep_types::program::is_program;
 use skep_agent::{
     Attachments, ContainerEvent, EntryConfig, ExecError, Executor, MovingVolumes, ObservedState, ObservedTask, SharedImages,
     Started, TaskExit,
@@ -233,7 +234,8 @@ impl TaskRunner {
     }
 
     async fn fetch_image(&self, image: &str, assignment: &Assignment) -> Result<(), ExecError> {
-        let here = self.images.has(image);
+        // The pull of a program requests only what is missing, and delays the removal of an unused archive.
+        let here = !is_program(image) && self.images.has(image);
         if here && (image.contains('@') || std::env::var_os("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE").is_some_and(|v| v == "1")) {
             return Ok(());
         }
@@ -263,7 +265,9 @@ impl TaskRunner {
         let phase = watch.wait_for(|p| ended(p) || met(p)).await.map(|p| p.clone()).map_err(|_| gone(task))?;
         Ok(match phase.health {
             _ if ended(&phase) => {
-                let error = self.find(task).and_then(|info| unhealthy::cause(&info));
+                // Tasks with an image keep Docker's text.
+                let is_oom = phase.oom && phase.exit_code != 0 && is_program(&info.config.image);
+                let error = self.find(task).and_then(|info| unhealthy::cause(&info)).or_else(|| is_oom.then(|| "oom".to_owned()));
                 ContainerEvent::Ended(TaskExit { code: phase.exit_code, error, oom: phase.oom })
             }
             Some(HealthStatus::Unhealthy) => ContainerEvent::Unhealthy,
@@ -472,6 +476,15 @@ impl Executor for TaskRunner {
 
     async fn wait(&self, task: TaskId) -> Result<ContainerEvent, ExecError> {
         self.turn(task, |p| p.health == Some(HealthStatus::Unhealthy)).await
+    }
+
+    async fn wait_until_busy_is(&self, task: TaskId, is_busy: bool) {
+        if let Some(mut phase) = self.find(task).and_then(|info| self.engine.watch(&info.id).ok())
+            && phase.wait_for(|phase| phase.is_busy == is_busy).await.is_ok()
+        {
+            return;
+        }
+        std::future::pending::<()>().await;
     }
 
     async fn before_stop(&self, assignment: &Assignment, limit: Duration) {

@@ -25,7 +25,7 @@ pub(crate) fn cause(info: &ContainerInfo) -> Option<String> {
     // Probes after the decisive one may have failed only because of the stop. The log has just the latest ones.
     let later = usize::try_from(health.failing_streak - check.max_failures()).unwrap_or(usize::MAX);
     let failures =
-        health.log.iter().rev().skip(later.min(health.log.len().saturating_sub(1))).take_while(|probe| probe.exit_code != 0);
+        health.log.iter().rev().skip(later.min(health.log.len().saturating_sub(1))).take_while(|probe| !probe.has_passed());
     Some(match failures.map(|probe| line(&probe.output)).find(|output| !output.is_empty()) {
         Some(output) => format!("health check `{command}` failed with `{output}`"),
         None => format!("health check `{command}` failed without output"),

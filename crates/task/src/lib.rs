@@ -117,6 +117,11 @@ impl Machine {
         self.status.ports = ports;
     }
 
+    /// Records whether the running task is busy.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.status.set_busy(is_busy);
+    }
+
     /// Determines the next step.
     #[must_use]
     pub fn next(&self) -> Step {

@@ -83,6 +83,10 @@ pub enum Feature {
     UserNamespaces,
     /// Settings of standalone containers in services, such as devices.
     HostSettings,
+    /// Programs without an image.
+    Programs,
+    /// The label `skep.stop.last`.
+    BusyTasks,
     /// Ports in host mode that are published on one IPv6 address.
     Ipv6HostPorts,
 }
@@ -141,6 +145,8 @@ impl Feature {
             Self::SharedVolumes => (14, "one volume for several replicas"),
             Self::UserNamespaces => (14, "user namespaces"),
             Self::HostSettings => (14, "container settings such as devices or shm_size in services"),
+            Self::Programs => (15, "host:, dir: and archive: in the place of an image"),
+            Self::BusyTasks => (15, "skep.stop.last"),
             Self::Ipv6HostPorts => (14, "IPv6 addresses of published ports"),
         }
     }

@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::Time;
 
+/// Label of a container whose health command can end with [`BUSY_CODE`].
+pub const BUSY_LABEL: &str = "com.skep.can-be-busy";
+/// Exit code for "healthy and busy". Docker reserves it, and counts it as a failure.
+pub const BUSY_CODE: i32 = 2;
+
 /// Configuration of a health check, from an image or a user. Zero or empty fields use the image's value, then Docker's
 /// default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -125,6 +130,17 @@ pub struct Probe {
     pub exit_code: i32,
     /// Beginning of the output.
     pub output: String,
+    /// The exit code means that the container is busy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_busy: bool,
+}
+
+impl Probe {
+    /// True if the probe found the container healthy.
+    #[must_use]
+    pub fn has_passed(&self) -> bool {
+        self.exit_code == 0 || self.is_busy
+    }
 }
 
 /// Health of a running container.
@@ -137,6 +153,9 @@ pub struct Health {
     /// Results of the last [`Health::MAX_LOG`] probes, oldest first.
     #[serde(default)]
     pub log: Vec<Probe>,
+    /// The last probe that passed found the container busy. Under load, single probes may time out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_busy: bool,
 }
 
 impl Health {
@@ -146,7 +165,8 @@ impl Health {
     /// Records the result of a probe. `early` is true during the start period. Returns true if the status changed.
     pub fn record(&mut self, config: &HealthConfig, probe: Probe, early: bool) -> bool {
         let before = self.status;
-        if probe.exit_code == 0 {
+        if probe.has_passed() {
+            self.is_busy = probe.is_busy;
             self.failing_streak = 0;
             self.status = HealthStatus::Healthy;
         } else if self.status != HealthStatus::Starting || !early {

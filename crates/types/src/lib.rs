@@ -45,6 +45,7 @@ pub mod page;
 pub mod path;
 pub mod peers;
 pub mod pem;
+pub mod program;
 pub mod reference;
 pub mod resources;
 pub mod restore;

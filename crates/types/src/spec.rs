@@ -280,6 +280,9 @@ pub struct TaskSpec {
     /// The container's image, if no registry has it. Set by the leader.
     #[serde(default)]
     pub image_pin: Option<crate::image::ImagePin>,
+    /// The health command reports whether the task is busy. The leader sets it from the labels of the service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_be_busy: bool,
     /// User namespace of the containers; see [`Self::userns_mode`]. The leader sets it from the labels of the service.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub userns: String,

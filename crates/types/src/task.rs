@@ -96,6 +96,24 @@ pub struct TaskStatus {
     pub draining: bool,
 }
 
+impl TaskStatus {
+    /// Message of a running task whose health command reports work in progress.
+    pub const BUSY: &str = "busy";
+
+    /// True if the task runs and has work in progress.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        self.state == TaskState::Running && self.message == Self::BUSY && !self.draining
+    }
+
+    /// Records whether a running task is busy.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.message = if is_busy { Self::BUSY } else { "started" }.into();
+        // The time orders reports, but clients show it as the start of the task.
+        self.timestamp = self.timestamp.after(std::time::Duration::from_nanos(1));
+    }
+}
+
 /// Container of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct ContainerStatus {

@@ -12,6 +12,7 @@ use futures_util::StreamExt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use skep_types::program::is_program;
 use skep_engine_api::{AttachOptions, WaitCondition};
 use skep_types::container::ContainerInfo;
 use skep_types::control::Code;
@@ -91,6 +92,10 @@ pub(crate) async fn create(
     let unbound = create_checks::ports_without_binding(&body, version);
     let mut request = create_json::read(body, version)?;
     request.name = query.name.unwrap_or_default();
+    if is_program(&request.config.image) {
+        // Clients pull only what they can parse.
+        app.images.fetch(&request.config.image).await?;
+    }
     if let Some(platform) = query.platform.filter(|p| !p.is_empty()) {
         let image = app.images.get(&request.config.image).await?;
         create_checks::platform(&request.config.image, &image, &platform)?;
@@ -126,7 +131,7 @@ pub(crate) async fn inspect(
     let mut out = detail(&info);
     add_old_fields(&mut out, &info, version);
     // Missing if the image was removed.
-    if let Ok(image) = app.images.get(&info.image_id).await {
+    if !is_program(&info.image_id) && let Ok(image) = app.images.get(&info.image_id).await {
         out["ImageManifestDescriptor"] = platform_descriptor(&image);
     }
     if truth(query.size.as_ref()) {

@@ -158,7 +158,7 @@ fn command(info: &ContainerInfo) -> String {
 /// Returns the name of a container's image, or the image's ID if the name now refers to another image.
 fn image_name<'a>(info: &'a ContainerInfo, images: &[ImageInfo]) -> &'a str {
     let is_current = super::image_names::find(images, &info.config.image).is_some_and(|i| i.id == info.image_id);
-    if is_current { &info.config.image } else { &info.image_id }
+    if is_current || skep_types::program::is_program(&info.config.image) { &info.config.image } else { &info.image_id }
 }
 
 /// Returns a container as listed by `ps`.

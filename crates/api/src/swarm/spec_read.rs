@@ -126,6 +126,7 @@ fn task(mut f: JsonFields) -> Handled<TaskSpec> {
         log_driver: log_driver.filter(|d| !d.is_empty()),
         log_options: options,
         image_pin: None,
+        can_be_busy: false,
         userns: String::new(),
     })
 }

@@ -66,7 +66,7 @@ pub async fn names(client: &Client, tasks: &[Value]) -> Result<Names, Failure> {
 pub fn short_image(image: &str) -> &str {
     let (name, digest) = image.split_once('@').unwrap_or((image, ""));
     let tagged = name.rsplit('/').next().is_some_and(|last| last.contains(':'));
-    let name = if tagged || digest.is_empty() { name } else { image };
+    let name = if tagged || digest.is_empty() || skep_compose::is_program(image) { name } else { image };
     name.strip_prefix("docker.io/library/").or_else(|| name.strip_prefix("docker.io/")).unwrap_or(name)
 }
 
@@ -105,13 +105,14 @@ pub fn rows(tasks: &[Value], names: &Names, show: Show<'_>) -> Vec<Value> {
         if !error.is_empty() {
             error = if show.no_trunc { format!("\"{error}\"") } else { format!("\"{}\"", ellipsis(&error, MAX_ERROR)) };
         }
+        let busy = if skep_explain::is_busy(task) { " (busy)" } else { "" };
         out.push(json!({
             "ID": if show.no_trunc || show.quiet { id } else { short_id(&id).to_owned() },
             "Name": shown,
             "Image": if show.no_trunc { image } else { short_image(&image).to_owned() },
             "Node": names.node(task["NodeID"].as_str().unwrap_or_default()),
             "DesiredState": title(&text(&task["DesiredState"])),
-            "CurrentState": format!("{} {}", title(&text(&task["Status"]["State"])), ago_text(&text(&task["Status"]["Timestamp"])).to_lowercase()),
+            "CurrentState": format!("{} {}{busy}", title(&text(&task["Status"]["State"])), ago_text(&text(&task["Status"]["Timestamp"])).to_lowercase()),
             "Error": error,
             "Ports": ports(task),
         }));

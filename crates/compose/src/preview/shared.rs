@@ -123,6 +123,9 @@ fn privileges(service: &YamlNode, shared: &mut SharedObjects) {
             shared.insert((capability.at.clone(), format!("the capability {name}")));
         }
     }
+    if let Some(image) = service.get("image").filter(|image| image.str().is_some_and(skep_types::program::reaches_host)) {
+        shared.insert((image.at.clone(), "a program of its node".to_owned()));
+    }
     for key in HOST_KEYS {
         let value = service.get(key).filter(|value| !matches!(value.value, Value::Bool(false)));
         shared.extend(value.map(|value| (value.at.clone(), format!("the setting {key}"))));

@@ -46,6 +46,7 @@ mod newest_files;
 mod options;
 mod placement;
 mod plugins;
+mod programs;
 mod recovery;
 mod refusals;
 mod registry;

@@ -74,7 +74,7 @@ impl TaskEngine for LocalObjects {
             architecture: facts.architecture,
             nano_cpus: facts.cpus * 1_000_000_000,
             memory: facts.memory,
-            plugins: own.chain(plugins).chain(runtimes).collect(),
+            plugins: own.chain(plugins).chain(runtimes).chain(self.0.config.defaults.host_programs.drivers()).collect(),
             ..NodeDescription::default()
         }
     }

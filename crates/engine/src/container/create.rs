@@ -35,6 +35,7 @@ impl Engine {
 
     async fn create_container(self: &Arc<Self>, mut request: CreateContainer) -> Result<String> {
         validate(&request)?;
+        self.admit_program(&mut request)?;
         let host = &mut request.host;
         // The API has already returned the warnings. For a task, there is no client that could read them.
         resources::fit(host, &self.runtime.facts().limits).map_err(invalid)?;
@@ -50,7 +51,7 @@ impl Engine {
         let image = self.images.image(request.image_id.as_ref().unwrap_or(&request.config.image))?;
         let user = if request.config.user.is_empty() { &image.user } else { &request.config.user };
         self.choose_userns(&mut request.host, user)?;
-        let mut lower = self.images.lower(&image.id)?;
+        let mut lower = self.image_layers(&image.id)?;
         lower.push(docker_paths::mark(&self.config.data_root).map_err(|e| internal("make the layer with /.dockerenv", e))?);
         self.check_networks(&request, &image)?;
         if request.host.network_mode == "none" {

@@ -133,6 +133,7 @@ impl Engine {
             return Err(conflict(format!("container {} is not running", container.id)));
         }
         container.must_not_be_paused(target, "exec")?;
+        container.read(|info| self.admit_exec(&info.config, &config))?;
         let id = crate::random_hex::<32>()?;
         let attributes = [("execID".to_owned(), id.clone())];
         publish(&self.events, is_probe, container.event(&format!("exec_create: {}", config.cmd.join(" ")), attributes));
@@ -197,6 +198,7 @@ impl Engine {
             tty: info.config.tty,
             stdin: info.config.attach_stdin,
             privileged: info.config.privileged,
+            host_paths: self.config.defaults.host_programs.paths.clone(),
             console_size: info.config.console_size,
         });
         self.execs.change(id, |e| e.running = true);

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use skep_host_api::shim::ShimRequest;
 use skep_types::container::{ContainerState, ExecConfig};
-use skep_types::health::{Health, HealthConfig, HealthStatus, Probe};
+use skep_types::health::{BUSY_CODE, BUSY_LABEL, Health, HealthConfig, HealthStatus, Probe};
 
+use crate::error::Code;
 use super::Container;
 use super::attach::call_shim;
 use crate::Engine;
@@ -24,8 +25,9 @@ impl Engine {
     /// Starts a task that probes a running container until it ends. Does nothing if the container has no health check.
     pub(crate) fn watch_health(self: &Arc<Self>, container: &Arc<Container>) {
         let info = container.info();
+        let Some(command) = super::program::health_command(&info.config) else { return };
         let Some(config) = info.config.health else { return };
-        let Some(command) = config.command(&info.config.shell) else { return };
+        let can_be_busy = info.config.labels.contains_key(BUSY_LABEL);
         let (engine, container) = (Arc::downgrade(self), Arc::clone(container));
         let started = info.started_at;
         let mut phase = container.watch();
@@ -40,9 +42,10 @@ impl Engine {
                         // Skip paused containers: they cannot respond, but are not unhealthy.
                         continue;
                     }
-                    let Some(probe) = probe(&engine, &container, &config, &command).await else { return };
+                    let Some(mut probe) = probe(&engine, &container, &config, &command).await else { return };
                     let Some(engine) = engine.upgrade() else { return };
-                    engine.metrics.checked(probe.exit_code != 0);
+                    probe.is_busy = can_be_busy && probe.exit_code == BUSY_CODE;
+engine.metrics.checked(!probe.has_passed());
                     engine.note_health(&container, &config, probe, early());
                 }
             };
@@ -56,6 +59,7 @@ impl Engine {
 
     fn note_health(&self, container: &Container, config: &HealthConfig, probe: Probe, early: bool) {
         let mut changed = None;
+        let was_busy = container.watch().borrow().is_busy;
         let change = |r: &mut super::ContainerRecord| {
             if r.info.state == ContainerState::Running {
                 let health = r.info.health.get_or_insert_with(Health::default);
@@ -64,10 +68,11 @@ impl Engine {
         };
         // Write to disk only if the status changes. The results of single probes may be lost.
         let _ = container.note(change);
-        let Some(status) = changed else { return };
-        if let Err(e) = container.update(false, |_| {}) {
+        let is_busy = container.watch().borrow().is_busy;
+        if (changed.is_some() || is_busy != was_busy) && let Err(e) = container.update(false, |_| {}) {
             tracing::error!(container = %container.id, error = %e, "changed health status could not be recorded");
         }
+        let Some(status) = changed else { return };
         self.container_event(container, &format!("health_status: {}", status.as_str()), []);
     }
 }
@@ -77,7 +82,11 @@ async fn probe(engine: &Weak<Engine>, container: &Container, config: &HealthConf
     let engine = engine.upgrade()?;
     let mut probe = Probe { start: crate::now(), exit_code: -1, ..Probe::default() };
     let exec = ExecConfig { cmd: command.to_vec(), attach_stdout: true, attach_stderr: true, ..ExecConfig::default() };
-    let id = engine.add_exec(&container.id, exec, true).ok()?;
+    let id = match engine.add_exec(&container.id, exec, true) {
+        // The host no longer allows this program.
+        Err(e) if e.code == Code::PermissionDenied => return Some(Probe { output: e.message, end: crate::now(), ..probe }),
+        added => added.ok()?,
+    };
     let mut output = Vec::new();
     let started = match tokio::time::timeout(START_LIMIT, engine.exec_start(&id)).await {
         Ok(Ok(stream)) => Ok(stream),

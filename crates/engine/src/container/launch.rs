@@ -300,6 +300,7 @@ impl Engine {
             runtime_root: self.config.exec_root.join("rt"),
             files: files::staged(&record.files),
             users: None,
+            host_paths: self.host_paths(info)?,
         };
         userns::configure(&mut shim, info, netns, &etc_dir)?;
         Ok(shim)

@@ -141,6 +141,9 @@ impl Engine {
                 Ok(MountPoint { kind, source, destination, rw, ..MountPoint::default() })
             }
             MountKind::Image => {
+                if skep_types::program::reaches_host(&mount.source) {
+                    return Err(invalid(format!("cannot mount {} as an image: use a bind mount", mount.source)));
+                }
                 // Clients would pull the container's own image again after a 404.
                 let image = self.images.image(&mount.source).map_err(|e| invalid(e.message))?;
                 let (kind, name) = ("image".to_owned(), mount.source.clone());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
+use skep_types::program::{is_host, reaches_host};
 use skep_host_api::reach::{ReachOutcome, ReachRefusal, ReachRequest, ReachWork, Root};
 use skep_types::container::{MountPoint, PathStat};
 use skep_types::usage::FilesystemChange;
@@ -124,6 +125,11 @@ impl Engine {
     async fn helper(&self, container: &Arc<Container>, view: FileView, work: ReachWork) -> Result<(Helper, ChildStdin)> {
         let guard = Arc::clone(&container.ops).lock_owned().await;
         let record = container.record();
+        if is_host(&record.info.config.image) {
+            // The helper has the rights of root, which the host may not have allowed.
+            let text = format!("container {} has the files of its host: use exec to read or change them", record.info.name);
+            return Err(EngineError::new(Code::PermissionDenied, text));
+        }
         let (lower, upper) = (record.lower, container.dir.join("upper"));
         let (bundle, rootfs) = (container.bundle.clone(), container.dir.join("rootfs"));
         let running = container.is_running();
@@ -293,6 +299,9 @@ impl Engine {
     #[boxed]
     pub async fn layer(&self, target: &str) -> Result<ArchiveStream> {
         let container = self.find(target)?;
+        if container.read(|info| reaches_host(&info.config.image)) {
+            return Err(invalid(format!("cannot commit container {target}: it has no image")));
+        }
         self.send_all(&container, FileView::Layer).await
     }
 

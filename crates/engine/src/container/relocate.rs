@@ -2,12 +2,18 @@
 
 use std::path::Path;
 
+use skep_types::program::reaches_host;
+
 use super::ContainerRecord;
 
 /// Changes the paths of layers, volumes and files if the record was written in another data root.
 pub(crate) fn relocate(record: &mut ContainerRecord, data_root: &Path) {
-    let former = record.lower.iter().find_map(|layer| root_of(layer)).map(Path::to_owned);
-    let Some(former) = former.filter(|former| former != data_root) else { return };
+    let former = match reaches_host(&record.info.config.image) {
+        // The container has no layer of an image. Its directory is `ROOT/containers/ID`.
+        true => Path::new(&record.info.etc_dir).ancestors().nth(2),
+        false => record.lower.iter().find_map(|layer| root_of(layer)),
+    };
+    let Some(former) = former.map(Path::to_owned).filter(|former| former != data_root) else { return };
     let moved = |path: &Path| path.strip_prefix(&former).map_or_else(|_| path.to_owned(), |rest| data_root.join(rest));
     for path in record.lower.iter_mut().chain(record.copy_up.iter_mut().map(|(volume, _)| volume)) {
         *path = moved(path);

@@ -12,6 +12,7 @@ use serde_json::json;
 use skep_host_api::shim::{ExecRequest, FailureReason, ShimConfig};
 use skep_types::userns::IdRange;
 
+use super::host_program::HostProgram;
 use super::external::{self, External};
 use super::launch::{Console, load_filter, runtime_id, set_identity};
 use super::mapping::UserNamespace;
@@ -39,6 +40,7 @@ struct ExecPlan {
     ids: Option<IdRange>,
     /// The nested control group of the first process. The kernel accepts no process in a group whose children have controllers.
     group: Option<String>,
+    host_program: Option<HostProgram>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -75,6 +77,8 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
         "rlimits": config.spec["process"]["rlimits"], "apparmorProfile": config.spec["process"]["apparmorProfile"],
     });
     set_identity(&mut process, &identity);
+    let find = || HostProgram::of(&process, user, &request.cwd, &request.host_paths);
+    let host_program = config.host_paths.is_some().then(find).transpose()?;
     let capabilities = if request.privileged { all_capabilities() } else { config.capabilities.clone() };
     let external = config.runtime.as_ref().map(|runtime| External::new(config, runtime));
     if external.is_some() {
@@ -97,6 +101,7 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
         cwd: request.cwd.clone(),
         console_size: if request.tty { request.console_size } else { None },
         external,
+        host_program,
         init,
         ids: config.users.as_ref().map(|users| users.ids),
         group: cgroup::nested_group(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), init),
@@ -167,10 +172,11 @@ fn join(path: &Path) -> Result<i32, ShimStartError> {
     let filter = load_filter(plan.seccomp.as_deref())?;
     let directory = WorkingDirectory::new(&plan.cwd, false);
     let namespace = plan.ids.map(|ids| UserNamespace::of_process(plan.init, ids)).transpose()?;
+    let workload = Workload::new(&plan.capabilities, filter, directory).sized(plan.console_size);
     let mut builder = ContainerBuilder::new(plan.runtime_id.clone(), SyscallType::Linux)
         .with_root_path(&plan.runtime_root)
         .map_err(|e| ShimError(chain(&e)))?
-        .with_executor(Workload::new(&plan.capabilities, filter, directory).sized(plan.console_size).in_namespace(namespace));
+        .with_executor(workload.in_namespace(namespace).of_host(plan.host_program));
     if plan.console.is_some() {
         builder = builder.with_console_socket(plan.console.clone());
     } else {

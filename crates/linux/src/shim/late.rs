@@ -27,6 +27,8 @@ use super::{ShimError, targets};
 const TERMINAL: [&str; 2] = ["/dev/pts", "/dev/console"];
 /// Mount options that are attributes of the mount, by their bits in the kernel.
 const ATTRIBUTES: [(&str, u64); 4] = [("ro", 1), ("nosuid", 2), ("nodev", 4), ("noexec", 8)];
+/// The attribute `ro`.
+pub(super) const READ_ONLY: u64 = ATTRIBUTES[0].1;
 /// Opposites of the attributes.
 const DEFAULTS: [(&str, u64); 4] = [("rw", 1), ("suid", 2), ("dev", 4), ("exec", 8)];
 
@@ -54,7 +56,7 @@ pub(super) fn has(mount: &Value, options: &[&str]) -> bool {
     mount["options"].as_array().is_some_and(|all| all.iter().any(|o| options.iter().any(|option| o == option)))
 }
 
-fn destination(mount: &Value) -> &str {
+pub(super) fn destination(mount: &Value) -> &str {
     mount["destination"].as_str().unwrap_or_default()
 }
 
@@ -69,7 +71,7 @@ pub(super) fn copy_shared(spec: &Value) -> Result<SharedMounts, ShimError> {
     shared.map(one).collect()
 }
 
-fn copy(source: &str, recursive: bool) -> Result<OwnedFd, ShimError> {
+pub(super) fn copy(source: &str, recursive: bool) -> Result<OwnedFd, ShimError> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     let flags = if recursive { flags | OpenTreeFlags::AT_RECURSIVE } else { flags };
     open_tree(CWD, source, flags).map_err(|e| ShimError::new(&format!("mount {source}"), e))
@@ -156,13 +158,13 @@ fn detach(mount: &Value, shared: &mut SharedMounts) -> Result<OwnedFd, ShimError
         (set | bit(&ATTRIBUTES)) & !bit(&DEFAULTS)
     });
     change(&tree, attributes, None, false).map_err(|e| failed(&e))?;
-    let recursive = if options.contains(&"rro") { ATTRIBUTES[0].1 } else { 0 };
+    let recursive = if options.contains(&"rro") { READ_ONLY } else { 0 };
     let propagation = (is_bind && !is_exchanged).then_some(MountPropagationFlags::PRIVATE);
     change(&tree, recursive, propagation, true).map_err(|e| failed(&e))?;
     Ok(tree)
 }
 
-fn tmpfs(options: &[&str]) -> rustix::io::Result<OwnedFd> {
+pub(super) fn tmpfs(options: &[&str]) -> rustix::io::Result<OwnedFd> {
     let context = fsopen("tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
     for option in options {
         let is_attribute = ATTRIBUTES.iter().chain(&DEFAULTS).any(|(name, _)| name == option);
@@ -178,7 +180,7 @@ fn tmpfs(options: &[&str]) -> rustix::io::Result<OwnedFd> {
 
 /// Sets attributes and propagation of a detached mount, and of those below it if `recursive` is set.
 #[allow(unsafe_code)]
-fn change(
+pub(super) fn change(
     tree: &OwnedFd,
     attributes: u64,
     propagation: Option<MountPropagationFlags>,

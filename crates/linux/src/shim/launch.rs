@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use skep_host_api::resources::{CgroupLimits, CgroupResources, DeviceRule};
 use skep_host_api::shim::{FailureReason, ShimConfig};
 
+use super::host_program::HostProgram;
 use super::external::External;
 use super::late::{LateMounts, SharedMounts};
 use super::mapping::UserNamespace;
@@ -56,7 +57,9 @@ pub(crate) fn create(
         return Ok((Created::Other(other), session));
     }
     let directory = std::mem::replace(&mut spec["process"]["cwd"], json!("/"));
-    let directory = WorkingDirectory::new(directory.as_str().unwrap_or_default(), true);
+    let cwd = directory.as_str().unwrap_or_default();
+    let program = config.host_paths.as_ref().map(|paths| HostProgram::of(&spec["process"], &config.user, cwd, paths)).transpose()?;
+    let directory = WorkingDirectory::new(cwd, program.is_none());
     let _owner = namespace.as_ref().map(|namespace| own_files(config, namespace)).transpose()?;
     let late = LateMounts::take(&config.rootfs, &mut spec, shared)?;
     // The limits are set when the first process exists; see `restrict`.
@@ -74,7 +77,7 @@ pub(crate) fn create(
             Workload::new(&config.capabilities, filter, directory)
                 .under_init(config.init)
                 .sized(size)
-                .with_mounts(late)
+                .with_mounts(late).of_host(program)
                 .in_namespace(namespace),
         );
     let (streams, given) = Streams::make(config.tty, config.open_stdin)?;

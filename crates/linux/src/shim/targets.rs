@@ -142,7 +142,7 @@ fn broken_link(root: &Path, mounts: &[Value]) -> Option<String> {
 }
 
 /// Rejects mounts on files of `/proc`, through which the runtime confines the container.
-fn check(mount: &Value, resolved: &Path) -> Result<(), ShimError> {
+pub(super) fn check(mount: &Value, resolved: &Path) -> Result<(), ShimError> {
     let Ok(below) = resolved.strip_prefix("/proc") else { return Ok(()) };
     let target = mount["destination"].as_str().unwrap_or_default();
     let is_proc = || {
@@ -164,7 +164,7 @@ fn check(mount: &Value, resolved: &Path) -> Result<(), ShimError> {
 }
 
 /// Creates the target of a mount: a file if a file is mounted, else a directory.
-fn create(root: &Path, path: &Path, mount: &Value) -> Result<(), ShimError> {
+pub(super) fn create(root: &Path, path: &Path, mount: &Value) -> Result<(), ShimError> {
     let make = if mounts_file(mount) { make_file } else { make_dir_inside };
     make(root, &path.to_string_lossy())
 }

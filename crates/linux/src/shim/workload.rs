@@ -16,6 +16,7 @@ use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use rustix::fs::FileType;
 
+use super::host_program::HostProgram;
 use super::init;
 use super::late::LateMounts;
 use super::mapping::UserNamespace;
@@ -34,6 +35,7 @@ pub(crate) struct Workload {
     late: Option<Rc<LateMounts>>,
     namespace: Option<Rc<UserNamespace>>,
     directory: Rc<WorkingDirectory>,
+    host_program: Option<HostProgram>,
 }
 
 /// Directory in which the program starts. The program's own process enters it, because the runtime library does not say which
@@ -81,6 +83,7 @@ impl Workload {
             late: None,
             namespace: None,
             directory: Rc::new(directory),
+            host_program: None,
         }
     }
 
@@ -101,6 +104,22 @@ impl Workload {
     /// Runs the process in a user namespace.
     pub(super) fn in_namespace(self, namespace: Option<UserNamespace>) -> Self {
         Self { namespace: namespace.map(Rc::new), ..self }
+    }
+
+    /// Runs this file of the host instead of searching for the program.
+    pub(super) fn of_host(self, host_program: Option<HostProgram>) -> Self {
+        Self { host_program, ..self }
+    }
+
+    fn program(&self, spec: &Spec) -> Result<(PathBuf, Vec<String>), String> {
+        let process = spec.process().as_ref().ok_or("no process in the configuration")?;
+        let args = process.args().clone().unwrap_or_default();
+        let name = args.first().filter(|n| !n.is_empty()).ok_or("exec: \"\": executable file not found in $PATH")?;
+        let file = match &self.host_program {
+            Some(program) => program.inside()?,
+            None => find(name, search_path(process.env().iter().flatten().map(String::as_str)))?,
+        };
+        Ok((file, args))
     }
 
     /// Does the last work that needs the privileges of the host, and gives them up if the container has a user namespace.
@@ -161,7 +180,7 @@ fn reset_signals() {
 
 /// Finds the program like a shell. The errors have Docker's texts, from which clients derive the exit codes 126 and
 /// 127.
-fn find(name: &str, path: &str) -> Result<PathBuf, String> {
+pub(super) fn find(name: &str, path: &str) -> Result<PathBuf, String> {
     let runnable = |p: &Path| p.metadata().is_ok_and(|m| m.is_file() && m.permissions().mode() & 0o111 != 0);
     if name.contains('/') {
         let file = Path::new(name);
@@ -180,23 +199,15 @@ fn find(name: &str, path: &str) -> Result<PathBuf, String> {
         .ok_or_else(|| format!("exec: \"{name}\": executable file not found in $PATH"))
 }
 
-fn program(spec: &Spec) -> Result<(PathBuf, Vec<String>), String> {
-    let process = spec.process().as_ref().ok_or("no process in the configuration")?;
-    let args = process.args().clone().unwrap_or_default();
-    let path = process
-        .env()
-        .iter()
-        .flatten()
-        .find_map(|e| e.strip_prefix("PATH="))
-        .unwrap_or("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
-    let name = args.first().filter(|n| !n.is_empty()).ok_or("exec: \"\": executable file not found in $PATH")?;
-    Ok((find(name, path)?, args))
+/// Returns the directories in which a process with this environment finds programs.
+pub(super) fn search_path<'a>(mut env: impl Iterator<Item = &'a str>) -> &'a str {
+    env.find_map(|e| e.strip_prefix("PATH=")).unwrap_or("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 }
 
 impl Executor for Workload {
     fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {
         self.directory.enter().map_err(ExecutorError::Other)?;
-        let (file, args) = program(spec).map_err(ExecutorError::Other)?;
+        let (file, args) = self.program(spec).map_err(ExecutorError::Other)?;
         if self.init {
             init::close_descriptors();
             // The library has set the profile for the next `execve`, which the init never calls.
@@ -233,7 +244,7 @@ impl Executor for Workload {
     fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {
         // The library calls this as the last step of creating a container. The mounts may contain the working directory, to which the
         // path of the program may be relative.
-        let checked = self.complete(spec).and_then(|()| self.directory.enter()).and_then(|()| program(spec));
+        let checked = self.complete(spec).and_then(|()| self.directory.enter()).and_then(|()| self.program(spec));
         checked.map(drop).map_err(ExecutorValidationError::ArgValidationError)
     }
 }

@@ -282,6 +282,9 @@ fn running(store: &Store, volume: &str, from: Option<NodeId>) -> Result<(User, N
 /// Checks that the constraints of a service permit the target of a move.
 fn check_constraints(store: &Store, service: &Service, from: NodeId, target: &Node, repin: bool) -> Result<(), ControlError> {
     let (service_name, host) = (&service.spec.name, &target.description.hostname);
+    if let Some(why) = target.description.program_refusal(&service.spec.task.container) {
+        return Err(refused(format!("{service_name} cannot run on {host}, which {why}: see host-programs in its daemon.json")));
+    }
     let constraints = &service.spec.task.placement.constraints;
     let excludes = |constraint: &&String| !fits_all(std::slice::from_ref(*constraint), target);
     let moved = store.node(from).map(|source| repinned(constraints, source, target)).unwrap_or_default();

@@ -8,7 +8,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{JobStatus, Service, UpdateState, UpdateStatus, Version};
 use skep_types::reference::is_same_image;
-use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceSpec, TaskSpec};
+use skep_types::spec::{PortConfig, Protocol, PublishMode, ServiceMode, ServiceSpec, TaskSpec};
 use skep_types::{ServiceId, Time, names};
 use tokio::sync::MutexGuard;
 
@@ -101,7 +101,7 @@ pub(crate) fn add(
     now: Time,
 ) -> Result<Vec<Op>, ControlError> {
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
-    let spec = &userns::apply(spec, None)?;
+    let spec = &with_task_options(spec, None)?;
     validate::service(store, spec, None)?;
     expiry::check(store, &spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
@@ -114,6 +114,22 @@ pub(crate) fn add(
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
     Ok(ops)
+}
+
+/// Copies the labels that nodes act on to the task spec, so that a change replaces the tasks.
+fn with_task_options(mut spec: ServiceSpec, old: Option<&ServiceSpec>) -> Result<ServiceSpec, ControlError> {
+    spec.task.can_be_busy = skep_options::stops_busy_last(&spec.labels);
+    let container = &spec.task.container;
+    let has_no_check = match container.health.as_ref().and_then(|health| health.test.first()) {
+        Some(kind) => kind == "NONE",
+        // An image may have its own check.
+        None => skep_types::program::is_program(&container.image),
+    };
+    if spec.task.can_be_busy && (has_no_check || !matches!(spec.mode, ServiceMode::Replicated { .. })) {
+        let text = format!("label {}=busy needs a replicated service with a health check", skep_options::STOP_LAST);
+        return Err(crate::error::invalid(text));
+    }
+    userns::apply(spec, old)
 }
 
 /// Whether the tasks of `old` can stay. Changed registry credentials do not affect running tasks, nor does the node that had the
@@ -181,7 +197,7 @@ pub(crate) fn replace_spec(
         return Err(rpc(Code::Unimplemented, "service mode change is not allowed"));
     }
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
-    let requested = &userns::apply(requested, Some(&old.spec))?;
+    let requested = &with_task_options(requested, Some(&old.spec))?;
     validate::service(store, requested, Some(old.id))?;
     expiry::check(store, &requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, rollback, now);

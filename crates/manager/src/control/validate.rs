@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use skep_types::program::Program;
 use skep_plan::constraint::Constraint;
 use skep_state::{ObjectKey, ServiceTag, Store};
 use skep_types::control::{Code, ControlError};
@@ -62,6 +63,7 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
     endpoint(spec)?;
     readable(store, spec)?;
     settings::check(store, spec)?;
+    super::program::check(store, spec)?;
     super::group::check(store, spec).map_err(invalid)?;
     let publishes = spec.endpoint.ports.iter().any(|p| p.mode == PublishMode::Ingress);
     let is_routed = skep_options::hosts::has_host(spec);
@@ -141,7 +143,7 @@ fn container(c: &ContainerSpec) -> Result<(), ControlError> {
     if c.image.is_empty() {
         return Err(invalid("ContainerSpec: image reference must be provided"));
     }
-    if Reference::parse(&c.image).is_err() {
+    if Program::parse(&c.image).map_err(invalid)?.is_none() && Reference::parse(&c.image).is_err() {
         return Err(invalid(format!("ContainerSpec: {:?} is not a valid repository/tag", c.image)));
     }
     let mut targets = BTreeSet::new();

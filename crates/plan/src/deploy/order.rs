@@ -24,6 +24,7 @@ fn is_same(stored: &ServiceSpec, requested: &ServiceSpec) -> bool {
     let mut requested = requested.clone();
     requested.traefik.clone_from(&stored.traefik);
     requested.task.userns.clone_from(&stored.task.userns);
+    requested.task.can_be_busy = stored.task.can_be_busy;
     requested == *stored
 }
 

@@ -8,7 +8,7 @@ use skep_types::object::{Service, SlotKey, Task, TaskState};
 use skep_types::spec::ServiceMode;
 use skep_types::{TaskId, Time};
 
-use crate::constraint::fits_all;
+use crate::constraint::admits;
 use crate::slot::{Slot, ended_on_its_own, read_slots};
 use crate::{needs_no_update, restart};
 
@@ -83,8 +83,7 @@ pub(super) fn of_service(store: &Store, service: &Service, now: Time) -> Readine
         ServiceMode::Replicated { replicas } => best(replicas),
         ServiceMode::ReplicatedJob { total_completions, .. } => best(total_completions),
         ServiceMode::Global | ServiceMode::GlobalJob => {
-            let constraints = &service.spec.task.placement.constraints;
-            let nodes = store.nodes().filter(|node| node.accepts_tasks() && fits_all(constraints, node));
+            let nodes = store.nodes().filter(|node| node.accepts_tasks() && admits(&service.spec.task, node));
             let worst = nodes.map(|node| of(slots.get(&SlotKey::node(node.id)))).max();
             worst.unwrap_or_else(|| waiting("it has no task: no node meets its constraints"))
         }

@@ -10,7 +10,7 @@ use skep_types::{NodeId, ServiceId};
 
 use super::beside;
 use super::needs::{Needs, Occupants};
-use crate::constraint::fits_all;
+use crate::constraint::admits;
 
 /// The scheduler's filters, in Docker's order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +18,7 @@ pub(super) enum Filter {
     Ready,
     Resource,
     Plugin,
+    HostProgram,
     Device,
     Constraint,
     Platform,
@@ -35,6 +36,7 @@ impl Filter {
             Self::Ready => format!("{nodes} not available for new tasks"),
             Self::Resource => format!("insufficient resources on {nodes}"),
             Self::Plugin => format!("missing plugin on {nodes}"),
+            Self::HostProgram => format!("host program not allowed on {nodes}"),
             Self::Device => format!("missing device on {nodes}"),
             Self::Members => format!("the other services of its group do not fit on {nodes}"),
             Self::Constraint => format!("scheduling constraints not satisfied on {nodes}"),
@@ -110,7 +112,7 @@ impl Group {
     }
 
     pub(super) fn meets_constraints(&self, node: &Node) -> bool {
-        self.with_members().all(|one| fits_all(&one.needs.spec.placement.constraints, node))
+        self.with_members().all(|one| admits(&one.needs.spec, node))
     }
 
     pub(super) fn has_preferences(&self) -> bool {

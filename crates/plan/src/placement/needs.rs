@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use skep_types::program::is_program;
 use skep_types::Feature;
 use skep_types::object::Node;
 use skep_types::spec::{GenericResource, Protocol, TaskSpec};
@@ -94,8 +95,9 @@ impl Needs {
         let placement = &self.spec.placement;
         let runtime = self.runtime().map(|name| format!("runtime {name}"));
         let userns = self.has_userns().then(|| "user namespaces".to_owned());
+        let program = self.spec.container.host_program().map(|program| format!("host program {program:?}"));
         let drivers: Vec<String> =
-            self.spec.log_driver.iter().chain(&self.volume_drivers).cloned().chain(runtime).chain(userns).collect();
+            self.spec.log_driver.iter().chain(&self.volume_drivers).cloned().chain(runtime).chain(userns).chain(program).collect();
         let any = placement.constraints.is_empty() && placement.platforms.is_empty() && drivers.is_empty();
         (!any).then(|| (placement.constraints.clone(), placement.platforms.clone(), drivers))
     }
@@ -103,6 +105,11 @@ impl Needs {
     /// Returns the runtime of the containers, unless every node has it.
     fn runtime(&self) -> Option<&str> {
         self.spec.container.settings.as_ref()?.host.runtime.other_name()
+    }
+
+    fn features(&self) -> impl Iterator<Item = Feature> {
+        let program = is_program(&self.spec.container.image).then_some(Feature::Programs);
+        program.into_iter().chain(self.spec.can_be_busy.then_some(Feature::BusyTasks))
     }
 
     fn has_userns(&self) -> bool {
@@ -153,6 +160,9 @@ impl Needs {
         if self.spec.container.settings.is_some() && !node.description.supports(Feature::HostSettings) {
             found(Filter::Settings, &|| "runs a release that would ignore settings of the container: update it".to_owned())?;
         }
+        for feature in self.features().filter(|feature| !node_has.supports(*feature)) {
+            found(Filter::Settings, &|| format!("runs a release that does not support {}: update it", feature.name()))?;
+        }
         for (protocol, port) in self.host_ports.iter().copied().filter(|(protocol, port)| here.uses_port(*protocol, *port)) {
             found(Filter::HostPort, &|| {
                 format!("port {port}/{} is used by {}", protocol.as_str(), here.port_user(protocol, port))
@@ -184,6 +194,9 @@ impl Needs {
         }
         if self.has_userns() && !has(userns::DRIVER.0, userns::DRIVER.1) {
             found(Filter::Plugin, &|| "does not support user namespaces".to_owned())?;
+        }
+        if let Some(why) = node.description.program_refusal(&self.spec.container) {
+            found(Filter::HostProgram, &|| why.clone())?;
         }
         for (text, constraint) in &self.constraints {
             if !constraint.as_ref().is_some_and(|constraint| constraint.fits(node)) {

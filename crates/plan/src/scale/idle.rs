@@ -54,11 +54,11 @@ pub(super) fn rest(
     replicas: u64,
     next: (ScaleStatus, u64),
     work: Work,
-    is_updating: bool,
+    needs_tasks: bool,
     now: Time,
 ) -> (ScaleStatus, u64) {
     let (mut status, number) = next;
-    let Some(idle) = settings.idle.filter(|_| !settings.is_watching && !is_updating && !work.is_busy && !work.is_requested)
+    let Some(idle) = settings.idle.filter(|_| !settings.is_watching && !needs_tasks && !work.is_busy && !work.is_requested)
     else {
         status.idle_since = None;
         return (status, number);

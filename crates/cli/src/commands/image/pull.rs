@@ -13,7 +13,7 @@ use crate::output::print;
 #[must_use]
 pub fn tagged(image: &str) -> String {
     match split(image) {
-        (name, "") => format!("{name}:latest"),
+        (name, "") if !skep_compose::is_program(image) => format!("{name}:latest"),
         _ => image.to_owned(),
     }
 }
@@ -21,6 +21,9 @@ pub fn tagged(image: &str) -> String {
 /// Splits an image name from its tag or digest, which is empty if there is none.
 #[must_use]
 pub fn split(image: &str) -> (&str, &str) {
+    if skep_compose::is_program(image) {
+        return (image, "");
+    }
     if let Some(parts) = image.split_once('@') {
         return parts;
     }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::commands::image::pull::tagged;
 use crate::app::Failure;
 use crate::client::{Client, escape, query};
 use crate::options::{filter, put};
@@ -49,17 +50,11 @@ async fn files(client: &Client, spec: &mut Value, kind: &str, path: &str, what: 
     Ok(())
 }
 
-/// Appends the tag `latest` if the image has neither tag nor digest.
-pub(super) fn tagged(image: &str) -> String {
-    let last = image.rsplit('/').next().unwrap_or(image);
-    if last.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
-}
-
 /// Looks up the digest and the platforms of the spec's image in its registry, through the daemon, and adds them to the
 /// spec. If this fails, returns a warning; the service can be created without them.
 pub(super) async fn pin(client: &Client, spec: &mut Value, headers: &[(&str, &str)]) -> Option<String> {
     let image = spec.pointer("/TaskTemplate/ContainerSpec/Image")?.as_str()?.to_owned();
-    if image.contains('@') {
+    if image.contains('@') || skep_compose::is_program(&image) {
         return None;
     }
     let tagged = tagged(&image);

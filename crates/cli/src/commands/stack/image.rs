@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use skep_compose::{PullPolicy, Stack};
 
+use crate::commands::image::pull::tagged;
 use super::fetch;
 use super::plan::{self, Current, IMAGE};
 use crate::app::{App, Failure};
@@ -70,8 +71,8 @@ pub async fn look_up(
 
 /// True if the service's image must be looked up.
 fn needs_lookup(service: &skep_compose::StackService, current: &Current, resolve: Resolve) -> bool {
-    // The image already has a digest.
-    if service.image.contains('@') {
+    // The image already has a digest, or no registry.
+    if service.image.contains('@') || skep_compose::is_program(&service.image) {
         return false;
     }
     let same = plan::service(current, &service.name).is_some_and(|s| s["Spec"]["Labels"][IMAGE] == service.image.as_str());
@@ -93,12 +94,6 @@ async fn pin(app: &App, client: &Client, image: &str, send_auth: bool) -> Option
     let platforms = found["Platforms"].as_array().cloned().unwrap_or_default();
     let platforms = platforms.iter().map(|p| json!({"Architecture": p["architecture"], "OS": p["os"]})).collect();
     Some(ResolvedImage { image: format!("{}@{digest}", tagged(image)), platforms })
-}
-
-/// Appends the tag `latest` if the image has neither tag nor digest, as all clients do.
-fn tagged(image: &str) -> String {
-    let name = image.rsplit('/').next().unwrap_or(image);
-    if name.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
 }
 
 /// Sets the image in a service's request body. Returns a warning if its digest is unknown.

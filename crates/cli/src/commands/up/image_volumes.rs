@@ -36,6 +36,9 @@ pub(super) fn losses(old: &Value, new: &Value) -> Vec<String> {
 
 /// Returns the volumes of an image. The manager's copy saves requests, which registries limit.
 async fn look_up(app: &App, service: &StackService, sends_credentials: bool) -> Result<Vec<String>, Failure> {
+    if skep_compose::is_program(&service.image) {
+        return Ok(Vec::new());
+    }
     let image = service.image.split('/').map(escape).collect::<Vec<_>>().join("/");
     match app.client().await?.call("GET", &format!("/images/{image}/json"), None).await {
         Ok(local) => {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::Value;
+use skep_types::program::HostPrograms;
 use skep_cli::options::refs;
 use skep_engine::ContainerDefaults;
 use skep_host_api::shim::OciRuntime;
@@ -138,6 +139,13 @@ fn mode(values: &Values, key: &str, allowed: [&str; 2]) -> Result<String, Config
     Err(values.refuse(key, format!("this mode is not supported as default: use {:?} or {:?}", allowed[0], allowed[1])))
 }
 
+fn host_programs(value: Option<&Value>) -> Result<HostPrograms, String> {
+    let Some(value) = value else { return Ok(HostPrograms::default()) };
+    let allowed: HostPrograms = serde_json::from_value(value.clone()).map_err(|e| e.to_string())?;
+    allowed.validate()?;
+    Ok(allowed)
+}
+
 /// Returns the defaults for containers.
 pub(super) fn read(values: &Values) -> Result<ContainerDefaults, ConfigError> {
     let dns = values.list("dns");
@@ -159,6 +167,7 @@ pub(super) fn read(values: &Values) -> Result<ContainerDefaults, ConfigError> {
     };
     Ok(ContainerDefaults {
         userns,
+        host_programs: host_programs(values.get("host-programs")).map_err(|why| values.refuse("host-programs", why))?,
         ulimits: ulimits(values.get("default-ulimits")).map_err(|why| values.refuse("default-ulimits", why))?,
         shm_size: values.number("default-shm-size")?.unwrap_or_default(),
         dns,

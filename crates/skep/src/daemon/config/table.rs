@@ -230,6 +230,7 @@ pub(super) const SETTINGS: &[ConfigOption] = &[
     row("", "containerd-plugin-namespace", Text, "", NO_CONTAINERD, ""),
     row("", "deprecated-key-path", Text, "", Needless("Skep does not sign manifests"), ""),
     row("", "host-gateway-ip", Text, "", Works, ""),
+    row("", "host-programs", Object, "", Works, ""),
 ];
 
 #[cfg(test)]

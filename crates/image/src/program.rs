@@ -1,0 +1,81 @@
+//! Programs in the place of images. An archive becomes an image with one layer; the store has nothing of `host:` and `dir:`.
+
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::sync::Arc;
+
+use skep_dockerfile::RunConfig;
+use skep_engine_api::ImportParameters;
+use skep_types::host::ImageInfo;
+use skep_types::program::{ARCHIVES, Program};
+
+use crate::archive::Blocking;
+use crate::clean::REQUESTED;
+use crate::config::clock;
+use crate::digest::Meter;
+use crate::error::{ImageError, Result};
+use crate::platform::host_platform;
+use crate::store::ImageStore;
+
+/// Max bytes of a download. A server must not fill the disk before the digest shows that its file is the wrong one.
+const MAX_ARCHIVE: u64 = 16 << 30;
+
+/// Returns the name of an archive in the store. Unlike a tag, no client can give it to another image.
+fn stored_name(digest: &str) -> String {
+    format!("{ARCHIVES}@{digest}")
+}
+
+impl ImageStore {
+    /// Like [`Self::get`], but also describes programs.
+    pub(crate) fn runnable(&self, text: &str) -> Result<ImageInfo> {
+        match Program::parse(text).map_err(ImageError::Rejected)? {
+            None => self.get(text),
+            Some(Program::Archive { digest, .. }) => self.get(&stored_name(&digest)),
+            Some(program) => {
+                let platform = host_platform();
+                Ok(ImageInfo { id: program.to_string(), os: platform.os, architecture: platform.architecture, ..ImageInfo::default() })
+            }
+        }
+    }
+
+    /// Downloads the archive of a program if the store lacks it. Returns the ID of the image.
+    pub(crate) async fn fetch_program(self: &Arc<Self>, text: &str) -> Result<String> {
+        let known = self.runnable(text).map(|image| image.id);
+        let Some(Program::Archive { url, digest }) = Program::of(text) else { return known };
+        if let Ok(id) = known {
+            return self.change(|index| {
+                index.needed(&id, clock(), REQUESTED);
+                Ok(id)
+            });
+        }
+        let (store, content) = (Arc::clone(self), Blocking::new(self.download(&url).await?));
+        let done = tokio::task::spawn_blocking(move || store.keep_program(content, &url, &digest)).await;
+        done.map_err(|e| ImageError::io("import", text, io::Error::other(e)))?
+    }
+
+    /// Nothing is unpacked before the digest has been verified.
+    fn keep_program(self: &Arc<Self>, content: impl Read, url: &str, digest: &str) -> Result<String> {
+        let (file, found) = self.spool(content).map_err(|e| ImageError::io("download", url, e))?;
+        if found != digest {
+            return Err(ImageError::Rejected(format!("wrong checksum of {url}: the file has {found}, not {digest}")));
+        }
+        let import = ImportParameters { comment: format!("Imported from {url}"), ..ImportParameters::default() };
+        let id = self.import_from(file, &import, RunConfig::default(), host_platform())?;
+        self.change(|index| {
+            index.publish(stored_name(digest), id.clone());
+            index.fetched.insert(id.clone(), clock());
+            Ok(id)
+        })
+    }
+
+    /// Copies a stream to a file without a name, and returns it with its digest.
+    fn spool(&self, content: impl Read) -> io::Result<(File, String)> {
+        let path = self.blobs.scratch();
+        let mut file = File::create_new(&path)?;
+        std::fs::remove_file(path)?;
+        let mut content = Meter::new(content, MAX_ARCHIVE)?;
+        io::copy(&mut content, &mut file)?;
+        file.rewind()?;
+        Ok((file, content.finish()?.1))
+    }
+}
