@@ -132,6 +132,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"])).await?;
     if let (Some(preview), Some(end)) = (preview, end) {
+        preview::warn_without_userns(app, &name).await;
         print(&preview.summary(&name, end, &program(app)))?;
     }
     Ok(0)

@@ -1,11 +1,13 @@
 //! `up --preview`: a second stack from the same files, with an end. `skep-compose` changes the project, and this module adds the labels
 //! by which the managers and the nodes remove everything in time.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
+use skep_options::USERNS;
 use skep_compose::{Project, Stack};
 use skep_units::date::{Moment, parse, span, split};
 
@@ -140,6 +142,34 @@ pub(super) fn add_labels(stack: &mut Stack, end: Moment) {
             }
         }
     }
+}
+
+/// Names the services that run without a user namespace. The nodes decide that, so this inspects the containers.
+pub(super) async fn warn_without_userns(app: &App, stack: &str) {
+    match without_userns(app, stack).await {
+        Ok(names) if names.is_empty() => {}
+        Ok(names) => warn(&format!(
+            "WARNING: These services run without a user namespace: {}. To require one, add the label {USERNS}=auto.",
+            Vec::from_iter(names).join(", ")
+        )),
+        Err(error) => warn(&format!("WARNING: cannot check the user namespaces of {stack}: {}", error.message)),
+    }
+}
+
+async fn without_userns(app: &App, stack: &str) -> Result<BTreeSet<String>, Failure> {
+    let client = app.client().await?;
+    let mut names = BTreeSet::new();
+    for service in super::address::services(client, stack).await? {
+        let tasks = client.call("GET", &query("/tasks", &[("filters", &filter("service", &[text(&service["ID"])]))]), None).await?;
+        for task in tasks.as_array().into_iter().flatten().filter(|task| task["Status"]["State"] == "running") {
+            let container = app.at_task(text(&task["ID"])).client().await?.call("GET", "/containers/task/json", None).await?;
+            if matches!(text(&container["HostConfig"]["UsernsMode"]), "" | "host") {
+                names.insert(text(&service["Spec"]["Name"]).to_owned());
+                break;
+            }
+        }
+    }
+    Ok(names)
 }
 
 /// Fails if the name of a preview is that of an ordinary stack, which the preview would replace and later remove.
