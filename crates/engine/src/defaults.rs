@@ -1,7 +1,7 @@
 //! Settings of the daemon for containers that do not specify them.
 
-use skep_types::program::HostPrograms;
 use skep_types::container::HostConfig;
+use skep_types::program::HostPrograms;
 use skep_types::spec::{Seccomp, Ulimit};
 
 /// Defaults for containers. An empty value stands for Docker's default.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skep_types::object::TaskStatus;
 use skep_plan::{MOVING, waits_for_volumes};
+use skep_types::object::TaskStatus;
 use skep_units::date::Moment;
 
 use crate::{

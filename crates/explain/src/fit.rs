@@ -86,7 +86,9 @@ pub(crate) fn refused_program(service: &Value, nodes: &[Value]) -> Option<String
     let (user, program) = container.host_program()?;
     let user = if user.is_empty() { "root" } else { user };
     nodes.iter().all(|one| node(one).description.program_refusal(&container).is_some()).then(|| {
-        format!("  no node allows host programs such as {program} for {user}: list both under host-programs in a node's daemon.json")
+        format!(
+            "  no node allows host programs such as {program} for {user}: list both under host-programs in a node's daemon.json"
+        )
     })
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
-use skep_types::program::is_program;
 use skep_dockerfile::Platform;
 use skep_engine_api::{
     Archive, Containers, Distribution, EventPublisher, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, NewImage,
@@ -14,6 +13,7 @@ use skep_engine_api::{
 use skep_types::container::ContainerInfo;
 use skep_types::control::{Code, ControlError};
 use skep_types::host::{ImageInfo, Progress, RegistryAuth, Removed};
+use skep_types::program::is_program;
 use skep_types::reference::Reference;
 use tokio::sync::mpsc;
 

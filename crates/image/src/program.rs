@@ -33,7 +33,12 @@ impl ImageStore {
             Some(Program::Archive { digest, .. }) => self.get(&stored_name(&digest)),
             Some(program) => {
                 let platform = host_platform();
-                Ok(ImageInfo { id: program.to_string(), os: platform.os, architecture: platform.architecture, ..ImageInfo::default() })
+                Ok(ImageInfo {
+                    id: program.to_string(),
+                    os: platform.os,
+                    architecture: platform.architecture,
+                    ..ImageInfo::default()
+                })
             }
         }
     }

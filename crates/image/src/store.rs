@@ -6,11 +6,11 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::SystemTime;
 
-use skep_types::program::is_program;
 use skep_dockerfile::Platform;
 use skep_engine_api::SwarmImages;
 use skep_types::host::{ImageInfo, ManifestInfo};
 use skep_types::image::HeldImage;
+use skep_types::program::is_program;
 use skep_types::sync::lock;
 use tokio::sync::watch;
 

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use skep_types::program::is_program;
 use skep_engine_api::{Archive, ContainerImages, Result, SwarmImages, TaskImages};
 use skep_types::control::{Code, ControlError};
 use skep_types::host::{ImageInfo, RegistryAuth};
 use skep_types::image::{ImageDocuments, ImagePin, LayerRequest};
+use skep_types::program::is_program;
 use skep_types::reference::Reference;
 use skep_types::sync::lock;
 use tokio::sync::mpsc;

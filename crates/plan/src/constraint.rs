@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
 
-use skep_types::spec::TaskSpec;
 use skep_types::Ipv4Net;
 use skep_types::object::Node;
+use skep_types::spec::TaskSpec;
 use skep_units::architecture;
 
 /// The fields that a constraint can refer to, as shown in error messages.

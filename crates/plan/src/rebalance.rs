@@ -134,7 +134,8 @@ fn busy_until(draft: &Draft<'_>, service: &Service, node: NodeId, is_requested: 
 
 /// Starts the move of the youngest task of a node. If all are busy, the next report about one of them continues.
 fn begin(draft: &mut Draft<'_>, service: &Service, next: Move) {
-    let tasks = draft.tables.tasks_of_service_on(service.id, next.from).filter(|task| task.is_desired() && !task.status.is_busy());
+    let tasks =
+        draft.tables.tasks_of_service_on(service.id, next.from).filter(|task| task.is_desired() && !task.status.is_busy());
     let Some(task) = tasks.max_by_key(|task| (task.running_since, task.slot)).cloned() else { return };
     let slot = read_slot(&draft.tables, service.id, task.slot_key());
     let order = service.spec.update.clone().unwrap_or_default().order;

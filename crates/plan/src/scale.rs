@@ -163,7 +163,8 @@ pub(crate) fn run(draft: &mut Draft<'_>, id: ServiceId, readings: &LoadReadings)
         true => idle::wake(status, work, now),
         false => {
             let next = judge(&settings, status, &measured, now);
-            let is_busy = old.spec.task.can_be_busy && draft.tables.tasks_of_service(old.id).any(|task| task.is_desired() && task.status.is_busy());
+            let is_busy = old.spec.task.can_be_busy
+                && draft.tables.tasks_of_service(old.id).any(|task| task.is_desired() && task.status.is_busy());
             idle::rest(&settings, measured.replicas, next, work, is_updating || is_busy, now)
         }
     };

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use skep_types::health::BUSY_LABEL;
 use skep_types::NetworkId;
 pub(crate) use skep_types::container::TASK_LABEL;
 use skep_types::container::{ContainerConfig, CreateContainer, FileMount, HostConfig, NetworkJoin, PortMap};
 use skep_types::control::Assignment;
+use skep_types::health::BUSY_LABEL;
 use skep_types::spec::{ContainerSpec, PublishMode, Resources, Seccomp};
 
 /// Returns the container of a task. `c` is its spec with expanded placeholders.

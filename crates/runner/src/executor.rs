@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_types::program::is_program;
 use skep_agent::{
     Attachments, ContainerEvent, EntryConfig, ExecError, Executor, MovingVolumes, ObservedState, ObservedTask, SharedImages,
     Started, TaskExit,
@@ -22,6 +21,7 @@ use skep_types::image::ImagePin;
 use skep_types::load::TaskLoad;
 use skep_types::object::TaskState;
 use skep_types::object::{ContainerStatus, NodeDescription, OBJECT_FORMAT};
+use skep_types::program::is_program;
 use skep_types::spec::{ContainerSpec, GenericResource, Mount, MountKind, PortConfig, PublishMode};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::{NetworkId, ServiceId, TaskId};
@@ -267,7 +267,8 @@ impl TaskRunner {
             _ if ended(&phase) => {
                 // Tasks with an image keep Docker's text.
                 let is_oom = phase.oom && phase.exit_code != 0 && is_program(&info.config.image);
-                let error = self.find(task).and_then(|info| unhealthy::cause(&info)).or_else(|| is_oom.then(|| "oom".to_owned()));
+                let error =
+                    self.find(task).and_then(|info| unhealthy::cause(&info)).or_else(|| is_oom.then(|| "oom".to_owned()));
                 ContainerEvent::Ended(TaskExit { code: phase.exit_code, error, oom: phase.oom })
             }
             Some(HealthStatus::Unhealthy) => ContainerEvent::Unhealthy,

@@ -150,7 +150,9 @@ mod tests {
 
     #[test]
     fn images_with_similar_names_stay_images() {
-        for text in ["host", "host:1.0", "host:latest", "dir:latest", "host:5000/app", "dir:5000/a:1", &pinned("archive:v1"), "a b"] {
+        for text in
+            ["host", "host:1.0", "host:latest", "dir:latest", "host:5000/app", "dir:5000/a:1", &pinned("archive:v1"), "a b"]
+        {
             assert_eq!(Program::parse(text), Ok(None), "{text}");
         }
     }

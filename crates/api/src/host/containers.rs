@@ -12,11 +12,11 @@ use futures_util::StreamExt;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skep_types::program::is_program;
 use skep_engine_api::{AttachOptions, WaitCondition};
 use skep_types::container::ContainerInfo;
 use skep_types::control::Code;
 use skep_types::host::{ImageInfo, LogOptions};
+use skep_types::program::is_program;
 use skep_types::resources;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -131,7 +131,9 @@ pub(crate) async fn inspect(
     let mut out = detail(&info);
     add_old_fields(&mut out, &info, version);
     // Missing if the image was removed.
-    if !is_program(&info.image_id) && let Ok(image) = app.images.get(&info.image_id).await {
+    if !is_program(&info.image_id)
+        && let Ok(image) = app.images.get(&info.image_id).await
+    {
         out["ImageManifestDescriptor"] = platform_descriptor(&image);
     }
     if truth(query.size.as_ref()) {

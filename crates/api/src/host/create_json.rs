@@ -20,7 +20,11 @@ use crate::fields::{JsonFields, parse_address};
 use crate::version::ApiVersion;
 
 pub(crate) fn read(mut body: JsonFields, version: ApiVersion) -> Handled<CreateContainer> {
-    let host = host_config(body.object("HostConfig")?)?;
+    let mut host = host_config(body.object("HostConfig")?, version)?;
+    if host.ipc_mode.is_empty() && version < ApiVersion(1, 40) {
+        // These clients join the IPC namespace of a container without having prepared it.
+        "shareable".clone_into(&mut host.ipc_mode);
+    }
     let mut networks = networking(body.object("NetworkingConfig")?)?;
     if networks.len() > 1 && version < ApiVersion(1, 44) {
         let names: Vec<&str> = networks.iter().map(|n| n.network.as_str()).collect();
@@ -123,7 +127,7 @@ fn positive(f: &mut JsonFields, key: &str, text: impl Fn(i64) -> String) -> Hand
 }
 
 /// Reads the host-related settings of a container.
-pub(crate) fn host_config(mut f: JsonFields) -> Handled<HostConfig> {
+pub(crate) fn host_config(mut f: JsonFields, version: ApiVersion) -> Handled<HostConfig> {
     let mut restart = f.object("RestartPolicy")?;
     let mut log = f.object("LogConfig")?;
     let driver: String = log.get("Type")?;
@@ -134,7 +138,7 @@ pub(crate) fn host_config(mut f: JsonFields) -> Handled<HostConfig> {
         LogDriverError::Invalid(text) => ApiError::invalid(text),
     })?;
     let mounts = f.objects("Mounts")?.into_iter().map(|m| {
-        mount_json::check_options(&m)?;
+        mount_json::check_options(&m, version)?;
         mount_json::read(m, |kind| format!("invalid mount config for type {kind:?}: mount type unknown"))
     });
     let mounts = mounts.collect::<Handled<Vec<_>>>()?;
@@ -439,8 +443,23 @@ mod tests {
     }
 
     #[test]
+    fn old_api_versions_have_their_own_defaults_and_texts() {
+        let create = |host: Value, minor| {
+            let body = JsonFields::new(json!({"Image": "a", "HostConfig": host}), &CONTAINER_CREATE);
+            body.and_then(|body| read(body, ApiVersion(1, minor))).map_err(|e| e.0.message)
+        };
+        assert_eq!([39, 40].map(|minor| create(json!({}), minor).expect("valid").host.ipc_mode), ["shareable", ""]);
+        let bind = |key: &str, minor| {
+            create(json!({"Mounts": [{"Type": "bind", "Source": "/x", "Target": "/x", key: {}}]}), minor).err()
+        };
+        let old = "invalid mount config for type \"bind\": field VolumeOptions must not be specified";
+        assert_eq!((bind("VolumeOptions", 41).as_deref(), bind("TmpfsOptions", 41)), (Some(old), None));
+        assert_eq!(bind("TmpfsOptions", 42).as_deref(), Some("TmpfsOptions must not be specified on mount type \"bind\""));
+    }
+
+    #[test]
     fn create_rejects_invalid_options() {
-        let host = |config: Value| JsonFields::new(config, &HOST_CONFIG).and_then(host_config);
+        let host = |config: Value| JsonFields::new(config, &HOST_CONFIG).and_then(|f| host_config(f, NEWEST));
         for (config, text) in [
             (json!({"LogConfig": {"Type": "loki"}}), "logger: no log driver named 'loki' is registered"),
             (json!({"LogConfig": {"Type": "gelf", "Config": {"x": "y"}}}), "unknown log opt 'x' for gelf log driver"),
@@ -451,7 +470,7 @@ mod tests {
             (json!({"CpuShares": -1}), "invalid CPU shares (-1): value must be a positive integer"),
             (
                 json!({"Mounts": [{"Type": "bind", "Source": "/x", "Target": "/x", "VolumeOptions": {}}]}),
-                "invalid mount config for type \"bind\": field VolumeOptions must not be specified",
+                "VolumeOptions must not be specified on mount type \"bind\"",
             ),
             (json!({"SecurityOpt": ["credentialspec=file://a.json"]}), crate::host::security_json::NO_CREDENTIAL_SPECS),
             (

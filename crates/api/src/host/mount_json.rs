@@ -8,10 +8,19 @@ use skep_types::spec::{BindOptions, Mount, MountKind};
 use super::volumes;
 use crate::error::{ApiError, Handled};
 use crate::fields::JsonFields;
+use crate::version::ApiVersion;
 
 /// Rejects options that belong to another type of mount. Docker does so for containers, but not for services.
-pub(crate) fn check_options(f: &JsonFields) -> Handled<()> {
+pub(crate) fn check_options(f: &JsonFields, version: ApiVersion) -> Handled<()> {
     let kind = f.text("Type");
+    let owners = [("VolumeOptions", "volume"), ("BindOptions", "bind"), ("TmpfsOptions", "tmpfs")];
+    // A mount without a type is a volume.
+    let own = if kind.is_empty() { "volume" } else { kind };
+    if version >= ApiVersion(1, 42)
+        && let Some((key, _)) = owners.iter().find(|(key, owner)| f.contains(key) && own != *owner)
+    {
+        return Err(ApiError::invalid(format!("{key} must not be specified on mount type {kind:?}")));
+    }
     let others: &[&str] = match kind {
         "bind" => &["VolumeOptions"],
         "volume" => &["BindOptions"],

@@ -131,7 +131,7 @@ pub(crate) fn read(sent: Map<String, Value>) -> Handled<Option<Box<HostSettings>
         HostSettings::lender(fields.get(name)?.as_str()?)?;
         fields.remove(name)?.as_str().map(str::to_owned)
     });
-    let mut host = create_json::host_config(JsonFields::new(Value::Object(fields), &HOST_CONFIG)?)?;
+    let mut host = create_json::host_config(JsonFields::new(Value::Object(fields), &HOST_CONFIG)?, crate::version::NEWEST)?;
     host.network_mode = network.unwrap_or(host.network_mode);
     host.ipc_mode = ipc.unwrap_or(host.ipc_mode);
     host.sharing.pid = pid.unwrap_or(host.sharing.pid);

@@ -22,7 +22,8 @@ impl Files {
         let files = Self(tempfile::Builder::new().prefix("programs").tempdir().expect("a directory"));
         fs::set_permissions(files.at("@"), PermissionsExt::from_mode(0o777)).expect("changed");
         fs::create_dir_all(files.at("@/root/bin")).expect("created");
-        fs::copy(skep_testkit::program("busybox").expect("the static busybox"), files.at("@/root/bin/busybox")).expect("copied");
+        fs::copy(skep_testkit::program("busybox").expect("the static busybox"), files.at("@/root/bin/busybox"))
+            .expect("copied");
         for name in ["sh", "id", "sleep", "true"] {
             symlink("busybox", files.at(&format!("@/root/bin/{name}"))).expect("a link");
         }
@@ -152,10 +153,15 @@ fn check_refusals(bed: &Testbed, files: &Files) {
 }
 
 fn check_host_files(bed: &Testbed, files: &Files) {
-    let sh = |options: &str, script: &str| files.skep(bed, &format!("run --rm -u nobody {options} host: @/root/bin/sh -ec {script}"));
+    let sh = |options: &str, script: &str| {
+        files.skep(bed, &format!("run --rm -u nobody {options} host: @/root/bin/sh -ec {script}"))
+    };
     let script = "grep -q NoNewPrivs:.1 /proc/self/status; touch @/written /skep-test-volume/file @/root/new/deep/file";
     sh("-v data:/skep-test-volume --tmpfs @/root/new/deep", script).ok();
-    assert_eq!(["@/written", "/skep-test-volume", "@/root/new"].map(|path| Path::new(&files.at(path)).exists()), [true, false, false]);
+    assert_eq!(
+        ["@/written", "/skep-test-volume", "@/root/new"].map(|path| Path::new(&files.at(path)).exists()),
+        [true, false, false]
+    );
     sh("--tmpfs @/new", "echo > @/written; touch @/lost").fails("lost: Read-only file system");
     sh("--read-only -v data:/skep-test-volume", "rm /skep-test-volume/file; rm -f @/written").fails("written': Read-only");
     assert_eq!(sh("-t --network host --pid host", "hostname").ok(), "manager");
@@ -184,7 +190,10 @@ fn host_service_runs_on_allowing_nodes_within_its_limits() {
     let (bed, files) = (Testbed::swarm(3, 1), Files::new());
     let skep = |line: &str| files.skep(&bed, line);
     files.write("@/key", "the secret\n");
-    files.write("@/run", "cat /run/secrets/key; until rm @/grow 2>/dev/null; do sleep 1; done; exec dd if=/dev/zero of=/dev/null bs=500M");
+    files.write(
+        "@/run",
+        "cat /run/secrets/key; until rm @/grow 2>/dev/null; do sleep 1; done; exec dd if=/dev/zero of=/dev/null bs=500M",
+    );
     skep("secret create key @/key").ok();
     let had_secrets = Path::new("/run/secrets").exists();
     let options = "--replicas 2 --replicas-max-per-node 1 --user nobody --limit-memory 200M --restart-delay 100ms --secret key";

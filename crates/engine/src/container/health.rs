@@ -8,10 +8,10 @@ use skep_host_api::shim::ShimRequest;
 use skep_types::container::{ContainerState, ExecConfig};
 use skep_types::health::{BUSY_CODE, BUSY_LABEL, Health, HealthConfig, HealthStatus, Probe};
 
-use crate::error::Code;
 use super::Container;
 use super::attach::call_shim;
 use crate::Engine;
+use crate::error::Code;
 
 /// Max bytes of a probe's output to keep; same limit as in Docker.
 const OUTPUT: usize = 4096;
@@ -45,7 +45,7 @@ impl Engine {
                     let Some(mut probe) = probe(&engine, &container, &config, &command).await else { return };
                     let Some(engine) = engine.upgrade() else { return };
                     probe.is_busy = can_be_busy && probe.exit_code == BUSY_CODE;
-engine.metrics.checked(!probe.has_passed());
+                    engine.metrics.checked(!probe.has_passed());
                     engine.note_health(&container, &config, probe, early());
                 }
             };
@@ -69,7 +69,9 @@ engine.metrics.checked(!probe.has_passed());
         // Write to disk only if the status changes. The results of single probes may be lost.
         let _ = container.note(change);
         let is_busy = container.watch().borrow().is_busy;
-        if (changed.is_some() || is_busy != was_busy) && let Err(e) = container.update(false, |_| {}) {
+        if (changed.is_some() || is_busy != was_busy)
+            && let Err(e) = container.update(false, |_| {})
+        {
             tracing::error!(container = %container.id, error = %e, "changed health status could not be recorded");
         }
         let Some(status) = changed else { return };

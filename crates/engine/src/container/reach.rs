@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use skep_types::program::{is_host, reaches_host};
 use skep_host_api::reach::{ReachOutcome, ReachRefusal, ReachRequest, ReachWork, Root};
 use skep_types::container::{MountPoint, PathStat};
+use skep_types::program::{is_host, reaches_host};
 use skep_types::usage::FilesystemChange;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout};

@@ -12,8 +12,8 @@ use serde_json::json;
 use skep_host_api::shim::{ExecRequest, FailureReason, ShimConfig};
 use skep_types::userns::IdRange;
 
-use super::host_program::HostProgram;
 use super::external::{self, External};
+use super::host_program::HostProgram;
 use super::launch::{Console, load_filter, runtime_id, set_identity};
 use super::mapping::UserNamespace;
 use super::session::{ProcessSession, Streams};

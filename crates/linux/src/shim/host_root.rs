@@ -30,7 +30,8 @@ const MAX_ENTRIES: usize = 2000;
 pub(super) fn prepare(config: &mut ShimConfig) -> Result<(), ShimStartError> {
     let root = config.rootfs.clone();
     let failed = |e: io::Error| ShimError::new("mount the root of the host", e);
-    move_mount(late::copy("/", true)?, "", CWD, &root, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH).map_err(|e| failed(e.into()))?;
+    move_mount(late::copy("/", true)?, "", CWD, &root, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
+        .map_err(|e| failed(e.into()))?;
     for own in OWN {
         // Mounts can be stacked. The call fails when none is left.
         while unmount(root.join(&own[1..]), UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).is_ok() {}
@@ -48,7 +49,8 @@ pub(super) fn prepare(config: &mut ShimConfig) -> Result<(), ShimStartError> {
 
 /// Gives new volumes to the user. No image provides an owner for them.
 fn give_volumes(config: &ShimConfig) -> Result<(), ShimStartError> {
-    let user = users::resolve(&config.rootfs, &config.user, &[]).map_err(|e| ShimStartError::new(FailureReason::UnknownUser, e))?;
+    let user =
+        users::resolve(&config.rootfs, &config.user, &[]).map_err(|e| ShimStartError::new(FailureReason::UnknownUser, e))?;
     for volume in config.volumes.iter().map(|volume| &volume.volume) {
         if volume.read_dir().is_ok_and(|mut entries| entries.next().is_none()) {
             std::os::unix::fs::lchown(volume, Some(user.uid), Some(user.gid))
@@ -81,7 +83,8 @@ fn provide_targets(root: &Path, spec: &mut Value) -> Result<(), ShimError> {
         }
     }
     // In this order, parents precede their children.
-    let parents: BTreeSet<&Path> = missing.iter().filter_map(|(target, _)| target.ancestors().find(|path| exists(path))).collect();
+    let parents: BTreeSet<&Path> =
+        missing.iter().filter_map(|(target, _)| target.ancestors().find(|path| exists(path))).collect();
     let mut stand_ins = Vec::new();
     for parent in parents.into_iter().map(Path::to_string_lossy) {
         let failed = |e| ShimError(format!("provide a mount target in {parent}: {e}: create the target on the host"));
@@ -103,7 +106,11 @@ fn stand_in(root: &Path, path: &str) -> io::Result<OwnedFd> {
         return Err(io::Error::other(format!("it has more than {MAX_ENTRIES} entries")));
     }
     let meta = original.metadata()?;
-    let tree = late::tmpfs(&[&format!("mode={:o}", meta.mode() & 0o7777), &format!("uid={}", meta.uid()), &format!("gid={}", meta.gid())])?;
+    let tree = late::tmpfs(&[
+        &format!("mode={:o}", meta.mode() & 0o7777),
+        &format!("uid={}", meta.uid()),
+        &format!("gid={}", meta.gid()),
+    ])?;
     move_mount(&tree, "", &original, "", MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH)?;
     for name in names.iter().filter(|name| !matches!(name.to_bytes(), b"." | b"..")) {
         match repeat_entry(&original, name, &tree) {

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use skep_host_api::resources::{CgroupLimits, CgroupResources, DeviceRule};
 use skep_host_api::shim::{FailureReason, ShimConfig};
 
-use super::host_program::HostProgram;
 use super::external::External;
+use super::host_program::HostProgram;
 use super::late::{LateMounts, SharedMounts};
 use super::mapping::UserNamespace;
 use super::session::{ProcessSession, Streams};
@@ -58,7 +58,8 @@ pub(crate) fn create(
     }
     let directory = std::mem::replace(&mut spec["process"]["cwd"], json!("/"));
     let cwd = directory.as_str().unwrap_or_default();
-    let program = config.host_paths.as_ref().map(|paths| HostProgram::of(&spec["process"], &config.user, cwd, paths)).transpose()?;
+    let program =
+        config.host_paths.as_ref().map(|paths| HostProgram::of(&spec["process"], &config.user, cwd, paths)).transpose()?;
     let directory = WorkingDirectory::new(cwd, program.is_none());
     let _owner = namespace.as_ref().map(|namespace| own_files(config, namespace)).transpose()?;
     let late = LateMounts::take(&config.rootfs, &mut spec, shared)?;
@@ -77,7 +78,8 @@ pub(crate) fn create(
             Workload::new(&config.capabilities, filter, directory)
                 .under_init(config.init)
                 .sized(size)
-                .with_mounts(late).of_host(program)
+                .with_mounts(late)
+                .of_host(program)
                 .in_namespace(namespace),
         );
     let (streams, given) = Streams::make(config.tty, config.open_stdin)?;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skep_types::program::Program;
 use skep_plan::constraint::Constraint;
 use skep_state::{ObjectKey, ServiceTag, Store};
 use skep_types::control::{Code, ControlError};
 use skep_types::file::{FileKind, FileRef};
 use skep_types::object::{Network, Node, Version};
+use skep_types::program::Program;
 use skep_types::reference::Reference;
 use skep_types::spec::{
     BindOptions, ContainerSpec, EndpointMode, Labels, Mount, MountKind, Protocol, PublishMode, Resources, Role, ServiceSpec,

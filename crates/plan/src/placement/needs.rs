@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use skep_types::program::is_program;
 use skep_types::Feature;
 use skep_types::object::Node;
+use skep_types::program::is_program;
 use skep_types::spec::{GenericResource, Protocol, TaskSpec};
 use skep_types::userns;
 
@@ -96,8 +96,16 @@ impl Needs {
         let runtime = self.runtime().map(|name| format!("runtime {name}"));
         let userns = self.has_userns().then(|| "user namespaces".to_owned());
         let program = self.spec.container.host_program().map(|program| format!("host program {program:?}"));
-        let drivers: Vec<String> =
-            self.spec.log_driver.iter().chain(&self.volume_drivers).cloned().chain(runtime).chain(userns).chain(program).collect();
+        let drivers: Vec<String> = self
+            .spec
+            .log_driver
+            .iter()
+            .chain(&self.volume_drivers)
+            .cloned()
+            .chain(runtime)
+            .chain(userns)
+            .chain(program)
+            .collect();
         let any = placement.constraints.is_empty() && placement.platforms.is_empty() && drivers.is_empty();
         (!any).then(|| (placement.constraints.clone(), placement.platforms.clone(), drivers))
     }

@@ -54,7 +54,8 @@ impl HostPrograms {
         if let Some(user) = self.users.iter().find(|user| user.split(':').any(str::is_empty) || user.contains(['*', ' '])) {
             return Err(format!("invalid user {user:?}: use USER or USER:GROUP"));
         }
-        let is_valid = |path: &str| is_plain(path) && !path.ends_with('/') && !path.strip_suffix("/*").unwrap_or(path).contains('*');
+        let is_valid =
+            |path: &str| is_plain(path) && !path.ends_with('/') && !path.strip_suffix("/*").unwrap_or(path).contains('*');
         match self.paths.iter().find(|path| !is_valid(path)) {
             Some(path) => Err(format!("invalid path {path:?}: use the absolute path of a file, or DIRECTORY/*")),
             None => Ok(()),
@@ -147,7 +148,9 @@ mod tests {
     #[test]
     fn ambiguous_settings_are_invalid() {
         assert_eq!(setting("7:8", "/*").validate(), Ok(()));
-        for (user, path) in [("", "/a"), (":a", "/a"), ("*", "/a"), ("a", "b"), ("a", "/b*"), ("a", "/*/b"), ("a", "/b/"), ("a", "/../*")] {
+        for (user, path) in
+            [("", "/a"), (":a", "/a"), ("*", "/a"), ("a", "b"), ("a", "/b*"), ("a", "/*/b"), ("a", "/b/"), ("a", "/../*")]
+        {
             assert!(setting(user, path).validate().is_err(), "{user} {path}");
         }
     }

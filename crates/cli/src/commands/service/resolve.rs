@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::commands::image::pull::tagged;
 use crate::app::Failure;
 use crate::client::{Client, escape, query};
+use crate::commands::image::pull::tagged;
 use crate::options::{filter, put};
 
 /// Replaces names by IDs.

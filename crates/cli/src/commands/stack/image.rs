@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use skep_compose::{PullPolicy, Stack};
 
-use crate::commands::image::pull::tagged;
 use super::fetch;
 use super::plan::{self, Current, IMAGE};
 use crate::app::{App, Failure};
 use crate::client::{Client, escape};
+use crate::commands::image::pull::tagged;
 use crate::config::auth;
 
 /// Value of `--resolve-image`: which images are looked up in their registry.

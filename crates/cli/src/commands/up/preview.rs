@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
-use skep_options::USERNS;
 use skep_compose::{Project, Stack};
+use skep_options::USERNS;
 use skep_units::date::{Moment, parse, span, split};
 
 use super::text;
@@ -160,7 +160,8 @@ async fn without_userns(app: &App, stack: &str) -> Result<BTreeSet<String>, Fail
     let client = app.client().await?;
     let mut names = BTreeSet::new();
     for service in super::address::services(client, stack).await? {
-        let tasks = client.call("GET", &query("/tasks", &[("filters", &filter("service", &[text(&service["ID"])]))]), None).await?;
+        let tasks =
+            client.call("GET", &query("/tasks", &[("filters", &filter("service", &[text(&service["ID"])]))]), None).await?;
         for task in tasks.as_array().into_iter().flatten().filter(|task| task["Status"]["State"] == "running") {
             let container = app.at_task(text(&task["ID"])).client().await?.call("GET", "/containers/task/json", None).await?;
             if matches!(text(&container["HostConfig"]["UsernsMode"]), "" | "host") {

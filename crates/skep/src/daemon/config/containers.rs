@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use skep_types::program::HostPrograms;
 use skep_cli::options::refs;
 use skep_engine::ContainerDefaults;
 use skep_host_api::shim::OciRuntime;
+use skep_types::program::HostPrograms;
 use skep_types::spec::{Seccomp, Ulimit};
 
 use super::ConfigError;
