@@ -7,6 +7,7 @@ use skep_plan::{MOVING, waits_for_volumes};
 use skep_types::object::TaskStatus;
 use skep_units::date::Moment;
 
+use crate::many::{MAX_SHOWN, listed};
 use crate::{
     Explanation, Names, PastError, Swarm, ago, backups, fit, is_active, is_waiting, labels, name, notices, scale, schedule,
     text, volumes,
@@ -45,7 +46,7 @@ pub(crate) fn unavailable_nodes(nodes: &[Value]) -> Vec<String> {
     let host = |n: &Value| text(n, "/Description/Hostname").to_owned();
     let of = |what: &str, fits: &dyn Fn(&Value) -> bool| {
         let hosts: Vec<String> = nodes.iter().filter(|n| fits(n)).map(host).collect();
-        if hosts.is_empty() { None } else { Some(format!("{what}: {}", hosts.join(", "))) }
+        if hosts.is_empty() { None } else { Some(format!("{what}: {}", listed(&hosts))) }
     };
     [
         of("Nodes that are not ready", &|n| !matches!(text(n, "/Status/State"), "ready" | "")),
@@ -65,8 +66,10 @@ fn latest_errors(tasks: &[Value], names: &Names) -> Vec<PastError> {
     let mut out: Vec<PastError> = Vec::new();
     for task in ended {
         let error = text(task, "/Status/Err");
+        let is_full = out.len() == MAX_ERRORS;
         match out.iter_mut().find(|e| e.error == error) {
             Some(known) => known.count += 1,
+            None if is_full => {}
             None => out.push(PastError {
                 time: text(task, "/Status/Timestamp").to_owned(),
                 task: name(task, names),
@@ -77,7 +80,6 @@ fn latest_errors(tasks: &[Value], names: &Names) -> Vec<PastError> {
             }),
         }
     }
-    out.truncate(MAX_ERRORS);
     out
 }
 
@@ -128,12 +130,20 @@ fn waiting_tasks(service: &Value, active: &[&Value], swarm: Swarm<'_>, names: &N
         groups.entry(describe_state(task, names)).or_default().push(task);
     }
     let mut out = Vec::new();
-    for (state, tasks) in groups {
+    let mut groups: Vec<_> = groups.into_iter().collect();
+    if groups.len() > MAX_SHOWN {
+        groups.sort_by_key(|(_, tasks)| std::cmp::Reverse(tasks.len()));
+    }
+    for (state, tasks) in groups.iter().take(MAX_SHOWN) {
         let of: Vec<String> = tasks.iter().map(|t| name(t, names)).collect();
-        out.push(format!("  {}: {state}", of.join(", ")));
+        out.push(format!("  {}: {state}", listed(&of)));
         if let Some(first) = tasks.first().filter(|t| is_waiting(t)) {
             out.extend(missing(first, service, swarm, names));
         }
+    }
+    let more: usize = groups.iter().skip(MAX_SHOWN).map(|(_, tasks)| tasks.len()).sum();
+    if more > 0 {
+        out.push(format!("  {more} more tasks are not running: skep service ps {}", text(service, "/Spec/Name")));
     }
     out
 }
@@ -217,13 +227,13 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     let again = tasks.iter().filter(|t| !is_active(t) && text(t, "/DesiredState") == "ready").map(|t| name(t, names));
     let again: Vec<String> = again.collect();
     if !again.is_empty() {
-        out.push(format!("  {}: will be retried after the restart delay", again.join(", ")));
+        out.push(format!("  {}: will be retried after the restart delay", listed(&again)));
     }
     let (not_restarted, policy) = not_restarted(service, tasks, swarm.nodes, names).unwrap_or_default();
     if !not_restarted.is_empty() {
         out.push(format!(
             "  {}: ended; the restart policy ({policy}) does not allow another attempt",
-            not_restarted.join(", ")
+            listed(&not_restarted)
         ));
     }
     match all.saturating_sub(active.len() + again.len() + not_restarted.len()) {

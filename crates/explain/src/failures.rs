@@ -89,11 +89,15 @@ pub fn failures(nodes: &[Value], services: &[Value], forecasts: &BTreeMap<String
 
 /// Returns the problem that the managers lose their majority with this node.
 fn quorum(node: &Value, nodes: &[Value]) -> Option<LossProblem> {
-    let is_reachable = |node: &&Value| text(node, "/ManagerStatus/Reachability") == "reachable";
-    let managers = nodes.iter().filter(|node| node["ManagerStatus"].is_object()).count();
+    let votes = |node: &&Value| node["ManagerStatus"].is_object() && node["Spec"]["Role"] != "observer";
+    let is_reachable = |node: &&Value| votes(node) && text(node, "/ManagerStatus/Reachability") == "reachable";
+    if !is_reachable(&node) {
+        return None;
+    }
+    let managers = nodes.iter().filter(votes).count();
     let reachable = nodes.iter().filter(is_reachable).count();
     let needed = managers / 2 + 1;
-    if !is_reachable(&node) || reachable > needed {
+    if reachable > needed {
         return None;
     }
     let reason = match (managers, reachable == managers) {
@@ -102,7 +106,7 @@ fn quorum(node: &Value, nodes: &[Value]) -> Option<LossProblem> {
         (_, false) => format!("{} of {managers} managers cannot be reached already", managers - reachable),
     };
     let is_spare = |node: &&Value| {
-        text(node, "/Spec/Role") == "worker"
+        text(node, "/Spec/Role") != "manager"
             && text(node, "/Status/State") == "ready"
             && text(node, "/Spec/Availability") == "active"
     };

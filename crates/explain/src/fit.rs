@@ -10,6 +10,7 @@ use skep_types::spec::{
     Availability, ContainerSpec, GenericResource, HostSettings, Labels, Mount, Placement, Protocol, Resources, Role, TaskSpec,
 };
 
+use crate::many::grouped;
 use crate::{Names, Swarm, has_ended, name, text};
 
 /// Returns a line for each shortcoming, with the nodes that have it.
@@ -21,7 +22,9 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
     let needs = Needs::new(Arc::new(TaskSpec { userns, ..spec(task) }), host_ports(service, "/Endpoint/Ports").collect());
     // The task of a global service belongs to one node.
     let nodes = swarm.nodes.iter().filter(accepts).filter(|n| own.is_empty() || text(n, "/ID") == own);
-    let lacks = nodes.map(|n| (names.node(text(n, "/ID")), needs.lacks(&node(n), &Tasks::on(n, task, swarm.tasks, names))));
+    let by_node = grouped(swarm.tasks, "NodeID");
+    let occupants = |n: &Value| Tasks::of(by_node.get(text(n, "/ID")).map_or(&[], Vec::as_slice), task, names);
+    let lacks = nodes.map(|n| (names.node(text(n, "/ID")), needs.lacks(&node(n), &occupants(n))));
     by_reason(lacks).into_iter().map(|line| format!("    {line}")).collect()
 }
 
@@ -133,7 +136,7 @@ fn spec(task: &Value) -> TaskSpec {
 
 /// Reads the parts of a node that tasks can depend on.
 fn node(node: &Value) -> Node {
-    let role = if text(node, "/Spec/Role") == "manager" { Role::Manager } else { Role::Worker };
+    let role = if matches!(text(node, "/Spec/Role"), "manager" | "observer") { Role::Manager } else { Role::Worker };
     // Only Docker's own daemon could have other ids.
     let id = text(node, "/ID").parse().unwrap_or(NodeId(0));
     let mut out = Node::new(id, role, Availability::Active);
@@ -169,10 +172,10 @@ struct Tasks {
 
 impl Tasks {
     /// `waits` is the task that waits for a node.
-    fn on(node: &Value, waits: &Value, all: &[Value], names: &Names) -> Self {
+    fn of(on_node: &[&Value], waits: &Value, names: &Names) -> Self {
         let mut out = Self::default();
         let is_placed = |t: &&Value| !has_ended(t) && !matches!(text(t, "/Status/State"), "new" | "allocated" | "pending");
-        for task in all.iter().filter(|t| t["NodeID"] == node["ID"] && t["ID"] != waits["ID"]).filter(is_placed) {
+        for task in on_node.iter().copied().filter(|t| t["ID"] != waits["ID"]).filter(is_placed) {
             let reserved = |what: &str| number(task, &format!("/Spec/Resources/Reservations/{what}"));
             out.reserved.0 = out.reserved.0.saturating_add(reserved("NanoCPUs"));
             out.reserved.1 = out.reserved.1.saturating_add(reserved("MemoryBytes"));

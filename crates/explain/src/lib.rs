@@ -10,6 +10,7 @@ mod failures;
 mod fit;
 pub mod history;
 mod labels;
+mod many;
 mod names;
 mod problems;
 mod scale;
@@ -100,14 +101,20 @@ impl PastError {
     }
 }
 
-/// Returns a line for each ready node for which the managers report a problem.
+/// Returns a line for each of the first ready nodes for which the managers report a problem.
 #[must_use]
 pub fn notices(nodes: &[Value]) -> Vec<String> {
     let notice = |n: &Value| {
         let message = n["Status"]["Message"].as_str().filter(|m| !m.is_empty())?;
         (n["Status"]["State"] == "ready").then(|| format!("node {}: {message}", text(n, "/Description/Hostname")))
     };
-    nodes.iter().filter_map(notice).collect()
+    let mut all = nodes.iter().filter_map(notice);
+    let mut lines: Vec<String> = all.by_ref().take(many::MAX_SHOWN).collect();
+    let more = all.count();
+    if more > 0 {
+        lines.push(format!("{more} more nodes have problems: `skep why NODE` shows them"));
+    }
+    lines
 }
 
 /// True if a task is waiting for a node, so that the tasks of all services help to explain why.

@@ -4,6 +4,7 @@ use serde_json::Value;
 use skep_units::date::{Moment, parse};
 
 use crate::describe::unavailable_nodes;
+use crate::many::grouped;
 use crate::{Explanation, Names, Swarm, backups, is_active, labels, notices, schedule, service, standby, text};
 
 /// Time for which a task may start without being a problem, in nanoseconds.
@@ -45,8 +46,9 @@ pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment
     let lost = swarm.nodes.iter().filter(is_lost).map(|node| names.node(text(node, "/ID")));
     nodes.extend(lost.map(|name| format!("The other managers cannot reach {name}.")));
     let mut found = Vec::new();
+    let by_service = grouped(swarm.tasks, "ServiceID");
     for object in services {
-        let own: Vec<Value> = swarm.tasks.iter().filter(|task| task["ServiceID"] == object["ID"]).cloned().collect();
+        let own: Vec<Value> = by_service.get(text(object, "/ID")).into_iter().flatten().copied().cloned().collect();
         if has_problem(object, &own, now) {
             let mut explanation = service(object, &own, swarm, names, now);
             // They are the same for all services.

@@ -35,19 +35,18 @@ pub(super) const WHY: Command = Command::new(
 .with_examples(&["why", "why web", "why shop.example.com", "why 0w2wz4cpsnbs"]);
 
 async fn list(client: &Client, path: &str) -> Result<Vec<Value>, Failure> {
-    Ok(client.call("GET", path, None).await?.as_array().cloned().unwrap_or_default())
+    Ok(client.call("GET", path, None).await?.as_array_mut().map(std::mem::take).unwrap_or_default())
 }
 
 /// The objects that an explanation needs besides the service and its tasks.
-struct WhyContext {
-    nodes: Vec<Value>,
+struct WhyContext<'a> {
+    nodes: &'a [Value],
     tasks: Vec<Value>,
     names: Names,
 }
 
-impl WhyContext {
-    async fn of(client: &Client, service: &Value, tasks: &[Value]) -> Result<Self, Failure> {
-        let nodes = list(client, "/nodes").await?;
+impl<'a> WhyContext<'a> {
+    async fn of(client: &Client, service: &Value, tasks: &[Value], nodes: &'a [Value]) -> Result<Self, Failure> {
         // Other tasks matter only if the nodes have no room for a task.
         let (all, services) = match needs_all_tasks(tasks) {
             true => (list(client, "/tasks").await?, list(client, "/services").await?),
@@ -55,12 +54,12 @@ impl WhyContext {
         };
         let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
         let services = services.iter().chain([service]).map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"])));
-        let names = Names::new(services, &nodes);
+        let names = Names::new(services, nodes);
         Ok(Self { nodes, tasks: all, names })
     }
 
     fn swarm(&self) -> Swarm<'_> {
-        Swarm { nodes: &self.nodes, tasks: &self.tasks }
+        Swarm { nodes: self.nodes, tasks: &self.tasks }
     }
 }
 
@@ -103,12 +102,12 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     Ok(0)
 }
 
-async fn explain_service(app: &App, client: &Client, found: &Value) -> Result<(), Failure> {
+async fn explain_service(app: &App, client: &Client, found: &Value, nodes: &[Value]) -> Result<(), Failure> {
     let id = found["ID"].as_str().unwrap_or_default();
     let tasks = tasks_of(client, id).await?;
     // The complete service includes default values, such as the number of replicas.
     let found = service::find(client, id).await.unwrap_or_else(|_| found.clone());
-    let context = WhyContext::of(client, &found, &tasks).await?;
+    let context = WhyContext::of(client, &found, &tasks, nodes).await?;
     print(&skep_explain::service(&found, &tasks, context.swarm(), &context.names, now()).text(now()))?;
     print(&full_disks(app, &tasks).await)?;
     print(&entry::problems_of(app, &found).await)?;
@@ -122,7 +121,7 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let argument = matches.arg(0);
     match client.call("GET", &format!("/services/{}", escape(argument)), None).await {
-        Ok(found) => return explain_service(app, client, &found).await.map(|()| 0),
+        Ok(found) => return explain_service(app, client, &found, &list(client, "/nodes").await?).await.map(|()| 0),
         Err(ClientError::Refused { status: 404, .. }) => {}
         Err(e) => return Err(e.into()),
     }
@@ -135,7 +134,8 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let id = task["ServiceID"].as_str().unwrap_or_default();
     let service = client.call("GET", &format!("/services/{}", escape(id)), None).await;
     let service = service.unwrap_or_else(|_| serde_json::json!({"ID": id, "Spec": {"Name": id}}));
-    let context = WhyContext::of(client, &service, std::slice::from_ref(&task)).await?;
+    let nodes = list(client, "/nodes").await?;
+    let context = WhyContext::of(client, &service, std::slice::from_ref(&task), &nodes).await?;
     print(&skep_explain::task(&task, &service, context.swarm(), &context.names, now()).text(now()))?;
     print(&full_disks(app, std::slice::from_ref(&task)).await)?;
     Ok(0)

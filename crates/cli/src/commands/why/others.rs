@@ -7,7 +7,8 @@ use skep_explain::deploy::DeployState;
 
 use super::{explain_service, list};
 use crate::app::{App, Failure};
-use crate::client::Client;
+use crate::client::{Client, query};
+use crate::options::filter;
 use crate::commands::stack::managed::{DeployAnswer, ManagedDeploy};
 use crate::commands::stack::plan::NAMESPACE;
 use crate::output::human::ago_text;
@@ -25,13 +26,14 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
         services.retain(is_in_stack);
         print_deploy(app, name).await?;
     } else if let Some(node) = nodes.iter().find(|node| node["ID"] == name || node["Description"]["Hostname"] == name) {
-        let (status, tasks) = (&node["Status"], list(client, "/tasks").await?);
+        let status = &node["Status"];
+        let tasks = list(client, &query("/tasks", &[("filters", &filter("node", &[text(&node["ID"])]))])).await?;
         let facts =
             [&status["State"], &node["Spec"]["Availability"], &node["ManagerStatus"]["Reachability"], &status["Message"]];
         let facts: Vec<&str> = facts.into_iter().map(text).filter(|fact| !fact.is_empty()).collect();
         print(&format!("Node {name}: {}.\n", facts.join(", ")))?;
         let own: BTreeSet<&str> =
-            tasks.iter().filter(|task| task["NodeID"] == node["ID"]).map(|task| text(&task["ServiceID"])).collect();
+            tasks.iter().map(|task| text(&task["ServiceID"])).collect();
         services.retain(|service| own.contains(text(&service["ID"])));
     } else {
         let owners = crate::commands::entry::services_of_host(app, name).await?;
@@ -44,7 +46,7 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
     }
     services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
     for service in &services {
-        explain_service(app, client, service).await?;
+        explain_service(app, client, service, &nodes).await?;
     }
     Ok(())
 }
