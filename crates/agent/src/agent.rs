@@ -11,6 +11,8 @@ use skep_types::NodeId;
 use skep_types::clock::Clock;
 use skep_types::gossip::Gossip;
 use skep_types::object::{DaemonStop, TaskState};
+use skep_types::pace::Pace;
+use skep_types::session::SessionAdvice;
 use skep_types::spec::{Availability, Role};
 use skep_wire::{GossipHandler, Identity};
 use tokio::runtime::Handle;
@@ -26,7 +28,7 @@ use crate::reporter::Reporter;
 use crate::session::{self, distinct};
 use crate::worker::Worker;
 use crate::{Attachments, Executor, Uplink};
-use crate::{gossip, load, logs, tunnel};
+use crate::{choice, gossip, load, logs, tunnel};
 
 const MANAGERS: &str = "managers.json";
 /// Max buffered events. The process handles them one by one. A missed role change is repeated in the next session.
@@ -77,6 +79,8 @@ pub(crate) struct AgentState {
     managers: Mutex<Vec<(NodeId, String)>>,
     /// Latest list from the managers, to be written to disk.
     managers_to_save: watch::Sender<Vec<(NodeId, String)>>,
+    /// Latest advice from a manager.
+    pub(crate) advice: watch::Sender<Arc<SessionAdvice>>,
     files: AgentFiles,
     events: mpsc::Sender<AgentEvent>,
     pub(crate) connected: watch::Sender<bool>,
@@ -101,6 +105,16 @@ pub(crate) struct AgentState {
 impl AgentState {
     pub(crate) fn managers(&self) -> Vec<(NodeId, String)> {
         self.managers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the managers in the order in which this node contacts them.
+    pub(crate) fn preferred_managers(&self) -> Vec<(NodeId, String)> {
+        choice::order(self.config.node, self.managers(), &self.advice.borrow().observers)
+    }
+
+    /// Returns the last known pace of the swarm.
+    pub(crate) fn pace(&self) -> Pace {
+        self.advice.borrow().pace
     }
 
     pub(crate) fn set_managers(&self, m: Vec<(NodeId, String)>) {
@@ -184,6 +198,7 @@ impl Agent {
             attachments,
             managers: Mutex::new(distinct(managers)),
             managers_to_save,
+            advice: watch::channel(Arc::default()).0,
             files: files.clone(),
             events,
             connected: watch::channel(false).0,

@@ -14,7 +14,7 @@
 //!                                            or leaves, or the agent ends
 //! ```
 //!
-//! Tasks keep running while no manager is reachable.
+//! Tasks keep running while no manager is reachable. Time limits are those of a small swarm, and grow with its [`Pace`].
 //!
 //! A late heartbeat takes the whole host out of service. The code in this file therefore waits only for channels, timers and the
 //! connection, never for the executor, the disk or a lock that is held during system calls.
@@ -29,20 +29,19 @@ use skep_types::NodeId;
 use skep_types::control::StatusReport;
 use skep_types::load::LoadReport;
 use skep_types::object::NodeDescription;
-use skep_types::session::{AgentMessage, ManagerMessage};
-use skep_wire::{SessionStream, WireError};
+use skep_types::pace::{HEARTBEAT, Pace};
+use skep_types::session::{AgentMessage, ManagerMessage, SessionAdvice};
+use skep_wire::{HANDSHAKE_TIMEOUT, SessionStream, WireError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::agent::{AgentEvent, AgentState};
 use crate::driver::is_out_of_service;
 use crate::worker::Worker;
-use crate::{choice, load, logs, tunnel};
+use crate::{load, logs, tunnel};
 
 /// A session ends if the manager sends nothing for this long. Managers send a message every half second.
 const SILENCE: Duration = Duration::from_millis(1700);
-/// Default heartbeat period.
-const HEARTBEAT: Duration = Duration::from_millis(500);
 /// Max deviation from the heartbeat period, as a fraction. It spreads the heartbeats of many nodes whose manager is silent.
 const JITTER: f64 = 0.1;
 /// Time in heartbeat periods for which the agent waits for the next heartbeat of the manager, to answer it with its own. Answers reach the
@@ -61,10 +60,12 @@ const OUT: usize = 64;
 const STAGGER: Duration = Duration::from_millis(250);
 /// Max duration of a search. Managers that are powered off must not delay this node until the leader considers it down.
 const SEARCH: Duration = Duration::from_millis(1500);
-/// Max managers to contact, which is more than any swarm has.
+/// Max managers to contact in one search.
 const MAX_MANAGERS: usize = 16;
 /// Average interval for returning to the preferred manager, so that restarted managers get their share of agents again.
 const RETURN: Duration = Duration::from_secs(120);
+/// Time over which the agents spread their new connections if the observers or the pace have changed.
+const MOVING: Duration = Duration::from_secs(10);
 
 /// Reason why a session ended.
 enum EndReason {
@@ -91,6 +92,8 @@ struct AcceptedSession {
     /// Description of this host that the manager has.
     description: NodeDescription,
     heartbeat: Duration,
+    /// Pace for which the connection was opened. Its pings cannot change later.
+    pace: Pace,
     /// The manager accepts the load of tasks.
     supports_loads: bool,
     /// The manager accepts lists of images.
@@ -139,24 +142,29 @@ pub(crate) async fn run(inner: Arc<AgentState>, mut worker: Worker) {
             EndReason::Reconnect | EndReason::Moved(_) => continue,
             EndReason::Lost(reason) => tracing::debug!(reason, "agent: session lost"),
         }
+        // In a large swarm, thousands of agents lose their manager together.
+        let spread = pause / 2 + (inner.pace().period() - HEARTBEAT);
         tokio::select! {
             biased;
             () = is_set(&mut stop) => return,
-            () = tokio::time::sleep(pause.mul_f64(0.5 + inner.config.clock.fraction() / 2.0)) => {}
+            () = tokio::time::sleep(pause / 2 + spread.mul_f64(inner.config.clock.fraction())) => {}
         }
         pause = (pause * 2).min(MAX_PAUSE);
     }
 }
 
 /// Contacts the managers in this node's order of preference and returns the first session that is accepted. The next manager is
-/// contacted as soon as one rejects the session or is slow.
+/// contacted as soon as one rejects the session or is slow. While all of them are only slow, starting again would not help: this host
+/// or the managers are overloaded.
 async fn find(inner: &Arc<AgentState>, worker: &Worker) -> Result<Option<AcceptedSession>, EndReason> {
     let hello = hello(inner, worker).await;
-    let mut managers = choice::order(inner.config.node, inner.managers());
+    let mut managers = inner.preferred_managers();
     managers.truncate(MAX_MANAGERS);
     let mut managers = managers.into_iter();
     let mut attempts = FuturesUnordered::new();
-    let end = Instant::now() + SEARCH;
+    let pace = inner.pace();
+    let usual_end = Instant::now() + pace.stretch(SEARCH);
+    let mut end = usual_end.max(Instant::now() + HANDSHAKE_TIMEOUT);
     let mut next_at = Instant::now();
     loop {
         tokio::select! {
@@ -166,13 +174,14 @@ async fn find(inner: &Arc<AgentState>, worker: &Worker) -> Result<Option<Accepte
                 Err(EndReason::Lost(reason)) => {
                     tracing::debug!(reason, "agent: manager did not accept a session");
                     next_at = Instant::now();
+                    end = usual_end;
                 }
                 Err(end) => return Err(end),
             },
             () = tokio::time::sleep_until(next_at), if managers.len() > 0 => {
                 if let Some((_, addr)) = managers.next() {
                     attempts.push(open(inner, addr, hello.clone()));
-                    next_at = Instant::now() + STAGGER;
+                    next_at = Instant::now() + pace.stretch(STAGGER);
                 }
             }
             () = tokio::time::sleep_until(end) => return Ok(None),
@@ -205,12 +214,14 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
     if tx.try_send(hello.message).is_err() {
         return Err(EndReason::Lost("the session closed immediately".into()));
     }
-    let mut stream = inner.config.uplink.session(&addr, rx, SILENCE).await.map_err(lost)?;
+    let pace = inner.pace();
+    let mut stream = inner.config.uplink.session(&addr, rx, pace.period()).await.map_err(lost)?;
     match next(&mut stream).await? {
         ManagerMessage::Welcome { heartbeat, loads, images } => Ok(AcceptedSession {
             addr,
             description: hello.description,
             heartbeat,
+            pace,
             supports_loads: loads,
             supports_images: images,
             tx,
@@ -237,6 +248,8 @@ struct ManagerSession<'a> {
     worker: &'a mut Worker,
     addr: String,
     heartbeat: Duration,
+    /// Pace for which the connection was opened.
+    pace: Pace,
     supports_loads: bool,
     supports_images: bool,
     tx: mpsc::Sender<AgentMessage>,
@@ -255,12 +268,17 @@ struct ManagerSession<'a> {
 
 impl<'a> ManagerSession<'a> {
     fn new(inner: &'a Arc<AgentState>, worker: &'a mut Worker, open: AcceptedSession) -> Self {
-        let AcceptedSession { addr, description, heartbeat, supports_loads, supports_images, tx, stream } = open;
+        let AcceptedSession { addr, description, heartbeat, pace, supports_loads, supports_images, tx, stream } = open;
+        if Pace::from(heartbeat) < pace {
+            // A manager of an earlier release sends no advice.
+            inner.advice.send_modify(|advice| Arc::make_mut(advice).pace = heartbeat.into());
+        }
         Self {
             inner,
             worker,
             addr,
             heartbeat: if heartbeat.is_zero() { HEARTBEAT } else { heartbeat },
+            pace,
             supports_loads,
             supports_images,
             tx,
@@ -288,7 +306,7 @@ impl<'a> ManagerSession<'a> {
         reconnect.mark_unchanged();
         let return_pause = || RETURN.mul_f64(0.5 + inner.config.clock.fraction());
         // These futures live as long as the session: registering them again for each message would take most of its time.
-        let mut silence = std::pin::pin!(tokio::time::sleep(SILENCE));
+        let mut silence = std::pin::pin!(tokio::time::sleep(self.max_silence()));
         let mut heartbeat = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         let mut return_timer = std::pin::pin!(tokio::time::sleep(return_pause()));
         let (mut reconnect, mut goodbye) = (std::pin::pin!(reconnect.changed()), std::pin::pin!(is_set(&mut goodbye)));
@@ -325,8 +343,12 @@ impl<'a> ManagerSession<'a> {
                     {
                         // A timer that is only reset would still wake this thread at its former time.
                         heartbeat.set(tokio::time::sleep(self.heartbeat.mul_f64(ANSWER_WITHIN)));
-                        silence.set(tokio::time::sleep(SILENCE));
+                        silence.set(tokio::time::sleep(self.max_silence()));
                         self.send_heartbeat()?;
+                    }
+                    if matches!(&message, ManagerMessage::Advice(advice) if *advice != *inner.advice.borrow()) {
+                        let pause = Pace::from(self.heartbeat).stretch(MOVING).mul_f64(inner.config.clock.fraction());
+                        return_timer.as_mut().reset(Instant::now() + pause);
                     }
                     self.receive(message)?;
                 }
@@ -376,7 +398,7 @@ impl<'a> ManagerSession<'a> {
                     return_timer.as_mut().reset(Instant::now() + return_pause());
                     if let Some((addr, hello)) = self.preferred_manager().await {
                         // Runs beside this session, because the manager's host may be powered off.
-                        returning.push(tokio::time::timeout(SEARCH, open(inner, addr, hello)));
+                        returning.push(tokio::time::timeout(inner.pace().stretch(SEARCH), open(inner, addr, hello)));
                     }
                 }
                 () = goodbye.as_mut() => return Err(self.leave().await),
@@ -399,12 +421,21 @@ impl<'a> ManagerSession<'a> {
         Instant::now() + self.heartbeat.mul_f64(factor)
     }
 
+    fn max_silence(&self) -> Duration {
+        Pace::from(self.heartbeat).stretch(SILENCE)
+    }
+
+    fn follow_advice(&mut self, advice: Arc<SessionAdvice>) {
+        self.heartbeat = advice.pace.period();
+        self.inner.advice.send_replace(advice);
+    }
+
     /// Returns the time of the next check. The session ends if the manager has been silent for too long.
     fn check_silence(&self) -> Result<Instant, EndReason> {
-        if self.last_message.elapsed() >= SILENCE {
+        if self.last_message.elapsed() >= self.max_silence() {
             return Err(EndReason::Lost(format!("{} is silent", self.addr)));
         }
-        Ok(self.last_message + SILENCE)
+        Ok(self.last_message + self.max_silence())
     }
 
     /// Sends the host's description if it has changed.
@@ -439,10 +470,10 @@ impl<'a> ManagerSession<'a> {
         }
     }
 
-    /// Returns the preferred manager and a greeting for it, unless this session already is with that manager.
+    /// Returns the preferred manager and a greeting for it, unless this session already is with that manager at the right pace.
     async fn preferred_manager(&mut self) -> Option<(String, Hello)> {
-        let (_, addr) = choice::order(self.inner.config.node, self.inner.managers()).into_iter().next()?;
-        if addr == self.addr {
+        let (_, addr) = self.inner.preferred_managers().into_iter().next()?;
+        if addr == self.addr && self.pace == self.inner.pace() {
             return None;
         }
         Some((addr, hello(self.inner, self.worker).await))
@@ -462,6 +493,7 @@ impl<'a> ManagerSession<'a> {
         match message {
             ManagerMessage::Redirect { .. } => return Err(EndReason::Lost("the manager has lost the leader".into())),
             ManagerMessage::Acknowledged { batch } => self.acknowledge(batch),
+            ManagerMessage::Advice(advice) => self.follow_advice(advice),
             ManagerMessage::Managers(managers) => inner.set_managers(managers),
             ManagerMessage::Complete { assignments } => {
                 worker.compare(&assignments);

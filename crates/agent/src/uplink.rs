@@ -9,21 +9,22 @@ use skep_types::object::TlsInfo;
 use skep_types::session::AgentMessage;
 use skep_types::tunnel::TunnelMessage;
 use skep_types::{NodeId, Time};
-use skep_wire::{ManagerClient, SessionStream, Tls, TunnelStream, WireError};
+use skep_wire::{HANDSHAKE_TIMEOUT, ManagerClient, SessionStream, Tls, TunnelStream, WireError};
 use tokio::sync::mpsc;
 
 /// Connects an agent to managers and other nodes.
 #[async_trait]
 pub trait Uplink: Send + Sync + 'static {
-    /// Opens a session with the manager at `addr` (`ip:port`). Messages from `outgoing` are sent to it.
+    /// Opens a session with the manager at `addr` (`ip:port`). Messages from `outgoing` are sent to it. `period` is the expected
+    /// time between heartbeats.
     ///
     /// # Errors
-    /// Returns [`WireError`] if the manager rejects the session or is not reachable within `within`.
+    /// Returns [`WireError`] if the manager rejects the session or is not reachable.
     async fn session(
         &self,
         addr: &str,
         outgoing: mpsc::Receiver<AgentMessage>,
-        within: Duration,
+        period: Duration,
     ) -> Result<SessionStream, WireError>;
 
     /// Sends logs to the manager at `addr`, which requested them. Returns when the manager has received all of them or
@@ -71,9 +72,9 @@ impl Uplink for TlsUplink {
         &self,
         addr: &str,
         outgoing: mpsc::Receiver<AgentMessage>,
-        within: Duration,
+        period: Duration,
     ) -> Result<SessionStream, WireError> {
-        ManagerClient::new(addr, None, &self.0)?.session(outgoing, within).await
+        ManagerClient::for_session(addr, &self.0, period.into())?.session(outgoing, HANDSHAKE_TIMEOUT).await
     }
 
     async fn logs(&self, addr: &str, messages: mpsc::Receiver<LogMessage>) -> Result<(), WireError> {

@@ -4,6 +4,7 @@ pub(crate) mod backup_json;
 pub(crate) mod cluster;
 pub(crate) mod membership;
 pub(crate) mod nodes;
+mod paging;
 mod omitted;
 pub(crate) mod remote;
 pub(crate) mod scale_json;

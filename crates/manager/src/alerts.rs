@@ -106,8 +106,10 @@ impl Shared {
         let mut notices: BTreeMap<NodeId, String> =
             store.nodes().filter_map(|node| Some((node.id, format!("has {}", ingress::message(node, full?)?)))).collect();
         let members = self.raft.members();
-        let lost = members.iter().filter(|member| member.voter && !member.reachable);
+        let lost = members.iter().filter(|member| !member.reachable);
         let lost = lost.filter_map(|member| member.peer.node_id.parse().ok());
+        // Managers that are still joining have no status.
+        let lost = lost.filter(|id| store.node(*id).is_some_and(|node| node.manager.is_some()));
         notices.extend(lost.map(|id| (id, "cannot be reached by the other managers".to_owned())));
         notices
     }

@@ -112,7 +112,7 @@ mod tests {
         let join = |node| ControlCall::JoinRaft { node, raft_id: 1, addr: String::new() };
         let presence = |manager| {
             let loads = LoadReport::default();
-            ControlCall::Presence { manager, nodes: vec![], busy: vec![], follows: 0, loads, images: vec![] }
+            ControlCall::Presence { manager, nodes: vec![], steady: None, busy: vec![], follows: 0, loads, images: vec![] }
         };
         assert!(speaks_for_itself(LEADER, &join(LEADER)) && speaks_for_itself(LEADER, &presence(LEADER)));
         assert!(!speaks_for_itself(LEADER, &join(WORKER)) && !speaks_for_itself(LEADER, &presence(WORKER)));

@@ -9,6 +9,7 @@ mod file;
 mod group;
 mod history;
 mod hosts;
+pub(crate) mod lists;
 mod lookup;
 mod moving;
 mod network;
@@ -37,14 +38,13 @@ pub(crate) use node::removal as node_removal;
 pub(crate) use service::{DecisionError, add as add_service, replace_spec};
 pub(crate) use validate::{reads_of_files, require_managers};
 
-use std::sync::Arc;
+use std::iter::once;
 
 use skep_state::Store;
 use skep_types::alert::AlertRequest;
-use skep_types::control::{ControlError, ControlRequest, ControlResponse, ManagerHealth, NodeView, TaskView};
+use skep_types::control::{ControlError, ControlRequest, ControlResponse, TaskSelection};
 use skep_types::deploy::DeployRequest;
 use skep_types::moving::MoveRequest;
-use skep_types::object::{Network, Node, NodeState, Task};
 use skep_types::page::PageRequest;
 use skep_types::restore::BackupGoal;
 use skep_types::site::EntryRequest;
@@ -52,7 +52,6 @@ use skep_types::{Feature, NetworkId};
 
 use crate::alerts;
 use crate::certificates;
-use crate::ingress;
 use crate::page_access;
 use crate::shared::Shared;
 use crate::tokens;
@@ -73,7 +72,7 @@ pub(crate) async fn catch_up(shared: &Shared, request: &ControlRequest) -> Resul
     }
 }
 
-/// Answers a request. Must be called after [`catch_up`].
+/// Answers a request. Must be called after [`catch_up`], or by [`crate::reads`].
 pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<ControlResponse, ControlError> {
     let store = shared.store();
     match r {
@@ -88,12 +87,10 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             let rotate = cluster::Rotate { worker: rotate_worker, manager: rotate_manager, unlock: rotate_unlock };
             cluster::update(shared, version, &spec, rotate).await
         }
-        ControlRequest::ListNodes => {
-            let full = ingress::full_network(&store);
-            Ok(ControlResponse::Nodes(store.nodes().map(|n| view(shared, n, full)).collect()))
-        }
+        ControlRequest::ListNodes => Ok(lists::nodes(shared, &store, store.nodes(), &lists::health(shared, &store, store.nodes()))),
         ControlRequest::GetNode { target } => {
-            lookup::node(&store, &target).map(|n| ControlResponse::Nodes(vec![view(shared, &n, ingress::full_network(&store))]))
+            let node = lookup::node(&store, &target)?;
+            Ok(lists::nodes(shared, &store, once(&node), &lists::health(shared, &store, once(&node))))
         }
         ControlRequest::UpdateNode { target, version, spec } => node::update(shared, &target, version, &spec).await,
         ControlRequest::RemoveNode { target, force } => node::remove(shared, &target, force).await,
@@ -110,9 +107,11 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         }
         ControlRequest::RemoveService { target } => service::remove(shared, &target).await,
         ControlRequest::RebalanceService { target } => rebalance::request(shared, &target).await,
-        ControlRequest::ListTasks => Ok(ControlResponse::Tasks(store.tasks().map(|t| task_view(&store, t)).collect())),
+        ControlRequest::ListTasks => Ok(lists::tasks(&store, &TaskSelection::default())),
+        ControlRequest::CountTasks => Ok(lists::counts(&store)),
+        ControlRequest::SelectTasks(selection) => Ok(lists::tasks(&store, &selection)),
         ControlRequest::GetTask { target } => {
-            lookup::task(&store, &target).map(|t| ControlResponse::Tasks(vec![task_view(&store, &t)]))
+            lookup::task(&store, &target).map(|t| ControlResponse::Tasks(vec![lists::task_view(&store, &t)]))
         }
         ControlRequest::CreateNetwork { spec } => network::create(shared, &spec).await,
         ControlRequest::ListNetworks => Ok(ControlResponse::Networks(store.networks().cloned().collect())),
@@ -154,6 +153,7 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
         }
         ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
         ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
+        ControlRequest::UpdateNode { target, spec, .. } => node::require_support(store, target, spec),
         ControlRequest::MoveVolume(_) => moving::require_support(store),
         ControlRequest::Backups(request) => restore::require_support(store, request),
         ControlRequest::GetScaleHistory { .. } => require_managers(store, Feature::ScaleHistory),
@@ -184,6 +184,8 @@ pub fn writes(r: &ControlRequest) -> bool {
         | ControlRequest::ListServices
         | ControlRequest::GetService { .. }
         | ControlRequest::ListTasks
+        | ControlRequest::CountTasks
+        | ControlRequest::SelectTasks(_)
         | ControlRequest::GetTask { .. }
         | ControlRequest::ListNetworks
         | ControlRequest::GetNetwork { .. }
@@ -216,44 +218,5 @@ pub fn writes(r: &ControlRequest) -> bool {
         | ControlRequest::MoveVolume(_)
         | ControlRequest::Alerts(_)
         | ControlRequest::Entry(_) => true,
-    }
-}
-
-/// Returns a node for clients. `full` is the ingress network if it has no free address.
-fn view(shared: &Shared, n: &Arc<Node>, full: Option<&Arc<Network>>) -> NodeView {
-    let id = n.id.to_string();
-    let member = shared.raft.members().into_iter().find(|m| m.peer.node_id == id);
-    let health = member.map(|m| ManagerHealth { leader: m.leader, reachable: m.reachable });
-    let mut node = n.clone();
-    if node.state == NodeState::Ready && !shared.heard_in_this_term(n.id) {
-        // No manager has heard from the node since this one became the leader. It has a few more seconds before it
-        // counts as down.
-        Arc::make_mut(&mut node).state = NodeState::Unknown;
-    }
-    if node.state == NodeState::Ready
-        && let Some(message) = full.and_then(|full| ingress::message(n, full)).or_else(|| full_disk(n))
-    {
-        Arc::make_mut(&mut node).message = message;
-    }
-    if let Some(at) = n.replace_at.filter(|at| *at > shared.clock.now()) {
-        let reason = crate::liveness::reason_of_delay(&shared.store(), n);
-        Arc::make_mut(&mut node).message =
-            format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
-    }
-    NodeView { node, health: if n.manager.is_some() { health } else { None } }
-}
-
-/// The message of a node whose disk is full.
-fn full_disk(n: &Node) -> Option<String> {
-    let text =
-        "its disk is full: `skep system df` on it shows what takes the space, and `skep system prune` removes unused data";
-    n.description.has_full_disk.then(|| text.to_owned())
-}
-
-fn task_view(store: &Store, t: &Arc<Task>) -> TaskView {
-    TaskView {
-        task: t.clone(),
-        spec: store.revision(t.service, t.revision).cloned(),
-        left_alone: skep_plan::needs_no_update(store, t),
     }
 }

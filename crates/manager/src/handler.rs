@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use skep_pki::Identity;
 use skep_raft::{Leadership, Member, MemberAddress, MessageKind, ProposeError, TransportError};
 use skep_types::NodeId;
-use skep_types::control::{CertificateRequest, Code, ControlError, IssuedCertificate};
-use skep_types::object::ManagerStatus;
+use skep_types::control::{CertificateRequest, Code, ControlError, ControlRequest, IssuedCertificate};
+use skep_types::object::{ManagerStatus, Node};
 use skep_types::session::ManagerMessage;
 use skep_types::spec::Role;
 use skep_types::tunnel::TunnelMessage;
@@ -75,20 +75,29 @@ impl Shared {
                 Ok(false) => return ControlAnswer::NotLeader { leader: self.leader_addr() },
                 Err(e) => Err(e),
             },
+            ControlCall::GetNodeHealth => match control::catch_up(self, &ControlRequest::ListNodes).await {
+                Ok(true) => {
+                    let store = self.store();
+                    Ok(ControlAnswer::NodeHealth(control::lists::health(self, &store, store.nodes())))
+                }
+                Ok(false) => Err(another_leads()),
+                Err(e) => Err(e),
+            },
             ControlCall::JoinRaft { node, raft_id, addr } => {
                 self.add_manager(node, raft_id, addr).await.map(|()| ControlAnswer::Joined)
             }
             ControlCall::Renew { node, csr } => ca::renew(self, node, &csr).map(ControlAnswer::Certificate),
             ControlCall::Issue(r) => ca::issue(self, &r).await.map(ControlAnswer::Certificate),
             ControlCall::Register(r) => return dispatch::register(self, &r).await,
-            ControlCall::Presence { manager, nodes, busy, follows, loads, images } => {
+            ControlCall::Presence { manager, nodes, steady, busy, follows, loads, images } => {
                 tracing::trace!(%manager, nodes = nodes.len(), "presence");
-                presence::take(self, &nodes, &busy);
+                let has_steady = presence::take(self, manager, &nodes, &busy, steady.as_ref());
                 self.take_loads(loads);
                 let store = self.store();
                 self.images.take(&store, images);
                 let applied = store.applied();
-                Ok(ControlAnswer::Noted { applied, drained: self.progress.report(manager, follows, applied, Instant::now()) })
+                let drained = self.progress.report(manager, follows, applied, Instant::now());
+Ok(ControlAnswer::Noted { applied, drained, has_steady })
             }
             ControlCall::Statuses { reports } => statuses::write(self, reports).await.map(|()| self.noted()),
             ControlCall::Attach { node, list } => dispatch::attach(self, node, &list).await.map(ControlAnswer::Attached),
@@ -105,7 +114,7 @@ impl Shared {
     }
 
     pub(crate) fn noted(&self) -> ControlAnswer {
-        ControlAnswer::Noted { applied: self.store().applied(), drained: 0 }
+        ControlAnswer::Noted { applied: self.store().applied(), drained: 0, has_steady: false }
     }
 
     /// Returns the manager to send a leader's call to: the leader known by raft, or the one reported by another
@@ -245,17 +254,15 @@ impl Shared {
             self.check_reachable(&peer).await?;
         }
         let _one_at_a_time = self.membership.lock().await;
-        let is_manager = |n: &std::sync::Arc<skep_types::object::Node>| {
-            n.role == Role::Manager && n.spec.role == Role::Manager && n.retired_raft_id != raft_id
-        };
-        if !self.store().node(node).is_some_and(is_manager) {
-            return Err(not_a_manager(node));
-        }
-        let is_new = !self.raft.members().iter().any(|m| m.peer.id == raft_id && m.voter);
+        let is_manager = |n: &&Arc<Node>| n.role == Role::Manager && n.spec.role == Role::Manager && n.retired_raft_id != raft_id;
+        let stored = self.store().node(node).filter(is_manager).cloned().ok_or_else(|| not_a_manager(node))?;
+        let has_joined = stored.manager.as_ref().is_some_and(|m| m.raft_id == raft_id);
+        let is_new = !self.raft.members().iter().any(|m| m.peer.id == raft_id && (m.voter || has_joined));
+        let add = if stored.spec.observer { self.raft.add_learner(&peer) } else { self.raft.add_learner_then_voter(&peer) };
         if !is_new {
             // The manager is already a member; its address may have changed.
             self.raft.update_peer(raft_id, &addr).await.map_err(|e| rpc(Code::Unavailable, e))?;
-        } else if let Err(e) = self.raft.add_learner_then_voter(&peer).await {
+        } else if let Err(e) = add.await {
             if !matches!(e, ProposeError::NotLeader { .. })
                 && let Err(e) = self.raft.remove(raft_id).await
             {
@@ -273,6 +280,7 @@ impl Shared {
             tracing::info!(%old, new = %node, addr, "raft: a new manager replaced another one at the same address");
             let gone = self.edit_node(old, |n| {
                 (n.role, n.spec.role, n.retired_raft_id, n.manager) = (Role::Worker, Role::Worker, m.peer.id, None);
+                n.spec.observer = false;
             });
             gone.await.map_err(WriteError::into_control)?;
         }

@@ -2,16 +2,21 @@
 //! [`SILENCE`]. A node whose connections still deliver data is only busy. Nodes are not blamed for delays of this process.
 //!
 //! A daemon that announces its stop gets [`RESTART`] to return if its containers keep running, and less time than usual if they do not.
+//!
+//! Time limits are those of a small swarm: the ages of messages are converted from the [`Pace`] of a larger one. There, only nodes that are
+//! not [steady](SteadyNodes) are checked.
 
 mod judge;
 mod lateness;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{Change, ObjectKey, Op, Store, Transaction};
 use skep_types::object::{DaemonStop, Node, NodeState, Task};
+pub(crate) use skep_types::pace::HEARTBEAT;
+use skep_types::pace::Pace;
 use skep_types::spec::ClusterSpec;
 use skep_types::volume::on_node;
 use skep_types::{NodeId, Time};
@@ -20,11 +25,11 @@ use tokio::time::Instant;
 use self::judge::{Condition, Evidence, RECENT, judge, next_change, replacement};
 use self::lateness::Lateness;
 use crate::error::WriteError;
-use crate::presence::LastHeard;
+use crate::pace;
+use crate::presence::{LastHeard, SteadyNodes};
 use crate::shared::Shared;
+use crate::tables::TableUpdate;
 
-/// Interval between heartbeats of an agent.
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(500);
 /// A node is down after this time without a message. It equals six heartbeats: a connection with 1 % packet loss, a
 /// pause of 500 ms or a busy disk never lose that many in a row, and an agent whose manager failed has found another
 /// one by then.
@@ -42,6 +47,8 @@ const BUSY: &str = "overloaded: it sends no heartbeats, but its connections are 
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 /// If a check is this late, the whole process was stopped, not only busy.
 const PAUSED: Duration = Duration::from_millis(1000);
+/// Max nodes in one transaction, which has room for 1.5 MiB. A node usually takes less than 3 KiB.
+const MAX_CHANGES: usize = 400;
 
 /// Returns the time without a message after which a node is down. A longer heartbeat period than the default lengthens it in
 /// proportion, for hosts that need more time to restart a daemon.
@@ -86,6 +93,7 @@ pub(crate) fn begin(shared: &Shared) {
     let now = Instant::now();
     shared.heard.replace(initial(&shared.store(), |raft_id| shared.contacts.last(raft_id), now));
     shared.data.replace(BTreeMap::new());
+    shared.steady.clear();
     shared.loads.clear();
     *shared.began.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(now);
 }
@@ -94,7 +102,7 @@ pub(crate) fn begin(shared: &Shared) {
 /// new leader. Managers that raft has not heard from recently get only half of it: usually that is the previous leader. So do
 /// busy nodes, which otherwise would seem to have recovered.
 fn initial(store: &Store, contact: impl Fn(u64) -> Option<Instant>, now: Instant) -> BTreeMap<NodeId, Instant> {
-    let half = now.checked_sub(SILENCE / 2).unwrap_or(now);
+    let half = now.checked_sub(pace::of(store).stretch(SILENCE / 2)).unwrap_or(now);
     let at = |n: &Node| {
         let contact = n.manager.as_ref().and_then(|m| contact(m.raft_id));
         if n.busy { half } else { contact.map_or(now, |c| c.max(half)) }
@@ -102,19 +110,70 @@ fn initial(store: &Store, contact: impl Fn(u64) -> Option<Instant>, now: Instant
     store.nodes().filter(|n| n.state != NodeState::Down).map(|n| (n.id, at(n))).collect()
 }
 
-/// The leader's view of all nodes at one moment.
+/// The state that the leader keeps between checks.
+#[derive(Debug, Default)]
+struct Checks {
+    /// All nodes except those that are ready and steady.
+    watched: BTreeSet<NodeId>,
+    pace: Pace,
+    lateness: Lateness,
+    /// Until then, nodes have twice as much time: thousands of agents may be connecting to other managers.
+    grace: Option<Instant>,
+}
+
+impl Checks {
+    fn new(store: &Store, now: Instant) -> Self {
+        let mut checks = Self { watched: store.nodes().map(|node| node.id).collect(), pace: pace::of(store), ..Self::default() };
+        // The previous leader may be lost.
+        checks.grant_grace(now);
+        checks
+    }
+
+    fn grant_grace(&mut self, now: Instant) {
+        self.grace = (self.pace != Pace::FASTEST).then(|| now + self.pace.stretch(2 * SILENCE));
+    }
+
+    /// Takes the changes of the tables and of the steady nodes into account.
+    fn follow(&mut self, shared: &Shared, update: &TableUpdate, store: &Store, now: Instant) {
+        if shared.steady.expire(&shared.heard, self.pace.stretch(RECENT), now) {
+            self.grant_grace(now);
+        }
+        let before = std::mem::replace(&mut self.pace, pace::of(store));
+        if self.pace < before {
+            // Agents learn of the faster pace only with their next heartbeat.
+            let until = now + before.stretch(RECENT);
+            store.nodes().filter(|n| n.state == NodeState::Ready && !n.busy).for_each(|n| shared.heard.note_at(n.id, until));
+        }
+        self.watched.extend(shared.steady.take_released());
+        match update {
+            TableUpdate::Changes(all) => {
+                let node = |change: &Change| if let Change::Node { id, .. } = change { Some(*id) } else { None };
+                self.watched.extend(all.iter().flat_map(|changes| changes.iter()).filter_map(node));
+            }
+            TableUpdate::Restart => self.watched.extend(store.nodes().map(|node| node.id)),
+        }
+        self.watched.retain(|id| store.node(*id).is_some_and(|node| node.state != NodeState::Ready || node.busy || shared.steady.last(*id).is_none()));
+    }
+}
+
+/// The leader's view of the watched nodes at one moment.
 struct LivenessView<'a> {
     store: &'a Store,
     heard: &'a LastHeard,
     data: &'a LastHeard,
+    steady: &'a SteadyNodes,
     own: NodeId,
-    lateness: Lateness,
+    checks: &'a Checks,
     now: Instant,
 }
 
 impl<'a> LivenessView<'a> {
-    fn new(shared: &'a Shared, store: &'a Store, lateness: Lateness, now: Instant) -> Self {
-        Self { store, heard: &shared.heard, data: &shared.data, own: shared.config.node, lateness, now }
+    fn new(shared: &'a Shared, store: &'a Store, checks: &'a Checks, now: Instant) -> Self {
+        Self { store, heard: &shared.heard, data: &shared.data, steady: &shared.steady, own: shared.config.node, checks, now }
+    }
+
+    fn watched(&self) -> impl Iterator<Item = &'a Arc<Node>> {
+        self.checks.watched.iter().filter_map(|id| self.store.node(*id))
     }
 
     /// Time without a message after which a node is lost.
@@ -124,7 +183,8 @@ impl<'a> LivenessView<'a> {
             return RECENT;
         }
         let limit = self.store.cluster().map_or(SILENCE, |cluster| silence_limit(cluster.spec.heartbeat_period));
-        self.lateness.extend(limit)
+        let has_grace = self.checks.grace.is_some_and(|until| self.now < until);
+        self.checks.lateness.extend(limit) + if has_grace { SILENCE } else { Duration::ZERO }
     }
 
     /// Returns the current condition of a node, or `None` if it is down for another reason than its silence.
@@ -138,9 +198,9 @@ impl<'a> LivenessView<'a> {
     }
 
     fn evidence(&self, node: &Node) -> Evidence {
-        let age = |at: Instant| self.now.saturating_duration_since(at);
+        let age = |at: Instant| self.checks.pace.shrink(self.now.saturating_duration_since(at));
         // Nodes that were down when this leader was elected have no entry until they send something.
-        let message = match self.heard.last(node.id) {
+        let message = match self.steady.last(node.id).max(self.heard.last(node.id)) {
             None if node.state == NodeState::Down => Duration::MAX,
             None => age(self.heard.last_or_now(node.id)),
             Some(at) => age(at),
@@ -151,24 +211,24 @@ impl<'a> LivenessView<'a> {
 
     /// Returns the nodes whose condition has changed, with their new values.
     fn changes(&self, time: Time) -> Vec<Node> {
-        let judged = self.store.nodes().filter_map(|node| {
+        let judged = self.watched().filter_map(|node| {
             let before = Self::condition(node)?;
             let after = judge(before, self.evidence(node), self.limit(node));
             (after != before).then_some((node, after))
         });
-        let judged: Vec<_> = judged.collect();
+        let judged: Vec<_> = judged.take(MAX_CHANGES).collect();
         let is_paced = |n: &&Arc<Node>| n.replace_at.is_some_and(|at| at > time) && !is_restarting(self.store, n);
-        let delayed: Vec<_> = self.store.nodes().filter(is_paced).collect();
+        let delayed: Vec<_> = self.watched().filter(is_paced).collect();
         if judged.is_empty() && delayed.is_empty() {
             return Vec::new();
         }
-        let silent = self.store.nodes().filter(|n| self.evidence(n).data >= RECENT).count();
-        let is_mass_failure = silent * 2 > self.store.nodes().count();
+        let silent = self.watched().filter(|n| self.evidence(n).data >= RECENT).count();
+        let is_mass_failure = silent * 2 > self.store.node_counts().1;
         let mut changed = self.apply(&judged, time, is_mass_failure);
         if !is_mass_failure {
             // The others have returned, so there is no reason to wait any longer.
             let unchanged = delayed.into_iter().filter(|n| judged.iter().all(|(other, _)| other.id != n.id));
-            changed.extend(unchanged.map(|n| Node { replace_at: None, ..(**n).clone() }));
+            changed.extend(unchanged.take(MAX_CHANGES - judged.len()).map(|n| Node { replace_at: None, ..(**n).clone() }));
         }
         changed
     }
@@ -176,7 +236,7 @@ impl<'a> LivenessView<'a> {
     /// Returns the nodes in their new conditions.
     fn apply(&self, judged: &[(&Arc<Node>, Condition)], time: Time, is_mass_failure: bool) -> Vec<Node> {
         let lost =
-            || self.store.nodes().filter(|n| Self::condition(n) == Some(Condition::Down) && !is_restarting(self.store, n));
+            || self.watched().filter(|n| Self::condition(n) == Some(Condition::Down) && !is_restarting(self.store, n));
         let (mut down, mut last) = (lost().count(), lost().map(|n| n.replace_at.unwrap_or(n.state_since)).max());
         let mut changed = Vec::with_capacity(judged.len());
         for (node, after) in judged {
@@ -206,9 +266,9 @@ impl<'a> LivenessView<'a> {
     /// Returns the time until the next check: when the next node can become busy or down.
     fn pause(&self) -> Duration {
         let next = |n: &Arc<Node>| next_change(Self::condition(n)?, self.evidence(n), self.limit(n));
-        let first = self.store.nodes().filter_map(next).min().unwrap_or(PAUSE.1);
+        let first = self.watched().filter_map(next).min().unwrap_or(PAUSE.1);
         // A node is down after more than this time, and timers have a resolution of a millisecond.
-        (first + Duration::from_millis(1)).clamp(PAUSE.0, PAUSE.1)
+        self.checks.pace.stretch((first + Duration::from_millis(1)).max(PAUSE.0)).min(PAUSE.1)
     }
 }
 
@@ -230,38 +290,51 @@ fn log(store: &Store, changed: &[Node]) {
     }
 }
 
-pub(crate) async fn run(shared: &Arc<Shared>) {
-    let (mut last, mut lateness) = (Instant::now(), Lateness::default());
-    // The table version at which deleted nodes were last removed from `heard`.
-    let mut known = None;
+/// Stores the changed conditions. If the nodes are too large for one transaction, the next check stores the rest.
+async fn write(shared: &Shared, checks: &Checks, now: Instant) -> Result<Vec<Node>, WriteError> {
+    let mut max = MAX_CHANGES;
     loop {
-        let pause = LivenessView::new(shared, &shared.store(), lateness, last).pause();
-        let next = if pause == PAUSE.1 { shared.next_turn(pause) } else { last + pause };
-        tokio::time::sleep_until(next).await;
-        let now = Instant::now();
-        let store = shared.store();
-        let late = now.saturating_duration_since(next);
-        lateness.note(late, now - last);
-        if late > PAUSED {
-            // Nothing could be received in this time.
-            shared.heard.excuse(&store, late, now);
-        }
-        last = now;
-        if known.replace(store.applied()) != Some(store.applied()) {
-            shared.heard.retain(|id| store.node(id).is_some());
-            shared.data.retain(|id| store.node(id).is_some());
-        }
-        if LivenessView::new(shared, &store, lateness, now).changes(shared.clock.now()).is_empty() {
-            continue;
-        }
-        let written = shared.decide(|store| -> Result<_, WriteError> {
+        let written = shared.decide(move |store| {
             let time = shared.clock.now();
-            let changed = LivenessView::new(shared, store, lateness, now).changes(time);
+            let mut changed = LivenessView::new(shared, store, checks, now).changes(time);
+            changed.truncate(max);
             let reads = changed.iter().map(|n| (ObjectKey::Node(n.id), store.version(ObjectKey::Node(n.id)))).collect();
             let ops = changed.iter().map(|n| Op::PutNode(Box::new(n.clone()))).collect();
             Ok((Transaction::new(time, reads, ops), changed))
         });
         match written.await {
+            Err(WriteError::TooLarge { .. }) if max > 1 => max /= 2,
+            result => return result,
+        }
+    }
+}
+
+pub(crate) async fn run(shared: &Arc<Shared>) {
+    let mut watcher = shared.tables.follow();
+    let mut last = Instant::now();
+    let mut checks = Checks::new(&shared.store(), last);
+    loop {
+        let pause = LivenessView::new(shared, &shared.store(), &checks, last).pause();
+        let next = if pause == PAUSE.1 { shared.next_turn(pause) } else { last + pause };
+        tokio::time::sleep_until(next).await;
+        let now = Instant::now();
+        let (update, store) = watcher.take(&shared.tables);
+        checks.follow(shared, &update, &store, now);
+        let late = now.saturating_duration_since(next);
+        checks.lateness.note(late, now - last);
+        if late > PAUSED {
+            // Nothing could be received in this time.
+            shared.heard.excuse(&store, late, now);
+        }
+        last = now;
+        if shared.heard.len() > store.node_counts().1 {
+            shared.heard.retain(|id| store.node(id).is_some());
+            shared.data.retain(|id| store.node(id).is_some());
+        }
+        if LivenessView::new(shared, &store, &checks, now).changes(shared.clock.now()).is_empty() {
+            continue;
+        }
+        match write(shared, &checks, now).await {
             Ok(changed) => log(&store, &changed),
             Err(e) => tracing::warn!(error = %e, "liveness: write failed"),
         }

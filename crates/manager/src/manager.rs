@@ -154,6 +154,8 @@ impl Manager {
             received: LastHeard::default(),
             heard: LastHeard::default(),
             data: LastHeard::default(),
+            steady: Default::default(),
+            advice: watch::channel(Arc::default()).0,
             loads: Default::default(),
             records: Default::default(),
             images: Default::default(),
@@ -373,6 +375,9 @@ impl Manager {
             crate::certificates::require_support(&self.shared.store(), request)?;
         }
         crate::control::require_options(&self.shared.store(), &request)?;
+        if let Some(response) = crate::reads::answer(&self.shared, &request).await? {
+            return Ok(response);
+        }
         let call = crate::client::call(&self.shared.store(), request, client, &self.shared.hostname());
         match self.shared.call(call).await? {
             ControlAnswer::Response(r) => Ok(*r),
@@ -499,6 +504,12 @@ impl Manager {
     #[must_use]
     pub fn is_leading(&self) -> bool {
         self.shared.is_leading()
+    }
+
+    /// The number of agents that have sent a message to this manager within the last six heartbeat periods.
+    #[must_use]
+    pub fn sessions(&self) -> usize {
+        self.shared.sessions.len()
     }
 
     /// The members of the raft group.

@@ -1,6 +1,10 @@
 //! Reports to the leader, several times a second, which agents are connected to this manager, and checks whether this
 //! manager is connected to the leader and up to date. If it is not, it must not serve agents: the leader would consider
 //! them down, and they would receive no updates. Only actual messages count as signs of life.
+//!
+//! Time limits are those of a small swarm, and grow with its [`Pace`].
+
+mod steady;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,10 +14,13 @@ use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::control::Code;
 use skep_types::object::NodeState;
+use skep_types::pace::Pace;
 use skep_types::sync::lock;
-use skep_wire::{ControlAnswer, ControlCall};
+use skep_wire::{ControlAnswer, ControlCall, SteadyChanges};
 use tokio::time::Instant;
 
+use self::steady::SteadyList;
+pub(crate) use self::steady::SteadyNodes;
 use crate::liveness::SILENCE;
 use crate::shared::Shared;
 
@@ -56,6 +63,10 @@ impl LastHeard {
         *entry = (*entry).max(at);
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.lock().len()
+    }
+
     pub(crate) fn forget(&self, node: NodeId) {
         self.lock().remove(&node);
     }
@@ -85,17 +96,18 @@ impl LastHeard {
     }
 
     /// Returns the nodes that sent a message within [`SILENCE`], with its age in milliseconds, and forgets the others.
-    fn heard_recently(&self) -> Vec<(NodeId, u32)> {
+    fn heard_recently(&self, pace: Pace) -> Vec<(NodeId, u32)> {
         let now = Instant::now();
         let mut all = self.lock();
-        all.retain(|_, at| now.saturating_duration_since(*at) < SILENCE);
-        // The value is below `SILENCE`, so the cast is safe.
+        all.retain(|_, at| now.saturating_duration_since(*at) < pace.stretch(SILENCE));
+        // The value is below a minute, so the cast is safe.
         all.iter().map(|(id, at)| (*id, now.saturating_duration_since(*at).as_millis() as u32)).collect()
     }
 }
 
-/// Records the report of a manager: the last messages of nodes, and the last data of busy ones.
-pub(crate) fn take(shared: &Shared, nodes: &[(NodeId, u32)], busy: &[(NodeId, u32)]) {
+/// Records the report of a manager: the last messages of nodes, and the last data of busy ones. Returns true if the leader has its
+/// list of steady nodes.
+pub(crate) fn take(shared: &Shared, manager: NodeId, nodes: &[(NodeId, u32)], busy: &[(NodeId, u32)], steady: Option<&SteadyChanges>) -> bool {
     let now = Instant::now();
     shared.known_nodes.add(nodes.iter().map(|(node, _)| *node));
     for (times, reported) in [(&shared.heard, nodes), (&shared.data, busy)] {
@@ -103,15 +115,16 @@ pub(crate) fn take(shared: &Shared, nodes: &[(NodeId, u32)], busy: &[(NodeId, u3
             times.note_at(*node, now.checked_sub(Duration::from_millis(u64::from(*ago))).unwrap_or(now));
         }
     }
+    shared.steady.take(manager, steady, &shared.heard, shared.pace().stretch(QUIET), now)
 }
 
 /// Returns the nodes that have delivered data after their last message, if that message is not recent.
-fn busy(shared: &Shared, nodes: &[(NodeId, u32)]) -> Vec<(NodeId, u32)> {
-    let mut all = shared.received.heard_recently();
+fn busy(shared: &Shared, nodes: &[(NodeId, u32)], pace: Pace) -> Vec<(NodeId, u32)> {
+    let mut all = shared.received.heard_recently(pace);
     // Both lists are sorted by node.
     let is_recent = |id: &NodeId| {
         let found = nodes.binary_search_by_key(id, |(node, _)| *node);
-        found.is_ok_and(|i| Duration::from_millis(nodes[i].1.into()) < QUIET)
+        found.is_ok_and(|i| Duration::from_millis(nodes[i].1.into()) < pace.stretch(QUIET))
     };
     all.retain(|(id, _)| !is_recent(id));
     all
@@ -124,19 +137,28 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut last = Instant::now();
     // The index that the leader had applied, and the time at which it reported it.
     let mut leader_applied = (0, last);
+    let mut list = SteadyList::default();
     loop {
-        let nodes = shared.sessions.heard_recently();
-        let busy = busy(&shared, &nodes);
+        shared.update_advice();
+        let pace = shared.pace();
+        let mut nodes = shared.sessions.heard_recently(pace);
+        let busy = busy(&shared, &nodes, pace);
+        let term = leadership.borrow().term;
+        let images = shared.images.next_lists(term, &nodes);
+        // The list is kept only if the leader confirms it.
+        let mut sent = std::mem::take(&mut list);
+        // Small swarms report all times, which detects the loss of a manager's own node a little sooner.
+        let steady = (pace != Pace::FASTEST).then(|| sent.update(&mut nodes, pace.stretch(QUIET)));
         // Do not wait beyond the moment at which agents must be sent away, because they have little time left to find
         // another manager.
-        let left = (last + DETACHED).saturating_duration_since(Instant::now());
+        let left = (last + pace.stretch(DETACHED)).saturating_duration_since(Instant::now());
         let before_detached = |most: Duration| if left.is_zero() { most } else { most.min(left) };
         if shared.is_leading() {
-            take(&shared, &nodes, &busy);
+            if take(&shared, shared.config.node, &nodes, &busy, steady.as_ref()) {
+ list = sent;
+}
             shared.take_loads(shared.loads.next_report(shared.clock.now()));
             let store = shared.store();
-            let term = leadership.borrow().term;
-            let images = shared.images.next_lists(term, &nodes);
             shared.images.reported(term, &images);
             shared.images.take(&store, images);
             shared.progress.report(shared.config.node, shared.progress.local_minimum(), shared.tables.applied(), last);
@@ -146,10 +168,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         } else if let Some(leader) = shared.target() {
             let follows = shared.progress.local_minimum();
             let loads = shared.loads.next_report(shared.clock.now());
-            let term = leadership.borrow().term;
-            let images = shared.images.next_lists(term, &nodes);
             let manager = shared.config.node;
-            let call = ControlCall::Presence { manager, nodes, busy, follows, loads, images: images.clone() };
+            let call = ControlCall::Presence { manager, nodes, steady, busy, follows, loads, images: images.clone() };
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stopped| *stopped) => return,
@@ -157,15 +177,18 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                     Ok(()) => continue,
                     Err(_) => return,
                 },
-                answer = shared.call_manager(&leader, call, before_detached(ANSWER_TIMEOUT)) => match answer {
-                    Ok(ControlAnswer::Noted { applied, drained }) => {
+                answer = shared.call_manager(&leader, call, before_detached(pace.stretch(ANSWER_TIMEOUT))) => match answer {
+                    Ok(ControlAnswer::Noted { applied, drained, has_steady }) => {
+                        if has_steady {
+                            list = sent;
+                        }
                         shared.progress.update_minimum(drained);
                         shared.images.reported(term, &images);
                         last = Instant::now();
                         if shared.tables.applied() >= leader_applied.0 {
                             leader_applied = (applied, last);
                         }
-                        let follows = last - leader_applied.1 < BEHIND;
+                        let follows = last - leader_applied.1 < pace.stretch(BEHIND);
                         shared.attached.send_if_modified(|a| std::mem::replace(a, follows) != follows);
                     }
                     // This manager was demoted or removed. Its agents are sent away at once: the leader ignores its
@@ -178,7 +201,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                 },
             }
         }
-        let left = DETACHED.saturating_sub(last.elapsed());
+        let left = pace.stretch(DETACHED).saturating_sub(last.elapsed());
         if left.is_zero() {
             shared.attached.send_if_modified(|a| std::mem::replace(a, false));
         }

@@ -31,6 +31,13 @@ impl Quorum {
     }
 }
 
+/// True if the leader reaches a majority of the voters other than `node`.
+pub(crate) fn remains_without(members: &[Member], node: NodeId) -> bool {
+    let id = node.to_string();
+    let others = || members.iter().filter(|member| member.voter && member.peer.node_id != id);
+    Quorum { reachable: others().filter(|member| member.reachable).count(), voters: others().count() }.is_met()
+}
+
 impl Shared {
     /// The error for a call that needs a leader while there is none.
     pub(crate) fn no_leader(&self) -> ControlError {

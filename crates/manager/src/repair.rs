@@ -29,6 +29,7 @@ fn alone(store: &Store, node: NodeId, status: &ManagerStatus, availability: Avai
         let mut new = (**n).clone();
         if n.role == Role::Manager || n.spec.role == Role::Manager {
             (new.role, new.spec.role, new.manager) = (Role::Worker, Role::Worker, None);
+            new.spec.observer = false;
             new.state = NodeState::Down;
             new.message = "a new swarm was created without this manager".into();
         }
@@ -37,6 +38,7 @@ fn alone(store: &Store, node: NodeId, status: &ManagerStatus, availability: Avai
     let own = store.node(node).map(|n| (**n).clone()).unwrap_or_else(|| Node::new(node, Role::Manager, availability));
     let mut own = Node { role: Role::Manager, manager: Some(status.clone()), ..own };
     own.spec.role = Role::Manager;
+    own.spec.observer = false;
     others.chain([Op::PutNode(Box::new(own))]).collect()
 }
 

@@ -7,6 +7,7 @@ use skep_raft::{MAX_PROPOSAL_BYTES, ProposeError, Raft};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::clock::Clock;
 use skep_types::object::{Node, Service};
+use skep_types::session::SessionAdvice;
 use skep_types::watch::ManagerGroup;
 use skep_types::{NodeId, ServiceId, Time};
 use tokio::sync::{mpsc, watch};
@@ -23,7 +24,7 @@ use crate::loads::Loads;
 use crate::logs::Broker;
 use crate::manager::ManagerConfig;
 use crate::moving::Moves;
-use crate::presence::LastHeard;
+use crate::presence::{LastHeard, SteadyNodes};
 use crate::records::LoadRecords;
 use crate::standby::ReportedStandbys;
 use crate::statuses::Batch;
@@ -65,6 +66,10 @@ pub(crate) struct Shared {
     pub(crate) heard: LastHeard,
     /// On the leader: time of the last data from nodes that send no messages, to any manager.
     pub(crate) data: LastHeard,
+    /// On the leader: the nodes whose heartbeats are punctual. Their times in `heard` are outdated.
+    pub(crate) steady: SteadyNodes,
+    /// Settings for all sessions.
+    pub(crate) advice: watch::Sender<Arc<SessionAdvice>>,
     /// Load of the tasks.
     pub(crate) loads: Loads,
     /// On the leader: load of the services during the last day.
@@ -129,7 +134,7 @@ impl Shared {
 
     /// Whether any manager has received a message from the node since this manager became the leader.
     pub(crate) fn heard_in_this_term(&self, node: NodeId) -> bool {
-        self.leading_since().is_none_or(|b| self.heard.last(node).is_some_and(|at| at > b))
+        self.leading_since().is_none_or(|b| self.heard.last(node).max(self.steady.last(node)).is_some_and(|at| at > b))
     }
 
     /// Writes a transaction, and waits until it is committed and applied on this manager.

@@ -1,6 +1,5 @@
 //! Reports the state of the managers, and creates backups of the tables. The state is available without a leader.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
@@ -19,17 +18,17 @@ impl Shared {
     pub(crate) fn status(&self) -> SwarmStatus {
         let (m, store) = (self.raft.metrics(), self.store());
         let leading = self.is_leading();
-        let names: BTreeMap<NodeId, &str> = store.nodes().map(|n| (n.id, n.description.hostname.as_str())).collect();
         let position = |p: &skep_raft::Member| {
             let node: NodeId = p.peer.node_id.parse().unwrap_or_default();
             ManagerPosition {
                 node,
-                hostname: names.get(&node).copied().unwrap_or_default().to_owned(),
+                hostname: store.node(node).map(|n| n.description.hostname.clone()).unwrap_or_default(),
                 addr: p.peer.addr.clone(),
                 raft_id: p.peer.id,
                 // Raft still names a leader that has lost its quorum.
                 leader: leading && p.leader,
                 voter: p.voter,
+                observer: store.node(node).is_some_and(|n| n.spec.is_observer()),
                 reachable: if leading { p.reachable } else { self.hears(p.peer.id) },
                 matched: if p.peer.id == self.config.raft_id { Some(m.last_log) } else { p.matched },
             }

@@ -17,7 +17,12 @@ const GRACE: Duration = Duration::from_secs(10);
 fn refusal(shared: &NodeContext) -> ControlError {
     let mut text = String::from("You are attempting to leave the swarm on a node that is participating as a manager. ");
     let view = shared.view();
-    let members = view.manager.as_ref().map(|m| m.members()).unwrap_or_default();
+    let mut members = view.manager.as_ref().map(|m| m.members()).unwrap_or_default();
+    if members.iter().any(|m| !m.voter && m.peer.node_id.parse().ok() == view.node) {
+        text += "It has no vote, so the quorum is not affected. Demote it first, or use `--force` to ignore this message.";
+        return ControlError::new(Code::Unavailable, text);
+    }
+    members.retain(|m| m.voter);
     let leader = members.iter().any(|m| m.leader);
     if leader {
         let all = members.len();

@@ -62,10 +62,10 @@ impl Uplink for HostUplink {
         &self,
         addr: &str,
         outgoing: mpsc::Receiver<AgentMessage>,
-        within: Duration,
+        period: Duration,
     ) -> Result<SessionStream, WireError> {
         let local = self.local.lock().upgrade().filter(|manager| addr.parse() == Ok(manager.addr));
-        let Some(manager) = local else { return self.remote.session(addr, outgoing, within).await };
+        let Some(manager) = local else { return self.remote.session(addr, outgoing, period).await };
         // A connection would also have the role of the current certificate.
         let (identity, peer, handler) = (self.remote.0.identity(), manager.addr, Arc::clone(&manager.handler));
         let (sender, incoming) = mpsc::channel(WAITING);

@@ -309,7 +309,8 @@ impl SwarmNode {
             }
             let store = m.store();
             info.nodes = Some(store.node_counts().1 as u64);
-            info.manager_count = Some(store.managers().filter(|n| n.role == Role::Manager).count() as u64);
+            info.manager_count = Some(store.managers().filter(|n| n.is_voter()).count() as u64);
+            info.is_observer = v.node.and_then(|id| store.node(id)).is_some_and(|n| n.spec.is_observer());
             info.cluster = store.cluster().map(|c| Arc::new(skep_manager::shown(c)));
         }
         info

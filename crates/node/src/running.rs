@@ -9,7 +9,7 @@ use skep_manager::{DirStorage, HostTimeZones, Manager, ManagerConfig, TlsLinks, 
 use skep_types::control::{Code, ControlError};
 use skep_types::gossip::PORT;
 use skep_wire::{Server, SystemClock, Tls};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -28,10 +28,21 @@ const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before opening the port for other nodes is retried.
 const BIND_RETRY: Duration = Duration::from_secs(1);
 
+/// Max connections that wait to be accepted: the agents of a lost manager arrive together. The kernel's default limit is the same.
+const BACKLOG: u32 = 4096;
+
+async fn bind(addr: &str) -> std::io::Result<TcpListener> {
+    let addr = tokio::net::lookup_host(addr).await?.next().ok_or(std::io::ErrorKind::AddrNotAvailable)?;
+    let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    socket.listen(BACKLOG)
+}
+
 async fn listen(addr: &str) -> Result<TcpListener, ControlError> {
     let until = Instant::now() + BIND_TIMEOUT;
     loop {
-        match TcpListener::bind(addr).await {
+        match bind(addr).await {
             Ok(l) => return Ok(l),
             Err(e) if e.kind() == std::io::ErrorKind::AddrInUse && Instant::now() < until => {
                 tokio::time::sleep(Duration::from_millis(20)).await;

@@ -219,7 +219,7 @@ fn node_inputs(node: &Node) -> impl PartialEq {
     let labels =
         (node.spec.labels.clone(), description.engine_labels.clone(), description.generic.clone(), description.plugins.clone());
     let state = (node.state, node.busy, node.replace_at);
-    (state, node.spec.availability, node.role, node.addr, node.ingress_addr.is_some(), host, labels)
+    (state, node.spec.availability, node.role_name(), node.addr, node.ingress_addr.is_some(), host, labels)
 }
 
 /// The fields of a service that affect planning, without those that the planner writes itself.

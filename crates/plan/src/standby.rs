@@ -12,7 +12,7 @@ use std::time::Duration;
 use skep_options::standby::{MAX_AGE, is_requested, span};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
-use skep_types::spec::{Availability, Role};
+use skep_types::spec::Availability;
 use skep_types::standby::{CopyAge, Failover, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{Feature, MoveId, NodeId, Time, backup};
@@ -143,7 +143,7 @@ fn can_take_over(store: &Store, service: &Service, standby: &Standby) -> bool {
 /// standby would stop a healthy database.
 #[must_use]
 pub fn ends_quorum(store: &Store, node: &Node) -> bool {
-    node.role == Role::Manager && store.managers().filter(|other| other.role == Role::Manager).nth(2).is_none()
+    node.is_voter() && store.managers().filter(|other| other.is_voter()).nth(2).is_none()
 }
 
 /// Returns the volumes of a slot and the others on its node that are tied to them, with all users.

@@ -24,15 +24,25 @@ impl Raft {
     /// Returns [`ProposeError`]. If the member did not catch up, [`ProposeError::Members`] contains its address.
     #[boxed]
     pub async fn add_learner_then_voter(&self, peer: &MemberAddress) -> Result<(), ProposeError> {
+        self.add(peer, true).await
+    }
+
+    /// Like [`Raft::add_learner_then_voter`], but the member gets no vote.
+    ///
+    /// # Errors
+    /// See [`Raft::add_learner_then_voter`].
+    #[boxed]
+    pub async fn add_learner(&self, peer: &MemberAddress) -> Result<(), ProposeError> {
+        self.add(peer, false).await
+    }
+
+    async fn add(&self, peer: &MemberAddress, with_vote: bool) -> Result<(), ProposeError> {
         // The member may need a snapshot, so allow more time than for a proposal.
         let wait = self.config.propose_timeout * 3;
         let added = match self.change(wait, || self.raft.add_learner(peer.id, info(peer), false)).await {
             Ok(()) if !self.caught_up(peer.id, wait).await => Err(ProposeError::NoQuorum),
-            Ok(()) => {
-                let voters = || ChangeMembers::AddVoterIds(BTreeSet::from([peer.id]));
-                self.change(self.config.propose_timeout, || self.raft.change_membership(voters(), true)).await
-            }
-            e => e,
+            Ok(()) if with_vote => self.change_voters(ChangeMembers::AddVoterIds(BTreeSet::from([peer.id]))).await,
+            result => result,
         };
         let Err(e) = added else { return Ok(()) };
         let Some((_, reachable)) = self.known(peer.id).filter(|(voter, _)| !voter) else { return Err(e) };
@@ -47,6 +57,23 @@ impl Raft {
             peer.addr,
             wait.as_secs()
         )))
+    }
+
+    /// Gives a member a vote after it has caught up, or takes its vote. It keeps receiving the log in every case.
+    ///
+    /// # Errors
+    /// Returns [`ProposeError`].
+    #[boxed]
+    pub async fn set_vote(&self, id: u64, has_vote: bool) -> Result<(), ProposeError> {
+        if has_vote && !self.caught_up(id, self.config.propose_timeout).await {
+            return Err(ProposeError::Members("the member has not caught up with the log".into()));
+        }
+        let ids = BTreeSet::from([id]);
+        self.change_voters(if has_vote { ChangeMembers::AddVoterIds(ids) } else { ChangeMembers::RemoveVoters(ids) }).await
+    }
+
+    async fn change_voters(&self, change: ChangeMembers<u64, NodeInfo>) -> Result<(), ProposeError> {
+        self.change(self.config.propose_timeout, || self.raft.change_membership(change.clone(), true)).await
     }
 
     /// Waits until a member has all entries that this leader has now. Giving a vote to an unreachable member could cost

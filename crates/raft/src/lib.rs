@@ -23,6 +23,7 @@ mod members;
 mod monitor;
 mod network;
 mod open;
+mod probe;
 pub mod repair;
 mod rotation;
 mod runtime;

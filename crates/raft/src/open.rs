@@ -17,6 +17,7 @@ use crate::log::{DiskStatus, LogStore};
 use crate::machine::StateMachineAdapter;
 use crate::monitor::{DiskHealth, Monitor};
 use crate::network::Factory;
+use crate::probe::Prober;
 use crate::snapshots::{CURRENT, Snapshots};
 use crate::storage::blocking;
 use crate::timer::{LeaderContact, Timer};
@@ -72,8 +73,9 @@ impl Raft {
         let settings = settings.validate().map_err(|e| OpenError::Start(e.to_string()))?;
         let machine = StateMachineAdapter::new(machine, snapshots.clone());
         let (removed_tx, removed) = watch::channel(false);
+        let removed_tx = Arc::new(removed_tx);
         let directory = Arc::new(Mutex::new(BTreeMap::new()));
-        let factory = Factory { transport: network, storage, directory: directory.clone(), removed: Arc::new(removed_tx) };
+        let factory = Factory { transport: network.clone(), storage, directory: directory.clone(), removed: removed_tx.clone() };
         let weak = log.weak();
         let raft = Inner::new(config.id, Arc::new(settings), factory, log, machine)
             .await
@@ -91,6 +93,8 @@ impl Raft {
         let contact = LeaderContact::default();
         let timer = Timer { raft: raft.clone(), leader: contact.clone(), config: config.clone() };
         spawn(timer.run(gone.clone()));
+        let prober = Prober { raft: raft.clone(), leader: contact.clone(), transport: network, removed: removed_tx, config: config.clone() };
+        spawn(prober.run(gone.clone()));
         let snapshot_every = Arc::new(AtomicU64::new(u64::MAX));
         let (health_tx, health) = watch::channel(DiskHealth::Ok);
         let monitor = Monitor {

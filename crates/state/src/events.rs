@@ -102,7 +102,7 @@ fn note(a: &mut Attributes, key: &str, old: &str, new: &str) {
 
 fn node(old: &Node, new: &Node, a: &mut Attributes) {
     note(a, "availability", old.spec.availability.as_str(), new.spec.availability.as_str());
-    note(a, "role", old.role.as_str(), new.role.as_str());
+    note(a, "role", old.role_name(), new.role_name());
     note(a, "state", old.state.as_str(), new.state.as_str());
     let disk = |node: &Node| if node.description.has_full_disk { "full" } else { "ok" };
     note(a, "disk", disk(old), disk(new));

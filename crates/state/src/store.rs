@@ -209,6 +209,11 @@ impl Store {
         self.tasks.values()
     }
 
+    /// All tasks with an id of at least `from`, ordered by id.
+    pub fn tasks_from(&self, from: TaskId) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.range(from..).map(|(_, task)| task)
+    }
+
     /// All networks, ordered by id.
     pub fn networks(&self) -> impl Iterator<Item = &Arc<Network>> {
         self.networks.values()

@@ -2,6 +2,7 @@
 //!
 //! Any manager accepts a [`ControlRequest`] and forwards it to the leader, which processes it.
 
+mod lists;
 mod status;
 
 use std::net::Ipv4Addr;
@@ -17,7 +18,7 @@ use crate::file::{FileKind, FileSpec, StoredFile};
 use crate::history::StackChange;
 use crate::load::TaskLoad;
 use crate::moving::{MoveRequest, MoveView};
-use crate::object::{Cluster, Network, Node, Service, Task, TaskState, TaskStatus, Version};
+use crate::object::{Cluster, Network, Service, Task, TaskState, TaskStatus, Version};
 use crate::page::{PageAccess, PageRequest};
 use crate::restore::{BackupAnswer, BackupRequest};
 use crate::scale::ScaleTrial;
@@ -25,6 +26,7 @@ use crate::site::{EntryRequest, EntryStatus};
 use crate::spec::{Availability, ClusterSpec, Labels, NetworkSpec, NodeSpec, Role, ServiceSpec, TaskSpec};
 use crate::{FileId, NetworkId, NodeId, Secret, ServiceId, TaskId, Time};
 
+pub use lists::{ManagerHealth, NodeView, ServiceTaskCounts, TaskSelection, TaskView};
 pub use status::{ManagerPosition, SwarmStatus};
 
 /// A request to the managers. A `target` is a full id, an exact name or a unique prefix of an id.
@@ -127,6 +129,10 @@ pub enum ControlRequest {
     },
     /// List the tasks, each with the spec that it runs.
     ListTasks,
+    /// List a part of the tasks.
+    SelectTasks(TaskSelection),
+    /// Count the tasks of each service.
+    CountTasks,
     /// Get a task.
     GetTask {
         /// Task to get.
@@ -236,37 +242,6 @@ pub enum ControlRequest {
     },
 }
 
-/// A task with the spec that it runs.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct TaskView {
-    /// The task.
-    pub task: Arc<Task>,
-    /// Spec of the task. `None` if this revision of the service is no longer stored.
-    pub spec: Option<Arc<TaskSpec>>,
-    /// The task runs an older revision, but the update did not replace it: only placement constraints changed, and the
-    /// task's node satisfies the new ones.
-    #[serde(default)]
-    pub left_alone: bool,
-}
-
-/// State of a manager, as the leader sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ManagerHealth {
-    /// The manager is the leader.
-    pub leader: bool,
-    /// The leader can reach the manager.
-    pub reachable: bool,
-}
-
-/// A node with its state as a manager.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct NodeView {
-    /// The node.
-    pub node: Arc<Node>,
-    /// State as a manager. `None` for workers.
-    pub health: Option<ManagerHealth>,
-}
-
 /// Response to a [`ControlRequest`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ControlResponse {
@@ -285,6 +260,8 @@ pub enum ControlResponse {
     Services(Vec<Arc<Service>>),
     /// Tasks. Exactly one for `GetTask`.
     Tasks(Vec<TaskView>),
+    /// Numbers of tasks.
+    TaskCounts(Vec<(ServiceId, ServiceTaskCounts)>),
     /// Networks. Exactly one for `GetNetwork` and `CreateNetwork`.
     Networks(Vec<Arc<Network>>),
     /// Addresses on a network, in their order.
@@ -486,7 +463,10 @@ pub struct SwarmInfo {
     pub managers: Vec<(NodeId, String)>,
     /// Number of nodes. Only on managers that can reach the leader.
     pub nodes: Option<u64>,
-    /// Number of managers. Only on managers that can reach the leader.
+    /// This host is a manager without a vote.
+    #[serde(default)]
+    pub is_observer: bool,
+    /// Number of managers with a vote. Only on managers that can reach the leader.
     pub manager_count: Option<u64>,
     /// The swarm. Only on managers that can reach the leader.
     pub cluster: Option<Arc<Cluster>>,

@@ -25,6 +25,10 @@ pub enum Feature {
     Autoscaling,
     /// The recorded load of a service with autoscaling.
     ScaleHistory,
+    /// Managers without a vote.
+    Observers,
+    /// Longer heartbeat periods, and lists that each manager reads from its own tables.
+    LargeSwarms,
     /// Rebalancing of services.
     Rebalancing,
     /// Previews.
@@ -116,6 +120,8 @@ impl Feature {
             Self::Loads => (9, "the load of tasks"),
             Self::Autoscaling => (9, "autoscaling"),
             Self::ScaleHistory => (14, "charts of autoscaling"),
+            Self::Observers => (15, "observers"),
+            Self::LargeSwarms => (15, "large swarms"),
             Self::Rebalancing => (9, "rebalancing of services"),
             Self::Previews => (9, "previews"),
             Self::Backups => (9, "scheduled backups"),

@@ -41,6 +41,7 @@ pub mod names;
 pub mod net;
 pub mod netreport;
 pub mod object;
+pub mod pace;
 pub mod page;
 pub mod path;
 pub mod peers;

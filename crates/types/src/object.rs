@@ -372,6 +372,18 @@ impl Node {
         self.description.volumes.as_ref()?.get(name)
     }
 
+    /// True if the node is a manager and not an observer.
+    #[must_use]
+    pub fn is_voter(&self) -> bool {
+        self.role == Role::Manager && !self.spec.observer
+    }
+
+    /// Returns the name of the current role in the API.
+    #[must_use]
+    pub fn role_name(&self) -> &'static str {
+        if self.role == Role::Manager && self.spec.observer { "observer" } else { self.role.as_str() }
+    }
+
     /// Returns true if new tasks may be scheduled on the node.
     #[must_use]
     pub fn accepts_tasks(&self) -> bool {

@@ -12,6 +12,7 @@ use crate::control::{Assignment, KnownTask, StatusReport};
 use crate::file::StoredFile;
 use crate::image::HeldImage;
 use crate::load::LoadReport;
+use crate::pace::Pace;
 use crate::spec::{Availability, Role};
 use crate::{FileId, NodeId, TaskId};
 
@@ -73,6 +74,15 @@ pub enum AgentMessage {
     /// Complete list of the node's images that no registry has, at most [`crate::image::MAX_REPORTED`]. Sent after each change, only
     /// to managers that report support for it in [`ManagerMessage::Welcome`].
     Images(Vec<HeldImage>),
+}
+
+/// Settings of sessions that follow from the nodes of the swarm.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct SessionAdvice {
+    /// Pace of the heartbeats from now on.
+    pub pace: Pace,
+    /// Managers without a vote. Agents prefer them to the others.
+    pub observers: Vec<NodeId>,
 }
 
 /// Message from a manager to an agent.
@@ -142,6 +152,8 @@ pub enum ManagerMessage {
     },
     /// Sign of life.
     Heartbeat,
+    /// Sent before the first heartbeat, and after changes. Only for nodes with [`crate::Feature::LargeSwarms`].
+    Advice(Arc<SessionAdvice>),
     /// The node was removed from the swarm. The agent must stop.
     Removed,
     /// Root certificates to trust from now on.

@@ -90,6 +90,29 @@ pub struct NodeSpec {
     pub role: Role,
     /// Whether tasks may run on the node.
     pub availability: Availability,
+    /// As a manager, the node has no vote. This is not a [`Role`], because earlier releases could not read one more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub observer: bool,
+}
+
+impl NodeSpec {
+    /// True for a manager without a vote.
+    #[must_use]
+    pub fn is_observer(&self) -> bool {
+        self.role == Role::Manager && self.observer
+    }
+
+    /// True for a manager with a vote.
+    #[must_use]
+    pub fn is_voter(&self) -> bool {
+        self.role == Role::Manager && !self.observer
+    }
+
+    /// Returns the name of the desired role in the API.
+    #[must_use]
+    pub fn role_name(&self) -> &'static str {
+        if self.is_observer() { "observer" } else { self.role.as_str() }
+    }
 }
 
 /// Settings of the swarm.

@@ -8,6 +8,7 @@ use async_recursion::async_recursion as boxed;
 use skep_pki::{CA_NAME, JoinToken};
 use skep_types::NodeId;
 use skep_types::control::{CertificateRequest, ControlError, IssuedCertificate};
+use skep_types::pace::Pace;
 use skep_types::session::{AgentMessage, ManagerMessage};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -21,10 +22,10 @@ use crate::server::rpc::{
     ca_client::CaClient, control_client::ControlClient, dispatcher_client::DispatcherClient, gossip_client::GossipClient,
     raft_client::RaftClient,
 };
-use crate::{MAX_MESSAGE, Tls, TunnelStream, WireError, tls};
+use crate::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, MAX_MESSAGE, Tls, TunnelStream, WireError, tls};
 
-/// Timeout of a joining node for the root certificate and for its own certificate, as in Docker.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a request for a certificate. Each one has a connection of its own.
+const JOIN_TIMEOUT: Duration = CONNECT_TIMEOUT.saturating_add(HANDSHAKE_TIMEOUT);
 
 /// A client for one manager. Clones share the connection.
 #[derive(Debug, Clone)]
@@ -82,6 +83,14 @@ impl ManagerClient {
     pub fn new(addr: &str, node: Option<NodeId>, tls: &Tls) -> Result<Self, WireError> {
         let name = node.map_or_else(|| CA_NAME.to_owned(), |n| n.to_string());
         Ok(Self { addr: addr.to_owned(), channel: channel(addr, &name, TlsSource::Node(tls.clone()))? })
+    }
+
+    /// Creates a client for a session whose heartbeats have this pace.
+    ///
+    /// # Errors
+    /// See [`ManagerClient::new`].
+    pub fn for_session(addr: &str, tls: &Tls, pace: Pace) -> Result<Self, WireError> {
+        Ok(Self { addr: addr.to_owned(), channel: channel(addr, CA_NAME, TlsSource::Session(tls.clone(), pace))? })
     }
 
     /// Creates a client for logs and tunnels, whose connections have longer timeouts.

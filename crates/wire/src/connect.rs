@@ -9,17 +9,20 @@ use std::task::{Context, Poll};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use skep_types::pace::Pace;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::{CONNECT_TIMEOUT, KeepAlive, PATIENT, PATIENT_PROTOCOL, QUICK, Tls, WireError};
+use crate::{CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, KeepAlive, PATIENT, PATIENT_PROTOCOL, QUICK, Tls, WireError};
 
 /// Source of the TLS settings.
 #[derive(Clone)]
 pub(crate) enum TlsSource {
     Node(Tls),
+    /// Settings for a session, whose pings must be rarer than its heartbeats.
+    Session(Tls, Pace),
     /// Settings for logs and tunnels.
     Patient(Tls),
     Fixed(Arc<ClientConfig>),
@@ -28,7 +31,7 @@ pub(crate) enum TlsSource {
 impl TlsSource {
     fn get(&self) -> Arc<ClientConfig> {
         match self {
-            Self::Node(t) => t.state().client.clone(),
+            Self::Node(t) | Self::Session(t, _) => t.state().client.clone(),
             Self::Patient(t) => {
                 let mut settings = ClientConfig::clone(&t.state().client);
                 settings.alpn_protocols.insert(0, PATIENT_PROTOCOL.to_vec());
@@ -39,7 +42,11 @@ impl TlsSource {
     }
 
     fn keep_alive(&self) -> KeepAlive {
-        if matches!(self, Self::Patient(_)) { PATIENT } else { QUICK }
+        match self {
+Self::Node(_) => QUICK,
+Self::Session(_, pace) => KeepAlive { interval: pace.stretch(QUICK.interval), timeout: pace.stretch(QUICK.timeout) },
+Self::Patient(_) | Self::Fixed(_) => PATIENT,
+}
     }
 }
 
@@ -70,7 +77,7 @@ impl tower::Service<Uri> for Connector {
                 .map_err(late("connecting timed out"))??;
             tcp.set_nodelay(true)?;
             let tls = TlsConnector::from(me.settings.get()).connect(me.name, tcp);
-            let tls = tokio::time::timeout(CONNECT_TIMEOUT, tls).await.map_err(late("TLS handshake timed out"))??;
+            let tls = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls).await.map_err(late("TLS handshake timed out"))??;
             Ok(TokioIo::new(tls))
         })
     }

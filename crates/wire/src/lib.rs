@@ -22,7 +22,7 @@ pub use clock::SystemClock;
 pub use conn::PeerInfo;
 pub use images::{ImageClient, ImageHandler, LayerStream};
 pub use message::{
-    ControlAnswer, ControlCall, FindImages, ImageFetcher, ImageHolders, ImageRequest, Payload, RaftMessage, Registration,
+    ControlAnswer, ControlCall, FindImages, ImageFetcher, ImageHolders, ImageRequest, NodeHealth, SteadyChanges, Payload, RaftMessage, Registration,
     RootAnswer,
 };
 pub use server::{AgentStream, GossipHandler, Handler, LogStream, Server, TunnelStream};
@@ -32,8 +32,10 @@ pub use volumes::{PassStream, VolumeClient, VolumeHandler};
 
 use std::time::Duration;
 
-/// Timeout for opening a TCP connection, and for its TLS handshake. It detects hosts that are powered off.
+/// Timeout for opening a TCP connection. It detects hosts that are powered off.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for a TLS handshake. The other host is known to be on by then, but either of them may be overloaded or emulated.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time after which a silent connection counts as dead.
 #[derive(Debug, Clone, Copy)]
@@ -48,15 +50,15 @@ pub(crate) struct KeepAlive {
 /// heartbeats, which make pings unnecessary.
 pub(crate) const QUICK: KeepAlive = KeepAlive { interval: Duration::from_millis(600), timeout: Duration::from_millis(900) };
 /// For the server's side of these connections. Clients send pings, and sessions have their own limit, so the server only has to release
-/// broken connections. A shorter interval would wake up an idle manager for each connection.
-pub(crate) const SERVED: KeepAlive = KeepAlive { interval: Duration::from_secs(3), timeout: Duration::from_millis(900) };
-/// For logs and tunnels. The response to a ping may queue behind megabytes of data on a busy host, and nothing is
+/// broken connections. A shorter interval would wake up an idle manager for each connection, at the longest heartbeat period.
+pub(crate) const SERVED: KeepAlive = KeepAlive { interval: Duration::from_secs(5), timeout: Duration::from_secs(5) };
+/// For logs, tunnels and joins. The response to a ping may queue behind megabytes of data on a busy host, and nothing is
 /// gained by giving up early. The session detects a failed node sooner.
 pub(crate) const PATIENT: KeepAlive = KeepAlive { interval: Duration::from_secs(2), timeout: Duration::from_secs(15) };
 /// Protocol name (ALPN) of connections for logs and tunnels, which selects the longer timeouts on the server. A server
 /// of the previous release ignores it.
 pub(crate) const PATIENT_PROTOCOL: &[u8] = b"skep-stream";
-/// Max size of a message. Responses of control calls contain whole tables; raft messages are smaller than 4 MiB.
+/// Max size of a message. Responses of control calls can contain whole tables; raft messages are smaller than 4 MiB.
 pub const MAX_MESSAGE: usize = 32 * 1024 * 1024;
 
 /// Max size of a message between nodes: the largest report has 40 bytes per address.

@@ -1,12 +1,13 @@
 //! Messages of the gRPC services. New fields must have a default.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use skep_types::attach::{AttachmentRequests, AttachmentResponse};
 pub use skep_types::control::CertificateRequest;
-use skep_types::control::{ControlError, ControlRequest, ControlResponse, IssuedCertificate, StatusReport};
+use skep_types::control::{ControlError, ControlRequest, ControlResponse, IssuedCertificate, ManagerHealth, StatusReport};
 pub use skep_types::gossip::Gossip;
 use skep_types::image::{HeldImage, ImageHolder, ImageTicket, SwarmImage};
 pub use skep_types::image::{ImageDocuments, LayerRequest};
@@ -121,6 +122,9 @@ pub enum ControlCall {
         manager: NodeId,
         /// Nodes with the milliseconds since their last message.
         nodes: Vec<(NodeId, u32)>,
+        /// In a large swarm: changes to the list of nodes whose heartbeats are punctual. `nodes` omits those that stay on it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        steady: Option<SteadyChanges>,
         /// Nodes that have sent no message for a while, but whose connections still deliver data, with the milliseconds since
         /// the last data.
         #[serde(default)]
@@ -172,6 +176,30 @@ pub enum ControlCall {
     FindImages(FindImages),
     /// Request for the images that no registry has. Leaders of older releases do not answer it.
     ListImages,
+    /// Request for the part of the list of nodes that is not in the tables. Leaders of older releases do not answer it.
+    GetNodeHealth,
+}
+
+/// Changes to a manager's list of nodes whose heartbeats are punctual.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SteadyChanges {
+    /// New nodes on the list.
+    pub added: Vec<NodeId>,
+    /// Nodes that are late, or have moved to another manager.
+    pub removed: Vec<NodeId>,
+    /// Digest of the list after these changes.
+    pub digest: u64,
+}
+
+/// The state of nodes that only the leader has.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct NodeHealth {
+    /// Index of the last transaction that the leader has applied.
+    pub applied: u64,
+    /// State of each manager.
+    pub managers: BTreeMap<NodeId, ManagerHealth>,
+    /// Ready nodes without a message since the election.
+    pub unheard: BTreeSet<NodeId>,
 }
 
 /// Request for the nodes that have an image.
@@ -246,6 +274,9 @@ pub enum ControlAnswer {
         /// Response to `Presence`: index of the last transaction that the networks of all reachable nodes have applied.
         #[serde(default)]
         drained: u64,
+        /// Response to `Presence`: the leader's copy of the list of steady nodes has the same digest.
+        #[serde(default)]
+        has_steady: bool,
     },
     /// Response to `Register`: the node was removed from the swarm.
     Removed,
@@ -262,6 +293,8 @@ pub enum ControlAnswer {
     Images(Vec<ImageHolder>),
     /// Response to `ListImages`.
     ImageList(Vec<SwarmImage>),
+    /// Response to `GetNodeHealth`.
+    NodeHealth(NodeHealth),
 }
 
 /// Part of a pass over a volume. The first part has the header.

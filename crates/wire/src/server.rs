@@ -24,7 +24,7 @@ use crate::message::{
     TunnelMessage,
 };
 use crate::volumes::VolumeHandler;
-use crate::{CONNECT_TIMEOUT, KeepAlive, MAX_GOSSIP, MAX_MESSAGE, PATIENT, PATIENT_PROTOCOL, SERVED, Tls};
+use crate::{HANDSHAKE_TIMEOUT, KeepAlive, MAX_GOSSIP, MAX_MESSAGE, PATIENT, PATIENT_PROTOCOL, SERVED, Tls};
 
 /// Generated gRPC code.
 #[allow(missing_docs, unreachable_pub, clippy::all, unused)]
@@ -38,8 +38,8 @@ pub(crate) mod rpc {
     include!(concat!(env!("OUT_DIR"), "/skep.Volumes.rs"));
 }
 
-/// Max concurrent handshakes. Further connections wait in the kernel's queue.
-const HANDSHAKES: usize = 256;
+/// Max concurrent handshakes: the agents of a lost manager arrive together. Further connections wait in the kernel's queue.
+const HANDSHAKES: usize = 4096;
 /// Max accepted connections that wait for the HTTP server, which takes them immediately.
 const ACCEPTED: usize = 16;
 /// Max messages buffered for a tunnel. When the buffer is full, the sender waits.
@@ -234,7 +234,7 @@ async fn handshake(
 ) -> Result<(Conn, bool), Box<dyn std::error::Error + Send + Sync>> {
     tcp.set_nodelay(true)?;
     let acceptor = TlsAcceptor::from(tls.state().server.clone());
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, acceptor.accept(tcp)).await??;
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(tcp)).await??;
     let identity = match stream.get_ref().1.peer_certificates().and_then(|c| c.first()) {
         Some(cert) => Some(skep_pki::identity(cert)?),
         None => None,

@@ -203,6 +203,20 @@ async fn stopping_server_closes_sessions_and_silent_peer_is_detected() {
 }
 
 #[tokio::test]
+async fn handshake_may_take_longer_than_connecting() {
+    let (_s, root, addr, _, _) = start_and_watch().await;
+    let (gate, open) = watch::channel(false);
+    let addr = gated(addr, open).await;
+    let client = ManagerClient::new(&addr, None, &Tls::new(&credentials(&root, 2, Role::Manager)).unwrap()).unwrap();
+    let overload = async {
+        tokio::time::sleep(skep_wire::CONNECT_TIMEOUT * 3 / 2).await;
+        gate.send_replace(true);
+    };
+    let (answer, ()) = tokio::join!(client.control(ControlCall::Request(Box::new(ControlRequest::ListNodes)), LONG), overload);
+    answer.unwrap();
+}
+
+#[tokio::test]
 async fn tunnel_survives_stall_that_ends_session() {
     let (_s, root, addr, mut session_ended, _) = start_and_watch().await;
     let (gate, open) = watch::channel(true);

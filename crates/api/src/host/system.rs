@@ -87,6 +87,9 @@ fn swarm_json(info: &SwarmInfo) -> Value {
     if let Some(count) = info.manager_count {
         out["Managers"] = json!(count);
     }
+    if info.is_observer {
+        out["Observer"] = json!(true);
+    }
     if let Some(cluster) = &info.cluster {
         out["Cluster"] = cluster_json(cluster, false);
     }

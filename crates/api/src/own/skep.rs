@@ -97,7 +97,7 @@ fn shown(s: &SwarmStatus) -> Value {
     let voters = s.managers.iter().filter(|m| m.voter).count();
     let position = |m: &skep_types::control::ManagerPosition| {
         json!({
-            "NodeID": m.node, "Hostname": m.hostname, "Addr": m.addr, "Leader": m.leader, "Voter": m.voter,
+            "NodeID": m.node, "Hostname": m.hostname, "Addr": m.addr, "Leader": m.leader, "Voter": m.voter, "Observer": m.observer,
             // Only the leader knows these values.
             "Reachable": m.reachable, "Matched": m.matched,
             "Lag": m.matched.map(|at| s.last_log.saturating_sub(at)),

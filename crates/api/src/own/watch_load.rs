@@ -24,6 +24,8 @@ use crate::swarm::remote::RemoteApi;
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Max simultaneous requests to nodes, so that a large swarm causes no burst of connections.
 const PARALLEL: usize = 8;
+/// Max nodes whose load the lists of the page show, managers first. Each one keeps a connection open.
+const MAX_NODES: usize = 250;
 /// Time limit for a node. A slower node is left out of this round.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -74,8 +76,9 @@ pub(crate) async fn run(app: ApiState, output: LoadSender) {
 }
 
 async fn ready_nodes(app: &ApiState) -> Handled<BTreeSet<NodeId>> {
-    let views = nodes::fetch(app, ControlRequest::ListNodes).await?;
-    Ok(views.iter().filter(|view| view.node.state == NodeState::Ready).map(|view| view.node.id).collect())
+    let mut views = nodes::fetch(app, ControlRequest::ListNodes).await?;
+    views.sort_by_key(|view| view.node.manager.is_none());
+    Ok(views.iter().filter(|view| view.node.state == NodeState::Ready).take(MAX_NODES).map(|view| view.node.id).collect())
 }
 
 /// Returns the load of a node and the connection to it. `None` if the node does not answer.

@@ -235,7 +235,7 @@ fn node<'a>(node: &'a Node, managers: &ManagerGroup) -> NodeRow<'a> {
     NodeRow {
         id: node.id,
         name: node.spec.name.as_deref().unwrap_or(&description.hostname),
-        role: node.role.as_str(),
+        role: node.role_name(),
         leader: managers.leader == Some(node.id),
         reachable: managers.reachable.get(&node.id).copied().unwrap_or_default(),
         state: node.state.as_str(),

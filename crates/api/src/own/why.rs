@@ -41,14 +41,18 @@ pub(crate) async fn find(app: &ApiState, target: &str) -> Handled<(Option<Arc<Se
 pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
     let (service, task) = find(&app, &target).await?;
     let shown = |view: &TaskView| tasks::shown(view, &BTreeMap::new());
-    let all = services::all_tasks(&app).await?;
-    let own: Vec<Value> = match &task {
-        Some(view) => vec![shown(view)],
-        None => all.iter().filter(|v| service.as_ref().is_some_and(|s| s.id == v.task.service)).map(shown).collect(),
+    let mut all = match (&task, &service) {
+        (None, Some(service)) => tasks::of_service(&app, service.id).await?,
+        _ => task.iter().cloned().collect(),
     };
+    let own: Vec<Value> = all.iter().map(shown).collect();
     let nodes: Vec<Value> = nodes::fetch(&app, ControlRequest::ListNodes).await?.iter().map(nodes::shown).collect();
     // Other tasks matter only if the nodes have no room for a task.
-    let others: Vec<Value> = if needs_all_tasks(&own) { all.iter().map(shown).collect() } else { Vec::new() };
+    let mut others = Vec::new();
+    if needs_all_tasks(&own) {
+        all = services::all_tasks(&app).await?;
+        others.extend(all.iter().map(shown));
+    }
     let known = all.iter().map(|v| (v.task.service.to_string(), v.task.service_name.to_string()));
     let known = known.chain(service.iter().map(|s| (s.id.to_string(), s.spec.name.clone())));
     let names = Names::new(known, &nodes);

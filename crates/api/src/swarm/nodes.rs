@@ -1,15 +1,19 @@
 //! `/nodes/…`.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView};
-use skep_types::object::TlsInfo;
+use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView, TaskView};
+use skep_types::NodeId;
+use skep_types::object::{TaskState, TlsInfo};
 use skep_types::spec::{Availability, NodeSpec, Role};
 
+use super::paging::PageQuery;
 use super::cluster::{unexpected, version};
 use super::spec_write;
 use crate::ApiState;
@@ -24,7 +28,7 @@ const FILTERS: [&str; 6] = ["id", "label", "node.label", "membership", "name", "
 
 /// Returns a node's spec.
 pub(crate) fn spec_json(spec: &NodeSpec) -> Value {
-    let mut out = json!({"Labels": spec.labels, "Role": spec.role.as_str(), "Availability": spec.availability.as_str()});
+    let mut out = json!({"Labels": spec.labels, "Role": spec.role_name(), "Availability": spec.availability.as_str()});
     if let Some(name) = &spec.name {
         out["Name"] = json!(name);
     }
@@ -83,23 +87,45 @@ pub(crate) async fn own(app: &ApiState, target: String) -> String {
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
     filters: Option<String>,
+    /// Adds `RunningTasks` to each node. Docker has this parameter only for services.
+    status: Option<String>,
 }
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+/// Counts the tasks that run on each node, and should do so.
+async fn running_tasks(app: &ApiState) -> Handled<BTreeMap<NodeId, u64>> {
+    let mut counts = BTreeMap::new();
+    for TaskView { task, .. } in super::services::all_tasks(app).await? {
+        if let (Some(node), TaskState::Running, TaskState::Running) = (task.node, task.desired, task.status.state) {
+            *counts.entry(node).or_default() += 1;
+        }
+    }
+    Ok(counts)
+}
+
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>, QueryFields(page): QueryFields<PageQuery>) -> Handled {
+    let (after, limit) = (page.after()?, page.limit()?);
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
-    filters.check("role", &["manager", "worker"])?;
+    filters.check("role", &["manager", "observer", "worker"])?;
     filters.check("membership", &["accepted", "pending"])?;
     let nodes = fetch(&app, ControlRequest::ListNodes).await?;
     let matches = |v: &&NodeView| {
         let n = &v.node;
-        filters.prefix("id", &n.id.to_string())
+        Some(n.id) > after && filters.prefix("id", &n.id.to_string())
             && filters.prefix("name", &n.description.hostname)
-            && filters.any("role", |f| n.role.as_str().eq_ignore_ascii_case(f))
+            && filters.any("role", |f| n.role_name().eq_ignore_ascii_case(f))
             && filters.any("membership", |f| f.eq_ignore_ascii_case("accepted"))
             && filters.labels("label", &n.description.engine_labels)
             && filters.labels("node.label", &n.spec.labels)
     };
-    Ok(body::rows(nodes.iter().filter(matches).map(shown)))
+    let running = if truth(query.status.as_ref()) { Some(running_tasks(&app).await?) } else { None };
+    let row = |view: &NodeView| {
+        let mut out = shown(view);
+        if let Some(running) = &running {
+            out["RunningTasks"] = running.get(&view.node.id).copied().unwrap_or(0).into();
+        }
+        out
+    };
+    Ok(body::rows(nodes.iter().filter(matches).take(limit).map(row)))
 }
 
 pub(crate) async fn inspect(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
@@ -127,7 +153,7 @@ pub(crate) async fn update(
     Ok(StatusCode::OK.into_response())
 }
 
-/// Reads the field `Role`.
+/// Reads the field `Role` of a join token.
 pub(crate) fn read_role(f: &mut JsonFields) -> Handled<Role> {
     match f.get::<String>("Role")?.to_ascii_lowercase().as_str() {
         "manager" => Ok(Role::Manager),
@@ -145,10 +171,15 @@ pub(crate) fn read_availability(text: &str) -> Handled<Availability> {
 
 /// Reads a node's spec.
 pub(crate) fn read(mut f: JsonFields) -> Handled<NodeSpec> {
-    let role = read_role(&mut f)?;
+    let (role, observer) = match f.get::<String>("Role")?.to_ascii_lowercase().as_str() {
+        "worker" => (Role::Worker, false),
+        "manager" => (Role::Manager, false),
+        "observer" => (Role::Manager, true),
+        other => return Err(ApiError::invalid(format!("invalid Role: {other:?}: must be worker, manager or observer"))),
+    };
     let availability = read_availability(&f.get::<String>("Availability")?)?;
     let name: String = f.get("Name")?;
-    Ok(NodeSpec { name: (!name.is_empty()).then_some(name), labels: f.get("Labels")?, role, availability })
+    Ok(NodeSpec { name: (!name.is_empty()).then_some(name), labels: f.get("Labels")?, role, availability, observer })
 }
 
 #[derive(Deserialize)]

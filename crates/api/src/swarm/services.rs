@@ -10,13 +10,14 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_options::{SCALE, SCHEDULE};
-use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
+use skep_types::control::{Code, ControlRequest, ControlResponse, ServiceTaskCounts, TaskView};
 use skep_types::moving::MoveStep;
-use skep_types::object::{Network, Service, TaskState, VirtualIp};
+use skep_types::object::{Network, Service, VirtualIp};
 use skep_types::spec::{EndpointMode, ServiceMode, ServiceSpec};
 use skep_types::volume::on_node;
 use skep_types::{NetworkId, ServiceId};
 
+use super::paging::PageQuery;
 use super::cluster::{unexpected, version};
 use super::settings_json::OwnFields;
 use super::{backup_json, omitted, scale_json, schedule_json, spec_read, spec_write, standby_json};
@@ -31,34 +32,15 @@ use crate::schema::SERVICE_SPEC;
 
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 
-/// Numbers of a service's tasks, as shown by `service ls`.
-#[derive(Default, Clone, Copy)]
-struct Counts {
-    running: u64,
-    /// Tasks that should be running.
-    desired: u64,
-    completed: u64,
-}
-
-/// Counts the tasks of each service. For a job, only the current iteration counts.
-fn counts(tasks: &[TaskView], services: &[Arc<Service>]) -> BTreeMap<ServiceId, Counts> {
-    let iterations: BTreeMap<ServiceId, Option<u64>> = services.iter().map(|s| (s.id, s.iteration())).collect();
-    let mut out: BTreeMap<ServiceId, Counts> = BTreeMap::new();
-    for view in tasks {
-        let task = &view.task;
-        if iterations.get(&task.service).is_none_or(|i| *i != task.iteration) {
-            continue;
-        }
-        let c = out.entry(task.service).or_default();
-        let live = task.is_desired() && !task.status.state.is_terminal();
-        c.desired += u64::from(live);
-        c.running += u64::from(live && task.status.state == TaskState::Running);
-        c.completed += u64::from(task.iteration.is_some() && task.status.state == TaskState::Complete);
+/// Returns the numbers of tasks of each service.
+async fn counts(app: &ApiState) -> Handled<BTreeMap<ServiceId, ServiceTaskCounts>> {
+    match app.cluster.call(ControlRequest::CountTasks).await? {
+        ControlResponse::TaskCounts(counts) => Ok(counts.into_iter().collect()),
+        other => Err(unexpected(&other)),
     }
-    out
 }
 
-fn status(s: &Service, c: Counts) -> Value {
+fn status(s: &Service, c: ServiceTaskCounts) -> Value {
     let desired = match s.spec.mode {
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
@@ -166,10 +148,7 @@ pub(crate) async fn fetch(app: &ApiState, request: ControlRequest) -> Handled<Ve
 
 /// Returns all tasks of the swarm.
 pub(crate) async fn all_tasks(app: &ApiState) -> Handled<Vec<TaskView>> {
-    match app.cluster.call(ControlRequest::ListTasks).await? {
-        ControlResponse::Tasks(tasks) => Ok(tasks),
-        other => Err(unexpected(&other)),
-    }
+    super::tasks::fetch(app, ControlRequest::ListTasks).await
 }
 
 #[derive(Deserialize)]
@@ -178,12 +157,13 @@ pub(crate) struct ListQuery {
     status: Option<String>,
 }
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>, QueryFields(page): QueryFields<PageQuery>) -> Handled {
+    let (after, limit) = (page.after()?, page.limit()?);
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     let services = fetch(&app, ControlRequest::ListServices).await?;
-    let counted = if truth(query.status.as_ref()) { Some(counts(&all_tasks(&app).await?, &services)) } else { None };
+    let counted = if truth(query.status.as_ref()) { Some(counts(&app).await?) } else { None };
     let matches = |s: &&Arc<Service>| {
-        filters.prefix("id", &s.id.to_string())
+        Some(s.id) > after && filters.prefix("id", &s.id.to_string())
             && filters.prefix("name", &s.spec.name)
             && filters.any("mode", |v| v == s.spec.mode.as_str())
             && filters.any("runtime", |v| v == "container")
@@ -197,7 +177,7 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
         }
         out
     };
-    Ok(body::rows(services.iter().filter(matches).map(row)))
+    Ok(body::rows(services.iter().filter(matches).take(limit).map(row)))
 }
 
 #[derive(Deserialize)]

@@ -8,12 +8,12 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
+use skep_types::control::{Code, ControlRequest, ControlResponse, TaskSelection, TaskView};
 use skep_types::object::{Network, NodeState, OverlaySubnet, Service, TaskState};
 use skep_types::{NetworkId, NodeId, ServiceId};
 
+use super::paging::PageQuery;
 use super::cluster::unexpected;
-use super::services::all_tasks;
 use super::spec_write;
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
@@ -21,6 +21,9 @@ use crate::query::QueryFields;
 use crate::{ApiState, body};
 
 const FILTERS: [&str; 8] = ["desired-state", "id", "label", "name", "node", "service", "_up-to-date", "runtime"];
+
+/// Min number of tasks that are read at once for a page. Filters may leave few of them.
+const MIN_BATCH: usize = 10_000;
 
 /// Task states that the filter `desired-state` accepts.
 const STATES: [TaskState; 14] = [
@@ -153,26 +156,56 @@ pub(crate) struct ListQuery {
     filters: Option<String>,
 }
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
+pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>, QueryFields(page): QueryFields<PageQuery>) -> Handled {
+    let (after, limit) = (page.after()?, page.limit()?);
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     filters.check("desired-state", &STATES.map(TaskState::as_str))?;
-    let tasks = with_orphans(&app, all_tasks(&app).await?).await?;
-    let (networks, services) = (networks(&app).await?, services(&app).await?);
-    let (of_services, on_nodes) = (named_services(&app, &filters).await?, named_nodes(&app, &filters).await?);
+    let batch = limit.max(MIN_BATCH);
+    let (services, nodes) = (named_services(&app, &filters).await?, named_nodes(&app, &filters).await?);
+    let mut selection = TaskSelection { services, nodes, after, limit: Some(batch) };
+    let mut tasks = Vec::new();
+    while tasks.len() < limit {
+        let found = fetch(&app, ControlRequest::SelectTasks(selection.clone())).await?;
+        let is_last = found.len() < batch;
+        selection.after = found.last().map(|view| view.task.id);
+        tasks.extend(filtered(&app, found, &filters).await?);
+        if is_last {
+            break;
+        }
+    }
+    tasks.truncate(limit);
+    let tasks = with_orphans(&app, tasks).await?;
+    let networks = networks(&app).await?;
+    Ok(body::rows(tasks.iter().map(|v| shown(v, &networks))))
+}
+
+pub(crate) async fn fetch(app: &ApiState, request: ControlRequest) -> Handled<Vec<TaskView>> {
+    match app.cluster.call(request).await? {
+        ControlResponse::Tasks(tasks) => Ok(tasks),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Returns the tasks of one service.
+pub(crate) async fn of_service(app: &ApiState, id: ServiceId) -> Handled<Vec<TaskView>> {
+    fetch(app, ControlRequest::SelectTasks(TaskSelection { services: [id].into(), ..TaskSelection::default() })).await
+}
+
+/// Applies all filters but `service` and `node`.
+async fn filtered(app: &ApiState, tasks: Vec<TaskView>, filters: &Filters) -> Handled<Vec<TaskView>> {
+    let services = services(app).await?;
     let none = BTreeMap::new();
     let up_to_date = filters.flag("_up-to-date")?;
-    let matches = |v: &&TaskView| {
+    let matches = |v: &TaskView| {
         let t = &v.task;
         filters.prefix("id", &t.id.to_string())
-            && (of_services.is_empty() || of_services.contains(&t.service))
             && filters.any("name", |f| t.container_name().starts_with(f))
             && filters.any("desired-state", |f| t.desired.as_str().eq_ignore_ascii_case(f))
             && filters.any("runtime", |f| f == "container")
             && filters.labels("label", services.get(&t.service).map_or(&none, |s| &s.spec.labels))
-            && (on_nodes.is_empty() || t.node.is_some_and(|n| on_nodes.contains(&n)))
             && up_to_date.is_none_or(|fresh| services.get(&t.service).is_some_and(|s| is_fresh(s, v) == fresh))
     };
-    Ok(body::rows(tasks.iter().filter(matches).map(|v| shown(v, &networks))))
+    Ok(tasks.into_iter().filter(matches).collect())
 }
 
 /// True if a task runs its service's current spec or an equivalent one. For a job, it must also belong to the current

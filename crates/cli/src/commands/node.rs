@@ -4,6 +4,8 @@ mod offer;
 mod pretty;
 pub mod volumes;
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use skep_explain::notices;
 
@@ -31,7 +33,7 @@ const UPDATE: &str = "
     --availability string Availability of the node (active, pause, drain)
     --label-add list* Add or update a node label (key=value)
     --label-rm list* Remove a node label if exists
-    --role string Role of the node (worker, manager)
+    --role string Role of the node (worker, manager, observer)
     --wait bool With --availability drain, wait until the node has no tasks";
 const ROLES: &str = "--wait bool Wait until the nodes have changed their roles";
 const RM: &str = "-f --force bool Force remove a node from the swarm";
@@ -132,10 +134,18 @@ fn rows(nodes: &[Value], info: &Value, running: Option<&[Value]>) -> Vec<Value> 
     let mut sorted: Vec<&Value> = nodes.iter().collect();
     let host = |node: &Value| node["Description"]["Hostname"].as_str().unwrap_or_default().to_owned();
     sorted.sort_by(|a, b| natural::compare(&host(a), &host(b)));
+    let mut counts: BTreeMap<Option<&str>, u64> = BTreeMap::new();
+    for task in running.unwrap_or_default() {
+        *counts.entry(task["NodeID"].as_str()).or_default() += 1;
+    }
     let row = |node: &&Value| {
         let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
         let manager = &node["ManagerStatus"];
-        let reach = if manager["Leader"] == true { "Leader".to_owned() } else { title(&text(&manager["Reachability"])) };
+        let reach = match text(&manager["Reachability"]).as_str() {
+            _ if manager["Leader"] == true => "Leader".to_owned(),
+            "reachable" if node["Spec"]["Role"] == "observer" => "Observer".to_owned(),
+            other => title(other),
+        };
         let tls = match (&node["Description"]["TLSInfo"], root) {
             (Value::Object(own), Value::Object(root)) if !own.is_empty() && !root.is_empty() => {
                 if own == root {
@@ -146,14 +156,14 @@ fn rows(nodes: &[Value], info: &Value, running: Option<&[Value]>) -> Vec<Value> 
             }
             _ => "Unknown",
         };
-        let tasks = running.map(|all| all.iter().filter(|t| t["NodeID"] == node["ID"]).count().to_string());
         let mut row = json!({
             "ID": node["ID"], "Self": node["ID"] == own, "Hostname": host(node), "Status": title(&text(&node["Status"]["State"])),
             "Availability": title(&text(&node["Spec"]["Availability"])), "ManagerStatus": reach,
             "EngineVersion": text(&node["Description"]["Engine"]["EngineVersion"]), "TLSStatus": tls,
         });
-        if let Some(tasks) = tasks {
-            row["Tasks"] = tasks.into();
+        if running.is_some() {
+            let count = node["RunningTasks"].as_u64().or(counts.get(&node["ID"].as_str()).copied());
+            row["Tasks"] = count.unwrap_or(0).to_string().into();
         }
         row
     };
@@ -181,13 +191,14 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let format = app.format(matches.text("format"), "nodesFormat", matches.on("quiet"));
     let filters = options::filters(matches.list("filter"))?;
-    let nodes = client.call("GET", &query("/nodes", &[("filters", &filters)]), None).await?;
-    let nodes = nodes.as_array().cloned().unwrap_or_default();
     let quiet = matches.on("quiet");
-    let info = if quiet || nodes.is_empty() { Value::Null } else { client.call("GET", "/info", None).await? };
     let plain = matches!(format.trim(), "" | "table");
     let loaded = !quiet && (plain && app.program != "docker" || format.contains(".Tasks"));
-    let tasks = if loaded {
+    let path = query("/nodes", &[("filters", &filters), ("status", if loaded { "1" } else { "" })]);
+    let nodes = client.call("GET", &path, None).await?.as_array_mut().map(std::mem::take).unwrap_or_default();
+    let info = if quiet || nodes.is_empty() { Value::Null } else { client.call("GET", "/info", None).await? };
+    // Docker and earlier releases do not count the tasks.
+    let tasks = if loaded && nodes.iter().any(|node| node["RunningTasks"].is_null()) {
         let filters = options::filter("desired-state", &["running"]);
         client.call("GET", &query("/tasks", &[("filters", &filters)]), None).await?
     } else {
@@ -326,6 +337,9 @@ async fn update(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let (node, _) = update_spec(client, matches.arg(0), |spec| apply_flags(spec, matches).map(|()| true)).await?;
     print(&format!("{}\n", matches.arg(0)))?;
+    if matches.text("role") == Some("observer") {
+        warn_about_two_managers(client).await;
+    }
     if matches.on("wait") && node["Spec"]["Availability"] == "drain" {
         return drain::wait(client, &node).await;
     }
@@ -340,6 +354,15 @@ const TWO_MANAGERS: &str = "WARNING: The swarm now has two managers. If either o
 /// True if the swarm has two managers, including nodes that are still being promoted.
 fn has_two_managers(nodes: &[Value]) -> bool {
     nodes.iter().filter(|n| n["Spec"]["Role"] == "manager").count() == 2
+}
+
+/// Prints a warning if two managers have a vote. The roles have already been changed, so errors of this check are ignored.
+async fn warn_about_two_managers(client: &Client) {
+    if let Ok(all) = client.call("GET", "/nodes", None).await
+        && has_two_managers(all.as_array().map_or(&[], Vec::as_slice))
+    {
+        warn(TWO_MANAGERS);
+    }
 }
 
 async fn roles(app: &App, matches: &Matches, role: &str) -> Result<u8, Failure> {
@@ -363,12 +386,8 @@ async fn roles(app: &App, matches: &Matches, role: &str) -> Result<u8, Failure> 
         };
         print(&text)?;
     }
-    // The roles have already been changed, so errors of this check are ignored.
-    if any_changed
-        && let Ok(all) = client.call("GET", "/nodes", None).await
-        && has_two_managers(all.as_array().map_or(&[], Vec::as_slice))
-    {
-        warn(TWO_MANAGERS);
+    if any_changed {
+        warn_about_two_managers(client).await;
     }
     if matches.on("wait") {
         tokio::select! {
@@ -395,7 +414,7 @@ async fn wait_for_role(app: &App, mut nodes: Vec<String>, role: &str) -> Result<
         let node = loop {
             let node = find(client, &id).await?;
             let is_done = match role {
-                "manager" => node["ManagerStatus"]["Reachability"] == "reachable",
+                "manager" => node["ManagerStatus"]["Reachability"] == "reachable" && !lacks_vote(client, &id).await,
                 _ => node["ManagerStatus"].is_null(),
             };
             if is_done {
@@ -420,6 +439,12 @@ async fn wait_for_role(app: &App, mut nodes: Vec<String>, role: &str) -> Result<
         }
     }
     Ok(())
+}
+
+/// True if the managers list a node without a vote, such as a former observer. Docker has no such list.
+async fn lacks_vote(client: &Client, id: &str) -> bool {
+    let status = client.call("GET", "/skep/v1/swarm/status", None).await.unwrap_or_default();
+    status["Managers"].as_array().into_iter().flatten().any(|manager| manager["NodeID"] == id && manager["Voter"] == false)
 }
 
 /// True if a daemon is no longer a manager. Nodes with an older release refuse the call.

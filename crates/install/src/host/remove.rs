@@ -75,7 +75,7 @@ fn warning(names: &str, is_lost: bool, keep_data: bool) -> String {
 
 /// Makes a node a worker, because managers cannot be removed.
 async fn demote(members: &Members<'_>, node: &Value) -> Result<(), String> {
-    if node["Spec"]["Role"] != "manager" {
+    if node["Spec"]["Role"] == "worker" {
         return Ok(());
     }
     set(members, node, "Role", "worker").await?;

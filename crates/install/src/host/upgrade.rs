@@ -48,10 +48,11 @@ fn runs_here(node: &Value) -> bool {
 
 /// Returns the reason why the upgrade cannot begin or continue with a node: the swarm would lose its quorum.
 fn quorum_risk(nodes: &[Value], next: &Value) -> Option<String> {
-    let managers: Vec<&Value> = nodes.iter().filter(|n| !n["ManagerStatus"].is_null()).collect();
+    let votes = |node: &Value| !node["ManagerStatus"].is_null() && node["Spec"]["Role"] != "observer";
+    let managers: Vec<&Value> = nodes.iter().filter(|node| votes(node)).collect();
     let down = managers.iter().filter(|n| n["ManagerStatus"]["Reachability"] != "reachable");
     let down: Vec<&str> = down.map(|n| member::name(n)).collect();
-    if next["ManagerStatus"].is_null()
+    if !votes(next)
         || managers.len() < 3
         || managers.len().saturating_sub(down.len() + 1) * 2 > managers.len()
     {

@@ -23,7 +23,7 @@ pub(super) struct Membership {
     id: String,
     /// Number of other nodes. Only managers know it.
     others: u64,
-    /// Number of managers, including this node. 0 on a worker.
+    /// Number of managers with a vote, plus this node if it is an observer. 0 on a worker.
     managers: u64,
 }
 
@@ -36,7 +36,8 @@ impl Membership {
         }
         let count = |key: &str| if swarm["ControlAvailable"] == true { swarm[key].as_u64().unwrap_or(0) } else { 0 };
         let id = swarm["NodeID"].as_str().unwrap_or_default().to_owned();
-        Some(Self { id, others: count("Nodes").saturating_sub(1), managers: count("Managers") })
+        let managers = count("Managers") + u64::from(swarm["Observer"] == true);
+        Some(Self { id, others: count("Nodes").saturating_sub(1), managers })
     }
 
     /// Describes the effect on the swarm.

@@ -5,28 +5,46 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Node, NodeDescription, NodeState, Version};
 use skep_types::spec::{NodeSpec, Role};
-use skep_types::{NodeId, Time};
+use skep_types::{Feature, NodeId, Time};
 
-use super::lookup;
+use super::{lookup, require_managers};
 use super::service::{DecisionError, check_version};
 use crate::ca;
 use crate::error::{invalid, rpc};
+use crate::quorum::remains_without;
 use crate::shared::Shared;
 
-/// Checks whether a manager can be demoted.
-fn may_demote(shared: &Shared, store: &skep_state::Store, node: NodeId) -> Result<(), ControlError> {
+/// Checks that all managers, including this node, support observers if the node becomes one or gets its vote back. A leader of an earlier
+/// release would ignore the change.
+pub(super) fn require_support(store: &Store, target: &str, spec: &NodeSpec) -> Result<(), ControlError> {
+    // Only the leader can report that a node does not exist.
+    let node = lookup::node(store, target).ok();
+    if spec.role == Role::Worker || spec.observer == node.as_ref().is_some_and(|node| node.spec.is_observer()) {
+        return Ok(());
+    }
+    require_managers(store, Feature::Observers)?;
+    match node.as_ref().map(|node| &node.description) {
+        Some(host) if !host.supports(Feature::Observers) && !host.engine_version.is_empty() => Err(rpc(
+            Code::FailedPrecondition,
+            format!("node {} runs a release of Skep that does not support observers: update it first", host.hostname),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Checks whether a manager can give up its vote. `role` is its new role.
+fn may_lose_vote(shared: &Shared, store: &Store, node: NodeId, role: Role) -> Result<(), ControlError> {
     let refuse = |text: &str| rpc(Code::FailedPrecondition, text);
-    if store.nodes().filter(|n| n.spec.role == Role::Manager).count() <= 1 {
+    if store.managers().filter(|n| n.spec.is_voter()).count() <= 1 {
         return Err(refuse("attempting to demote the last manager of the swarm"));
     }
     let members = shared.raft.members();
     let id = node.to_string();
-    if !members.iter().any(|m| m.peer.node_id == id) {
+    if role == Role::Worker && !members.iter().any(|m| m.peer.node_id == id) {
         // The node was promoted but has not joined raft yet.
         return Err(rpc(Code::NotFound, "can't find manager in raft memberlist"));
     }
-    let reachable = members.iter().filter(|m| m.reachable && m.peer.node_id != id).count();
-    if reachable < (members.len() - 1) / 2 + 1 {
+    if !remains_without(&members, node) {
         return Err(refuse("can't remove member from the raft: this would result in a loss of quorum"));
     }
     Ok(())
@@ -43,11 +61,16 @@ pub(crate) async fn update(
             let old = lookup::node(store, target)?;
             skep_options::check_node(&skep_options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?;
             check_version(shared, ObjectKey::Node(old.id), old.meta.version, version)?;
-            if old.spec.role == Role::Manager && spec.role == Role::Worker {
-                may_demote(shared, store, old.id)?;
+            require_support(store, target, spec)?;
+            if old.spec.is_voter() && !spec.is_voter() {
+                may_lose_vote(shared, store, old.id, spec.role)?;
             }
             let mut n = (*old).clone();
             n.spec = spec.clone();
+            if spec.role == Role::Worker {
+                // An observer must not count as a voter until its demotion is complete.
+                n.spec.observer = old.spec.observer && old.role == Role::Manager;
+            }
             let reads = vec![(ObjectKey::Node(old.id), old.meta.version)];
             Ok((Transaction::new(shared.clock.now(), reads, vec![Op::PutNode(Box::new(n))]), ()))
         })

@@ -40,6 +40,7 @@ use super::limits::{MAX_STATUSES, limit_description};
 use super::progress::SessionProgress;
 use super::secrets::{self, SecretAnswer};
 use crate::liveness::HEARTBEAT;
+use crate::pace::Heartbeats;
 use crate::shared::Shared;
 use crate::statuses::Batch;
 use crate::tables::Watcher;
@@ -119,6 +120,7 @@ struct AgentSession<'a> {
     is_local: bool,
     /// Time of the agent's last message, or of later data if the agent is too busy to send messages.
     heard: Instant,
+    heartbeats: Heartbeats,
     /// Messages that must be handled in order.
     queue: VecDeque<AgentMessage>,
     /// Handles the message before those in `queue`. This can take as long as a commit, and the session continues meanwhile.
@@ -165,6 +167,7 @@ impl<'a> AgentSession<'a> {
                 }
                 _ => return Err(Ended),
             };
+        let heartbeats = Heartbeats::new(shared, &description);
         let addr = address(&shared.store(), node, addr, peer.ip());
         limit_description(&mut description);
         let registration = ControlCall::Register(Box::new(Registration { node, description, addr }));
@@ -178,12 +181,12 @@ impl<'a> AgentSession<'a> {
         };
         // The agent must not receive an older state than it already has.
         let mut watcher = shared.tables.follow_gathered();
-        if tokio::time::timeout(CATCH_UP, shared.tables.reached(applied)).await.is_err() {
+        if tokio::time::timeout(shared.pace().stretch(CATCH_UP), shared.tables.reached(applied)).await.is_err() {
             return Err(outbox.end(redirect()).await);
         }
         tracing::debug!(%node, %peer, "session started");
         shared.sessions.note(node);
-        outbox.send(ManagerMessage::Welcome { heartbeat: HEARTBEAT, loads: true, images: true }).await?;
+        outbox.send(ManagerMessage::Welcome { heartbeat: heartbeats.pace.period(), loads: true, images: true }).await?;
         let (_, store) = watcher.take(&shared.tables);
         if store.node(node).is_none() {
             // The node was removed after it had been registered.
@@ -200,6 +203,7 @@ impl<'a> AgentSession<'a> {
             supports_refusals,
             is_local: node == shared.config.node,
             heard: Instant::now(),
+            heartbeats,
             queue: VecDeque::new(),
             handling: None,
             attaching: None,
@@ -265,12 +269,14 @@ impl<'a> AgentSession<'a> {
                 () = silence.as_mut(), if self.handling.is_none() && !self.is_local => {
                     self.check_silence()?;
                     // The agent has usually sent something by then, so the first check can share a wake-up with the heartbeats.
-                    let end = self.heard + MAX_SILENCE;
+                    let end = self.heard + self.heartbeats.pace.stretch(MAX_SILENCE);
                     silence.as_mut().reset(Some(shared.last_turn(end, HEARTBEAT)).filter(|at| *at > Instant::now()).unwrap_or(end));
                 }
                 () = heartbeat.as_mut() => {
-                    // All sessions share a wake-up of this manager, and so do the answers of the agents.
-                    heartbeat.as_mut().reset(shared.next_turn(HEARTBEAT));
+                    if let Some(advice) = self.heartbeats.advice(shared) {
+                        self.outbox.send(advice).await?;
+                    }
+                    heartbeat.as_mut().reset(self.heartbeats.next(shared));
                     self.outbox.send(ManagerMessage::Heartbeat).await?;
                 }
                 mut watcher = changed.as_mut() => {
@@ -315,7 +321,7 @@ impl<'a> AgentSession<'a> {
     /// Ends the session if the agent has been silent for too long.
     fn check_silence(&mut self) -> Result<(), Ended> {
         self.heard = self.shared.received.last(self.node).map_or(self.heard, |at| at.max(self.heard));
-        let silence = self.heard.elapsed();
+        let silence = self.heartbeats.pace.shrink(self.heard.elapsed());
         if silence >= MAX_SILENCE + HEARTBEAT {
             // The timer fired late: this process was stalled, not the agent.
             self.heard = Instant::now();

@@ -17,6 +17,8 @@ struct Testbed {
     store: Store,
     heard: LastHeard,
     data: LastHeard,
+    steady: SteadyNodes,
+    checks: Checks,
     begin: Instant,
     now: Instant,
 }
@@ -26,7 +28,7 @@ impl Testbed {
     fn new(nodes: u128) -> Self {
         let now = Instant::now();
         let mut bed =
-            Self { store: Store::default(), heard: LastHeard::default(), data: LastHeard::default(), begin: now, now };
+            Self { store: Store::default(), heard: LastHeard::default(), data: LastHeard::default(), steady: SteadyNodes::default(), checks: Checks::default(), begin: now, now };
         let new = |id| Node { state: NodeState::Ready, ..Node::new(NodeId(id), Role::Worker, Availability::Active) };
         bed.write((1..=nodes).map(new).collect());
         // Every node has a task, because nodes without tasks are not replaced.
@@ -37,6 +39,7 @@ impl Testbed {
         let index = bed.store.applied() + 1;
         bed.store.apply(index, &Transaction::new(START, vec![], (1..=nodes).map(task).collect())).unwrap();
         (1..=nodes).for_each(|id| bed.heard.note_at(NodeId(id), now));
+        bed.checks = Checks::new(&bed.store, now);
         bed
     }
 
@@ -52,7 +55,7 @@ impl Testbed {
 
     fn view(&self) -> LivenessView<'_> {
         let (store, heard, data) = (&self.store, &self.heard, &self.data);
-        LivenessView { store, heard, data, own: OWN, lateness: Lateness::default(), now: self.now }
+        LivenessView { store, heard, data, own: OWN, steady: &self.steady, checks: &self.checks, now: self.now }
     }
 
     /// Advances the clock. The nodes in `alive` send heartbeats, and those in `busy` only answer pings. Stores and returns the
@@ -107,6 +110,27 @@ fn silent_node_is_down_in_time() {
         bed.now += bed.view().pause();
     }
     assert!(bed.now - begin <= SILENCE + PAUSE.0, "noticed after {:?}", bed.now - begin);
+}
+
+#[test]
+fn large_swarm_waits_longer_and_twice_as_long_after_an_election() {
+    let mut bed = Testbed::new(300);
+    let alive: Vec<u128> = (1..300).collect();
+    assert_eq!(bed.run(20, &alive, &[]), [(12, 300, NodeState::Down, false)]);
+    assert_eq!(bed.run(20, &alive[..298], &[]), [(25, 299, NodeState::Down, false)]);
+}
+
+#[test]
+fn thousands_of_lost_nodes_are_stored_in_several_transactions() {
+    let mut bed = Testbed::new(2_000);
+    bed.now += Duration::from_secs(60);
+    for _ in 0..2_000 / MAX_CHANGES {
+        let changed = bed.view().changes(bed.time());
+        assert_eq!(changed.len(), MAX_CHANGES);
+        bed.write(changed);
+    }
+    assert_eq!(bed.store.nodes().filter(|n| n.state == NodeState::Down).count(), 1_999);
+    assert_eq!(bed.replaced_at().iter().flatten().count(), 1_998, "only the first one is replaced at once");
 }
 
 #[test]

@@ -206,7 +206,7 @@ impl Lies<'_> {
             2 => ControlCall::Request(Box::new(ControlRequest::NodeLeaves { node: other })),
             _ => {
                 let (manager, loads, images) = (self.one(&[self.node, other]), self.loads(), vec![(other, self.images())]);
-                ControlCall::Presence { manager, nodes: Vec::new(), busy: Vec::new(), follows: 0, loads, images }
+                ControlCall::Presence { manager, nodes: Vec::new(), steady: None, busy: Vec::new(), follows: 0, loads, images }
             }
         }
     }

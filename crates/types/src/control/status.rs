@@ -52,6 +52,9 @@ pub struct ManagerPosition {
     pub leader: bool,
     /// The manager has a vote. A new manager has none until it has caught up with the log.
     pub voter: bool,
+    /// The manager is not meant to have a vote.
+    #[serde(default)]
+    pub observer: bool,
     /// The responding manager can reach this manager.
     pub reachable: bool,
     /// Index of the last log entry that this manager is known to have stored. Only the leader knows this.

@@ -2,6 +2,9 @@
 
 use serde_json::Value;
 
+/// Max certificates in the table. More would push the managers off the screen.
+const MAX_CERTIFICATES: usize = 20;
+
 fn text(v: &Value) -> String {
     match v {
         Value::Null => "-".to_owned(),
@@ -64,6 +67,7 @@ pub(super) fn table(status: &Value) -> String {
         let status = match (manager["Leader"] == true, manager["Voter"] == true, manager["Reachable"].as_bool()) {
             (true, ..) => "Leader",
             (_, _, Some(false)) => "Unreachable",
+            (_, false, _) if manager["Observer"] == true => "Observer",
             (_, false, _) => "Learning",
             (_, _, Some(true)) => "Reachable",
             _ => "Unknown",
@@ -74,13 +78,18 @@ pub(super) fn table(status: &Value) -> String {
     out += "\n";
     out += &columns(&rows);
     let mut rows = vec![heads(&["NODE", "HOSTNAME", "CERTIFICATE UNTIL", "LEFT"])];
-    for certificate in status["Certificates"].as_array().into_iter().flatten() {
+    let mut certificates: Vec<&Value> = status["Certificates"].as_array().into_iter().flatten().collect();
+    certificates.sort_by_key(|certificate| certificate["SecondsLeft"].as_u64());
+    for certificate in certificates.iter().take(MAX_CERTIFICATES) {
         let left = certificate["SecondsLeft"].as_u64().filter(|n| *n > 0).map_or_else(|| "expired".to_owned(), short);
         rows.push(vec![text(&certificate["NodeID"]), text(&certificate["Hostname"]), text(&certificate["NotAfter"]), left]);
     }
     if rows.len() > 1 {
         out += "\n";
         out += &columns(&rows);
+    }
+    if certificates.len() > MAX_CERTIFICATES {
+        out += &format!("and {} more that expire later\n", certificates.len() - MAX_CERTIFICATES);
     }
     out
 }

@@ -1,0 +1,101 @@
+//! Nodes and tasks as clients see them.
+
+use std::sync::Arc;
+
+use skep_raft::Member;
+use skep_state::Store;
+use skep_types::control::{ControlResponse, ManagerHealth, NodeView, ServiceTaskCounts, TaskSelection, TaskView};
+use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
+use skep_types::{TaskId, Time};
+use skep_wire::NodeHealth;
+
+use crate::ingress;
+use crate::shared::Shared;
+
+/// Returns the state of nodes that only the leader has.
+pub(crate) fn health<'a>(shared: &Shared, store: &Store, nodes: impl Iterator<Item = &'a Arc<Node>>) -> NodeHealth {
+    let manager = |m: &Member| Some((m.peer.node_id.parse().ok()?, ManagerHealth { leader: m.leader, reachable: m.reachable }));
+    let unheard = nodes.filter(|node| node.state == NodeState::Ready && !shared.heard_in_this_term(node.id));
+    NodeHealth {
+        applied: store.applied(),
+        managers: shared.raft.members().iter().filter_map(manager).collect(),
+        unheard: unheard.map(|node| node.id).collect(),
+    }
+}
+
+/// Returns a list of nodes.
+pub(crate) fn nodes<'a>(shared: &Shared, store: &Store, nodes: impl Iterator<Item = &'a Arc<Node>>, health: &NodeHealth) -> ControlResponse {
+    let full = ingress::full_network(store);
+    let now = shared.clock.now();
+    ControlResponse::Nodes(nodes.map(|node| node_view(store, node, health, full, now)).collect())
+}
+
+/// Returns a node for clients. `full` is the ingress network if it has no free address.
+fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Arc<Network>>, now: Time) -> NodeView {
+    let mut node = n.clone();
+    if node.state == NodeState::Ready && health.unheard.contains(&n.id) {
+        // No manager has heard from the node since the election. It has a few more seconds before it
+        // counts as down.
+        Arc::make_mut(&mut node).state = NodeState::Unknown;
+    }
+    if node.state == NodeState::Ready
+        && let Some(message) = full.and_then(|full| ingress::message(n, full)).or_else(|| full_disk(n))
+    {
+        Arc::make_mut(&mut node).message = message;
+    }
+    if let Some(at) = n.replace_at.filter(|at| *at > now) {
+        let reason = crate::liveness::reason_of_delay(store, n);
+        Arc::make_mut(&mut node).message =
+            format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
+    }
+    NodeView { node, health: if n.manager.is_some() { health.managers.get(&n.id).copied() } else { None } }
+}
+
+/// The message of a node whose disk is full.
+fn full_disk(n: &Node) -> Option<String> {
+    let text =
+        "its disk is full: `skep system df` on it shows what takes the space, and `skep system prune` removes unused data";
+    n.description.has_full_disk.then(|| text.to_owned())
+}
+
+pub(super) fn task_view(store: &Store, t: &Arc<Task>) -> TaskView {
+    TaskView {
+        task: t.clone(),
+        spec: store.revision(t.service, t.revision).cloned(),
+        left_alone: skep_plan::needs_no_update(store, t),
+    }
+}
+
+/// Returns the numbers of tasks of each service.
+pub(super) fn counts(store: &Store) -> ControlResponse {
+    let of_service = |service: &Arc<Service>| {
+        let mut counts = ServiceTaskCounts::default();
+        for (class, count) in store.task_counts_of(service.id).filter(|(class, _)| class.iteration == service.iteration()) {
+            if class.is_desired && !class.state.is_terminal() {
+                counts.desired += count;
+            }
+            match class.state {
+                TaskState::Running if class.is_desired => counts.running += count,
+                TaskState::Complete if class.iteration.is_some() => counts.completed += count,
+                _ => {}
+            }
+        }
+        (service.id, counts)
+    };
+    ControlResponse::TaskCounts(store.services().map(of_service).collect())
+}
+
+/// Returns a page of tasks. The work follows from the tasks of the selected nodes or services, or from the size of the page.
+pub(super) fn tasks(store: &Store, selection: &TaskSelection) -> ControlResponse {
+    let limit = selection.limit.unwrap_or(usize::MAX);
+    let is_selected = |task: &&Arc<Task>| selection.contains(task);
+    let mut tasks: Vec<&Arc<Task>> = if !selection.nodes.is_empty() {
+        selection.nodes.iter().flat_map(|id| store.tasks_of_node(*id)).filter(is_selected).collect()
+    } else if !selection.services.is_empty() {
+        selection.services.iter().flat_map(|id| store.tasks_of_service(*id)).filter(is_selected).collect()
+    } else {
+        store.tasks_from(selection.after.unwrap_or(TaskId(0))).filter(is_selected).take(limit).collect()
+    };
+    tasks.sort_unstable_by_key(|task| task.id);
+    ControlResponse::Tasks(tasks.into_iter().take(limit).map(|task| task_view(store, task)).collect())
+}

@@ -1,0 +1,88 @@
+//! Answers reads from the tables of a manager that does not lead. The leader only names the index that these tables must have reached,
+//! so the answer is as current as its own. Lists can be larger than any message, and observers exist to relieve the leader.
+
+use std::time::Duration;
+
+use skep_state::Store;
+use skep_types::Feature;
+use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
+use skep_wire::{ControlAnswer, ControlCall};
+use tokio::time::timeout;
+
+use crate::control::{self, lists, require_managers};
+use crate::error::rpc;
+use crate::shared::{CALL_TIMEOUT, Shared};
+
+/// If the tables need longer to catch up, for example because of a slow disk, the leader answers instead.
+const CATCH_UP: Duration = Duration::from_millis(500);
+
+/// True if this manager answers the request from its own tables.
+fn is_local(shared: &Shared, request: &ControlRequest) -> bool {
+    match request {
+        ControlRequest::ListNodes
+        | ControlRequest::ListServices
+        | ControlRequest::ListTasks
+        | ControlRequest::CountTasks
+        | ControlRequest::SelectTasks(_)
+        | ControlRequest::ListNetworks
+        | ControlRequest::ListFiles { .. } => true,
+        ControlRequest::GetCluster
+        | ControlRequest::GetService { .. }
+        | ControlRequest::GetTask { .. }
+        | ControlRequest::GetNetwork { .. }
+        | ControlRequest::GetFile { .. }
+        | ControlRequest::GetStackHistory { .. } => shared.advice.borrow().observers.contains(&shared.config.node),
+        _ => false,
+    }
+}
+
+/// True if a manager may run an earlier release. The tables of a new manager are still empty.
+fn may_be_mixed(store: &Store) -> bool {
+    store.cluster().is_none() || require_managers(store, Feature::LargeSwarms).is_err()
+}
+
+/// Answers a read. Returns `None` if the request must be passed to the leader.
+pub(crate) async fn answer(shared: &Shared, request: &ControlRequest) -> Result<Option<ControlResponse>, ControlError> {
+    if !is_local(shared, request) {
+        return Ok(None);
+    }
+    let patience = shared.pace().stretch(CATCH_UP);
+    let is_mixed = may_be_mixed(&shared.store());
+    if is_mixed && matches!(request, ControlRequest::SelectTasks(_) | ControlRequest::CountTasks) {
+        // A leader of an earlier release could not read these requests.
+        let behind = || rpc(Code::Unavailable, "list tasks: this manager is too far behind the leader: use another one");
+        return from_tables(shared, request, CALL_TIMEOUT).await?.ok_or_else(behind).map(Some);
+    }
+    if is_mixed || shared.is_leading() || shared.disk_trouble().is_some() {
+        return Ok(None);
+    }
+    if !matches!(request, ControlRequest::ListNodes) {
+        return from_tables(shared, request, patience).await;
+    }
+    let ControlAnswer::NodeHealth(health) = call(shared, ControlCall::GetNodeHealth).await? else { return Err(unexpected()) };
+    let is_current = timeout(patience, shared.tables.reached(health.applied)).await.is_ok();
+    let store = shared.store();
+    Ok(is_current.then(|| lists::nodes(shared, &store, store.nodes(), &health)))
+}
+
+/// Answers from the own tables. Returns `None` if they do not catch up in time.
+async fn from_tables(shared: &Shared, request: &ControlRequest, within: Duration) -> Result<Option<ControlResponse>, ControlError> {
+    let answer = call(shared, ControlCall::Request(Box::new(ControlRequest::GetApplied))).await?;
+    let ControlAnswer::Response(response) = answer else { return Err(unexpected()) };
+    let ControlResponse::Applied(index) = *response else { return Err(unexpected()) };
+    if timeout(within, shared.tables.reached(index)).await.is_err() {
+        return Ok(None);
+    }
+    Box::pin(control::answer(shared, request.clone())).await.map(Some)
+}
+
+async fn call(shared: &Shared, call: ControlCall) -> Result<ControlAnswer, ControlError> {
+    match shared.call(call).await? {
+        ControlAnswer::Error(e) => Err(e),
+        answer => Ok(answer),
+    }
+}
+
+fn unexpected() -> ControlError {
+    rpc(Code::Internal, "unexpected answer from the leader")
+}
