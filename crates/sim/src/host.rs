@@ -35,7 +35,7 @@ use crate::world::World;
 /// The root certificate of every simulated swarm. It is constant, so that equal seeds give equal bytes.
 const ROOT: &str = include_str!("../data/root.pem");
 const ROOT_KEY: &str = include_str!("../data/root.key");
-const REQUEST: &str = include_str!("../data/request.csr");
+pub(crate) const REQUEST: &str = include_str!("../data/request.csr");
 const CLUSTER: ClusterId = ClusterId(4711);
 /// Timeout for a certificate request; then another manager is contacted.
 const RENEW: Duration = Duration::from_secs(10);

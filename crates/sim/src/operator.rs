@@ -27,6 +27,8 @@ const BOTH_SIDES: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_millis(500);
 /// Minimum and maximum number of managers, so that the swarm survives.
 const MANAGERS: std::ops::RangeInclusive<usize> = 3..=7;
+/// More observers would only slow the simulation down.
+const MAX_OBSERVERS: usize = 3;
 
 fn of<T>(all: &[T], which: u64) -> Option<&T> {
     // The remainder is smaller than the length, so the cast is safe.
@@ -143,33 +145,25 @@ pub(crate) async fn operate(world: Arc<World>, m: Arc<Manager>, op: Operation) {
             change_node(&m, which, |_| true, change).await;
         }
         Operation::Promote(which) => {
-            if store.nodes().filter(|n| n.spec.role == Role::Manager).count() < *MANAGERS.end() {
-                change_node(
-                    &m,
-                    which,
-                    |n| n.spec.role == Role::Worker && n.state == NodeState::Ready,
-                    |s| {
-                        s.role = Role::Manager;
-                    },
-                )
-                .await;
+            if voters(&store) < *MANAGERS.end() {
+                let promote = |s: &mut NodeSpec| (s.role, s.observer) = (Role::Manager, false);
+                change_node(&m, which, |n| !n.spec.is_voter() && n.state == NodeState::Ready, promote).await;
+            }
+        }
+        Operation::Observe(which) => {
+            if store.managers().filter(|n| n.spec.is_observer()).count() < MAX_OBSERVERS {
+                change_node(&m, which, |n| is_spare(&store, n), |s| (s.role, s.observer) = (Role::Manager, true)).await;
             }
         }
         Operation::Demote(which) => {
-            if store.nodes().filter(|n| n.spec.role == Role::Manager).count() > *MANAGERS.start() {
-                change_node(&m, which, |n| n.spec.role == Role::Manager, |s| s.role = Role::Worker).await;
-            }
+            change_node(&m, which, |n| n.spec.role == Role::Manager && is_spare(&store, n), |s| s.role = Role::Worker).await;
         }
         Operation::DemoteAndPromote(which, ms) => {
-            let managers = || store.nodes().filter(|n| n.spec.role == Role::Manager);
-            let all: Vec<_> = managers().cloned().collect();
-            if all.len() <= *MANAGERS.start() {
-                return;
-            }
+            let all: Vec<_> = store.managers().filter(|n| n.spec.role == Role::Manager && is_spare(&store, n)).cloned().collect();
             let Some(n) = of(&all, which) else { return };
             change_node(&m, 0, |o| o.id == n.id, |s| s.role = Role::Worker).await;
             tokio::time::sleep(Duration::from_millis(ms)).await;
-            change_node(&m, 0, |o| o.id == n.id, |s| s.role = Role::Manager).await;
+            change_node(&m, 0, |o| o.id == n.id, |s| (s.role, s.observer) = (Role::Manager, n.spec.observer)).await;
         }
         Operation::RemoveNode(which) => {
             let all: Vec<_> =
@@ -228,6 +222,15 @@ async fn change_node(m: &Manager, which: u64, may: impl Fn(&Node) -> bool, f: im
     let mut spec = n.spec.clone();
     f(&mut spec);
     let _ = m.call(ControlRequest::UpdateNode { target: n.id.to_string(), version: n.meta.version, spec }).await;
+}
+
+fn voters(store: &skep_state::Store) -> usize {
+    store.managers().filter(|n| n.spec.is_voter()).count()
+}
+
+/// True if the swarm has enough voters without this node.
+fn is_spare(store: &skep_state::Store, node: &Node) -> bool {
+    !node.spec.is_voter() || voters(store) > *MANAGERS.start()
 }
 
 /// Returns the labels of a random schedule with frequent runs.

@@ -55,8 +55,10 @@ pub enum Operation {
     RemoveNetwork(u64),
     /// Drain, pause or activate a node.
     Availability(u64, u64),
-    /// Promote a worker.
+    /// Promote a worker or an observer.
     Promote(u64),
+    /// Make a worker or a manager an observer.
+    Observe(u64),
     /// Demote a manager.
     Demote(u64),
     /// Demote a manager, and promote it again after this number of milliseconds.
@@ -166,7 +168,8 @@ fn operations(rng: &mut Rng, spread: u64, end: u64, out: &mut Schedule) {
             53..=57 => Operation::Remove(a),
             58..=62 => Operation::CreateNetwork(a),
             63..=65 => Operation::RemoveNetwork(a),
-            66..=76 => Operation::Availability(a, b),
+            66..=73 => Operation::Availability(a, b),
+            74..=76 => Operation::Observe(a),
             77..=80 => Operation::Promote(a),
             81..=83 => Operation::Demote(a),
             // Often within the few milliseconds that it takes to leave the raft group.

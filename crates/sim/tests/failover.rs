@@ -20,3 +20,11 @@ fn host_without_power_is_down_within_three_seconds() {
     times.sort_unstable();
     assert!(times.last().is_some_and(|longest| *longest <= Duration::from_millis(3100)), "{times:?}");
 }
+
+#[test]
+fn large_swarm_with_observers_loses_only_hosts_without_power() {
+    for seed in 0..2 {
+        let [slow, mixed] = skep_sim::large_swarm_with_observers(seed).unwrap_or_else(|e| panic!("seed {seed}: {e}"));
+        assert!((5000..=6200).contains(&slow.as_millis()) && mixed.as_millis() <= 3100, "seed {seed}: {slow:?}, {mixed:?}");
+    }
+}

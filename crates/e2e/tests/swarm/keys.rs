@@ -59,7 +59,7 @@ fn swarm_settings_round_trip() {
 }
 
 /// Runs `docker swarm unlock` with a key on standard input.
-fn unlock(bed: &Testbed, host: &str, key: &str) -> skep_e2e::Run {
+pub(crate) fn unlock(bed: &Testbed, host: &str, key: &str) -> skep_e2e::Run {
     use std::io::Write;
     let mut c = bed.command(host, &["swarm", "unlock"]);
     let text = format!("{c:?}");

@@ -43,6 +43,7 @@ mod moved_volumes;
 mod names;
 mod netopts;
 mod newest_files;
+mod observers;
 mod options;
 mod placement;
 mod plugins;

@@ -21,7 +21,8 @@ pub(crate) fn converged(world: &World) -> Result<(), String> {
         if is_lost(n.id) {
             continue;
         }
-        if n.spec.role != n.role || (n.role == Role::Manager) != n.manager.is_some() {
+        let votes = leader.members().iter().any(|m| m.voter && m.peer.node_id == n.id.to_string());
+        if n.spec.role != n.role || (n.role == Role::Manager) != n.manager.is_some() || votes != n.is_voter() {
             return Err(format!("node {} is still changing its role", n.id));
         }
         let host = world.hosts.iter().find(|h| h.node() == Some(n.id) && !h.is_removed());
