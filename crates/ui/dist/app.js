@@ -1554,8 +1554,9 @@ function useThrottled(compute, version, inputs, pause = 400) {
 var PATIENCE = 3;
 function problems(store, now) {
 	const found = [];
+	const slots = new Map();
 	for (const node of store.Nodes.values()) {
-		const text = nodeProblem(store, node, now);
+		const text = nodeProblem(store, node, now, slots);
 		if (text) found.push({
 			kind: "lost",
 			subject: { node },
@@ -1603,17 +1604,18 @@ function failing(s) {
 function of(some, all) {
 	return some === all ? all === 1 ? "its task" : `all ${all} tasks` : `${some} of ${count(all, "task")}`;
 }
-function nodeProblem(store, node, now) {
+function nodeProblem(store, node, now, slots) {
 	const age = duration(now - (node.Since ?? now));
 	if (node.State === "ready" || !node.State) return node.Role === "manager" && !node.Reachable ? "cannot be reached by the other managers" : node.FullDisk ? "has a full disk" : "";
 	if (node.State === "unknown") return `has not reported its state for ${age}`;
-	const moved = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && t.Slot && replaced(store, t.Service ?? "", t.Slot)).length;
+	const moved = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && t.Slot && runningSlots(store, t.Service ?? "", slots).has(t.Slot)).length;
 	const rest = moved > 0 ? `; ${count(moved, "task")} now ${moved === 1 ? "runs" : "run"} on other nodes` : "";
 	return node.State === "disconnected" ? `has left the swarm ${age} ago${rest}` : `has not answered for ${age}${rest}`;
 }
-function replaced(store, service, slot) {
-	for (const t of store.tasksOf(service).values()) if (t.Slot === slot && t.State === "running" && wanted(t)) return true;
-	return false;
+function runningSlots(store, service, known) {
+	const slots = known.get(service) ?? new Set([...store.tasksOf(service).values()].filter((t) => t.State === "running" && wanted(t)).map((t) => t.Slot));
+	known.set(service, slots);
+	return slots;
 }
 // src/parts/first.tsx
 function FirstService() {
@@ -1919,7 +1921,7 @@ function noteOf(node) {
 	if (node.State !== "ready") return node.State ?? "unknown";
 	if (node.Availability === "drain") return "drained";
 	if (node.Availability === "pause") return "paused";
-	return node.Leader ? "leader" : node.Role === "manager" ? "manager" : "";
+	return node.Leader ? "leader" : node.Role === "worker" ? "" : node.Role ?? "";
 }
 function nodesInOrder(store) {
 	const names = new Intl.Collator("en", { numeric: true });
@@ -2277,6 +2279,7 @@ function shape(pen, kind, x, y, size, colour) {
 // src/cluster/map.tsx
 var MARGIN$1 = 16;
 var SPOKEN_PAUSE = 2e3;
+var MAX_SPOKEN = 150;
 function TaskMap({ by, colour, filter }) {
 	const version = useStore("Tasks", "Services", "Nodes", "Load");
 	const box = _(null);
@@ -2286,9 +2289,14 @@ function TaskMap({ by, colour, filter }) {
 		height: 0
 	});
 	const [pointed, setPointed] = s();
-	const list = useThrottled(() => groups(store, by), version, [by, store.Nodes.size]);
-	const map = layout(list, size.width, size.height, !by);
-	const spoken = useThrottled(() => a(Spoken, { list }), version, [by, store.Nodes.size], SPOKEN_PAUSE);
+	const nodes = Math.min(store.Nodes.size, MAX_SPOKEN);
+	const list = useThrottled(() => groups(store, by), version, [by, nodes]);
+	const map = A(() => layout(list, size.width, size.height, !by), [
+		list,
+		size,
+		by
+	]);
+	const spoken = useThrottled(() => a(Spoken, { list }), version, [by, nodes], SPOKEN_PAUSE);
 	const latest = _(() => {});
 	latest.current = () => size.width > 0 && draw(canvas.current, box.current, map, {
 		colour,
@@ -2491,7 +2499,7 @@ function Spoken({ list }) {
 	return a("div", {
 		class: "spoken",
 		children: a("table", { children: [
-			a("caption", { children: "Tasks by group" }),
+			a("caption", { children: ["Tasks by group", list.length > MAX_SPOKEN && `: the first ${MAX_SPOKEN} of ${list.length}`] }),
 			a("thead", { children: a("tr", { children: [a("th", {
 				scope: "col",
 				children: "Group"
@@ -2499,7 +2507,7 @@ function Spoken({ list }) {
 				scope: "col",
 				children: CELL_WORDS[k]
 			}, k))] }) }),
-			a("tbody", { children: list.map((g) => {
+			a("tbody", { children: list.slice(0, MAX_SPOKEN).map((g) => {
 				const kinds = g.tasks.map((t) => cellKind(store, store.Tasks.get(t.ID) ?? t));
 				return a("tr", { children: [a("th", {
 					scope: "row",
@@ -3367,6 +3375,7 @@ var COLUMNS$1 = [
 		sort: (n) => [
 			"leader",
 			"manager",
+			"observer",
 			"worker"
 		].indexOf(role(n))
 	},

@@ -1136,7 +1136,7 @@ function fits(node, constraint) {
 	const fields = {
 		"node.id": node.ID,
 		"node.hostname": node.Name,
-		"node.role": node.Role
+		"node.role": node.Role === "observer" ? "manager" : node.Role
 	};
 	const value = key.startsWith("node.labels.") ? node.Labels?.[key.slice(12)] ?? "" : fields[key];
 	return value === void 0 || value.toLowerCase() === wanted.toLowerCase() === (operator === "==");

@@ -1,6 +1,6 @@
 // A server that speaks the page's whole contract with synthetic tables, for development and tests. Plain Node, no packages.
 //
-//   npm run mock -- --scene shop|calm|large|empty --state STATE --rate CHANGES_PER_SECOND --port PORT
+//   npm run mock -- --scene shop|calm|large|wide|empty --state STATE --rate CHANGES_PER_SECOND --port PORT
 //
 // States: no-swarm, worker, locked, no-quorum, lost (the stream cannot be opened), viewer, rejected (changes fail), no-session, loading (never
 // answers). Open the printed link. `GET /mock/STATE` changes the state of a running mock; `GET /mock/ok` returns to normal.

@@ -182,11 +182,11 @@ export function calm() {
 }
 
 /** 100 nodes, 1,000 services and 10,000 tasks. */
-export function large() {
+export function large(size = 100) {
   const world = new World();
   const next = random(11);
   const nodes = [];
-  for (let i = 1; i <= 100; i += 1) {
+  for (let i = 1; i <= size; i += 1) {
     nodes.push(world.node(`node-${String(i).padStart(3, "0")}`, { ...(i <= 5 ? { Role: "manager", Leader: i === 1 } : {}), Cpus: 64, Memory: 256 * GIB, Labels: { zone: "abcd"[i % 4] } }));
   }
   world.swarm.NodeID = nodes[0].ID;
@@ -208,4 +208,4 @@ export function empty() {
   return world;
 }
 
-export const SCENES = { shop, calm, large, empty };
+export const SCENES = { shop, calm, large, wide: () => large(10_000), empty };

@@ -53,6 +53,19 @@ test("a new browser shows 10,000 tasks", async () => {
   await close();
 });
 
+test("map and list of 10,000 nodes have few elements", async () => {
+  for (const [path, selector, text] of [["/ui/", ".map", "running"], ["/ui/nodes", ".scroll", "node-001"]]) {
+    const { page, quiet, close } = await open({ scene: "wide", path });
+    await sees(page, text);
+    const [median] = await frames(page, selector);
+    console.log(`${path} with 10,000 nodes: ${median.toFixed(1)} ms per frame`);
+    const elements = await page.evaluate(() => document.querySelectorAll("*").length);
+    assert.ok(elements < MAX_ELEMENTS, `${elements} elements`);
+    quiet();
+    await close();
+  }
+});
+
 const VIEWS = [["list of services", "/ui/services", ".scroll", "team00"], ["map of tasks", "/ui/", ".map", "running"]];
 
 for (const [name, path, selector, text] of VIEWS) {

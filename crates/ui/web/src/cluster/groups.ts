@@ -75,7 +75,7 @@ function noteOf(node: Node): string {
   if (node.State !== "ready") return node.State ?? "unknown";
   if (node.Availability === "drain") return "drained";
   if (node.Availability === "pause") return "paused";
-  return node.Leader ? "leader" : node.Role === "manager" ? "manager" : "";
+  return node.Leader ? "leader" : node.Role === "worker" ? "" : (node.Role ?? "");
 }
 
 /** Managers first, then by name. */

@@ -1,5 +1,5 @@
 // The map: one box per node and one cell per task, on a canvas as large as the window, with a hidden table for screen readers.
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { now } from "../core/clock.ts";
 import { nextFrame, useStore, useThrottled } from "../core/draw.ts";
 import { shortError } from "../core/errors.ts";
@@ -21,6 +21,9 @@ const MARGIN = 16;
 /** Time between two updates of the hidden table, in milliseconds. */
 const SPOKEN_PAUSE = 2000;
 
+/** Rows of the hidden table. Each has ten elements, and the list of nodes has the others. */
+const MAX_SPOKEN = 150;
+
 interface Props {
   by: string;
   colour: string;
@@ -33,10 +36,12 @@ export function TaskMap({ by, colour, filter }: Props) {
   const canvas = useRef<HTMLCanvasElement>(null);
   const [size, setSize] = useState({ width: 0, height: 0 });
   const [pointed, setPointed] = useState<{ task: string; x: number; y: number }>();
-  const list = useThrottled(() => groups(store, by), version, [by, store.Nodes.size]);
-  const map = layout(list, size.width, size.height, !by);
+  // A new node appears at once, unless there are so many that nodes join all the time.
+  const nodes = Math.min(store.Nodes.size, MAX_SPOKEN);
+  const list = useThrottled(() => groups(store, by), version, [by, nodes]);
+  const map = useMemo(() => layout(list, size.width, size.height, !by), [list, size, by]);
   // Screen readers do not need every frame. An unchanged element costs nothing to draw.
-  const spoken = useThrottled(() => <Spoken list={list} />, version, [by, store.Nodes.size], SPOKEN_PAUSE);
+  const spoken = useThrottled(() => <Spoken list={list} />, version, [by, nodes], SPOKEN_PAUSE);
   const latest = useRef<() => unknown>(() => {});
   latest.current = () => size.width > 0 && draw(canvas.current, box.current, map, { colour, filter, selected: pointed?.task ?? "" });
 
@@ -179,10 +184,10 @@ function Spoken({ list }: { list: readonly Group[] }) {
   return (
     // Tables ignore a width that is smaller than their content, and would make the page larger than a phone.
     <div class="spoken"><table>
-      <caption>Tasks by group</caption>
+      <caption>Tasks by group{list.length > MAX_SPOKEN && `: the first ${MAX_SPOKEN} of ${list.length}`}</caption>
       <thead><tr><th scope="col">Group</th>{CELLS.map((k) => <th scope="col" key={k}>{CELL_WORDS[k]}</th>)}</tr></thead>
       <tbody>
-        {list.map((g) => {
+        {list.slice(0, MAX_SPOKEN).map((g) => {
           const kinds = g.tasks.map((t) => cellKind(store, store.Tasks.get(t.ID) ?? t));
           return (
             <tr key={g.id}>

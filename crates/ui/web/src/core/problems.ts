@@ -17,8 +17,9 @@ const PATIENCE = 3;
 
 export function problems(store: Store, now: number): Problem[] {
   const found: Problem[] = [];
+  const slots: RunningSlots = new Map();
   for (const node of store.Nodes.values()) {
-    const text = nodeProblem(store, node, now);
+    const text = nodeProblem(store, node, now, slots);
     if (text) found.push({ kind: "lost", subject: { node }, text });
   }
   const waiting: Problem[] = [];
@@ -60,18 +61,22 @@ function of(some: number, all: number): string {
   return some === all ? (all === 1 ? "its task" : `all ${all} tasks`) : `${some} of ${count(all, "task")}`;
 }
 
-function nodeProblem(store: Store, node: Node, now: number): string {
+function nodeProblem(store: Store, node: Node, now: number, slots: RunningSlots): string {
   const age = duration(now - (node.Since ?? now));
   if (node.State === "ready" || !node.State) {
     return node.Role === "manager" && !node.Reachable ? "cannot be reached by the other managers" : node.FullDisk ? "has a full disk" : "";
   }
   if (node.State === "unknown") return `has not reported its state for ${age}`;
-  const moved = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && t.Slot && replaced(store, t.Service ?? "", t.Slot)).length;
+  const moved = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && t.Slot && runningSlots(store, t.Service ?? "", slots).has(t.Slot)).length;
   const rest = moved > 0 ? `; ${count(moved, "task")} now ${moved === 1 ? "runs" : "run"} on other nodes` : "";
   return node.State === "disconnected" ? `has left the swarm ${age} ago${rest}` : `has not answered for ${age}${rest}`;
 }
 
-function replaced(store: Store, service: string, slot: number): boolean {
-  for (const t of store.tasksOf(service).values()) if (t.Slot === slot && t.State === "running" && wanted(t)) return true;
-  return false;
+/** The slots with a running task, by service. Thousands of lost nodes share them. */
+type RunningSlots = Map<string, Set<number | undefined>>;
+
+function runningSlots(store: Store, service: string, known: RunningSlots): Set<number | undefined> {
+  const slots = known.get(service) ?? new Set([...store.tasksOf(service).values()].filter((t) => t.State === "running" && wanted(t)).map((t) => t.Slot));
+  known.set(service, slots);
+  return slots;
 }

@@ -44,7 +44,7 @@ export interface Task {
 export interface Node {
   ID: string;
   Name: string;
-  Role?: "manager" | "worker";
+  Role?: "manager" | "observer" | "worker";
   Leader?: boolean;
   Reachable?: boolean;
   State?: "ready" | "down" | "unknown" | "disconnected";

@@ -40,7 +40,7 @@ const COLUMNS: Column<Node>[] = [
   { id: "state", title: "", width: "16px", cell: (n) => <Mark kind={nodeKind(n)} label={nodeWord(n)} />, sort: (n) => ["failed", "waiting", "off", "running"].indexOf(nodeKind(n)) },
   { id: "name", title: "Name", width: "minmax(8rem, 2fr)", cell: (n) => <b>{n.Name}</b>, sort: (n) => n.Name },
   { id: "status", title: "State", width: "minmax(7rem, 1.5fr)", cell: (n) => <State node={n} />, sort: nodeWord },
-  { id: "role", title: "Role", width: "5.5rem", cell: (n) => <span class={n.Role === "manager" ? undefined : "soft"}>{role(n)}</span>, sort: (n) => ["leader", "manager", "worker"].indexOf(role(n)) },
+  { id: "role", title: "Role", width: "5.5rem", cell: (n) => <span class={n.Role === "manager" ? undefined : "soft"}>{role(n)}</span>, sort: (n) => ["leader", "manager", "observer", "worker"].indexOf(role(n)) },
   { id: "tasks", title: "Tasks", width: "4rem", right: true, first: -1, cell: (n) => taskCount(n), sort: taskCount },
   { id: "cpu", title: "CPU", width: "9rem", drop: 1, first: -1, cell: (n) => store.nodeLoad.has(n.ID) && <Meter share={cpuShare(n)} text={percent(cpuShare(n))} />, sort: cpuShare },
   { id: "memory", title: "Memory", width: "12rem", first: -1, drop: 3, cell: (n) => store.nodeLoad.has(n.ID) && <Meter share={memoryShare(n)} text={`${bytes(store.nodeLoad.get(n.ID)?.[1] ?? 0)} of ${bytes(n.Memory ?? 0)}`} />, sort: memoryShare },

@@ -15,7 +15,7 @@ export interface Leaving {
 /** False if a node violates a constraint on its ID, name, role or labels. The managers check all constraints before a move. */
 function fits(node: Node, constraint: string): boolean {
   const [, key = "", operator, wanted = ""] = /^\s*(\S+?)\s*(==|!=)\s*(.*?)\s*$/.exec(constraint) ?? [];
-  const fields: Record<string, string | undefined> = { "node.id": node.ID, "node.hostname": node.Name, "node.role": node.Role };
+  const fields: Record<string, string | undefined> = { "node.id": node.ID, "node.hostname": node.Name, "node.role": node.Role === "observer" ? "manager" : node.Role };
   const value = key.startsWith("node.labels.") ? (node.Labels?.[key.slice("node.labels.".length)] ?? "") : fields[key];
   return value === undefined || (value.toLowerCase() === wanted.toLowerCase()) === (operator === "==");
 }
