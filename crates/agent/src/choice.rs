@@ -44,7 +44,8 @@ mod tests {
         let managers: Vec<_> = (1..=13).map(|i| (NodeId(i), format!("10.0.0.{i}:2377"))).collect();
         let observers: Vec<_> = (4..=13).map(NodeId).collect();
         for node in 100..200 {
-            let kinds: Vec<bool> = order(NodeId(node), managers.clone(), &observers).iter().map(|(id, _)| observers.contains(id)).collect();
+            let kinds: Vec<bool> =
+                order(NodeId(node), managers.clone(), &observers).iter().map(|(id, _)| observers.contains(id)).collect();
             assert_eq!(kinds[..6], [true, true, true, false, false, false]);
         }
         assert_eq!(order(NodeId(2), managers, &observers)[0].0, NodeId(2));

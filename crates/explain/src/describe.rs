@@ -231,10 +231,7 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     }
     let (not_restarted, policy) = not_restarted(service, tasks, swarm.nodes, names).unwrap_or_default();
     if !not_restarted.is_empty() {
-        out.push(format!(
-            "  {}: ended; the restart policy ({policy}) does not allow another attempt",
-            listed(&not_restarted)
-        ));
+        out.push(format!("  {}: ended; the restart policy ({policy}) does not allow another attempt", listed(&not_restarted)));
     }
     match all.saturating_sub(active.len() + again.len() + not_restarted.len()) {
         0 => {}

@@ -50,7 +50,9 @@ mod tests {
         let found = problems(&[service], Swarm { nodes: &nodes, tasks: &tasks }, &names, 60_000_000_000);
         let text: String = found.iter().map(|explanation| explanation.text(0)).collect();
         assert!(text.lines().count() <= 30 && text.len() < 3000, "{text}");
-        for part in ["web.20 and 4990 more: waiting", "4991 more tasks are not running", "w19 and 4990 more.", "4990 more nodes"] {
+        for part in
+            ["web.20 and 4990 more: waiting", "4991 more tasks are not running", "w19 and 4990 more.", "4990 more nodes"]
+        {
             assert!(text.contains(part), "{part}: {text}");
         }
     }

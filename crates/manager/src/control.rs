@@ -87,7 +87,9 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             let rotate = cluster::Rotate { worker: rotate_worker, manager: rotate_manager, unlock: rotate_unlock };
             cluster::update(shared, version, &spec, rotate).await
         }
-        ControlRequest::ListNodes => Ok(lists::nodes(shared, &store, store.nodes(), &lists::health(shared, &store, store.nodes()))),
+        ControlRequest::ListNodes => {
+            Ok(lists::nodes(shared, &store, store.nodes(), &lists::health(shared, &store, store.nodes())))
+        }
         ControlRequest::GetNode { target } => {
             let node = lookup::node(&store, &target)?;
             Ok(lists::nodes(shared, &store, once(&node), &lists::health(shared, &store, once(&node))))

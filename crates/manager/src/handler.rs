@@ -97,7 +97,7 @@ impl Shared {
                 self.images.take(&store, images);
                 let applied = store.applied();
                 let drained = self.progress.report(manager, follows, applied, Instant::now());
-Ok(ControlAnswer::Noted { applied, drained, has_steady })
+                Ok(ControlAnswer::Noted { applied, drained, has_steady })
             }
             ControlCall::Statuses { reports } => statuses::write(self, reports).await.map(|()| self.noted()),
             ControlCall::Attach { node, list } => dispatch::attach(self, node, &list).await.map(ControlAnswer::Attached),
@@ -254,7 +254,8 @@ Ok(ControlAnswer::Noted { applied, drained, has_steady })
             self.check_reachable(&peer).await?;
         }
         let _one_at_a_time = self.membership.lock().await;
-        let is_manager = |n: &&Arc<Node>| n.role == Role::Manager && n.spec.role == Role::Manager && n.retired_raft_id != raft_id;
+        let is_manager =
+            |n: &&Arc<Node>| n.role == Role::Manager && n.spec.role == Role::Manager && n.retired_raft_id != raft_id;
         let stored = self.store().node(node).filter(is_manager).cloned().ok_or_else(|| not_a_manager(node))?;
         let has_joined = stored.manager.as_ref().is_some_and(|m| m.raft_id == raft_id);
         let is_new = !self.raft.members().iter().any(|m| m.peer.id == raft_id && (m.voter || has_joined));

@@ -123,7 +123,8 @@ struct Checks {
 
 impl Checks {
     fn new(store: &Store, now: Instant) -> Self {
-        let mut checks = Self { watched: store.nodes().map(|node| node.id).collect(), pace: pace::of(store), ..Self::default() };
+        let mut checks =
+            Self { watched: store.nodes().map(|node| node.id).collect(), pace: pace::of(store), ..Self::default() };
         // The previous leader may be lost.
         checks.grant_grace(now);
         checks
@@ -152,7 +153,9 @@ impl Checks {
             }
             TableUpdate::Restart => self.watched.extend(store.nodes().map(|node| node.id)),
         }
-        self.watched.retain(|id| store.node(*id).is_some_and(|node| node.state != NodeState::Ready || node.busy || shared.steady.last(*id).is_none()));
+        self.watched.retain(|id| {
+            store.node(*id).is_some_and(|node| node.state != NodeState::Ready || node.busy || shared.steady.last(*id).is_none())
+        });
     }
 }
 
@@ -235,8 +238,7 @@ impl<'a> LivenessView<'a> {
 
     /// Returns the nodes in their new conditions.
     fn apply(&self, judged: &[(&Arc<Node>, Condition)], time: Time, is_mass_failure: bool) -> Vec<Node> {
-        let lost =
-            || self.watched().filter(|n| Self::condition(n) == Some(Condition::Down) && !is_restarting(self.store, n));
+        let lost = || self.watched().filter(|n| Self::condition(n) == Some(Condition::Down) && !is_restarting(self.store, n));
         let (mut down, mut last) = (lost().count(), lost().map(|n| n.replace_at.unwrap_or(n.state_since)).max());
         let mut changed = Vec::with_capacity(judged.len());
         for (node, after) in judged {

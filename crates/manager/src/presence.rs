@@ -107,7 +107,13 @@ impl LastHeard {
 
 /// Records the report of a manager: the last messages of nodes, and the last data of busy ones. Returns true if the leader has its
 /// list of steady nodes.
-pub(crate) fn take(shared: &Shared, manager: NodeId, nodes: &[(NodeId, u32)], busy: &[(NodeId, u32)], steady: Option<&SteadyChanges>) -> bool {
+pub(crate) fn take(
+    shared: &Shared,
+    manager: NodeId,
+    nodes: &[(NodeId, u32)],
+    busy: &[(NodeId, u32)],
+    steady: Option<&SteadyChanges>,
+) -> bool {
     let now = Instant::now();
     shared.known_nodes.add(nodes.iter().map(|(node, _)| *node));
     for (times, reported) in [(&shared.heard, nodes), (&shared.data, busy)] {
@@ -155,8 +161,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         let before_detached = |most: Duration| if left.is_zero() { most } else { most.min(left) };
         if shared.is_leading() {
             if take(&shared, shared.config.node, &nodes, &busy, steady.as_ref()) {
- list = sent;
-}
+                list = sent;
+            }
             shared.take_loads(shared.loads.next_report(shared.clock.now()));
             let store = shared.store();
             shared.images.reported(term, &images);

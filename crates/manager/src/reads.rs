@@ -66,7 +66,11 @@ pub(crate) async fn answer(shared: &Shared, request: &ControlRequest) -> Result<
 }
 
 /// Answers from the own tables. Returns `None` if they do not catch up in time.
-async fn from_tables(shared: &Shared, request: &ControlRequest, within: Duration) -> Result<Option<ControlResponse>, ControlError> {
+async fn from_tables(
+    shared: &Shared,
+    request: &ControlRequest,
+    within: Duration,
+) -> Result<Option<ControlResponse>, ControlError> {
     let answer = call(shared, ControlCall::Request(Box::new(ControlRequest::GetApplied))).await?;
     let ControlAnswer::Response(response) = answer else { return Err(unexpected()) };
     let ControlResponse::Applied(index) = *response else { return Err(unexpected()) };

@@ -69,7 +69,8 @@ async fn adjust_vote(shared: &Shared, id: NodeId) -> Result<(), WriteError> {
 /// Transfers the leadership, so that the next leader can take the vote of this manager.
 async fn step_down(shared: &Shared) -> Result<(), WriteError> {
     let members = shared.raft.members();
-    let keeps_vote = |m: &&Member| m.peer.node_id.parse().is_ok_and(|id| shared.store().node(id).is_some_and(|n| n.spec.is_voter()));
+    let keeps_vote =
+        |m: &&Member| m.peer.node_id.parse().is_ok_and(|id| shared.store().node(id).is_some_and(|n| n.spec.is_voter()));
     let successor = members.iter().filter(|m| m.voter && m.reachable && m.peer.id != shared.config.raft_id).find(keeps_vote);
     if let Some(m) = successor {
         shared.raft.transfer_leader(m.peer.id).await?;

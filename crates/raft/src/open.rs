@@ -75,7 +75,8 @@ impl Raft {
         let (removed_tx, removed) = watch::channel(false);
         let removed_tx = Arc::new(removed_tx);
         let directory = Arc::new(Mutex::new(BTreeMap::new()));
-        let factory = Factory { transport: network.clone(), storage, directory: directory.clone(), removed: removed_tx.clone() };
+        let factory =
+            Factory { transport: network.clone(), storage, directory: directory.clone(), removed: removed_tx.clone() };
         let weak = log.weak();
         let raft = Inner::new(config.id, Arc::new(settings), factory, log, machine)
             .await
@@ -93,7 +94,13 @@ impl Raft {
         let contact = LeaderContact::default();
         let timer = Timer { raft: raft.clone(), leader: contact.clone(), config: config.clone() };
         spawn(timer.run(gone.clone()));
-        let prober = Prober { raft: raft.clone(), leader: contact.clone(), transport: network, removed: removed_tx, config: config.clone() };
+        let prober = Prober {
+            raft: raft.clone(),
+            leader: contact.clone(),
+            transport: network,
+            removed: removed_tx,
+            config: config.clone(),
+        };
         spawn(prober.run(gone.clone()));
         let snapshot_every = Arc::new(AtomicU64::new(u64::MAX));
         let (health_tx, health) = watch::channel(DiskHealth::Ok);

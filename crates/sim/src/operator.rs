@@ -159,7 +159,8 @@ pub(crate) async fn operate(world: Arc<World>, m: Arc<Manager>, op: Operation) {
             change_node(&m, which, |n| n.spec.role == Role::Manager && is_spare(&store, n), |s| s.role = Role::Worker).await;
         }
         Operation::DemoteAndPromote(which, ms) => {
-            let all: Vec<_> = store.managers().filter(|n| n.spec.role == Role::Manager && is_spare(&store, n)).cloned().collect();
+            let all: Vec<_> =
+                store.managers().filter(|n| n.spec.role == Role::Manager && is_spare(&store, n)).cloned().collect();
             let Some(n) = of(&all, which) else { return };
             change_node(&m, 0, |o| o.id == n.id, |s| s.role = Role::Worker).await;
             tokio::time::sleep(Duration::from_millis(ms)).await;

@@ -43,10 +43,12 @@ impl TlsSource {
 
     fn keep_alive(&self) -> KeepAlive {
         match self {
-Self::Node(_) => QUICK,
-Self::Session(_, pace) => KeepAlive { interval: pace.stretch(QUICK.interval), timeout: pace.stretch(QUICK.timeout) },
-Self::Patient(_) | Self::Fixed(_) => PATIENT,
-}
+            Self::Node(_) => QUICK,
+            Self::Session(_, pace) => {
+                KeepAlive { interval: pace.stretch(QUICK.interval), timeout: pace.stretch(QUICK.timeout) }
+            }
+            Self::Patient(_) | Self::Fixed(_) => PATIENT,
+        }
     }
 }
 

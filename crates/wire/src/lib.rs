@@ -22,8 +22,8 @@ pub use clock::SystemClock;
 pub use conn::PeerInfo;
 pub use images::{ImageClient, ImageHandler, LayerStream};
 pub use message::{
-    ControlAnswer, ControlCall, FindImages, ImageFetcher, ImageHolders, ImageRequest, NodeHealth, SteadyChanges, Payload, RaftMessage, Registration,
-    RootAnswer,
+    ControlAnswer, ControlCall, FindImages, ImageFetcher, ImageHolders, ImageRequest, NodeHealth, Payload, RaftMessage,
+    Registration, RootAnswer, SteadyChanges,
 };
 pub use server::{AgentStream, GossipHandler, Handler, LogStream, Server, TunnelStream};
 pub use skep_pki::Identity;

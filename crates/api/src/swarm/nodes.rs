@@ -8,13 +8,13 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView, TaskView};
 use skep_types::NodeId;
+use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView, TaskView};
 use skep_types::object::{TaskState, TlsInfo};
 use skep_types::spec::{Availability, NodeSpec, Role};
 
-use super::paging::PageQuery;
 use super::cluster::{unexpected, version};
+use super::paging::PageQuery;
 use super::spec_write;
 use crate::ApiState;
 use crate::body::{self, JsonBody};
@@ -102,7 +102,11 @@ async fn running_tasks(app: &ApiState) -> Handled<BTreeMap<NodeId, u64>> {
     Ok(counts)
 }
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>, QueryFields(page): QueryFields<PageQuery>) -> Handled {
+pub(crate) async fn list(
+    State(app): State<ApiState>,
+    QueryFields(query): QueryFields<ListQuery>,
+    QueryFields(page): QueryFields<PageQuery>,
+) -> Handled {
     let (after, limit) = (page.after()?, page.limit()?);
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     filters.check("role", &["manager", "observer", "worker"])?;
@@ -110,7 +114,8 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
     let nodes = fetch(&app, ControlRequest::ListNodes).await?;
     let matches = |v: &&NodeView| {
         let n = &v.node;
-        Some(n.id) > after && filters.prefix("id", &n.id.to_string())
+        Some(n.id) > after
+            && filters.prefix("id", &n.id.to_string())
             && filters.prefix("name", &n.description.hostname)
             && filters.any("role", |f| n.role_name().eq_ignore_ascii_case(f))
             && filters.any("membership", |f| f.eq_ignore_ascii_case("accepted"))

@@ -24,7 +24,8 @@ impl PageQuery {
     /// Returns the ID of the last row of the previous page. Its object may have been removed since.
     pub(crate) fn after<Id: FromStr>(&self) -> Handled<Option<Id>> {
         let Some(text) = self.after.as_ref().filter(|text| !text.is_empty()) else { return Ok(None) };
-        let invalid = |_| ApiError::invalid(format!("invalid after {text:?}: must be the full ID of the last row of the previous page"));
+        let invalid =
+            |_| ApiError::invalid(format!("invalid after {text:?}: must be the full ID of the last row of the previous page"));
         text.parse().map(Some).map_err(invalid)
     }
 }

@@ -17,8 +17,8 @@ use skep_types::spec::{EndpointMode, ServiceMode, ServiceSpec};
 use skep_types::volume::on_node;
 use skep_types::{NetworkId, ServiceId};
 
-use super::paging::PageQuery;
 use super::cluster::{unexpected, version};
+use super::paging::PageQuery;
 use super::settings_json::OwnFields;
 use super::{backup_json, omitted, scale_json, schedule_json, spec_read, spec_write, standby_json};
 use crate::ApiState;
@@ -157,13 +157,18 @@ pub(crate) struct ListQuery {
     status: Option<String>,
 }
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>, QueryFields(page): QueryFields<PageQuery>) -> Handled {
+pub(crate) async fn list(
+    State(app): State<ApiState>,
+    QueryFields(query): QueryFields<ListQuery>,
+    QueryFields(page): QueryFields<PageQuery>,
+) -> Handled {
     let (after, limit) = (page.after()?, page.limit()?);
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     let services = fetch(&app, ControlRequest::ListServices).await?;
     let counted = if truth(query.status.as_ref()) { Some(counts(&app).await?) } else { None };
     let matches = |s: &&Arc<Service>| {
-        Some(s.id) > after && filters.prefix("id", &s.id.to_string())
+        Some(s.id) > after
+            && filters.prefix("id", &s.id.to_string())
             && filters.prefix("name", &s.spec.name)
             && filters.any("mode", |v| v == s.spec.mode.as_str())
             && filters.any("runtime", |v| v == "container")

@@ -12,8 +12,8 @@ use skep_types::control::{Code, ControlRequest, ControlResponse, TaskSelection, 
 use skep_types::object::{Network, NodeState, OverlaySubnet, Service, TaskState};
 use skep_types::{NetworkId, NodeId, ServiceId};
 
-use super::paging::PageQuery;
 use super::cluster::unexpected;
+use super::paging::PageQuery;
 use super::spec_write;
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
@@ -156,7 +156,11 @@ pub(crate) struct ListQuery {
     filters: Option<String>,
 }
 
-pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>, QueryFields(page): QueryFields<PageQuery>) -> Handled {
+pub(crate) async fn list(
+    State(app): State<ApiState>,
+    QueryFields(query): QueryFields<ListQuery>,
+    QueryFields(page): QueryFields<PageQuery>,
+) -> Handled {
     let (after, limit) = (page.after()?, page.limit()?);
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     filters.check("desired-state", &STATES.map(TaskState::as_str))?;

@@ -13,7 +13,8 @@ use crate::needs;
 fn await_managers(bed: &Testbed, host: &str, expected: &[&str]) {
     wait(&format!("{host} to show {expected:?}"), || {
         let status = bed.skep(host, &["swarm", "status"]);
-        let rows = status.out.lines().filter(|line| line.contains(":2377")).map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let rows =
+            status.out.lines().filter(|line| line.contains(":2377")).map(|line| line.split_whitespace().collect::<Vec<_>>());
         let mut shown: Vec<String> = rows.map(|cells| format!("{} {}", cells[1], cells[3])).collect();
         shown.sort();
         that(shown == expected, format!("{}{}", status.out, status.err))

@@ -52,10 +52,7 @@ fn quorum_risk(nodes: &[Value], next: &Value) -> Option<String> {
     let managers: Vec<&Value> = nodes.iter().filter(|node| votes(node)).collect();
     let down = managers.iter().filter(|n| n["ManagerStatus"]["Reachability"] != "reachable");
     let down: Vec<&str> = down.map(|n| member::name(n)).collect();
-    if !votes(next)
-        || managers.len() < 3
-        || managers.len().saturating_sub(down.len() + 1) * 2 > managers.len()
-    {
+    if !votes(next) || managers.len() < 3 || managers.len().saturating_sub(down.len() + 1) * 2 > managers.len() {
         return None;
     }
     Some(format!("the swarm would lose its quorum, because these managers are unreachable: {}", down.join(", ")))

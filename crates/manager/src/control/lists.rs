@@ -24,7 +24,12 @@ pub(crate) fn health<'a>(shared: &Shared, store: &Store, nodes: impl Iterator<It
 }
 
 /// Returns a list of nodes.
-pub(crate) fn nodes<'a>(shared: &Shared, store: &Store, nodes: impl Iterator<Item = &'a Arc<Node>>, health: &NodeHealth) -> ControlResponse {
+pub(crate) fn nodes<'a>(
+    shared: &Shared,
+    store: &Store,
+    nodes: impl Iterator<Item = &'a Arc<Node>>,
+    health: &NodeHealth,
+) -> ControlResponse {
     let full = ingress::full_network(store);
     let now = shared.clock.now();
     ControlResponse::Nodes(nodes.map(|node| node_view(store, node, health, full, now)).collect())

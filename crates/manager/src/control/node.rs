@@ -7,8 +7,8 @@ use skep_types::object::{Node, NodeDescription, NodeState, Version};
 use skep_types::spec::{NodeSpec, Role};
 use skep_types::{Feature, NodeId, Time};
 
-use super::{lookup, require_managers};
 use super::service::{DecisionError, check_version};
+use super::{lookup, require_managers};
 use crate::ca;
 use crate::error::{invalid, rpc};
 use crate::quorum::remains_without;

@@ -27,8 +27,15 @@ impl Testbed {
     /// All nodes have just sent a message.
     fn new(nodes: u128) -> Self {
         let now = Instant::now();
-        let mut bed =
-            Self { store: Store::default(), heard: LastHeard::default(), data: LastHeard::default(), steady: SteadyNodes::default(), checks: Checks::default(), begin: now, now };
+        let mut bed = Self {
+            store: Store::default(),
+            heard: LastHeard::default(),
+            data: LastHeard::default(),
+            steady: SteadyNodes::default(),
+            checks: Checks::default(),
+            begin: now,
+            now,
+        };
         let new = |id| Node { state: NodeState::Ready, ..Node::new(NodeId(id), Role::Worker, Availability::Active) };
         bed.write((1..=nodes).map(new).collect());
         // Every node has a task, because nodes without tasks are not replaced.

@@ -76,7 +76,14 @@ impl Copies {
 
 impl SteadyNodes {
     /// Applies the report of a manager. Returns true if the copy then equals its list. Nodes that leave the list get a time in `heard`.
-    pub(super) fn take(&self, manager: NodeId, changes: Option<&SteadyChanges>, heard: &LastHeard, quiet: Duration, now: Instant) -> bool {
+    pub(super) fn take(
+        &self,
+        manager: NodeId,
+        changes: Option<&SteadyChanges>,
+        heard: &LastHeard,
+        quiet: Duration,
+        now: Instant,
+    ) -> bool {
         let mut copies = lock(&self.0);
         let (mut list, previous) = copies.lists.remove(&manager).unwrap_or_else(|| (SteadyList::default(), now));
         if let Some(changes) = changes {
@@ -96,7 +103,8 @@ impl SteadyNodes {
     /// Drops the lists of managers that have not reported within `limit`. Returns true if there was such a list.
     pub(crate) fn expire(&self, heard: &LastHeard, limit: Duration, now: Instant) -> bool {
         let mut copies = lock(&self.0);
-        let (current, expired): (_, BTreeMap<_, _>) = std::mem::take(&mut copies.lists).into_iter().partition(|(_, (_, at))| *at + limit > now);
+        let (current, expired): (_, BTreeMap<_, _>) =
+            std::mem::take(&mut copies.lists).into_iter().partition(|(_, (_, at))| *at + limit > now);
         copies.lists = current;
         let has_expired = !expired.is_empty();
         for (list, at) in expired.into_values() {

@@ -217,7 +217,8 @@ pub(crate) fn check_healthy(world: &World) -> Result<(), String> {
     let Some(((lead, manager), store)) = leader.zip(store) else { return Ok(()) };
     let managers: Vec<usize> = host_of(world, |h| h.manager().is_some()).collect();
     // Writes require a quorum that the leader can reach, with working disks.
-    let voters: Vec<NodeId> = manager.members().iter().filter(|m| m.voter).filter_map(|m| m.peer.node_id.parse().ok()).collect();
+    let voters: Vec<NodeId> =
+        manager.members().iter().filter(|m| m.voter).filter_map(|m| m.peer.node_id.parse().ok()).collect();
     let votes = |host: usize| world.hosts[host].node().is_some_and(|node| voters.contains(&node));
     let well = managers.iter().filter(|m| votes(**m) && s.is_calm(**m, at) && s.are_linked(**m, lead, at)).count();
     if !s.weather.was_calm(at) || s.start + CALM > at || !s.is_calm(lead, at) || well * 2 <= voters.len() {

@@ -8,9 +8,9 @@ use skep_explain::deploy::DeployState;
 use super::{explain_service, list};
 use crate::app::{App, Failure};
 use crate::client::{Client, query};
-use crate::options::filter;
 use crate::commands::stack::managed::{DeployAnswer, ManagedDeploy};
 use crate::commands::stack::plan::NAMESPACE;
+use crate::options::filter;
 use crate::output::human::ago_text;
 use crate::output::print;
 
@@ -32,8 +32,7 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
             [&status["State"], &node["Spec"]["Availability"], &node["ManagerStatus"]["Reachability"], &status["Message"]];
         let facts: Vec<&str> = facts.into_iter().map(text).filter(|fact| !fact.is_empty()).collect();
         print(&format!("Node {name}: {}.\n", facts.join(", ")))?;
-        let own: BTreeSet<&str> =
-            tasks.iter().map(|task| text(&task["ServiceID"])).collect();
+        let own: BTreeSet<&str> = tasks.iter().map(|task| text(&task["ServiceID"])).collect();
         services.retain(|service| own.contains(text(&service["ID"])));
     } else {
         let owners = crate::commands::entry::services_of_host(app, name).await?;
