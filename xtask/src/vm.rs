@@ -27,7 +27,7 @@ pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
                          crates/e2e; without a FILTER, those whose results depend on cgroup v2 or systemd
   vm --systemd [--binary FILE]
                          check the debug build, or FILE, on one machine with systemd, cgroup v2, AppArmor and a firewall: limits,
-                         confinement, a move, a standby and power-off
+                         confinement, a reboot, a move, a standby and power-off
   vm --install [--binary FILE] [--continue]
                          install the package on two Debian machines with systemd, SSH and Docker: migration, reboot, a second
                          node, upgrade and removal. Packages the debug build, or FILE. With --continue, begin with the step at

@@ -216,7 +216,8 @@ impl VirtualMachine {
     /// Restarts the machine as an administrator does.
     pub(super) fn reboot(&mut self) -> Result<(), String> {
         let boot = self.ok("cat /proc/sys/kernel/random/boot_id")?;
-        self.ok("systemctl reboot --no-block")?;
+        // The shell may end before it could answer.
+        self.run_within("systemctl start --no-block reboot.target", RETRY)?;
         self.await_boot(boot.trim())?;
         self.ok(MOUNT).map(drop)
     }

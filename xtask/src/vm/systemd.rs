@@ -57,6 +57,7 @@ pub(super) fn run(binary: Option<&Path>) -> Result<ExitCode, String> {
         check(&mut debian, name)?;
     }
     join(&native, &mut debian)?;
+    reboot(&native, &mut debian)?;
     move_volume(&native, &mut debian)?;
     power_off(&native, &mut debian)?;
     println!("The scenario has succeeded after {} s.", begin.elapsed().as_secs());
@@ -85,6 +86,18 @@ fn join(native: &NativeNode, debian: &mut VirtualMachine) -> Result<(), String> 
     check(debian, "task")?;
     native.ok("! timeout 2 busybox wget -qO- 192.0.2.11:8080/file")?;
     check(debian, "follow_doctor")?;
+    await_traffic(native)
+}
+
+/// The firewall, the doctor's rules, the profile and the task must all return.
+fn reboot(native: &NativeNode, debian: &mut VirtualMachine) -> Result<(), String> {
+    debian.reboot()?;
+    await_traffic(native)?;
+    check(debian, "rebooted")
+}
+
+/// Waits for answers of the task through the encrypted network, and through the routing mesh of both nodes.
+fn await_traffic(native: &NativeNode) -> Result<(), String> {
     native.until("skep exec client timeout 5 wget -qO- store/file | grep kept")?;
     native.until("for node in 1 11; do timeout 5 busybox wget -qO- 192.0.2.$node:8080/file | grep kept; done").map(drop)
 }

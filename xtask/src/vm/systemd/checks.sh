@@ -113,6 +113,7 @@ table inet filter {
 }
 END
     nft --file /etc/nftables.conf
+    systemctl enable --no-reload nftables
 }
 
 # The first TLS handshake in the emulator can take longer than the manager waits.
@@ -123,14 +124,17 @@ task() {
         echo kept > /data/file; chown 70:71 /data/file"
 }
 
-# Runs exactly the commands that the doctor prints. The rules are then read from their file, as after a reboot.
+# Runs exactly the commands that the doctor prints.
 follow_doctor() {
     skep network doctor > findings || true
     cat findings
     grep '^ \{11\}' findings > commands
     sh -e commands
-    nft delete table inet filter
-    nft --file /etc/nftables.conf
+}
+
+rebooted() {
+    has "$(nft list chain inet filter input)" 'policy drop'
+    is "$(skep exec "$(skep ps --quiet --filter name=store)" cat $PROFILE)" "$DEFAULT"
 }
 
 moved() {
