@@ -3,12 +3,13 @@
 //! undecided, never as successful.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skep_testkit::linear::{Call, Operation, check};
+use skep_types::sync::lock;
 
 use crate::disks::Disks;
 use crate::testbed::Testbed;
@@ -87,11 +88,6 @@ struct ChaosRun<'a> {
     history: Mutex<Vec<(Operation, Outcome)>>,
     refused: AtomicU64,
     broken: Mutex<Option<String>>,
-}
-
-fn lock<T>(m: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every change under these locks is complete in one step, so a poisoned lock does no harm.
-    m.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl ChaosRun<'_> {

@@ -4,11 +4,12 @@ use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use skep_testkit::images::{archive, busybox};
+use skep_types::sync::lock;
 
 use crate::testbed::Testbed;
 use crate::wait;
@@ -146,7 +147,7 @@ impl Writer {
                 if let Ok(mut server) = connection.take().map_or_else(|| Connection::open(addr), Ok)
                     && server.query(&sql).is_ok()
                 {
-                    results.lock().unwrap_or_else(PoisonError::into_inner).rows.push((row, Instant::now()));
+                    lock(&results).rows.push((row, Instant::now()));
                     connection = Some(server);
                 }
                 std::thread::sleep(PACE.saturating_sub(began.elapsed()));
@@ -156,13 +157,13 @@ impl Writer {
     }
 
     fn rows(&self) -> Vec<(u64, Instant)> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).rows.clone()
+        lock(&self.record).rows.clone()
     }
 
     /// Returns the time of the last answer.
     #[must_use]
     pub fn last_answer(&self) -> Option<Instant> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).rows.last().map(|(_, at)| *at)
+        lock(&self.record).rows.last().map(|(_, at)| *at)
     }
 
     /// Waits for the next answer. Returns the longest time without one since `since`.

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use skep_types::sync::lock;
 
 use crate::web::{self, KeptConnection, OwnCertificate};
 
@@ -105,7 +107,7 @@ impl Load {
     /// Returns the numbers of successful and failed requests so far.
     #[must_use]
     pub fn so_far(&self) -> (u64, u64) {
-        let t = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
+        let t = lock(&self.tally);
         (t.answered, t.failed)
     }
 
@@ -119,7 +121,7 @@ impl Load {
         for client in self.clients.drain(..) {
             client.join().unwrap_or_else(|_| panic!("a client of the load panicked"));
         }
-        std::mem::take(&mut *self.tally.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *lock(&self.tally))
     }
 }
 
@@ -130,7 +132,7 @@ impl Drop for Load {
 }
 
 fn note(tally: &Mutex<Tally>, address: &str, page: Result<String, String>, at: Duration, took: Duration) {
-    let mut t = tally.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut t = lock(tally);
     t.longest = t.longest.max(took);
     match page {
         Ok(page) => {

@@ -8,7 +8,7 @@ use std::num::NonZeroU32;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -18,6 +18,7 @@ use nix::sys::time::TimeSpec;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::sockopt::set_socket_recv_buffer_size_force;
 use rustix::net::{AddressFamily, Protocol, SocketFlags, SocketType, socket_with};
+use skep_types::sync::lock;
 
 use crate::testbed::{Live, Testbed};
 use crate::{that, wait};
@@ -91,7 +92,7 @@ impl Messages {
                 }
                 let Some((length, time)) = receive(&socket, &mut packet) else { continue };
                 if let Some(sender) = sender_of_message(&packet[..length], manager) {
-                    seen.lock().unwrap_or_else(PoisonError::into_inner).entry(sender).or_default().push(time);
+                    lock(&seen).entry(sender).or_default().push(time);
                 }
             }
         });
@@ -103,7 +104,7 @@ impl Messages {
         let end = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         self.stop.store(true, Ordering::Relaxed);
         let _ = self.thread.take().map(JoinHandle::join);
-        let times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let times = lock(&self.times);
         let gaps = times.values().flat_map(|times| {
             let next = times.iter().skip(1).copied().chain([end]);
             times.iter().zip(next).map(|(at, next)| next.saturating_sub(*at))

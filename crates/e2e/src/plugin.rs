@@ -6,12 +6,13 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use skep_types::sync::lock;
 
 /// Directory in which daemons look for plugin sockets.
 const SOCKETS: &str = "/run/docker/plugins";
@@ -120,10 +121,6 @@ impl Plugin {
     pub fn asked(&self, call: &str) -> Vec<Value> {
         self.state().calls.iter().filter(|(c, _)| c == call).map(|(_, body)| body.clone()).collect()
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn serve(stream: UnixStream, state: &Mutex<State>, dir: &Path, ended: &AtomicBool) {

@@ -1,7 +1,6 @@
 //! Membership changes and leadership transfers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
@@ -11,6 +10,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 
 use crate::config::{NodeInfo, TypeConfig};
 use crate::facade::info;
+use crate::sync::lock;
 use crate::{MemberAddress, ProposeError, Raft, handover};
 
 /// Delay before a membership change is retried. A change takes a few milliseconds.
@@ -116,7 +116,7 @@ impl Raft {
     /// Uses another address for a member until the next membership change. This is for members that moved while there
     /// is no leader: without a connection to them, there may never be a leader that could store the new address.
     pub fn try_address(&self, id: u64, addr: &str) {
-        let mut known = self.directory.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.directory);
         if let Some(peer) = known.get_mut(&id).filter(|p| p.addr != addr) {
             tracing::info!(member = peer.node_id, from = peer.addr, to = addr, "raft: using new address of member");
             addr.clone_into(&mut peer.addr);

@@ -2,11 +2,13 @@
 //! of their steps take time. Timers expire meanwhile, so the code observes a late clock, as on an overloaded host.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
+
+use crate::sync::lock;
 
 tokio::task_local! {
     static GATE: Arc<Gate>;
@@ -38,7 +40,7 @@ impl Gate {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Stops all tasks for this time.

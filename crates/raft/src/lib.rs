@@ -32,6 +32,7 @@ pub mod sim_disk;
 mod snapshot_file;
 mod snapshots;
 mod storage;
+mod sync;
 mod timer;
 mod turns;
 mod views;

@@ -1,7 +1,7 @@
 //! Monitors the disk of a running member, and limits the size of its log.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -13,6 +13,7 @@ use crate::config::{Inner, LogId, TypeConfig};
 use crate::facade::peer;
 use crate::log::{DiskStatus, WeakLog};
 use crate::network::Directory;
+use crate::sync::lock;
 use crate::{Leadership, RaftConfig, handover};
 
 /// Interval of the checks while data is written. They are cheap, and a stalled disk is noticed soon enough.
@@ -110,7 +111,7 @@ impl Monitor {
             return;
         }
         let now = m.membership_config.nodes().map(|(&id, n)| (id, peer(id, n))).collect();
-        *self.directory.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *lock(&self.directory) = now;
     }
 
     /// Starts a snapshot or purges log entries if the log is too long or too large.

@@ -1,7 +1,7 @@
 //! Messages between members: encoding, and sending through the caller's [`Transport`].
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::config::{Blob, NodeInfo, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use crate::snapshots::Handle;
 use crate::storage::blocking;
+use crate::sync::lock;
 use crate::{MemberAddress, Storage, TransportError};
 
 /// Kind of a message.
@@ -158,7 +159,7 @@ impl MemberClient {
         option: &RPCOption,
     ) -> Result<A, RPCError<TypeConfig>> {
         let bytes = encode(request).map_err(|e| RPCError::Network(NetworkError::from_string(e)))?;
-        let known = self.directory.lock().unwrap_or_else(PoisonError::into_inner).get(&self.target.id).cloned();
+        let known = lock(&self.directory).get(&self.target.id).cloned();
         let target = known.unwrap_or_else(|| self.target.clone());
         let call = self.transport.call(&target, kind, bytes);
         let limit = match kind {

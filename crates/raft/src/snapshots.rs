@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -14,6 +14,7 @@ use crate::keys::{KeyId, KeyRing, LogKey};
 use crate::machine::SnapshotFn;
 use crate::snapshot_file::{self, SnapshotFile, SnapshotWriter};
 use crate::storage::{background, blocking};
+use crate::sync::lock;
 use crate::{LogError, Storage};
 
 /// The current snapshot.
@@ -90,7 +91,7 @@ impl Snapshots {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // Fields are only replaced completely, so they are still valid after a panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Returns the current snapshot.

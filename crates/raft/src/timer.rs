@@ -4,7 +4,7 @@
 //! A follower that wakes up late was itself stalled, and messages of the leader may still be waiting. It gives the leader one more
 //! election timeout before it may become a candidate.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::RaftConfig;
 use crate::config::{Inner, TypeConfig};
+use crate::sync::lock;
 
 /// A timer that fires this late shows that the process was stalled.
 const LATE: Duration = Duration::from_millis(250);
@@ -27,11 +28,11 @@ pub(crate) struct LeaderContact(Arc<Mutex<Option<Instant>>>);
 
 impl LeaderContact {
     pub(crate) fn note(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *lock(&self.0) = Some(Instant::now());
     }
 
     pub(crate) fn last(&self) -> Option<Instant> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Alerts while the leader changes all the time: each lasting problem causes one message, and one when it is over.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,6 +9,7 @@ use skep_manager::AlertSender;
 use skep_types::alert::{AlertFailure, AlertMessage, AlertRequest, AlertSubject, Webhook};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::spec::{RestartPolicy, ServiceMode, ServiceSpec, TaskSpec};
+use skep_types::sync::lock;
 use tokio::time::Instant;
 
 use crate::executor::CRASHING;
@@ -29,7 +30,7 @@ pub(crate) struct Inbox(Mutex<Vec<AlertMessage>>);
 
 impl Inbox {
     fn lock(&self) -> MutexGuard<'_, Vec<AlertMessage>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

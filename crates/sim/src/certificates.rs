@@ -1,7 +1,7 @@
 //! Certificates for host names while the leader changes all the time: each name gets one certificate, from one order.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -11,6 +11,7 @@ use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::entry::ChallengeAnswer;
 use skep_types::site::{EntryRequest, Issuer, SiteOrder};
 use skep_types::spec::{ServiceMode, ServiceSpec, TaskSpec};
+use skep_types::sync::lock;
 use tokio::time::Instant;
 
 use crate::alerts::{call, change_leaders};
@@ -42,7 +43,7 @@ pub(crate) struct Authority(Mutex<Orders>);
 
 impl Authority {
     fn lock(&self) -> MutexGuard<'_, Orders> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

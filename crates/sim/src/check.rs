@@ -13,12 +13,13 @@ mod tables;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use skep_manager::Observer;
 use skep_state::{Change, Rejection, Store, Transaction, Unreadable};
 use skep_types::NodeId;
 use skep_types::digest::Fnv;
+use skep_types::sync::lock;
 use tokio::time::Instant;
 
 pub(crate) use end::converged;
@@ -98,7 +99,7 @@ impl Checker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     pub(crate) fn violation(&self) -> Option<Violation> {

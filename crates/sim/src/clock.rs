@@ -1,12 +1,13 @@
 //! The simulated clock, time zones and random numbers of a host.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use skep_manager::TimeZones;
 use skep_types::Time;
 use skep_types::clock::Clock;
 use skep_types::schedule::OffsetChange;
+use skep_types::sync::lock;
 use tokio::time::Instant;
 
 use crate::rng::Rng;
@@ -49,7 +50,7 @@ impl Clock for SimClock {
     }
 
     fn fill(&self, bytes: &mut [u8]) {
-        self.rng.lock().unwrap_or_else(PoisonError::into_inner).fill(bytes);
+        lock(&self.rng).fill(bytes);
     }
 
     fn is_simulated(&self) -> bool {

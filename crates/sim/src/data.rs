@@ -9,7 +9,7 @@ mod settle;
 mod situation;
 mod user;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -24,6 +24,7 @@ use crate::schedule::Size;
 use crate::world::World;
 use ledger::Ledger;
 use situation::Situation;
+use skep_types::sync::lock;
 use user::User;
 
 /// Name of the service.
@@ -57,7 +58,7 @@ struct Scene {
 
 impl Scene {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ledger)
     }
 
     /// Lets the containers write and the daemons work on their standbys, until the simulation ends.

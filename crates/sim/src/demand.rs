@@ -2,12 +2,13 @@
 //! also follow numbers from URLs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use skep_manager::NumberSources;
 use skep_types::load::TaskLoad;
+use skep_types::sync::lock;
 use skep_types::{ServiceId, TaskId};
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
@@ -44,7 +45,7 @@ impl Demand {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     /// Records that a task works, or has ended.

@@ -7,13 +7,14 @@ mod stamps;
 mod standby;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_types::control::Assignment;
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::stamp::{NodeVolumes, Stamp, VolumeFiles};
 use skep_types::stored_backup::Reading;
+use skep_types::sync::lock;
 use skep_types::volume::on_node;
 use skep_types::{MoveId, TaskId, Time};
 use tokio::sync::watch;
@@ -161,7 +162,7 @@ impl Disks {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, AllDisks> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -2,7 +2,7 @@
 //! A task never starts twice.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +14,7 @@ use skep_types::file::StoredFile;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::load::TaskLoad;
 use skep_types::object::{ContainerStatus, NodeDescription};
+use skep_types::sync::lock;
 use skep_types::{ServiceId, TaskId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -97,7 +98,7 @@ impl SimExecutor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner)
     }
 
     /// Works on the volumes of this host.

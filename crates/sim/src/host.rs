@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_agent::{Agent, AgentConfig, AgentEvent};
@@ -16,6 +16,7 @@ use skep_types::clock::Clock;
 use skep_types::control::{CertificateRequest, ControlError};
 use skep_types::object::DaemonStop;
 use skep_types::spec::{Availability, ClusterSpec, Role};
+use skep_types::sync::lock;
 use skep_types::{ClusterId, Ipv4Net, NodeId};
 use skep_wire::Handler;
 use tokio::sync::mpsc;
@@ -97,7 +98,7 @@ impl Host {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(crate) fn incarnation(&self) -> u64 {
@@ -132,17 +133,17 @@ impl Host {
     }
 
     pub(crate) fn disk(&self) -> SimDisk {
-        self.disk.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.disk).clone()
     }
 
     fn draw(&self) -> u64 {
-        self.seed.lock().unwrap_or_else(PoisonError::into_inner).next()
+        lock(&self.seed).next()
     }
 
     /// Replaces the disk with the manager's log by a new, empty one.
     fn wipe_disk(&self) {
         let seed = self.draw();
-        let mut disk = self.disk.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk = lock(&self.disk);
         disk.crash();
         *disk = SimDisk::new(seed);
     }

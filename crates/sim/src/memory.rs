@@ -1,16 +1,17 @@
 //! The simulated files of an agent. They survive crashes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use skep_agent::FileStore;
+use skep_types::sync::lock;
 
 #[derive(Debug, Default)]
 pub(crate) struct SimMemory(Mutex<BTreeMap<String, Vec<u8>>>);
 
 impl SimMemory {
     fn files(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Deletes all files, as after leaving a swarm.

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,6 +16,7 @@ use skep_types::NodeId;
 use skep_types::logs::LogMessage;
 use skep_types::moving::{VolumeOrder, VolumeReport};
 use skep_types::session::AgentMessage;
+use skep_types::sync::lock;
 use skep_wire::{ControlAnswer, ControlCall, Handler, RaftMessage, SessionStream, WireError};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -63,7 +64,7 @@ impl Net {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(crate) fn cut(&self, from: usize, to: usize, cut: bool) {

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use skep_e2e::released;
 use skep_e2e::sequences::{self, Action, Report};
+use skep_types::sync::lock;
 
 const USAGE: &str = "usage: sequences [--seed FIRST] [--count N] [--length N] [--parallel N] [--actions NAME:VARIANT,...]";
 
@@ -77,7 +78,7 @@ fn main() -> ExitCode {
             if let Err(error) = show(seed, &report, began) {
                 eprintln!("sequences: save the transcript of seed {seed}: {error}");
             }
-            reports.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push(report);
+            lock(&reports).push(report);
         }
     };
     std::thread::scope(|scope| (0..options.parallel).for_each(|_| drop(scope.spawn(work))));

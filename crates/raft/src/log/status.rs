@@ -1,13 +1,14 @@
 //! State of the disk, as published by the writer of the log.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::KeyId;
+use crate::sync::lock;
 
 /// Duration after which an unfinished write counts as stalled.
 const STALLED: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ impl DiskStatus {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         // Every update is a single assignment, so the state is still valid after a panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     pub(crate) fn usage(&self) -> LogUsage {

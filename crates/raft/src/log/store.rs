@@ -6,7 +6,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -21,6 +21,7 @@ use super::status::DiskStatus;
 use super::writer::{Completion, LogWriter, QUEUE, Write, WriterRequest, size_of};
 use crate::config::{Entry, LogId, TypeConfig, Vote};
 use crate::storage::blocking;
+use crate::sync::lock;
 use crate::{KeyRing, LogKey, Storage};
 
 /// Maximum size of the entries in a replication message in bytes. A message always contains at least one entry.
@@ -38,11 +39,6 @@ pub(crate) struct LogStore {
 #[derive(Clone)]
 pub(crate) struct LogReader {
     content: Arc<Mutex<ReplayedLog>>,
-}
-
-fn lock(m: &Mutex<ReplayedLog>) -> MutexGuard<'_, ReplayedLog> {
-    // Records are applied completely or not at all, so the content is still valid after a panic.
-    m.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl LogStore {

@@ -2,7 +2,7 @@
 //! successful sync.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::storage::IOFlushed;
@@ -14,6 +14,7 @@ use super::frame::LogChange;
 use super::replay::{ReplayedLog, entry_size};
 use super::status::DiskStatus;
 use crate::config::{LogId, TypeConfig, Vote};
+use crate::sync::lock;
 use crate::{LogKey, Storage};
 
 /// Capacity of the writer's queue. The consensus library itself limits the number of its unfinished writes.
@@ -82,9 +83,9 @@ impl LogWriter {
         disk: LogSegments,
         content: Arc<Mutex<ReplayedLog>>,
         shared: Arc<DiskStatus>,
-        lock: Arc<dyn Send + Sync>,
+        directory_lock: Arc<dyn Send + Sync>,
     ) -> Self {
-        let c = content.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let c = lock(&content).clone();
         shared.set_usage(disk.usage());
         let last = c.last().map(|l| l.index);
         Self {
@@ -97,7 +98,7 @@ impl LogWriter {
             committed: c.committed,
             last,
             dropping: true,
-            _lock: lock,
+            _lock: directory_lock,
         }
     }
 
@@ -156,7 +157,7 @@ impl LogWriter {
     /// Updates the committed index, if its entry is on disk. The index is written together with other records and never
     /// causes a sync of its own.
     fn update_committed(&mut self) {
-        let now = self.content.lock().unwrap_or_else(PoisonError::into_inner).committed;
+        let now = lock(&self.content).committed;
         if now.map(|c| c.index) <= self.last {
             self.committed = now;
         }
@@ -267,7 +268,7 @@ impl LogWriter {
         self.update_committed();
         let mut frames = vec![[vec![LogChange::Truncate(None)], self.head()].concat()];
         {
-            let content = self.content.lock().unwrap_or_else(PoisonError::into_inner);
+            let content = lock(&self.content);
             let mut bytes = 0;
             let mut frame = Vec::new();
             // Later entries are still in the queue and will be written as separate records.

@@ -1,10 +1,11 @@
 //! Deserializes each log entry once for all managers. That would otherwise be an eighth of the work of a simulation.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use skep_state::{Op, Transaction, Unreadable};
 use skep_types::object::Version;
+use skep_types::sync::lock;
 
 use crate::data::EARLIER_RELEASE;
 
@@ -34,7 +35,7 @@ fn as_written_earlier(mut transaction: Transaction) -> Transaction {
 impl Entries {
     /// Returns the transaction of an entry. Different bytes at the same index are never confused.
     pub(super) fn decode(&self, index: u64, bytes: &[u8]) -> Result<Arc<Transaction>, Unreadable> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         if let Some((_, transaction)) = known.get(&index).filter(|(read, _)| read == bytes) {
             return Ok(transaction.clone());
         }

@@ -3,7 +3,7 @@
 //! repairs many problems. Faults in progress never count as violations.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use skep_agent::ObservedState;
@@ -12,6 +12,7 @@ use skep_state::Store;
 use skep_types::clock::Clock;
 use skep_types::object::{Node, NodeState, TaskState};
 use skep_types::spec::Role;
+use skep_types::sync::lock;
 use skep_types::{NodeId, ServiceId, TaskId};
 use tokio::time::Instant;
 
@@ -84,7 +85,7 @@ impl HealthTracker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Records the start or end of a fault.

@@ -2,11 +2,12 @@
 //! updates from the same version is accepted, and that rejected updates have no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use skep_types::ServiceId;
 use skep_types::object::{Service, Version};
 use skep_types::spec::ServiceSpec;
+use skep_types::sync::lock;
 
 #[derive(Debug, Default, Clone)]
 struct Known {
@@ -43,11 +44,11 @@ pub(crate) struct Expected(BTreeMap<ServiceId, Known>);
 
 impl History {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceId, Known>> {
-        self.services.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.services)
     }
 
     fn stamps(&self) -> MutexGuard<'_, Stamps> {
-        self.stamps.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.stamps)
     }
 
     /// Adds a unique label to an update and returns its value.

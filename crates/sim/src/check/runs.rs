@@ -1,13 +1,14 @@
 //! Checks of scheduled jobs: each due time counts exactly once, whatever happens to the managers.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use skep_options::{SCHEDULE, SCHEDULE_SPREAD, SCHEDULE_ZONE};
 use skep_state::{Change, Store};
 use skep_types::object::Service;
 use skep_types::schedule::{JobSchedule, RunCause};
 use skep_types::spec::ServiceSpec;
+use skep_types::sync::lock;
 use skep_types::{ServiceId, Time};
 
 /// The iteration that started for each due time.
@@ -73,7 +74,7 @@ fn check_change(old: &Service, new: &Service) -> Result<(), String> {
 impl Runs {
     /// Checks the jobs that a transaction changes.
     pub(super) fn check(&self, changes: &[Change]) -> Result<(), String> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         for change in changes {
             let Change::Service { id, old, new: Some(new) } = change else { continue };
             if let Some(old) = old {

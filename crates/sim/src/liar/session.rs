@@ -1,7 +1,7 @@
 //! The connections of the lying worker: its sessions, its calls, and its answers to orders.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_agent::Uplink;
@@ -9,6 +9,7 @@ use skep_manager::Links;
 use skep_types::NodeId;
 use skep_types::moving::VolumeReport;
 use skep_types::session::AgentMessage;
+use skep_types::sync::lock;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 
@@ -31,7 +32,7 @@ pub(crate) struct Liar {
 impl Liar {
     /// Returns the answer to an order if the node is the liar.
     pub(crate) fn answer(&self, world: &World, node: NodeId) -> Option<VolumeReport> {
-        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = lock(&self.active);
         let (_, rng) = active.as_mut().filter(|(liar, _)| *liar == node)?;
         self.lies.fetch_add(1, Ordering::Relaxed);
         Some(Lies { store: &world.leader()?.store(), node, rng }.answer())
@@ -45,7 +46,7 @@ impl Liar {
 /// Opens one session after the other. The daemon of the host must not run.
 pub(super) async fn lie(world: Arc<World>, host: usize, mut rng: Rng) {
     let Some(node) = world.hosts[host].node() else { return };
-    *world.liar.active.lock().unwrap_or_else(PoisonError::into_inner) = Some((node, rng.fork()));
+    *lock(&world.liar.active) = Some((node, rng.fork()));
     let outlet = Outlet { world: world.clone(), host, incarnation: world.hosts[host].incarnation() };
     loop {
         session(&outlet, node, &mut rng).await;
