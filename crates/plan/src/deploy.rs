@@ -222,7 +222,7 @@ fn results<'a>(
                 _ => Err(trouble),
             },
             Readiness::Up => return None,
-            Readiness::Started | Readiness::Preparing => {
+            Readiness::Pending => {
                 // A rolling update applies the deadline itself, to each of its tasks.
                 let is_updating = service.update_status.as_ref().is_some_and(|update| update.state.is_under_way());
                 let deadline = skep_options::deadline(&service.spec.labels)?;

@@ -41,10 +41,8 @@ pub(super) enum Readiness {
     Stable,
     /// The task runs, and has passed its health check.
     Up,
-    /// The container has started.
-    Started,
-    /// The task is being prepared, or does not exist yet.
-    Preparing,
+    /// The task does not exist yet, is being prepared, waits for its health check, or is a job that still runs.
+    Pending,
     /// A task has failed, or cannot start.
     Troubled(Trouble),
 }
@@ -70,13 +68,13 @@ pub(super) fn of_service(store: &Store, service: &Service, now: Time) -> Readine
         return Readiness::Stable;
     }
     let slots = read_slots(store, service.id);
-    let of = |slot: Option<&Slot>| slot.map_or(Readiness::Preparing, |slot| of_slot(store, service, slot, now));
+    let of = |slot: Option<&Slot>| slot.map_or(Readiness::Pending, |slot| of_slot(store, service, slot, now));
     let best = |count: u64| {
         // Slots of a larger number of replicas may remain as history.
         let mut all: Vec<Readiness> = slots.values().map(|slot| of(Some(slot))).collect();
         all.sort();
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        let missing = (all.len() < count).then_some(Readiness::Preparing);
+        let missing = (all.len() < count).then_some(Readiness::Pending);
         all.into_iter().take(count).chain(missing).max().unwrap_or(Readiness::Stable)
     };
     let worst = match service.spec.mode {
@@ -118,23 +116,23 @@ fn of_slot(store: &Store, service: &Service, slot: &Slot, now: Time) -> Readines
         }
         let is_final = failures.last().is_some_and(|last| !restart::allowed(&policy, slot, last));
         // An update has not reached a slot in which an old task runs.
-        let idle = if slot.tasks.iter().any(|task| is_live(&task)) { Readiness::Preparing } else { waiting("it has no task") };
+        let idle = if slot.tasks.iter().any(|task| is_live(&task)) { Readiness::Pending } else { waiting("it has no task") };
         return failed(if is_final { Outlook::Final } else { Outlook::Waiting }).unwrap_or(if tasks().next().is_none() {
-            Readiness::Preparing
+            Readiness::Pending
         } else {
             idle
         });
     };
     let progress = match task.status.state {
-        TaskState::Running if is_job => Readiness::Started,
+        TaskState::Running if is_job => Readiness::Pending,
         TaskState::Running if task.running_since.is_none_or(|since| since.after(monitor(service)) <= now) => {
             return Readiness::Stable;
         }
         TaskState::Running => Readiness::Up,
-        TaskState::Starting => Readiness::Started,
+        TaskState::Starting => Readiness::Pending,
         // A replacement finds no node while the old task, which is stopping, has its port.
         _ if task.status.err.is_some() && !slot.tasks.iter().any(|old| is_stopping(store, old)) => return waiting(cause(task)),
-        _ => Readiness::Preparing,
+        _ => Readiness::Pending,
     };
     failed(if task.desired == TaskState::Ready { Outlook::Waiting } else { Outlook::Retrying(task.meta.created_at) })
         .unwrap_or(progress)
