@@ -200,8 +200,8 @@ pub fn uses_file(spec: &ServiceSpec, kind: FileKind, name: &str) -> bool {
         || kind == FileKind::Secret && spec.traefik.iter().any(|options| options.rules.auth.as_deref() == Some(name))
 }
 
-/// Returns the host names of a service that was checked before, in groups with the same options. Only Traefik's labels can result in
-/// several groups.
+/// Returns the host names of a requested spec, in groups with the same options. Only Traefik's labels can result in several groups. For a
+/// stored service, the tables have the result.
 #[must_use]
 pub fn of(spec: &ServiceSpec) -> Cow<'_, [HostOptions]> {
     if !spec.labels.contains_key(HOST) {
@@ -212,8 +212,8 @@ pub fn of(spec: &ServiceSpec) -> Cow<'_, [HostOptions]> {
 
 /// Returns the ports at which entries reach the tasks of a service. Empty if the service has no host name.
 #[must_use]
-pub fn routed_ports(spec: &ServiceSpec) -> BTreeSet<u16> {
-    of(spec).iter().filter_map(|options| target_port(options, &spec.endpoint.ports).ok()).collect()
+pub fn routed_ports(groups: &[HostOptions], spec: &ServiceSpec) -> BTreeSet<u16> {
+    groups.iter().filter_map(|options| target_port(options, &spec.endpoint.ports).ok()).collect()
 }
 
 /// True if the tasks of a service have an address on the ingress network: for published ports, or for a host name.

@@ -9,7 +9,7 @@ use imbl::{OrdMap, OrdSet};
 use skep_options::{ServiceOptions, hosts};
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::file::{FileKind, StoredFile};
-use skep_types::hosts::HostPath;
+use skep_types::hosts::{HostOptions, HostPath};
 use skep_types::object::{Network, Node, Service, SlotKey, Task, TaskState};
 use skep_types::spec::{PortConfig, Protocol, PublishMode, TaskSpec};
 use skep_types::volume::on_node;
@@ -101,9 +101,9 @@ fn published(service: &Service) -> impl Iterator<Item = (Protocol, u16)> {
     service.ports.iter().filter(|p| p.mode == PublishMode::Ingress && p.published != 0).map(|p| (p.protocol, p.published))
 }
 
-/// The host names of a service.
-fn host_names(service: &Service) -> Vec<HostPath> {
-    hosts::of(&service.spec).iter().flat_map(|options| options.names.iter().cloned()).collect()
+/// The host names in all groups of a service.
+fn host_names(groups: &[HostOptions]) -> Vec<HostPath> {
+    groups.iter().flat_map(|options| options.names.iter().cloned()).collect()
 }
 
 /// The keys of a service in [`Indexes::mounts`].
@@ -224,7 +224,7 @@ impl Indexes {
     /// Fails if another service has one of the host names, or if a service would publish a port of the entries. The leader checks
     /// both before with messages for users, so this only concerns requests at the same time.
     fn check_hosts(&self, service: &Service, name_of: impl Fn(ServiceId) -> String) -> Result<(), Rejection> {
-        let names = host_names(service);
+        let names = host_names(&hosts::of(&service.spec));
         for host in &names {
             if let Some(owner) = self.hosts.get(host).copied().filter(|owner| *owner != service.id) {
                 return Err(Rejection::Host { host: host.to_string(), owner, name: name_of(owner) });
@@ -245,6 +245,9 @@ impl Indexes {
     pub(crate) fn add_service(&mut self, service: &Service) {
         self.service_names.insert(service.spec.name.clone(), service.id);
         let parsed = ServiceOptions::parse(&service.spec);
+        for host in host_names(parsed.hosts()) {
+            self.hosts.insert(host, service.id);
+        }
         if parsed != ServiceOptions::NONE {
             self.options.insert(service.id, Arc::new(parsed));
         }
@@ -254,9 +257,6 @@ impl Indexes {
         for port in published(service) {
             self.ports.insert(port, service.id);
         }
-        for host in host_names(service) {
-            self.hosts.insert(host, service.id);
-        }
         for v in &service.vips {
             self.hold(v.network, v.addr.addr, AddressOwner::Service(service.id));
         }
@@ -264,7 +264,9 @@ impl Indexes {
 
     pub(crate) fn remove_service(&mut self, service: &Service) {
         self.service_names.remove(&service.spec.name);
-        self.options.remove(&service.id);
+        for host in self.options.remove(&service.id).iter().flat_map(|parsed| host_names(parsed.hosts())) {
+            self.hosts.remove(&host);
+        }
         for tag in ServiceTag::of(service) {
             self.service_tags.remove(&(tag, service.id));
         }
@@ -276,9 +278,6 @@ impl Indexes {
         }
         for port in published(service) {
             self.ports.remove(&port);
-        }
-        for host in host_names(service) {
-            self.hosts.remove(&host);
         }
         for v in &service.vips {
             self.release(v.network, v.addr.addr);

@@ -111,6 +111,7 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
     if let Some(scale) = &s.scale {
         out["Scale"] = scale_json::status(scale);
     }
+    // The service comes from the leader, without the parsed labels that the tables keep beside it.
     let options = skep_options::ServiceOptions::parse(&s.spec);
     if options.errors().next().is_some() {
         out["InvalidLabels"] = options.errors().collect();

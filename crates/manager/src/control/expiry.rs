@@ -15,10 +15,17 @@ use crate::error::invalid;
 /// Clients calculate the time with the clock of the manager that they use, which may be ahead of the leader's.
 const CLOCK_DIFFERENCE: Duration = Duration::from_secs(3600);
 
-/// Checks the time at which a new or changed object ends. `old` are the labels before an update.
+/// Checks the label of a network, secret or config. For a service, the managers' support is checked with that of all its labels.
 pub(super) fn check(store: &Store, labels: &Labels, old: Option<&Labels>, now: Time) -> Result<(), ControlError> {
+    if labels.contains_key(EXPIRES) {
+        require_managers(store, Feature::Previews)?;
+    }
+    check_time(labels, old, now)
+}
+
+/// Checks the time at which a new or changed object ends. `old` are the labels before an update.
+pub(super) fn check_time(labels: &Labels, old: Option<&Labels>, now: Time) -> Result<(), ControlError> {
     let Some(text) = labels.get(EXPIRES) else { return Ok(()) };
-    require_managers(store, Feature::Previews)?;
     if old.and_then(|old| old.get(EXPIRES)) == Some(text) {
         return Ok(());
     }

@@ -4,7 +4,6 @@
 mod sharing;
 mod warnings;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use skep_options::hosts;
@@ -199,14 +198,14 @@ fn node_error(node: &Node) -> String {
 
 /// Returns all host names with the state of their certificates.
 pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
-    let mut services: BTreeMap<ServiceId, (Cow<'_, [HostOptions]>, Option<String>)> = BTreeMap::new();
+    let mut services: BTreeMap<ServiceId, Option<String>> = BTreeMap::new();
     let (traefik, certificates) = (Translator::new(store, None), own_certificates(store));
     let warnings = Warnings::new(store, &traefik);
     let mut hosts_of_services = Vec::new();
     for (name, id) in store.hosts() {
         let Some(service) = store.service(id) else { continue };
-        let (groups, warning) = services.entry(id).or_insert_with(|| (hosts::of(&service.spec), warnings.of_service(service)));
-        let Some(options) = groups.iter().find(|group| group.names.contains(name)) else { continue };
+        let warning = services.entry(id).or_insert_with(|| warnings.of_service(service));
+        let Some(options) = store.options(id).hosts().iter().find(|group| group.names.contains(name)) else { continue };
         let certificate = certificates.get(name.host.as_str()).copied();
         let mut status = host_status(store, name, service, certificate, now);
         status.redirect = options.rules.redirect.as_ref().map(|to| to.host.clone()).filter(|host| *host != name.host);

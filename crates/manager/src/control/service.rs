@@ -103,7 +103,7 @@ pub(crate) fn add(
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
     let spec = &with_task_options(spec, None)?;
     validate::service(store, spec, None)?;
-    expiry::check(store, &spec.labels, None, now)?;
+    expiry::check_time(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
         let text = format!("name conflicts with an existing object: service {} already exists", spec.name);
         return Err(rpc(Code::AlreadyExists, text));
@@ -199,7 +199,7 @@ pub(crate) fn replace_spec(
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
     let requested = &with_task_options(requested, Some(&old.spec))?;
     validate::service(store, requested, Some(old.id))?;
-    expiry::check(store, &requested.labels, Some(&old.spec.labels), now)?;
+    expiry::check_time(&requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, rollback, now);
     ops.extend(revision);
     options::apply(store, zones, Some(old), &mut service, rollback, now)?;
@@ -212,19 +212,20 @@ pub(crate) fn replace_spec(
 
 /// Whether entries can reach the running tasks of `old` at the port of its new host names. Tasks get their address on the ingress
 /// network when they are created.
-fn reachable_by_entries(old: &Service, requested: &ServiceSpec) -> bool {
+fn reachable_by_entries(store: &Store, old: &Service, requested: &ServiceSpec) -> bool {
     let is_published = |target| {
         let is_tcp = |port: &PortConfig| port.mode == PublishMode::Ingress && port.protocol == Protocol::Tcp;
         old.ports.iter().any(|port| is_tcp(port) && port.target == target)
     };
-    let known = hosts::routed_ports(&old.spec);
-    hosts::routed_ports(requested).into_iter().all(|port| known.contains(&port) || is_published(port))
+    let known = hosts::routed_ports(store.options(old.id).hosts(), &old.spec);
+    hosts::routed_ports(&hosts::of(requested), requested).into_iter().all(|port| known.contains(&port) || is_published(port))
 }
 
 /// Returns the service with its new spec, and a new revision if running tasks must be replaced.
 fn revise(store: &Store, old: &Service, requested: &ServiceSpec, rollback: bool, now: Time) -> (Service, Vec<Op>) {
     let mut service = old.clone();
-    let same_endpoint = endpoints_compatible(&requested.endpoint, &old.spec.endpoint) && reachable_by_entries(old, requested);
+    let same_endpoint =
+        endpoints_compatible(&requested.endpoint, &old.spec.endpoint) && reachable_by_entries(store, old, requested);
     let mut ops = Vec::new();
     let put = |revision| Op::PutRevision { service: old.id, revision, spec: Arc::new(requested.task.clone()) };
     if !same_endpoint || !same_task(&old.spec.task, &requested.task) {

@@ -112,7 +112,12 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
     let mesh = service.into_iter().flat_map(|s| &s.ports).filter(|p| p.mode == PublishMode::Ingress);
     let mut ports: Vec<PortConfig> = t.host_ports.iter().chain(mesh).cloned().collect();
     // The entries of all nodes use the port of a host name, which is not published.
-    for target in service.map(|s| hosts::routed_ports(&s.spec)).unwrap_or_default().into_iter().chain(lent_ports(store, t)) {
+    for target in service
+        .map(|s| hosts::routed_ports(store.options(s.id).hosts(), &s.spec))
+        .unwrap_or_default()
+        .into_iter()
+        .chain(lent_ports(store, t))
+    {
         let (protocol, mode) = (Protocol::Tcp, PublishMode::Ingress);
         if !ports.iter().any(|port| (port.protocol, port.mode, port.target) == (protocol, mode, target)) {
             ports.push(PortConfig { name: String::new(), protocol, target, published: 0, mode, host_ip: None });
@@ -137,7 +142,7 @@ fn lent_ports(store: &Store, task: &Task) -> Vec<u16> {
     match name.and_then(|name| store.service_by_name(name)) {
         Some(lender) if task.iteration.is_none() => {
             let published = lender.ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.target);
-            published.chain(hosts::routed_ports(&lender.spec)).collect()
+            published.chain(hosts::routed_ports(store.options(lender.id).hosts(), &lender.spec)).collect()
         }
         _ => Vec::new(),
     }

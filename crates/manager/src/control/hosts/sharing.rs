@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use skep_options::hosts::CERTIFICATE;
 use skep_options::hosts::order::{self, wildcard_of};
-use skep_options::hosts::{self, CERTIFICATE};
 use skep_state::Store;
 use skep_types::ServiceId;
 use skep_types::hosts::{HostOptions, HostPath};
@@ -14,6 +14,7 @@ use crate::control::traefik::Translator;
 
 /// The routes of all services by host name.
 pub(super) struct SharedHosts<'a> {
+    store: &'a Store,
     traefik: &'a Translator<'a>,
     routes: BTreeMap<&'a str, Vec<(&'a HostPath, &'a Service)>>,
 }
@@ -36,7 +37,7 @@ impl<'a> SharedHosts<'a> {
         for (name, id) in store.hosts() {
             routes.entry(&name.host).or_default().extend(store.service(id).map(|service| (name, &**service)));
         }
-        Self { traefik, routes }
+        Self { store, traefik, routes }
     }
 
     fn of_host(&self, host: &str) -> &[(&'a HostPath, &'a Service)] {
@@ -95,12 +96,12 @@ impl<'a> SharedHosts<'a> {
     }
 
     /// Returns the host names of a service with their priorities. The previous release has stored none.
-    fn groups<'s>(&self, service: &'s Service) -> Cow<'s, [HostOptions]> {
+    fn groups(&self, service: &Service) -> Cow<'a, [HostOptions]> {
         if service.spec.traefik.iter().any(|options| options.priority.is_none())
             && let Ok((groups, _)) = self.traefik.read(&service.spec)
         {
             return Cow::Owned(groups);
         }
-        hosts::of(&service.spec)
+        Cow::Borrowed(self.store.options(service.id).hosts())
     }
 }

@@ -19,7 +19,7 @@ use skep_types::object::Service;
 pub(crate) fn auth_route(store: &Store, protected: &Service, forward: &ForwardAuth) -> Result<HostPath, String> {
     let route = match forward.port.is_none() && forward.name.contains('.') {
         true => of_host_name(store, protected, forward)?,
-        false => of_port(find_service(store, protected, &forward.name)?, forward.port.unwrap_or(HTTP))?,
+        false => of_port(store, find_service(store, protected, &forward.name)?, forward.port.unwrap_or(HTTP))?,
     };
     // With the slash, the path belongs to this route however it is compared.
     Ok(HostPath { path: format!("{}/", route.path.trim_end_matches('/')), host: route.host })
@@ -70,8 +70,8 @@ fn find_service<'a>(store: &'a Store, protected: &Service, name: &str) -> Result
     }
 }
 
-fn of_port(service: &Service, port: u16) -> Result<HostPath, String> {
-    let groups = hosts::of(&service.spec);
+fn of_port(store: &Store, service: &Service, port: u16) -> Result<HostPath, String> {
+    let groups = store.options(service.id).hosts();
     let options =
         groups.iter().find(|options| skep_options::hosts::target_port(options, &service.spec.endpoint.ports) == Ok(port));
     options.and_then(|options| options.names.first().cloned()).ok_or_else(|| {
