@@ -39,6 +39,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 pub use own::page_access::{PageApi, PageLink, PageUser};
 pub use own::watch_feed::{ObjectSource, Pages};
+pub use router::router;
 pub use server::authorize::AuthorizationPlugins;
 pub use server::client::current_client;
 pub use server::listen::{ListenError, Listener, serve};
@@ -138,6 +139,15 @@ pub struct ApiState {
     pub pages: Arc<Pages>,
     /// The plugins that decide about requests.
     pub authorizer: Arc<dyn AuthorizationPlugins>,
+    /// Builds the routes: [`router()`]. Some routes serve connections themselves, and must not depend on the table that lists them.
+    pub routes: fn(Self) -> axum::Router,
+}
+
+impl ApiState {
+    /// Returns all routes with this state.
+    fn router(&self) -> axum::Router {
+        (self.routes)(self.clone())
+    }
 }
 
 impl std::fmt::Debug for ApiState {

@@ -6,6 +6,7 @@ pub(crate) mod client;
 pub(crate) mod framing;
 pub(crate) mod hijack;
 pub(crate) mod http2;
+mod link_names;
 pub(crate) mod listen;
 pub(crate) mod messages;
 pub(crate) mod origin;

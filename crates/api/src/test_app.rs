@@ -74,6 +74,7 @@ pub(crate) fn app(daemon: &Arc<Daemon>) -> ApiState {
         events: daemon.clone(),
         cluster: daemon.clone(),
         pages: Arc::new(Pages::default()),
+        routes: crate::router,
         authorizer: daemon.clone(),
     }
 }

@@ -362,6 +362,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         events: objects,
         cluster: Arc::clone(&cluster) as _,
         pages: Arc::default(),
+        routes: skep_api::router,
         authorizer: Arc::new(authorizer::ConfiguredPlugins { engine: Arc::clone(&engine), live: Arc::clone(&live) }),
     };
     runner.serve_tunnels(Arc::new(tunnels::Tunnels(app.clone())));

@@ -120,7 +120,7 @@ mod tests {
                 client.read_to_string(&mut response).await.expect("a response");
                 response
             };
-            let serving = serve_client(server, crate::router::router(app.clone()), app, ClientIdentity::default());
+            let serving = serve_client(server, app.router(), app, ClientIdentity::default());
             let (response, ()) = tokio::join!(request, serving);
             assert!(response.starts_with("HTTP/1.1 200") && response.contains(FAILURE), "{path}: {response}");
         }

@@ -14,7 +14,6 @@ use skep_types::page::{PageAccess, PageRequest, PageRole};
 use crate::ApiState;
 use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
-use crate::router::router;
 use crate::schema::PAGE_LINK;
 use crate::server::authorize::ClientIdentity;
 use crate::server::listen::serve_connection;
@@ -63,7 +62,7 @@ impl PageApi {
     /// Creates the API.
     #[must_use]
     pub fn new(app: ApiState) -> Self {
-        let admin = router(app.clone());
+        let admin = app.router();
         Self { app, viewer: admin.clone().route_layer(from_fn(viewer::guard)), admin }
     }
 

@@ -105,7 +105,7 @@ mod tests {
     async fn send(daemon: &Arc<Daemon>, request: Request<Body>) -> Option<StatusCode> {
         let (near, far) = tokio::io::duplex(BUFFER);
         let app = app(daemon);
-        tokio::spawn(serve_client(far, crate::router::router(app.clone()), app, ClientIdentity::default()));
+        tokio::spawn(serve_client(far, app.router(), app, ClientIdentity::default()));
         let (mut requests, connection) = client::handshake(TokioExecutor::new(), TokioIo::new(near)).await.expect("opened");
         tokio::spawn(connection);
         requests.send_request(request).await.ok().map(|response| response.status())

@@ -20,6 +20,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 
 use super::authorize::{self, ClientIdentity};
+use super::link_names::escape_name;
 use super::tls::{self, ServerTls};
 use super::{client, framing, http2};
 use crate::ApiState;
@@ -27,7 +28,6 @@ use crate::boundary::BoundaryStream;
 use crate::error::{ApiError, Handled};
 use crate::own::drain::SharedBody;
 use crate::requests::Requests;
-use crate::router::escape_name;
 use crate::version::{self, API_VERSION, FieldsOf};
 
 /// Max connections per socket. Further connections wait in the kernel's queue.
@@ -216,7 +216,7 @@ impl Drop for Listener {
 
 /// Serves the API until the task is dropped.
 pub async fn serve(mut listener: Listener, app: ApiState) {
-    let router = crate::router::router(app.clone());
+    let router = app.router();
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let marker = BoundaryStream::marker();
     loop {

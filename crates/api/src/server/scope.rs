@@ -16,7 +16,6 @@ use super::authorize::ClientIdentity;
 use super::listen::serve_connection;
 use crate::ApiState;
 use crate::error::ApiError;
-use crate::router::router;
 
 /// Allowed calls on the container.
 const CONTAINER_CALLS: [(Method, &str); 12] = [
@@ -60,7 +59,7 @@ pub async fn serve_container(app: ApiState, container: String, io: DuplexStream)
 pub(crate) async fn serve_container_to(client: ClientIdentity, app: ApiState, container: String, io: DuplexStream) {
     let scope = (app.clone(), container.clone());
     // The layer must wrap the inner router: it changes the path before the routes are matched.
-    let scoped = Router::new().fallback_service(router(app.clone())).layer(from_fn_with_state(scope, redirect_to_container));
+    let scoped = Router::new().fallback_service(app.router()).layer(from_fn_with_state(scope, redirect_to_container));
     serve_connection(io, scoped, app, ClientIdentity { container: Some(container), ..client }).await;
 }
 
@@ -71,7 +70,7 @@ pub async fn serve_network(app: ApiState, io: DuplexStream) {
 
 /// Serves the same calls to a client, on whose behalf another route makes them. Authorization plugins see the client.
 pub(crate) async fn serve_network_to(client: ClientIdentity, app: ApiState, io: DuplexStream) {
-    let scoped = Router::new().fallback_service(router(app.clone())).layer(from_fn(allow_node_calls));
+    let scoped = Router::new().fallback_service(app.router()).layer(from_fn(allow_node_calls));
     serve_connection(io, scoped, app, client).await;
 }
 
