@@ -53,6 +53,10 @@ impl JsonBody {
         &self.0
     }
 
+    pub(crate) fn into_value(self) -> Value {
+        self.0
+    }
+
     /// Returns the fields of the request's object.
     pub(crate) fn fields(self, schema: &'static Schema) -> Handled<JsonFields> {
         JsonFields::new(self.0, schema)

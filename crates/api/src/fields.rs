@@ -4,7 +4,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::error::{ApiError, Handled};
-use crate::schema::Schema;
+use crate::schema::{Schema, UNKNOWN};
 
 /// An object whose fields are removed as they are read.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl JsonFields {
         Self::at(value, schema, "")
     }
 
-    fn at(value: Value, schema: &'static Schema, path: &str) -> Handled<Self> {
+    pub(crate) fn at(value: Value, schema: &'static Schema, path: &str) -> Handled<Self> {
         let map = match value {
             Value::Object(map) => map,
             Value::Null => Map::new(),
@@ -72,7 +72,7 @@ impl JsonFields {
     }
 
     /// Returns the path of a field for error texts.
-    fn full(&self, key: &str) -> String {
+    pub(crate) fn full(&self, key: &str) -> String {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
 
@@ -101,7 +101,7 @@ impl JsonFields {
         keys
     }
 
-    fn raw(&mut self, key: &str) -> Option<Value> {
+    pub(crate) fn raw(&mut self, key: &str) -> Option<Value> {
         // Go's decoder ignores the case of keys, and so does Docker.
         let exact = self.map.remove(key);
         exact.or_else(|| {
@@ -112,7 +112,6 @@ impl JsonFields {
 
     /// Returns the schema of a field that contains objects.
     fn nested(&self, key: &str) -> &'static Schema {
-        static UNKNOWN: Schema = Schema { supported: "", objects: &[], unsupported: "" };
         let found = self.schema.objects.iter().find(|(name, _)| *name == key).map(|(_, schema)| *schema);
         debug_assert!(found.is_some(), "the schema lacks the object {}", self.full(key));
         found.unwrap_or(&UNKNOWN)
@@ -134,19 +133,14 @@ impl JsonFields {
             None | Some(Value::Null) => Ok(None),
             Some(value) => {
                 let what = kind(&value);
-                serde_json::from_value(value)
-                    .map(Some)
-                    .map_err(|e| ApiError::invalid(format!("invalid JSON: cannot read {what} as {}: {e}", self.full(key))))
+                serde_json::from_value(value).map(Some).map_err(|e| ApiError::invalid(unreadable(what, &self.full(key), &e)))
             }
         }
     }
 
     /// Reads an unsigned number that clients send as a signed one. -1 counts as zero.
     pub(crate) fn number(&mut self, key: &str) -> Handled<u64> {
-        match self.get::<i64>(key)? {
-            -1 => Ok(0),
-            n => u64::try_from(n).map_err(|_| ApiError::invalid(format!("{} must not be negative: {n}", self.full(key)))),
-        }
+        unsigned(self.get(key)?, || self.full(key))
     }
 
     /// Reads a nested object. An absent object counts as an empty one.
@@ -189,7 +183,7 @@ impl JsonFields {
     }
 }
 
-fn kind(value: &Value) -> &'static str {
+pub(crate) fn kind(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
         Value::Bool(_) => "a boolean",
@@ -197,6 +191,19 @@ fn kind(value: &Value) -> &'static str {
         Value::String(_) => "a string",
         Value::Array(_) => "an array",
         Value::Object(_) => "an object",
+    }
+}
+
+/// Returns the error text for a value of the wrong type.
+pub(crate) fn unreadable(kind: &str, path: &str, error: &serde_json::Error) -> String {
+    format!("invalid JSON: cannot read {kind} as {path}: {error}")
+}
+
+/// Converts a number that clients send as a signed one. -1 counts as zero.
+pub(crate) fn unsigned<P: std::fmt::Display>(number: i64, path: impl FnOnce() -> P) -> Handled<u64> {
+    match number {
+        -1 => Ok(0),
+        n => u64::try_from(n).map_err(|_| ApiError::invalid(format!("{} must not be negative: {n}", path()))),
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod page_access;
 pub(crate) mod page_logs;
 pub(crate) mod paths;
 pub(crate) mod reach;
+mod request;
 pub(crate) mod service_load;
 pub(crate) mod shell;
 pub(crate) mod skep;

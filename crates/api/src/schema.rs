@@ -19,6 +19,8 @@ const fn plain(supported: &'static str) -> Schema {
     Schema { supported, objects: &[], unsupported: "" }
 }
 
+/// An object whose fields are not listed here.
+pub(crate) static UNKNOWN: Schema = plain("");
 /// `POST /containers/create`.
 pub(crate) static CONTAINER_CREATE: Schema = Schema {
     supported: "AttachStderr AttachStdin AttachStdout Cmd Domainname Entrypoint Env ExposedPorts Hostname Image Labels MacAddress \
@@ -148,36 +150,6 @@ pub(crate) static SWARM_INIT: Schema = Schema {
 pub(crate) static SWARM_JOIN: Schema = plain("AdvertiseAddr Availability DataPathAddr JoinToken ListenAddr RemoteAddrs");
 /// `POST /swarm/unlock`.
 pub(crate) static SWARM_UNLOCK: Schema = plain("UnlockKey");
-/// `POST /skep/v1/swarm/renew`.
-pub(crate) static SWARM_RENEW: Schema = plain("JoinToken RemoteAddr");
-/// `POST /skep/v1/join-tokens`.
-pub(crate) static JOIN_TOKEN: Schema = plain("Lifetime Role Uses");
-/// `POST /skep/v1/volumes/{name}/use`.
-pub(crate) static VOLUME_USE: Schema = plain("Node AcceptAge Empty");
-/// `POST /skep/v1/volumes/{name}/move`.
-pub(crate) static VOLUME_MOVE: Schema = plain("From Node Repin Replace");
-/// `POST /skep/v1/volumes/{name}/backup`, `POST /skep/v1/backups` and `POST /skep/v1/backups/restore`.
-pub(crate) static BACKUP: Schema = Schema {
-    supported: "Directory FormerKeys Keep Kept Key Origin Target Until Volume",
-    objects: &[("S3", &S3)],
-    unsupported: "",
-};
-static S3: Schema = plain("CABundle Endpoint ID Region Secret Token");
-/// `POST /skep/v1/swarm-backups/{name}/{work}`.
-pub(crate) static SWARM_BACKUPS: Schema = Schema {
-    supported: "Alone Backups Directory FormerKeys Kept Key Node Origin Repin Target Until",
-    objects: &[("S3", &S3)],
-    unsupported: "",
-};
-/// `POST /skep/v1/alerts`.
-pub(crate) static ALERTS: Schema = plain("Delay Format Url");
-/// `POST /skep/v1/entry`.
-pub(crate) static ENTRY: Schema = plain("CA DNSHook EABKey EABKeyID Email NodeConstraints ReadTraefik Root TrustedProxies");
-pub(crate) static ENTRY_RENEW: Schema = plain("All Hosts");
-/// `POST /skep/v1/entry/check`.
-pub(crate) static ENTRY_CHECK: Schema = plain("Url");
-/// `POST /skep/v1/ui/links`.
-pub(crate) static PAGE_LINK: Schema = plain("Lifetime Role");
 /// `POST /swarm/update`.
 pub(crate) static SWARM_SPEC: Schema = Schema {
     supported: "Labels Name",

@@ -127,6 +127,11 @@ pub(crate) fn parse(words: &[String]) -> Result<(&'static Command, Matches), Fai
 pub(crate) mod tests {
     use crate::grammar::{Matches, find, read};
 
+    /// Reads JSON as a type of `/skep/v1`. A test with it fails if a field that it needs gets another name.
+    pub(crate) fn sample<T: serde::de::DeserializeOwned>(json: &serde_json::Value) -> T {
+        T::deserialize(json).unwrap()
+    }
+
     /// Parses a command line, split at spaces.
     pub(crate) fn read(line: &str) -> Matches {
         words(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())

@@ -1,24 +1,44 @@
-//! Reads responses of `/skep/v1/…` as the types of `skep_own_api`.
+//! Calls of `/skep/v1/…` with the types of `skep_own_api`.
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::app::Failure;
+use crate::client::{Client, ClientError};
 
 /// Converts a response. `what` names it in the error.
 ///
 /// # Errors
 /// Fails if a field is missing or has another type.
 pub fn typed<T: DeserializeOwned>(what: &str, response: Value) -> Result<T, Failure> {
-    serde_json::from_value(response).map_err(|error| {
-        let next = "compare the releases of client and daemon with `skep version`";
-        Failure::new(format!("read {what}: unexpected response of the daemon: {error}: {next}"))
-    })
+    Ok(convert(what, response)?)
+}
+
+fn convert<T: DeserializeOwned>(what: &str, response: Value) -> Result<T, ClientError> {
+    serde_json::from_value(response).map_err(|e| ClientError::Unexpected { what: what.to_owned(), cause: e.to_string() })
+}
+
+impl Client {
+    /// Sends a GET request, and converts the response.
+    ///
+    /// # Errors
+    /// Fails as [`Client::call`] and [`typed`] do.
+    pub async fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        convert(path, self.call("GET", path, None).await?)
+    }
+
+    /// Sends a POST request, and converts the response.
+    ///
+    /// # Errors
+    /// Fails as [`Client::call`] and [`typed`] do.
+    pub async fn post_as<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, ClientError> {
+        convert(path, self.call("POST", path, Some(&json!(body))).await?)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
     use skep_own_api::images::StoredImage;
 
     use super::*;

@@ -86,7 +86,7 @@ fn latest_errors(tasks: &[Value], names: &Names) -> Vec<PastError> {
 /// Returns the names of tasks that have ended and will not be restarted, and a description of the restart policy. Slots
 /// that have another active task are omitted.
 fn not_restarted(service: &Value, tasks: &[Value], nodes: &[Value], names: &Names) -> Option<(Vec<String>, String)> {
-    if ["ReplicatedJob", "GlobalJob"].iter().any(|job| service["Spec"]["Mode"].get(job).is_some()) {
+    if crate::is_job(&service["Spec"]) {
         return None;
     }
     let slot = |t: &Value| (t["Slot"].as_u64().unwrap_or(0), name(t, names));

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_own_api::forecast::{Forecast, TaskEffect};
+use skep_own_api::swarm::{LossProblem, NodeLoss};
 
 use crate::{Names, standby, text};
 
@@ -13,34 +15,8 @@ const MAX_REASONS: usize = 3;
 /// Directories that belong to the running system of a node. A bind mount of them, such as the daemon's socket, holds no data.
 const SYSTEM_PATHS: [&str; 7] = ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
 
-/// The consequences of the failure of one node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeLoss {
-    /// ID of the node.
-    pub node: String,
-    /// Its host name.
-    pub hostname: String,
-    /// The services that would no longer work. Empty if all tasks continue elsewhere with their data.
-    pub problems: Vec<LossProblem>,
-}
-
-/// Something that would no longer work.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LossProblem {
-    /// Word for programs: `quorum`, `entry`, `data`, `image`, `standby` or `waits`.
-    pub kind: &'static str,
-    /// Name of the service. Empty if the problem concerns the swarm.
-    pub service: String,
-    /// The problem in one sentence.
-    pub text: String,
-    /// A command that prevents it. May be empty.
-    pub advice: String,
-}
-
-impl LossProblem {
-    fn new(kind: &'static str, service: &str, text: String) -> Self {
-        Self { kind, service: service.to_owned(), text, advice: String::new() }
-    }
+fn without_advice(kind: &str, service: &str, text: String) -> LossProblem {
+    LossProblem { kind: kind.to_owned(), service: service.to_owned(), text, advice: String::new() }
 }
 
 /// Parts of the swarm that exist on a single node.
@@ -52,19 +28,15 @@ pub struct SoleNodes {
     pub entry: Option<String>,
 }
 
-impl NodeLoss {
-    /// Returns the loss as a row of `GET /skep/v1/swarm/failures`.
-    #[must_use]
-    pub fn json(&self) -> Value {
-        let problem = |p: &LossProblem| json!({"Kind": p.kind, "Service": p.service, "Text": p.text, "Advice": p.advice});
-        json!({"NodeID": self.node, "Hostname": self.hostname, "Problems": self.problems.iter().map(problem).collect::<Vec<_>>()})
-    }
-}
-
 /// Returns the consequences for each node in `forecasts`, which contains the response of `POST /skep/v1/forecast` to the failure of a
 /// node, by the ID of the node. `nodes` and `services` are all nodes and services of the swarm.
 #[must_use]
-pub fn failures(nodes: &[Value], services: &[Value], forecasts: &BTreeMap<String, Value>, sole: &SoleNodes) -> Vec<NodeLoss> {
+pub fn failures(
+    nodes: &[Value],
+    services: &[Value],
+    forecasts: &BTreeMap<String, Forecast>,
+    sole: &SoleNodes,
+) -> Vec<NodeLoss> {
     let names = Names::new(services.iter().map(|s| (text(s, "/ID").to_owned(), text(s, "/Spec/Name").to_owned())), nodes);
     let loss = |node: &Value| {
         let id = text(node, "/ID");
@@ -76,13 +48,13 @@ pub fn failures(nodes: &[Value], services: &[Value], forecasts: &BTreeMap<String
         }
         if sole.entry.as_deref() == Some(id) && nodes.len() > 1 {
             let text = "no host name answers: no other node accepts their requests".to_owned();
-            problems.push(LossProblem { advice: "skep entry ls".to_owned(), ..LossProblem::new("entry", "", text) });
+            problems.push(LossProblem { advice: "skep entry ls".to_owned(), ..without_advice("entry", "", text) });
         }
         problems.extend(lost_data(forecast, hostname, &names));
         problems.extend(lost_bind_mounts(forecast, hostname, services));
         problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), services, &names));
-        Some(NodeLoss { node: id.to_owned(), hostname: hostname.to_owned(), problems })
+        Some(NodeLoss { node_id: id.to_owned(), hostname: hostname.to_owned(), problems })
     };
     nodes.iter().filter_map(loss).collect()
 }
@@ -117,7 +89,7 @@ fn quorum(node: &Value, nodes: &[Value]) -> Option<LossProblem> {
         _ if spare.len() == missing => format!("skep node promote {}", spare.join(" ")),
         _ => "skep swarm join-token manager".to_owned(),
     };
-    Some(LossProblem { advice, ..LossProblem::new("quorum", "", format!("the swarm can no longer be changed: {reason}")) })
+    Some(LossProblem { advice, ..without_advice("quorum", "", format!("the swarm can no longer be changed: {reason}")) })
 }
 
 /// Returns the tasks with a standby that stop if the loss of this node also ends the quorum. A task runs only while the managers or its
@@ -135,7 +107,7 @@ fn standbys_without_quorum(node: &str, services: &[Value], names: &Names) -> Vec
             } else {
                 continue;
             };
-            problems.push(LossProblem::new("standby", name, format!("{name}.{} {effect}", standby["Slot"])));
+            problems.push(without_advice("standby", name, format!("{name}.{} {effect}", standby["Slot"])));
         }
     }
     problems
@@ -150,8 +122,8 @@ fn written_paths(service: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the services that start on other nodes without the directories of this node to which they write.
-fn lost_bind_mounts(forecast: &Value, hostname: &str, services: &[Value]) -> Vec<LossProblem> {
-    let moved: BTreeSet<&str> = forecast["Moves"].as_array().into_iter().flatten().map(|row| text(row, "/Service")).collect();
+fn lost_bind_mounts(forecast: &Forecast, hostname: &str, services: &[Value]) -> Vec<LossProblem> {
+    let moved: BTreeSet<&str> = forecast.moves.iter().map(TaskEffect::service_id).collect();
     let mut problems = Vec::new();
     for service in services.iter().filter(|service| moved.contains(text(service, "/ID"))) {
         let name = text(service, "/Spec/Name");
@@ -159,42 +131,42 @@ fn lost_bind_mounts(forecast: &Value, hostname: &str, services: &[Value]) -> Vec
             let text = format!(
                 "{name} starts elsewhere without its files in {source} of {hostname}, unless the nodes share that path"
             );
-            problems.push(LossProblem::new("data", name, text));
+            problems.push(without_advice("data", name, text));
         }
     }
     problems
 }
 
 /// Returns the services that start on other nodes without their files.
-fn lost_data(forecast: &Value, hostname: &str, names: &Names) -> Vec<LossProblem> {
+fn lost_data(forecast: &Forecast, hostname: &str, names: &Names) -> Vec<LossProblem> {
     let mut volumes: BTreeMap<(&str, &str), ()> = BTreeMap::new();
-    for row in forecast["Moves"].as_array().into_iter().flatten() {
-        for volume in row["Volumes"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            volumes.insert((names.service(text(row, "/Service")), volume), ());
+    for row in &forecast.moves {
+        for volume in &row.volumes {
+            volumes.insert((names.service(row.service_id()), volume.as_str()), ());
         }
     }
     let problem = |(service, volume): &(&str, &str)| {
         let text = format!("{service} starts elsewhere without its data: volume {volume} is only on {hostname}");
-        LossProblem::new("data", service, text)
+        without_advice("data", service, text)
     };
     volumes.keys().map(problem).collect()
 }
 
 /// Returns the services whose tasks would move to nodes that cannot get the image.
-fn lost_images(forecast: &Value, hostname: &str, sole: &SoleNodes, names: &Names) -> Vec<LossProblem> {
-    let moved: BTreeSet<&str> = forecast["Moves"].as_array().into_iter().flatten().map(|row| text(row, "/Service")).collect();
+fn lost_images(forecast: &Forecast, hostname: &str, sole: &SoleNodes, names: &Names) -> Vec<LossProblem> {
+    let moved: BTreeSet<&str> = forecast.moves.iter().map(TaskEffect::service_id).collect();
     let problem = |id| {
         let service = names.service(id);
-        LossProblem::new("image", service, format!("{service} cannot start elsewhere: its image is only on {hostname}"))
+        without_advice("image", service, format!("{service} cannot start elsewhere: its image is only on {hostname}"))
     };
     moved.into_iter().filter(|id| sole.images.get(*id).is_some_and(|holder| holder == hostname)).map(problem).collect()
 }
 
 /// Returns the services of which tasks would wait for a node.
-fn waiting(forecast: &Value, (node, hostname): (&str, &str), services: &[Value], names: &Names) -> Vec<LossProblem> {
+fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &[Value], names: &Names) -> Vec<LossProblem> {
     let mut waiting: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
-    for row in forecast["Waits"].as_array().into_iter().flatten() {
-        waiting.entry(text(row, "/Service")).or_insert((0, text(row, "/Reason"))).0 += 1;
+    for row in &forecast.waits {
+        waiting.entry(row.service_id()).or_insert((0, row.reason.as_deref().unwrap_or_default())).0 += 1;
     }
     // A standby takes over a few seconds later.
     waiting.retain(|id, (count, _)| {
@@ -218,7 +190,7 @@ fn waiting(forecast: &Value, (node, hostname): (&str, &str), services: &[Value],
             other_nodes(reason, hostname)
         };
         let text = format!("{}{tasks} waits: {cause}", names.service(id));
-        LossProblem::new("waits", names.service(id), text)
+        without_advice("waits", names.service(id), text)
     };
     waiting.iter().map(problem).collect()
 }
@@ -238,6 +210,8 @@ fn other_nodes(reason: &str, hostname: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn node(name: &str, role: &str, reachability: &str) -> Value {
@@ -252,7 +226,7 @@ mod tests {
     }
 
     fn texts(nodes: &[Value], services: &[Value], forecast: &Value) -> Vec<String> {
-        let forecasts = BTreeMap::from([("a".to_owned(), forecast.clone())]);
+        let forecasts = BTreeMap::from([("a".to_owned(), serde_json::from_value(forecast.clone()).unwrap())]);
         let losses = failures(nodes, services, &forecasts, &SoleNodes::default());
         assert_eq!(losses.len(), 1);
         losses[0].problems.iter().map(|p| format!("{} → {}", p.text, p.advice)).collect()
@@ -338,7 +312,7 @@ mod tests {
         let nodes = [node("a", "worker", ""), node("b", "worker", "")];
         let services = ["web", "api", "copied"].map(|name| json!({"ID": name, "Spec": {"Name": name}}));
         let moves = ["web", "web", "api", "copied"].map(|name| json!({"Service": name, "From": "a", "To": "b"}));
-        let forecasts = BTreeMap::from([("a".to_owned(), json!({"Moves": moves.to_vec()})), ("b".to_owned(), json!({}))]);
+        let forecasts = serde_json::from_value(json!({"a": {"Moves": moves}, "b": {}})).unwrap();
         let images = [("web", "a"), ("api", "b")].map(|(service, node)| (service.to_owned(), node.to_owned())).into();
         let losses = failures(&nodes, &services, &forecasts, &SoleNodes { images, entry: Some("b".to_owned()) });
         let texts = |loss: &NodeLoss| loss.problems.iter().map(|problem| problem.text.clone()).collect::<Vec<_>>();

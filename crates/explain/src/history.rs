@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use skep_options::{EXPIRES, SCHEDULE, SCHEDULE_AFTER};
+use skep_own_api::deploy::{DeployBody, DeployState, ServiceBody};
+use skep_own_api::history::HistoryEntry;
 
-use crate::deploy::{DeployBody, DeployState, ServiceBody};
-use crate::text;
+use crate::{is_job, text};
 
 /// A deploy, with the state of the stack after it.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,34 +29,30 @@ pub struct StackVersion {
 
 /// Computes the state after each deploy. Both lists begin with the newest deploy.
 #[must_use]
-pub fn versions(listed: &[Value]) -> Vec<StackVersion> {
-    fn services(deploy: &Value) -> impl Iterator<Item = &Value> {
-        deploy["Services"].as_array().into_iter().flatten()
-    }
-    let name = |service: &Value| text(service, "/Name").to_owned();
+pub fn versions(listed: &[HistoryEntry]) -> Vec<StackVersion> {
     let mut state = Map::new();
     // The first known change shows whether the service existed before.
-    for service in listed.iter().flat_map(services) {
-        match text(service, "/Change") {
-            "created" => state.remove(&name(service)),
-            _ => state.insert(name(service), Value::Null),
+    for service in listed.iter().flat_map(|deploy| &deploy.services) {
+        match service.change.as_str() {
+            "created" => state.remove(&service.name),
+            _ => state.insert(service.name.clone(), Value::Null),
         };
     }
     let mut versions = Vec::new();
     for deploy in listed.iter().rev() {
-        for service in services(deploy).filter(|service| service["Reverted"] != true) {
-            match text(service, "/Change") {
-                "removed" => state.remove(&name(service)),
-                _ => state.insert(name(service), service["Spec"].clone()),
+        for service in deploy.services.iter().filter(|service| !service.reverted) {
+            match service.change.as_str() {
+                "removed" => state.remove(&service.name),
+                _ => state.insert(service.name.clone(), service.spec.clone()),
             };
         }
-        let mut changed: Vec<String> = services(deploy).map(name).collect();
+        let mut changed: Vec<String> = deploy.services.iter().map(|service| service.name.clone()).collect();
         changed.sort();
         versions.push(StackVersion {
-            id: text(deploy, "/ID").to_owned(),
-            number: deploy["Number"].as_u64().unwrap_or(0),
-            created: text(deploy, "/Time").to_owned(),
-            state: DeployState::deserialize(&deploy["State"]).ok(),
+            id: deploy.id.clone(),
+            number: deploy.number,
+            created: deploy.time.clone(),
+            state: DeployState::deserialize(Value::from(deploy.state.as_str())).ok(),
             changed,
             services: state.clone(),
         });
@@ -159,8 +156,7 @@ impl Rollback {
 }
 
 fn runs_at_each_update(spec: &Value) -> bool {
-    let is_job = ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some());
-    is_job && [SCHEDULE, SCHEDULE_AFTER].iter().all(|label| spec["Labels"][label].is_null())
+    is_job(spec) && [SCHEDULE, SCHEDULE_AFTER].iter().all(|label| spec["Labels"][label].is_null())
 }
 
 /// Returns an earlier spec with the values that a rollback keeps: it restarts no unchanged service, and shortens no preview.
@@ -179,6 +175,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn versions(listed: &[Value]) -> Vec<StackVersion> {
+        super::versions(&Vec::deserialize(json!(listed)).unwrap())
+    }
 
     /// Returns a deploy as the API lists it. Each service is given as name, change and image.
     fn listed(number: u64, services: &[[&str; 3]]) -> Value {

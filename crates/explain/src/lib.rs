@@ -25,7 +25,7 @@ use skep_units::text::printable;
 
 pub use backups::not_backed_up;
 pub use describe::{is_busy, service, task};
-pub use failures::{LossProblem, NodeLoss, SoleNodes, failures};
+pub use failures::{SoleNodes, failures};
 pub use fit::permitted_nodes;
 pub use names::{Names, name};
 pub use problems::problems;
@@ -115,6 +115,12 @@ pub fn notices(nodes: &[Value]) -> Vec<String> {
         lines.push(format!("{more} more nodes have problems: `skep why NODE` shows them"));
     }
     lines
+}
+
+/// True if the tasks of a service with this spec run to completion.
+#[must_use]
+pub fn is_job(spec: &Value) -> bool {
+    ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some())
 }
 
 /// True if a task is waiting for a node, so that the tasks of all services help to explain why.

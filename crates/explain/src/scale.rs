@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use serde::Deserialize;
 use serde_json::Value;
 use skep_options::{SCALE_MAX, SCALE_MIN, SCALE_MODE};
+use skep_own_api::scale::ReplicaChange;
 use skep_units::date::{Moment, parse, span, split};
 use skep_units::duration;
 
@@ -66,9 +68,10 @@ pub(crate) fn lines(service: &Value, running: &[&Value], names: &Names, now: Mom
         return Vec::new();
     }
     let number = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64().unwrap_or(1);
+    let changes = Vec::<ReplicaChange>::deserialize(&scale["Changes"]).unwrap_or_default();
     if scale["Asleep"] == true {
         let mut lines = vec!["  It has no work. A client or new work starts it.".to_owned()];
-        lines.extend(scale_changes(&scale["Changes"], now));
+        lines.extend(scale_changes(&changes, now));
         return lines;
     }
     if number == 0 {
@@ -90,18 +93,16 @@ pub(crate) fn lines(service: &Value, running: &[&Value], names: &Names, now: Mom
         let hold = duration::format(scale["Hold"].as_i64().unwrap_or_default());
         lines.push(format!("  Tasks are removed later than configured, after {hold}: removed ones were soon needed again."));
     }
-    lines.extend(scale_changes(&scale["Changes"], now));
+    lines.extend(scale_changes(&changes, now));
     lines
 }
 
 /// Describes changes of the number of tasks, newest first.
 #[must_use]
-pub fn scale_changes(changes: &Value, now: Moment) -> Vec<String> {
-    let describe = |change: &Value| {
-        let at = clock(text(change, "/At"), now);
-        format!("  {at}: {} → {} tasks, {}", change["From"], change["To"], text(change, "/Cause"))
-    };
-    changes.as_array().into_iter().flatten().rev().map(describe).collect()
+pub fn scale_changes(changes: &[ReplicaChange], now: Moment) -> Vec<String> {
+    let describe =
+        |ReplicaChange { at, from, to, cause }: &ReplicaChange| format!("  {}: {from} → {to} tasks, {cause}", clock(at, now));
+    changes.iter().rev().map(describe).collect()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skep_options::SCALE_MAX;
 use skep_options::backup::{BACKUP, DUMP};
+use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_types::spec::ServiceSpec;
 use skep_types::volume::is_on_disk;
 use skep_types::volume_record::slot_name;
@@ -140,14 +141,11 @@ pub(crate) fn other_files(tasks: &[&Value], nodes: &[Value], names: &Names, now:
 pub fn left_volumes(
     node: &str,
     tasks: &[Value],
-    forecast: Option<&Value>,
+    forecast: Option<&Forecast>,
     names: &Names,
 ) -> BTreeMap<String, BTreeSet<String>> {
     let moves = |task: &Value| match forecast {
-        Some(forecast) => {
-            let mut moves = forecast["Moves"].as_array().into_iter().flatten();
-            moves.any(|row| row["Service"] == task["ServiceID"] && row["From"] == node && row["To"] != node)
-        }
+        Some(forecast) => forecast.moves.iter().any(|row| concerns(row, task) && row.to != row.from),
         None => task["Slot"].as_u64().unwrap_or(0) > 0,
     };
     volumes_of(node, tasks, names, moves)
@@ -155,9 +153,13 @@ pub fn left_volumes(
 
 /// Returns the services that would stop and wait for a drained node although their volumes can move, like [`left_volumes`].
 #[must_use]
-pub fn awaited_volumes(node: &str, tasks: &[Value], forecast: &Value, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
-    let rows = || forecast["Waits"].as_array().into_iter().flatten().filter(|row| row["MoveTo"].is_string());
-    volumes_of(node, tasks, names, |task| rows().any(|row| row["Service"] == task["ServiceID"] && row["From"] == node))
+pub fn awaited_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
+    volumes_of(node, tasks, names, |task| forecast.waits.iter().any(|row| concerns(row, task) && row.move_to.is_some()))
+}
+
+/// True if a row of a forecast has the service and the node of a task.
+fn concerns(row: &TaskEffect, task: &Value) -> bool {
+    task["ServiceID"] == row.service_id() && row.from.as_deref() == task["NodeID"].as_str()
 }
 
 /// Returns the volumes of some tasks on a node, by the names of their services.
@@ -271,6 +273,7 @@ mod tests {
         let tasks = [&tasks[..], &[other_node]].concat();
         let forecast =
             json!({"Moves": [{"Service": "s1", "From": "n1", "To": "n2"}], "Waits": [{"Service": "s2", "From": "n1"}]});
+        let forecast: Forecast = serde_json::from_value(forecast).unwrap();
         let services = |forecast| left_volumes("n1", &tasks, forecast, &names).into_keys().collect::<Vec<_>>();
         assert_eq!(services(Some(&forecast)), ["db"]);
         assert_eq!(services(None), ["db", "s2"]);

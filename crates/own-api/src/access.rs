@@ -46,3 +46,25 @@ pub struct CreatedLink {
     /// SHA-256 of the server's certificate, unless browsers can verify it.
     pub fingerprint: Option<String>,
 }
+
+/// The request for a join token with limits.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TokenBody {
+    /// `worker` or `manager`.
+    pub role: String,
+    /// Nanoseconds. 0 means one hour.
+    pub lifetime: i64,
+    /// Max nodes that can join. 0 means any number.
+    pub uses: i64,
+}
+
+/// The request for a link to the web page.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LinkBody {
+    /// `viewer`, which is the default, or `admin`.
+    pub role: String,
+    /// Nanoseconds. 0 means eight hours.
+    pub lifetime: i64,
+}

@@ -52,3 +52,18 @@ pub struct Problem {
     /// Time since which it seems to be over.
     pub gone_since: Option<String>,
 }
+
+/// New settings. Missing ones keep their value.
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AlertSettings {
+    /// Address of the webhook. An empty one turns alerts off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// Format of the messages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<String>,
+    /// Nanoseconds for which a problem must last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delay: Option<i64>,
+}

@@ -5,6 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use skep_engine_api::{BuildEvent, BuildProgress};
+use skep_own_api::build::BuildLine;
 
 use super::build_text::Decoder;
 
@@ -15,33 +16,32 @@ pub(crate) struct BuildEvents(Decoder);
 impl BuildEvents {
     /// Converts an event. Returns `None` for events that the client does not need.
     pub(crate) fn add(&mut self, event: BuildEvent) -> Option<Value> {
-        Some(match event {
-            BuildEvent::Progress(progress) => return self.progress(progress),
-            BuildEvent::Planned { steps, .. } => json!({"event": "planned", "steps": steps}),
-            BuildEvent::Files(data) => json!({"event": "files", "data": STANDARD.encode(data)}),
-            BuildEvent::Built { image } => json!({"event": "built", "image": image}),
-            BuildEvent::Failed { message, code, lines } => {
-                json!({"event": "failed", "message": message, "code": code, "lines": lines})
-            }
-        })
+        let line = match event {
+            BuildEvent::Progress(progress) => self.progress(progress)?,
+            BuildEvent::Planned { steps, .. } => BuildLine::Planned { steps },
+            BuildEvent::Files(data) => BuildLine::Files { data: STANDARD.encode(data) },
+            BuildEvent::Built { image } => BuildLine::Built { image },
+            BuildEvent::Failed { message, code, lines } => BuildLine::Failed { message, code, lines },
+        };
+        Some(json!(line))
     }
 
-    fn progress(&mut self, progress: BuildProgress) -> Option<Value> {
+    fn progress(&mut self, progress: BuildProgress) -> Option<BuildLine> {
         Some(match progress {
             BuildProgress::Running { .. } => return None,
-            BuildProgress::Started { step, name, .. } => json!({"event": "started", "step": step, "name": name}),
+            BuildProgress::Started { step, name, .. } => BuildLine::Started { step: step as u64, name },
             BuildProgress::Transferred { step, what, current, total } => {
-                json!({"event": "transferred", "step": step, "what": what, "current": current, "total": total})
+                BuildLine::Transferred { step: step as u64, what, current, total }
             }
             BuildProgress::Output { step, stderr, data } => {
                 let text = self.0.text(step, stderr, data);
-                json!({"event": "output", "step": step, "stderr": stderr, "text": text})
+                BuildLine::Output { step: step as u64, stderr, text }
             }
             BuildProgress::Ended { step, cached, error } => {
                 self.0.end(step);
-                json!({"event": "ended", "step": step, "cached": cached, "error": error})
+                BuildLine::Ended { step: step as u64, cached, error }
             }
-            BuildProgress::Warning { message, lines, .. } => json!({"event": "warning", "message": message, "lines": lines}),
+            BuildProgress::Warning { message, lines, .. } => BuildLine::Warning { message, lines },
         })
     }
 }

@@ -5,15 +5,16 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use skep_own_api::alerts::{AlertStatus, PendingAlert, Problem};
+use skep_own_api::alerts::{AlertSettings, AlertStatus, PendingAlert, Problem};
 use skep_types::Secret;
 use skep_types::alert::{AlertFormat, AlertRequest, Alerts, KnownProblem};
 use skep_types::control::{ControlRequest, ControlResponse};
 
+use super::request::typed;
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
-use crate::schema::ALERTS;
+use crate::fields::unsigned;
 use crate::swarm::cluster::unexpected;
 
 fn shown(alerts: &Alerts) -> AlertStatus {
@@ -57,13 +58,14 @@ pub(crate) async fn get(State(app): State<ApiState>) -> Handled {
 }
 
 pub(crate) async fn configure(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let mut fields = body.fields(&ALERTS)?;
-    let url = fields.option::<String>("Url")?.map(Secret);
-    let format = match fields.get::<String>("Format")?.as_str() {
+    let body: AlertSettings = typed(body)?;
+    let url = body.url.map(Secret);
+    let format = match body.format.as_deref().unwrap_or_default() {
         "" => None,
         name => Some(format(name)?),
     };
-    let delay = Some(fields.number("Delay")?).filter(|nanoseconds| *nanoseconds != 0).map(Duration::from_nanos);
+    let delay =
+        Some(unsigned(body.delay.unwrap_or(0), || "Delay")?).filter(|nanoseconds| *nanoseconds != 0).map(Duration::from_nanos);
     request(&app, AlertRequest::Configure { url, format, delay }).await
 }
 

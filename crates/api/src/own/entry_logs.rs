@@ -11,7 +11,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::StreamExt;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
+use skep_own_api::entry::RequestLine;
 use skep_types::NodeId;
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::host::{LogOptions, LogRecord};
@@ -84,15 +85,19 @@ impl Names {
 }
 
 /// Returns the fields of a request. The numbers are texts in the log.
-fn shown(record: &LogRecord) -> Value {
-    let mut line = json!({"Time": record.time});
-    for (key, value) in &record.attrs {
-        line[key.as_str()] = match key.as_str() {
-            "Status" | "Duration" => value.parse::<u64>().map_or(Value::Null, Value::from),
-            _ => value.as_str().into(),
-        };
+fn shown(record: &LogRecord) -> RequestLine {
+    let text = |key: &str| record.attrs.get(key).cloned();
+    let number = |key: &str| record.attrs.get(key)?.parse().ok();
+    RequestLine {
+        time: Some(record.time.clone()),
+        client: text("Client"),
+        method: text("Method"),
+        host: text("Host"),
+        path: text("Path"),
+        status: number("Status"),
+        duration: number("Duration"),
+        ..RequestLine::default()
     }
-    line
 }
 
 async fn encode(app: &ApiState, names: &mut Names, item: LogItem) -> String {
@@ -101,14 +106,14 @@ async fn encode(app: &ApiState, names: &mut Names, item: LogItem) -> String {
             let mut line = shown(&record);
             let node = names.node(app, node).await;
             if let Some(task) = record.attrs.get("Task") {
-                line["Task"] = names.task(app, task, &node).await.into();
+                line.task = Some(names.task(app, task, &node).await);
             }
-            line["Node"] = node.into();
+            line.node = Some(node);
             line
         }
-        LogItem::Incomplete(why) => json!({"Error": why}),
+        LogItem::Incomplete(why) => RequestLine { error: Some(why), ..RequestLine::default() },
     };
-    format!("{line}\n")
+    format!("{}\n", json!(line))
 }
 
 /// Requests that are sorted by time. The key also contains the order of arrival.
@@ -228,6 +233,6 @@ mod tests {
     #[test]
     fn numbers_are_shown_as_numbers() {
         let LogItem::Record { record, .. } = item("1") else { panic!("a record") };
-        assert_eq!(shown(&record), json!({"Time": "1", "Status": 502, "Path": "/x"}));
+        assert_eq!(json!(shown(&record)), json!({"Time": "1", "Status": 502, "Path": "/x"}));
     }
 }

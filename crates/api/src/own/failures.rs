@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_explain::SoleNodes;
+use skep_own_api::swarm::Failures;
 use skep_types::ServiceId;
 use skep_types::control::{ControlRequest, NodeView};
 use skep_types::forecast::ForecastRequest;
@@ -42,8 +43,7 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     }
     let nodes: Vec<Value> = all.iter().map(nodes::shown).collect();
     let losses = skep_explain::failures(&nodes, &found, &forecasts, &sole);
-    let rows: Vec<Value> = losses.iter().map(skep_explain::NodeLoss::json).collect();
-    Ok(Json(json!({"Nodes": rows, "Unchecked": unchecked})).into_response())
+    Ok(Json(Failures { nodes: losses, unchecked }).into_response())
 }
 
 /// Returns the services whose image only one ready node has, with its host name. `pins` are the IDs of the images that no registry has.

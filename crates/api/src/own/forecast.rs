@@ -1,38 +1,22 @@
 //! `POST /skep/v1/forecast`: what a change would do to the tasks, as the managers' planner computes it. Nothing is written.
-//!
-//! | Body | Change |
-//! |---|---|
-//! | `{"Node": "ID", "Availability": "drain"}` | availability of a node: `active`, `pause` or `drain`; with `"Returns": true`, tasks with volumes wait for the node |
-//! | `{"Node": "ID", "Remove": true}` | removal of a node |
-//! | `{"Service": "ID", "Spec": {…}}` | the spec of a service, as for `/services/ID/update` |
-//! | `{"Service": "ID", "Replicas": 9}` | scale of a replicated service |
-//! | `{"Service": "ID", "Remove": true}` | removal of a service |
-//! | `{"Node": "ID", "Lose": true}` | failure of a node |
-//! | `{"Changes": [{"Spec": {…}}, {"Service": "ID", "Spec": {…}}, {"Service": "ID", "Remove": true}]}` | several services at once. The tasks of new services have `Name` instead of `Service` |
-//!
-//! If tasks leave a node, `Volumes` lists the volumes of each task whose files stay there. A task that waits for its volumes has
-//! `MoveTo` if they can move to another node.
 
 use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_own_api::forecast::{ChangeBody, Forecast, ForecastBody, StoppedTask, TaskEffect};
 use skep_types::ServiceId;
 use skep_types::control::ControlRequest;
 use skep_types::forecast::{ForecastOutcome, ForecastRequest, ServiceChange, TaskForecast};
 use skep_types::spec::Availability;
 
+use super::request::typed;
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
-use crate::schema::Schema;
 use crate::swarm::services;
-
-static FORECAST: Schema =
-    Schema { supported: "Availability Changes Lose Node Remove Replicas Returns Service Spec", objects: &[], unsupported: "" };
-static CHANGE: Schema = Schema { supported: "Remove Service Spec", objects: &[], unsupported: "" };
 
 pub(crate) async fn forecast(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let request = read(&app, body).await?;
@@ -63,11 +47,11 @@ fn created(request: &ForecastRequest) -> BTreeMap<String, String> {
 }
 
 /// Replaces the IDs of services that do not exist yet by their names.
-fn name_created(forecast: &mut Value, created: &BTreeMap<String, String>) {
-    for row in forecast.as_object_mut().into_iter().flatten().flat_map(|(_, rows)| rows.as_array_mut()).flatten() {
-        if let Some(name) = row["Service"].as_str().and_then(|id| created.get(id)) {
-            row["Name"] = json!(name);
-            row["Service"] = Value::Null;
+fn name_created(forecast: &mut Forecast, created: &BTreeMap<String, String>) {
+    for row in [&mut forecast.moves, &mut forecast.starts, &mut forecast.waits].into_iter().flatten() {
+        if let Some(name) = created.get(row.service_id()) {
+            row.name = Some(name.clone());
+            row.service = None;
         }
     }
 }
@@ -81,32 +65,25 @@ pub(crate) fn templates(services: &[Value]) -> BTreeMap<String, Value> {
 
 /// For each task that moves to another node, lists the volumes whose files stay on the old one. `templates` contains the task
 /// templates of the services by ID.
-pub(crate) fn add_volumes(forecast: &mut Value, templates: &BTreeMap<String, Value>) {
-    for row in forecast["Moves"].as_array_mut().into_iter().flatten().filter(|row| row["From"] != row["To"]) {
-        let template = row["Service"].as_str().and_then(|id| templates.get(id));
-        let volumes = template.map(skep_explain::local_volumes).unwrap_or_default();
-        if !volumes.is_empty() {
-            row["Volumes"] = json!(volumes);
-        }
+pub(crate) fn add_volumes(forecast: &mut Forecast, templates: &BTreeMap<String, Value>) {
+    for row in forecast.moves.iter_mut().filter(|row| row.from != row.to) {
+        let template = templates.get(row.service_id());
+        row.volumes = template.into_iter().flat_map(skep_explain::local_volumes).map(str::to_owned).collect();
     }
 }
 
 async fn read(app: &ApiState, body: JsonBody) -> Handled<ForecastRequest> {
-    let mut fields = body.fields(&FORECAST)?;
-    if let Some(changes) = fields.option::<Vec<Value>>("Changes")? {
+    let ForecastBody { node, availability, returns, lose, service, spec, replicas, remove, changes } = typed(body)?;
+    if let Some(changes) = changes {
         return changes_of_services(app, changes).await;
     }
-    let lose: bool = fields.get("Lose")?;
-    let (node, service): (String, String) = (fields.get("Node")?, fields.get("Service")?);
-    let availability = match fields.get::<String>("Availability")?.as_str() {
+    let availability = match availability.as_str() {
         "" => None,
         text => {
             let invalid = || ApiError::invalid(format!("invalid Availability {text:?}: must be active, pause or drain"));
             Some(Availability::named(text).ok_or_else(invalid)?)
         }
     };
-    let (remove, returns): (bool, bool) = (fields.get("Remove")?, fields.get("Returns")?);
-    let (spec, replicas): (Option<Value>, Option<u64>) = (fields.option("Spec")?, fields.option("Replicas")?);
     let is_node = !node.is_empty() && service.is_empty();
     let is_service = node.is_empty() && !service.is_empty();
     if lose {
@@ -135,13 +112,11 @@ fn unclear() -> ApiError {
 }
 
 /// Reads the changes of several services.
-async fn changes_of_services(app: &ApiState, changes: Vec<Value>) -> Handled<ForecastRequest> {
+async fn changes_of_services(app: &ApiState, changes: Vec<ChangeBody>) -> Handled<ForecastRequest> {
     let mut read = Vec::new();
     // IDs of services are random, so small numbers are free.
-    for (number, change) in (1..).zip(changes) {
-        let mut fields = JsonBody::from(change).fields(&CHANGE)?;
-        let (service, remove): (String, bool) = (fields.get("Service")?, fields.get("Remove")?);
-        let spec = match fields.option::<Value>("Spec")? {
+    for (number, ChangeBody { service, spec, remove }) in (1..).zip(changes) {
+        let spec = match spec {
             Some(spec) if service.is_empty() => Some(Box::new(services::read(app, spec.into()).await?)),
             Some(spec) => Some(Box::new(services::read_update(app, &service, spec.into()).await?)),
             None => None,
@@ -157,34 +132,23 @@ async fn changes_of_services(app: &ApiState, changes: Vec<Value>) -> Handled<For
 }
 
 /// Groups the effects by their kind.
-pub(crate) fn shown(effects: &[TaskForecast]) -> Value {
-    let mut out = json!({"Moves": [], "Starts": [], "Stops": [], "Waits": []});
+pub(crate) fn shown(effects: &[TaskForecast]) -> Forecast {
+    let mut out = Forecast::default();
     for effect in effects {
-        let mut row = json!({"Service": effect.service, "Slot": effect.slot});
-        let kind = match (&effect.from, &effect.outcome) {
-            (Some(from), ForecastOutcome::Runs(to)) => {
-                row["From"] = json!(from);
-                row["To"] = json!(to);
-                "Moves"
+        let from = effect.from.map(|node| node.to_string());
+        let row = TaskEffect { service: Some(effect.service.to_string()), slot: effect.slot, ..TaskEffect::default() };
+        match &effect.outcome {
+            ForecastOutcome::Runs(to) => {
+                let rows = if from.is_some() { &mut out.moves } else { &mut out.starts };
+                rows.push(TaskEffect { from, to: Some(to.to_string()), ..row });
             }
-            (None, ForecastOutcome::Runs(to)) => {
-                row["To"] = json!(to);
-                "Starts"
+            ForecastOutcome::Stops => {
+                out.stops.push(StoppedTask { service: effect.service.to_string(), slot: effect.slot, from })
             }
-            (from, ForecastOutcome::Stops) => {
-                row["From"] = json!(from);
-                "Stops"
+            ForecastOutcome::Waits(reason) => {
+                let move_to = effect.move_to.map(|node| node.to_string());
+                out.waits.push(TaskEffect { reason: Some(reason.clone()), from: effect.move_to.and(from), move_to, ..row });
             }
-            (_, ForecastOutcome::Waits(reason)) => {
-                row["Reason"] = json!(reason);
-                if let Some(node) = effect.move_to {
-                    (row["From"], row["MoveTo"]) = (json!(effect.from), json!(node));
-                }
-                "Waits"
-            }
-        };
-        if let Some(rows) = out[kind].as_array_mut() {
-            rows.push(row);
         }
     }
     out
@@ -192,18 +156,20 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use skep_types::NodeId;
 
     use super::*;
 
     #[test]
     fn tasks_that_leave_their_volumes_are_marked() {
-        let mut out = json!({"Moves": [
+        let out = json!({"Moves": [
             {"Service": "db", "From": "a", "To": "b"}, {"Service": "db", "From": "a", "To": "a"}, {"Service": "web", "From": "a", "To": "b"},
         ]});
+        let mut out: Forecast = serde_json::from_value(out).unwrap();
         let template = json!({"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": "pg", "Target": "/data"}]}});
         add_volumes(&mut out, &[("db".to_owned(), template), ("web".to_owned(), json!({}))].into());
-        let volumes = [0, 1, 2].map(|row| out["Moves"][row]["Volumes"].clone());
+        let volumes = [0, 1, 2].map(|row| json!(out)["Moves"][row]["Volumes"].clone());
         assert_eq!(volumes, [json!(["pg"]), Value::Null, Value::Null]);
     }
 
@@ -222,6 +188,7 @@ mod tests {
             effect(3, Some(1), ForecastOutcome::Stops),
             effect(4, Some(1), ForecastOutcome::Waits("w1: drained".to_owned())),
         ]);
+        let out = json!(out);
         let slots = ["Moves", "Starts", "Stops", "Waits"].map(|kind| out[kind][0]["Slot"].as_u64());
         assert_eq!(slots, [Some(1), Some(2), Some(3), Some(4)]);
         assert_eq!((&out["Moves"][0]["To"], &out["Waits"][0]["Reason"]), (&json!(NodeId(2)), &json!("w1: drained")));

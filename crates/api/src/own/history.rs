@@ -8,6 +8,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
+use skep_own_api::history::{ChangedService, HistoryEntry};
 use skep_types::Time;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::deploy::{DeployRecord, DeployState};
@@ -156,8 +157,8 @@ fn mark_complete(changes: &mut [ServiceChange]) {
     }
 }
 
-/// Returns the deploys as JSON, newest first.
-fn list(changes: Vec<StackChange>, records: &[StoredDeploy]) -> Vec<Value> {
+/// Returns the deploys, newest first.
+fn list(changes: Vec<StackChange>, records: &[StoredDeploy]) -> Vec<HistoryEntry> {
     let mut changes: Vec<ServiceChange> = changes.into_iter().map(ServiceChange::from).collect();
     changes.extend(older_changes(records, &changes));
     mark_complete(&mut changes);
@@ -166,7 +167,7 @@ fn list(changes: Vec<StackChange>, records: &[StoredDeploy]) -> Vec<Value> {
     deploys.iter().zip(numbers).rev().map(|(deploy, number)| shown(deploy, number)).collect()
 }
 
-fn shown(deploy: &[ServiceChange], number: u64) -> Value {
+fn shown(deploy: &[ServiceChange], number: u64) -> HistoryEntry {
     let record = deploy.first().and_then(|change| change.deploy);
     let has_failed = record.is_some_and(|record| matches!(record.state, DeployState::Reverting | DeployState::Failed));
     let service = |(first, last): (&ServiceChange, &ServiceChange)| {
@@ -177,7 +178,13 @@ fn shown(deploy: &[ServiceChange], number: u64) -> Value {
             ChangeKind::Updated => "updated",
             ChangeKind::Removed => "removed",
         };
-        json!({"ID": change.id, "Name": change.name, "Change": kind, "Spec": change.spec, "Reverted": is_reverted})
+        ChangedService {
+            id: change.id.clone(),
+            name: change.name.clone(),
+            change: kind.to_owned(),
+            spec: change.spec.clone(),
+            reverted: is_reverted,
+        }
     };
     let mut services: Vec<(&ServiceChange, &ServiceChange)> = Vec::new();
     for change in deploy {
@@ -188,11 +195,13 @@ fn shown(deploy: &[ServiceChange], number: u64) -> Value {
     }
     let time = record.map(|record| record.started).or(deploy.first().map(|change| change.time)).unwrap_or_default();
     // Two deploys cannot begin at the same nanosecond, because all changes pass through one log.
-    json!({
-        "Time": time.rfc3339(), "ID": time.0.to_string(), "Number": number,
-        "State": record.map_or(json!(""), |record| json!(record.state)),
-        "Services": services.into_iter().map(service).collect::<Vec<_>>(),
-    })
+    HistoryEntry {
+        time: time.rfc3339(),
+        id: time.0.to_string(),
+        number,
+        state: json!(record.map(|record| record.state)).as_str().unwrap_or_default().to_owned(),
+        services: services.into_iter().map(service).collect(),
+    }
 }
 
 pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<String>) -> Handled {
@@ -200,7 +209,7 @@ pub(crate) async fn history(State(app): State<ApiState>, Path(stack): Path<Strin
 }
 
 /// Returns the deploys of a stack, newest first.
-pub(super) async fn entries(app: &ApiState, stack: &str) -> Handled<Vec<Value>> {
+pub(super) async fn entries(app: &ApiState, stack: &str) -> Handled<Vec<HistoryEntry>> {
     let changes = match app.cluster.call(ControlRequest::GetStackHistory { stack: stack.to_owned() }).await? {
         ControlResponse::StackHistory(changes) => changes,
         other => return Err(unexpected(&other)),
@@ -257,7 +266,7 @@ mod tests {
             [(2, "job"), (100, "web"), (200, "web")].map(|(at, name)| ServiceChange { deploy, ..change(at, name, Updated) });
         let all = deploys([&[change(1, "web", Created)], &managed[..], &[change(201, "db", Updated)]].concat());
         assert_eq!(all.iter().map(Vec::len).collect::<Vec<_>>(), [1, 3, 1]);
-        let entry = shown(&all[1], 2);
+        let entry = json!(shown(&all[1], 2));
         let [job, web] = [0, 1].map(|position| &entry["Services"][position]);
         assert_eq!(json!([entry["ID"], entry["State"], job["Reverted"], web["Reverted"]]), json!(["7", "failed", false, true]));
         assert_eq!(web["Spec"], managed[1].spec);

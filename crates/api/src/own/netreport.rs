@@ -3,37 +3,45 @@
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use skep_own_api::network::{DnsNames, Namespace, NetworkFinding, NetworkState};
 use skep_types::netreport::{Finding, NamesReport, NamespaceReport, NetworkReport};
 
 use crate::ApiState;
 use crate::error::Handled;
 
-fn space(s: &NamespaceReport) -> Value {
-    json!({
-        "Name": s.name, "Links": s.links, "Neighbours": s.neighbours, "Forwarding": s.forwarding, "Sets": s.sets,
-        "Chains": s.chains, "Differences": s.differences,
-    })
+fn space(report: NamespaceReport) -> Namespace {
+    let NamespaceReport { name, links, neighbours, forwarding, sets, chains, differences } = report;
+    Namespace { name, links, neighbours, forwarding, sets, chains, differences }
 }
 
-fn finding(f: &Finding) -> Value {
-    json!({"Level": f.level.as_str(), "About": f.about, "Peer": f.peer.map(|p| p.to_string()), "Text": f.text, "Commands": f.commands})
+fn finding(Finding { level, about, peer, text, commands }: Finding) -> NetworkFinding {
+    NetworkFinding {
+        level: level.as_str().to_owned(),
+        about: about.to_owned(),
+        peer: peer.map(|node| node.to_string()),
+        text,
+        commands,
+    }
 }
 
-fn shown(r: &NetworkReport) -> Value {
-    let names = |n: &NamesReport| json!({"Container": n.container, "Network": n.network, "Names": n.names});
-    json!({
-        "NodeID": r.node.map(|n| n.to_string()), "Addr": r.addr, "MTU": r.mtu, "Features": r.features,
-        "Spaces": r.spaces.iter().map(space).collect::<Vec<_>>(), "Names": r.names.iter().map(names).collect::<Vec<_>>(),
-        "Findings": r.findings.iter().map(finding).collect::<Vec<_>>(),
-    })
+fn shown(report: NetworkReport) -> NetworkState {
+    let names = |NamesReport { container, network, names }| DnsNames { container, network, names };
+    NetworkState {
+        node_id: report.node.map(|node| node.to_string()),
+        addr: report.addr.map(|addr| addr.to_string()),
+        mtu: report.mtu,
+        features: report.features,
+        spaces: report.spaces.into_iter().map(space).collect(),
+        names: report.names.into_iter().map(names).collect(),
+        findings: report.findings.into_iter().map(finding).collect(),
+    }
 }
 
 pub(crate) async fn dump(State(app): State<ApiState>) -> Handled {
-    Ok(Json(shown(&app.networks.report(false, Vec::new()).await)).into_response())
+    Ok(Json(shown(app.networks.report(false, Vec::new()).await)).into_response())
 }
 
 pub(crate) async fn doctor(State(app): State<ApiState>) -> Handled {
     let managers = app.cluster.info().await.managers;
-    Ok(Json(shown(&app.networks.report(true, managers).await)).into_response())
+    Ok(Json(shown(app.networks.report(true, managers).await)).into_response())
 }

@@ -8,19 +8,19 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use skep_own_api::volumes::{Kept, NodeVolume, RemainingVolumes, StandbyCopy, UseBody};
 use skep_types::Time;
 use skep_types::container::{ContainerInfo, VolumeInfo};
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::volume::is_on_disk;
 use tokio::time::{Instant, timeout_at};
 
+use super::request::typed;
 use crate::ApiState;
 use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
 use crate::host::volumes::{ListQuery, find, select};
 use crate::query::QueryFields;
-use crate::schema::VOLUME_USE;
 use crate::server::admission;
 use crate::swarm::cluster::unexpected;
 use crate::swarm::nodes;
@@ -59,9 +59,8 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
             if select(&app, vec![volume.clone()], query.filters.as_deref()).await?.is_empty() {
                 continue;
             }
-            let mut row = row(&volume, &[], size);
-            (row["Services"], row["Standby"]) = (json!([copy.service]), json!({"Time": copy.time.map(Time::rfc3339)}));
-            rows.push(row);
+            let standby = Some(StandbyCopy { time: copy.time.map(Time::rfc3339) });
+            rows.push(NodeVolume { services: vec![copy.service], standby, ..row(&volume, &[], size) });
         }
     }
     Ok(Json(rows).into_response())
@@ -73,9 +72,8 @@ pub(crate) async fn kept(State(app): State<ApiState>, QueryFields(query): QueryF
     for (kept, size) in app.volumes.kept(MEASURING).await {
         let volume = VolumeInfo { name: kept.name, ..VolumeInfo::default() };
         if !select(&app, vec![volume.clone()], query.filters.as_deref()).await?.is_empty() {
-            let mut row = row(&volume, &[], size);
-            row["Kept"] = json!({"ID": kept.id, "Until": kept.until.rfc3339()});
-            rows.push(row);
+            let kept = Some(Kept { id: kept.id.to_string(), until: kept.until.rfc3339() });
+            rows.push(NodeVolume { kept, ..row(&volume, &[], size) });
         }
     }
     Ok(Json(rows).into_response())
@@ -103,15 +101,14 @@ pub(crate) async fn remove_preview(State(app): State<ApiState>, QueryFields(quer
             Err(e) => return Err(e.into()),
         }
     }
-    Ok(Json(json!({"InUse": in_use})).into_response())
+    Ok(Json(RemainingVolumes { in_use }).into_response())
 }
 
 /// Lets the task that uses a volume run on another node, with the files there.
 pub(crate) async fn choose(State(app): State<ApiState>, Path(volume): Path<String>, body: JsonBody) -> Handled {
-    let mut fields = body.fields(&VOLUME_USE)?;
-    let node = nodes::own(&app, fields.get("Node")?).await;
-    let accept_age = Some(Duration::from_nanos(fields.get("AcceptAge")?)).filter(|age| !age.is_zero());
-    let empty: bool = fields.get("Empty")?;
+    let UseBody { node, accept_age, empty } = typed(body)?;
+    let node = nodes::own(&app, node).await;
+    let accept_age = accept_age.map(Duration::from_nanos).filter(|age| !age.is_zero());
     if empty && accept_age.is_some() {
         return Err(ApiError::new(
             Code::InvalidArgument,
@@ -124,18 +121,23 @@ pub(crate) async fn choose(State(app): State<ApiState>, Path(volume): Path<Strin
     }
 }
 
-fn row(volume: &VolumeInfo, containers: &[ContainerInfo], size: Option<u64>) -> Value {
+fn row(volume: &VolumeInfo, containers: &[ContainerInfo], size: Option<u64>) -> NodeVolume {
     let uses = |c: &&ContainerInfo| c.mounts.iter().any(|m| m.kind == "volume" && m.name == volume.name);
     let users: Vec<&ContainerInfo> = containers.iter().filter(uses).collect();
     let services: BTreeSet<&String> = users.iter().filter_map(|c| c.config.labels.get(SERVICE)).collect();
-    json!({
-        "Name": volume.name, "Driver": volume.driver(), "Size": size, "Services": services,
-        "InUse": users.iter().any(|c| c.pid != 0),
-    })
+    NodeVolume {
+        name: volume.name.clone(),
+        driver: volume.driver().to_owned(),
+        size,
+        services: services.into_iter().cloned().collect(),
+        in_use: users.iter().any(|c| c.pid != 0),
+        ..NodeVolume::default()
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use skep_types::container::MountPoint;
 
     use super::*;
@@ -151,7 +153,7 @@ mod tests {
         let volume = VolumeInfo { name: "pg".to_owned(), ..VolumeInfo::default() };
         let containers = [container("db", "pg", 0), container("db", "pg", 7), container("web", "cache", 8)];
         let shown = row(&volume, &containers, Some(5));
-        assert_eq!(shown, json!({"Name": "pg", "Driver": "local", "Size": 5, "Services": ["db"], "InUse": true}));
-        assert_eq!(row(&volume, &containers[..1], None)["InUse"], false);
+        assert_eq!(json!(shown), json!({"Name": "pg", "Driver": "local", "Size": 5, "Services": ["db"], "InUse": true}));
+        assert!(!row(&volume, &containers[..1], None).in_use);
     }
 }

@@ -7,14 +7,15 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use axum::{Extension, Json, Router};
-use skep_own_api::access::{CreatedLink, Session};
+use skep_own_api::access::{CreatedLink, LinkBody, Session};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::page::{PageAccess, PageRequest, PageRole};
 
+use super::request::typed;
 use crate::ApiState;
 use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
-use crate::schema::PAGE_LINK;
+use crate::fields::unsigned;
 use crate::server::authorize::ClientIdentity;
 use crate::server::listen::serve_connection;
 use crate::server::origin::ConnectionOrigin;
@@ -99,13 +100,13 @@ pub(crate) async fn create_link(
     Extension(client): Extension<ClientIdentity>,
     body: JsonBody,
 ) -> Handled {
-    let mut fields = body.fields(&PAGE_LINK)?;
-    let role = match fields.get::<String>("Role")?.as_str() {
+    let body: LinkBody = typed(body)?;
+    let role = match body.role.as_str() {
         "admin" => PageRole::Admin,
         "" | "viewer" => PageRole::Viewer,
         other => return Err(ApiError::invalid(format!("invalid Role {other:?}: must be admin or viewer"))),
     };
-    let lifetime = match fields.number("Lifetime")? {
+    let lifetime = match unsigned(body.lifetime, || "Lifetime")? {
         0 => DEFAULT_LIFETIME,
         nanoseconds => Duration::from_nanos(nanoseconds),
     };

@@ -7,7 +7,7 @@ use std::path::Path;
 use axum::Json;
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use skep_own_api::volumes::HostPath;
 use skep_types::control::Code;
 
 use crate::error::{ApiError, Handled};
@@ -31,21 +31,29 @@ pub(crate) async fn describe(QueryFields(query): QueryFields<PathQuery>) -> Hand
     Ok(Json(found.map_err(|e| failed(e.to_string()))?).into_response())
 }
 
-fn read(path: &Path) -> std::io::Result<Value> {
+fn read(path: &Path) -> std::io::Result<HostPath> {
     let meta = match std::fs::metadata(path) {
-        Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(json!({"Exists": false})),
+        Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(HostPath::default()),
         result => result?,
     };
     let is_empty = meta.is_dir() && std::fs::read_dir(path)?.next().is_none();
-    Ok(json!({"Exists": true, "Empty": is_empty, "Inode": meta.ino(), "Changed": [meta.ctime(), meta.ctime_nsec()]}))
+    Ok(HostPath {
+        exists: true,
+        empty: Some(is_empty),
+        inode: Some(meta.ino()),
+        changed: Some((meta.ctime(), meta.ctime_nsec())),
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn missing_empty_and_filled_directories_are_distinguished() {
+        let read = |path: &Path| read(path).map(|found| json!(found));
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(&dir.path().join("a")).unwrap(), json!({"Exists": false}));
         assert_eq!(read(dir.path()).unwrap()["Empty"], true);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
 use skep_engine_api::{BackupTarget, S3Access};
+use skep_own_api::backups::{Backup, BackupBody, BackupWork, VolumeUser};
 use skep_types::Time;
 use skep_types::backup::BackupAccess;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
@@ -15,12 +15,11 @@ use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, RestoreSource
 use skep_types::stored_backup::{Reading, StoredBackup};
 use tokio::time::Instant;
 
+use super::request::typed;
 use super::volume_backups::{origin, shown, target, until};
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
-use crate::fields::JsonFields;
-use crate::schema::SWARM_BACKUPS;
 use crate::swarm::cluster::unexpected;
 use crate::swarm::nodes;
 
@@ -29,9 +28,9 @@ const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_se
 /// Time for which the managers or the node may be unable to answer, for example during an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn source(fields: &mut JsonFields) -> Handled<Option<RestoreSource>> {
-    let kept: String = fields.get("Kept")?;
-    let BackupTarget { location, key, former_keys, s3 } = target(fields)?;
+fn source(body: &BackupBody) -> Handled<Option<RestoreSource>> {
+    let kept = body.kept.clone();
+    let BackupTarget { location, key, former_keys, s3 } = target(body);
     let S3Access { endpoint, region, id, secret, token, ca_bundle } = s3;
     let access = Box::new(BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle });
     match (kept.is_empty(), location.is_empty()) {
@@ -43,17 +42,17 @@ fn source(fields: &mut JsonFields) -> Handled<Option<RestoreSource>> {
 }
 
 /// Reads the backups that `choose` has returned.
-fn chosen(fields: &mut JsonFields) -> Handled<Vec<StoredBackup>> {
-    let read = |backup: &Value| {
+fn chosen(body: &BackupBody) -> Handled<Vec<StoredBackup>> {
+    let read = |backup: &Backup| {
         Some(StoredBackup {
-            volume: backup["Volume"].as_str()?.to_owned(),
-            time: Time(skep_units::date::parse(backup["Time"].as_str()?)?.try_into().ok()?),
-            origin: backup["Origin"].as_str()?.parse().ok()?,
-            size: backup["Size"].as_u64()?,
+            volume: Some(backup.volume.clone()).filter(|name| !name.is_empty())?,
+            time: Time(skep_units::date::parse(&backup.time)?.try_into().ok()?),
+            origin: backup.origin.parse().ok()?,
+            size: backup.size?,
             ..StoredBackup::default()
         })
     };
-    let all = fields.get::<Vec<Value>>("Backups")?.iter().map(read).collect::<Option<_>>();
+    let all = body.backups.iter().map(read).collect::<Option<_>>();
     all.ok_or_else(|| ApiError::invalid("each of Backups needs Volume, Time, Origin and Size"))
 }
 
@@ -62,34 +61,45 @@ pub(crate) async fn handle(
     Path((volume, work)): Path<(String, String)>,
     body: JsonBody,
 ) -> Handled {
-    let mut fields = body.fields(&SWARM_BACKUPS)?;
+    let body: BackupBody = typed(body)?;
     let read = |reading| BackupGoal::Read(reading, None);
     let goal = match work.as_str() {
         "list" => read(Reading::List),
         "check" => read(Reading::Check),
         "choose" => read(Reading::Choose),
         "to-volume" => read(Reading::ToVolume),
-        "to-directory" => read(Reading::ToDirectory(fields.get("Directory")?)),
+        "to-directory" => read(Reading::ToDirectory(body.directory.clone())),
         "make" => BackupGoal::Make(None),
-        "restore" => BackupGoal::Restore(chosen(&mut fields)?),
+        "restore" => BackupGoal::Restore(chosen(&body)?),
         _ => return Err(ApiError::new(Code::NotFound, "page not found")),
     };
     let request = BackupRequest {
         volume,
-        node: nodes::own(&app, fields.get("Node")?).await,
-        source: source(&mut fields)?,
-        until: until(&mut fields)?,
-        origin: origin(&mut fields)?,
-        is_alone: fields.get("Alone")?,
-        repin: fields.get("Repin")?,
+        node: nodes::own(&app, body.node.clone()).await,
+        source: source(&body)?,
+        until: until(&body),
+        origin: origin(&body)?,
+        is_alone: body.alone,
+        repin: body.repin,
         goal,
     };
     let BackupAnswer { id, node, host, users, report, .. } = complete(&app, request).await?;
-    let stored = |backup: &StoredBackup| json!({"Volume": backup.volume, "Time": backup.time.rfc3339(), "Origin": backup.origin, "Size": backup.size, "Sent": backup.sent});
-    let backups: Vec<Value> = report.listed.iter().map(shown).chain(report.backups.iter().map(stored)).collect();
-    let users: Vec<Value> = users.iter().map(|(name, has_task)| json!({"Name": name, "HasTask": has_task})).collect();
-    let out =
-        json!({"ID": id, "NodeID": node, "Hostname": host, "Services": users, "Backups": backups, "Omitted": report.omitted});
+    let stored = |backup: &StoredBackup| Backup {
+        volume: backup.volume.clone(),
+        time: backup.time.rfc3339(),
+        origin: backup.origin.to_string(),
+        size: Some(backup.size),
+        sent: backup.sent,
+        ..Backup::default()
+    };
+    let out = BackupWork {
+        id: id.to_string(),
+        node_id: node.to_string(),
+        hostname: host,
+        services: users.into_iter().map(|(name, has_task)| VolumeUser { name, has_task }).collect(),
+        backups: report.listed.iter().map(shown).chain(report.backups.iter().map(stored)).collect(),
+        omitted: report.omitted,
+    };
     Ok(Json(out).into_response())
 }
 

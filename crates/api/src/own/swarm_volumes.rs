@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use skep_options::volume::{is_protected, recorded_names};
+use skep_own_api::volumes::{SwarmVolume, VolumeCopy};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
 use skep_types::stamp::NodeVolumes;
@@ -35,12 +36,18 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         let constraints: BTreeSet<&String> =
             users.clone().flat_map(|service| &service.spec.task.placement.constraints).collect();
         let is_protected = users.clone().any(|service| is_protected(service));
-        let copies = copies.get(name).into_iter().flatten().filter(|copy| copy["NodeID"] != record.holder.to_string());
-        json!({
-            "Name": name, "NodeID": record.holder, "Origin": record.claim.files.origin(), "Generation": record.claim.generation,
-            "Since": record.since.rfc3339(), "Services": users.map(|service| &service.spec.name).collect::<Vec<_>>(),
-            "Constraints": constraints, "Protected": is_protected, "Copies": copies.collect::<Vec<_>>(),
-        })
+        let copies = copies.get(name).into_iter().flatten().filter(|copy| copy.node_id != record.holder.to_string());
+        SwarmVolume {
+            name: name.clone(),
+            node_id: record.holder.to_string(),
+            origin: record.claim.files.origin().map(|origin| origin.to_string()),
+            generation: record.claim.generation,
+            since: record.since.rfc3339(),
+            services: users.map(|service| service.spec.name.clone()).collect(),
+            constraints: constraints.into_iter().cloned().collect(),
+            protected: is_protected,
+            copies: copies.cloned().collect(),
+        }
     };
     Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())
 }
@@ -72,12 +79,16 @@ fn users(services: &[Arc<Service>]) -> BTreeMap<String, Vec<&Service>> {
 }
 
 /// Returns the files that the nodes report, by the name of their volume.
-fn copies(nodes: &[NodeView]) -> BTreeMap<&String, Vec<Value>> {
-    let mut copies: BTreeMap<&String, Vec<Value>> = BTreeMap::new();
+fn copies(nodes: &[NodeView]) -> BTreeMap<&String, Vec<VolumeCopy>> {
+    let mut copies: BTreeMap<&String, Vec<VolumeCopy>> = BTreeMap::new();
     for node in nodes.iter().map(|view| &view.node) {
         for (name, volume) in node.description.volumes.iter().flat_map(|volumes| &volumes.by_name) {
             let Some(files) = volume.files else { continue };
-            let copy = json!({"NodeID": node.id, "Origin": files.stamp.origin, "Generation": files.stamp.generation});
+            let copy = VolumeCopy {
+                node_id: node.id.to_string(),
+                origin: files.stamp.origin.to_string(),
+                generation: files.stamp.generation,
+            };
             copies.entry(name).or_default().push(copy);
         }
     }

@@ -16,7 +16,7 @@ use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use serde_json::json;
+use skep_own_api::entry::{CheckBody, CheckResult};
 use skep_tls::AcceptAny;
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::site::EntryRequest;
@@ -26,10 +26,10 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::entry;
+use super::request::typed;
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
-use crate::schema::ENTRY_CHECK;
 
 /// Time for a response. The user waits for it.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
@@ -126,7 +126,7 @@ async fn other_entry(app: &ApiState, address: &Address, own: IpAddr) -> Option<I
 }
 
 pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let url: String = body.fields(&ENTRY_CHECK)?.get("Url")?;
+    let CheckBody { url } = typed(body)?;
     let address = Address::parse(&url).map_err(ApiError::invalid)?;
     let node = app.cluster.info().await.node_addr.parse::<IpAddr>();
     let node = node.map_err(|_| ApiError::invalid(format!("check {url}: this host is not in a swarm")))?;
@@ -140,11 +140,10 @@ pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handle
     let ((result, duration), dns_error) = tokio::join!(request, address.dns_error());
     let (status, problem, error) = match result {
         Ok(status) => (Some(status), None, None),
-        Err((problem, error)) => (None, Some(problem), Some(error)),
+        Err((problem, error)) => (None, Some(problem.to_owned()), Some(error)),
     };
     let duration = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let response = json!({"Status": status, "Problem": problem, "Error": error, "Duration": duration, "DNSError": dns_error});
-    Ok(Json(response).into_response())
+    Ok(Json(CheckResult { status, problem, error, duration, dns_error }).into_response())
 }
 
 #[cfg(test)]

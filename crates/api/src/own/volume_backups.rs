@@ -3,70 +3,76 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
 use skep_engine_api::{BackupInfo, BackupTarget, RestoreOrder, S3Access};
+use skep_own_api::backups::{Backup, BackupBody, ObjectStore};
 use skep_types::{OriginId, Secret, Time};
 
+use super::request::typed;
 use crate::ApiState;
 use crate::body::{JsonBody, progress};
 use crate::error::{ApiError, Handled};
-use crate::fields::JsonFields;
-use crate::schema::BACKUP;
 
-pub(crate) fn target(fields: &mut JsonFields) -> Handled<BackupTarget> {
-    let mut s3 = fields.object("S3")?;
-    let s3 = S3Access {
-        endpoint: s3.get("Endpoint")?,
-        region: s3.get("Region")?,
-        id: s3.get("ID")?,
-        secret: s3.get::<Secret>("Secret")?,
-        token: s3.get::<Secret>("Token")?,
-        ca_bundle: s3.get("CABundle")?,
-    };
-    Ok(BackupTarget { location: fields.get("Target")?, key: fields.get("Key")?, former_keys: fields.get("FormerKeys")?, s3 })
+pub(crate) fn target(body: &BackupBody) -> BackupTarget {
+    let ObjectStore { endpoint, region, id, secret, token, ca_bundle } = body.s3.clone().unwrap_or_default();
+    BackupTarget {
+        location: body.target.clone(),
+        key: Secret(body.key.clone()),
+        former_keys: body.former_keys.iter().cloned().map(Secret).collect(),
+        s3: S3Access { endpoint, region, id, secret: Secret(secret), token: Secret(token), ca_bundle },
+    }
 }
 
 pub(crate) async fn back_up(State(app): State<ApiState>, Path(name): Path<String>, body: JsonBody) -> Handled {
-    let mut fields = body.fields(&BACKUP)?;
-    let keep: String = fields.get("Keep")?;
-    Ok(progress(app.volumes.back_up(&name, target(&mut fields)?, &keep).await?))
+    let body: BackupBody = typed(body)?;
+    Ok(progress(app.volumes.back_up(&name, target(&body), &body.keep).await?))
 }
 
 pub(crate) async fn list(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let mut fields = body.fields(&BACKUP)?;
-    let volume: String = fields.get("Volume")?;
-    let found = app.volumes.backups(&volume, target(&mut fields)?).await?;
+    let body: BackupBody = typed(body)?;
+    let found = app.volumes.backups(&body.volume, target(&body)).await?;
     Ok(Json(found.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
 pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let mut fields = body.fields(&BACKUP)?;
-    let volume: String = fields.get("Volume")?;
-    let found = app.volumes.check_backups(&volume, target(&mut fields)?).await?;
+    let body: BackupBody = typed(body)?;
+    let found = app.volumes.check_backups(&body.volume, target(&body)).await?;
     Ok(Json(found.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
-pub(crate) fn shown(backup: &BackupInfo) -> Value {
-    json!({
-        "Volume": backup.volume, "Time": backup.time.rfc3339(), "Host": backup.host, "Files": backup.files, "Size": backup.size,
-        "Sent": backup.sent, "Damaged": backup.is_damaged, "Origin": backup.origin, "Group": backup.group, "Damage": backup.damage,
-        "LostFiles": backup.lost_files,
-    })
+pub(crate) fn shown(backup: &BackupInfo) -> Backup {
+    Backup {
+        volume: backup.volume.clone(),
+        time: backup.time.rfc3339(),
+        origin: backup.origin.to_string(),
+        size: Some(backup.size),
+        sent: backup.sent,
+        host: Some(backup.host.clone()),
+        files: Some(backup.files),
+        group: Some(backup.group.clone()),
+        damaged: Some(backup.is_damaged),
+        damage: Some(backup.damage.clone()),
+        lost_files: Some(backup.lost_files.clone()),
+    }
 }
 
-pub(crate) fn until(fields: &mut JsonFields) -> Handled<Option<Time>> {
-    Ok(fields.option::<u64>("Until")?.map(Time::from_unix_seconds))
+pub(crate) fn until(body: &BackupBody) -> Option<Time> {
+    body.until.map(Time::from_unix_seconds)
 }
 
-pub(crate) fn origin(fields: &mut JsonFields) -> Handled<Option<OriginId>> {
+pub(crate) fn origin(body: &BackupBody) -> Handled<Option<OriginId>> {
     let wrong = |text: &str| ApiError::invalid(format!("invalid origin {text:?}: use one that skep volume backups lists"));
-    fields.option::<String>("Origin")?.map(|text| text.parse().map_err(|_| wrong(&text))).transpose()
+    body.origin.as_deref().map(|text| text.parse().map_err(|_| wrong(text))).transpose()
 }
 
 pub(crate) async fn restore(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let mut fields = body.fields(&BACKUP)?;
-    let (until, origin) = (until(&mut fields)?, origin(&mut fields)?);
-    let (volume, directory, kept) = (fields.get("Volume")?, fields.get("Directory")?, fields.get("Kept")?);
-    let order = RestoreOrder { volume, directory, until, origin, kept, target: target(&mut fields)? };
+    let body: BackupBody = typed(body)?;
+    let order = RestoreOrder {
+        target: target(&body),
+        until: until(&body),
+        origin: origin(&body)?,
+        volume: body.volume,
+        directory: body.directory,
+        kept: body.kept,
+    };
     Ok(progress(app.volumes.restore(order).await?))
 }

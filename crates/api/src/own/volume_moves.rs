@@ -3,31 +3,38 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use skep_own_api::volumes::{MoveBody, MoveStatus};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::moving::{MoveRequest, MoveView, VolumeMove};
 
+use super::request::typed;
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::Handled;
-use crate::schema::VOLUME_MOVE;
 use crate::swarm::cluster::unexpected;
 use crate::swarm::nodes;
 
 /// Describes a move.
-pub(crate) fn shown(state: &VolumeMove) -> Value {
-    json!({
-        "Volumes": state.volumes, "From": state.from, "To": state.to, "Size": state.size, "Step": state.step.as_str(),
-        "Since": state.since.rfc3339(), "Error": state.error, "ID": state.id, "IsRestore": state.restore.is_some(),
-    })
+pub(crate) fn shown(state: &VolumeMove) -> MoveStatus {
+    MoveStatus {
+        id: state.id.to_string(),
+        is_restore: state.restore.is_some(),
+        volumes: state.volumes.clone(),
+        from: state.from.to_string(),
+        to: state.to.to_string(),
+        size: state.size,
+        step: state.step.as_str().to_owned(),
+        since: state.since.rfc3339(),
+        error: state.error.clone(),
+        ..MoveStatus::default()
+    }
 }
 
 async fn call(app: &ApiState, request: MoveRequest) -> Handled {
     match app.cluster.call(ControlRequest::MoveVolume(request)).await? {
         ControlResponse::VolumeMove(view) => {
             let MoveView { state, service, service_name, sent } = *view;
-            let mut out = shown(&state);
-            (out["ServiceID"], out["Service"], out["Sent"]) = (json!(service), json!(service_name), json!(sent));
+            let out = MoveStatus { service_id: service.to_string(), service: service_name, sent: Some(sent), ..shown(&state) };
             Ok(Json(out).into_response())
         }
         other => Err(unexpected(&other)),
@@ -39,11 +46,9 @@ pub(crate) async fn get(State(app): State<ApiState>, Path(volume): Path<String>)
 }
 
 pub(crate) async fn begin(State(app): State<ApiState>, Path(volume): Path<String>, body: JsonBody) -> Handled {
-    let mut fields = body.fields(&VOLUME_MOVE)?;
-    let node = nodes::own(&app, fields.get("Node")?).await;
-    let from: String = fields.get("From")?;
+    let MoveBody { node, from, replace, repin } = typed(body)?;
+    let node = nodes::own(&app, node).await;
     let from = if from.is_empty() { from } else { nodes::own(&app, from).await };
-    let (replace, repin) = (fields.get("Replace")?, fields.get("Repin")?);
     call(&app, MoveRequest::Begin { volume, node, from, replace, repin }).await
 }
 

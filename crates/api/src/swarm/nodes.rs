@@ -159,8 +159,8 @@ pub(crate) async fn update(
 }
 
 /// Reads the field `Role` of a join token.
-pub(crate) fn read_role(f: &mut JsonFields) -> Handled<Role> {
-    match f.get::<String>("Role")?.to_ascii_lowercase().as_str() {
+pub(crate) fn read_role(text: &str) -> Handled<Role> {
+    match text.to_ascii_lowercase().as_str() {
         "manager" => Ok(Role::Manager),
         "worker" => Ok(Role::Worker),
         other => Err(ApiError::invalid(format!("invalid Role: {other:?}: must be worker or manager"))),

@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use skep_options::SCALE;
+use skep_own_api::scale::{ReplicaChange, Trial, Usage};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::object::Service;
 use skep_types::scale::{ScaleChange, ScaleNote, ScaleStatus, ScaleTrial, ScaleUsage};
@@ -28,10 +29,9 @@ fn note(note: &ScaleNote) -> Value {
     }
 }
 
-fn changes(changes: &[ScaleChange]) -> Vec<Value> {
-    let change =
-        |change: &ScaleChange| json!({"At": change.at.rfc3339(), "From": change.from, "To": change.to, "Cause": change.cause});
-    changes.iter().map(change).collect()
+fn changes(changes: &[ScaleChange]) -> Vec<ReplicaChange> {
+    let change = |ScaleChange { at, from, to, cause }| ReplicaChange { at: at.rfc3339(), from, to, cause };
+    changes.iter().cloned().map(change).collect()
 }
 
 pub(crate) fn status(status: &ScaleStatus) -> Value {
@@ -54,18 +54,24 @@ pub(crate) fn status(status: &ScaleStatus) -> Value {
     out
 }
 
-fn usage(usage: &ScaleUsage) -> Value {
-    json!({
-        "Min": usage.min, "Max": usage.max, "TaskSeconds": usage.task_time.as_secs(),
-        "SecondsAboveTarget": usage.above_target.as_secs(),
-    })
+fn usage(usage: &ScaleUsage) -> Usage {
+    Usage {
+        min: usage.min,
+        max: usage.max,
+        task_seconds: usage.task_time.as_secs(),
+        seconds_above_target: usage.above_target.as_secs(),
+    }
 }
 
-fn trial(trial: &ScaleTrial) -> Value {
-    json!({
-        "Since": trial.since.rfc3339(), "Until": trial.until.rfc3339(), "Changes": changes(&trial.changes),
-        "NumberOfChanges": trial.number_of_changes, "Simulated": usage(&trial.simulated), "Real": usage(&trial.real),
-    })
+fn trial(trial: &ScaleTrial) -> Trial {
+    Trial {
+        since: trial.since.rfc3339(),
+        until: trial.until.rfc3339(),
+        changes: changes(&trial.changes),
+        number_of_changes: trial.number_of_changes,
+        simulated: usage(&trial.simulated),
+        real: usage(&trial.real),
+    }
 }
 
 /// `GET /skep/v1/services/{id}/scale-trial`: replays the recorded load with other settings. Each parameter is the end of a label, such as `cpu`.

@@ -120,7 +120,7 @@ pub(crate) fn shown(s: &Service, networks: &[Arc<Network>], defaults: bool) -> V
         out["RebalancingSince"] = json!(since.rfc3339());
     }
     if let Some(state) = s.volume_move.as_deref().filter(|state| state.step != MoveStep::Done) {
-        out["VolumeMove"] = volume_moves::shown(state);
+        out["VolumeMove"] = json!(volume_moves::shown(state));
     }
     if !s.standbys.is_empty() {
         out["Standbys"] = s.standbys.iter().map(standby_json::standby).collect();

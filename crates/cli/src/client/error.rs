@@ -15,6 +15,16 @@ pub enum ErrorStyle {
 /// Error of an API request.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
+    /// The response does not have the expected form.
+    #[error(
+        "read {what}: unexpected response of the daemon: {cause}: compare the releases of client and daemon with `skep version`"
+    )]
+    Unexpected {
+        /// Name of the response.
+        what: String,
+        /// The missing or wrong field.
+        cause: String,
+    },
     /// The connection failed after it was established.
     #[error("{operation} on {socket}: {cause}")]
     Connection {

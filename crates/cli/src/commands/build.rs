@@ -26,11 +26,13 @@ use crate::config::auth;
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::human::cause;
 use crate::output::{print, warn};
+use crate::response::typed;
 use call::CallOption;
 use context::{ArchiveParts, DockerfileSource, Inputs, Main};
 use lint::Known;
 use options::{BuildOptions, QueryParameters};
 use output::{OutputDestination, Receiver};
+use skep_own_api::build::BuildLine;
 use view::{ProgressView, Style};
 
 /// Header with the secrets.
@@ -130,29 +132,26 @@ async fn follow(
     receiver: &mut Receiver<'_>,
     view: &mut ProgressView,
 ) -> Result<String, Failure> {
-    while let Some(mut event) = view.during(stream.json()).await? {
-        match event["event"].as_str() {
-            Some("files") => {
-                let piece = STANDARD.decode(event["data"].as_str().unwrap_or_default());
+    while let Some(event) = view.during(stream.json()).await? {
+        match typed("an event of the build", event)? {
+            BuildLine::Files { data } => {
+                let piece = STANDARD.decode(data);
                 let piece = piece.map_err(|e| Failure::new(format!("ERROR: invalid data from the daemon: {e}")))?;
                 receiver.write(&piece).await?;
             }
-            Some("built") => {
+            BuildLine::Built { image } => {
                 receiver.end().await?;
-                event["names"] = names.iter().map(|name| pull::canonical(name)).collect();
-                view.add(&event);
+                view.built(&image, &names.iter().map(|name| pull::canonical(name)).collect::<Vec<_>>());
                 view.finish();
-                return Ok(event["image"].as_str().unwrap_or_default().to_owned());
+                return Ok(image);
             }
-            Some("failed") => {
+            BuildLine::Failed { message: why, lines, .. } => {
                 view.finish();
-                let lines: Vec<(u32, u32)> = serde_json::from_value(event["lines"].clone()).unwrap_or_default();
                 let excerpt =
                     dockerfile.map(|file| skep_dockerfile::excerpt(&file.text, &file.name, &lines)).unwrap_or_default();
-                let why = event["message"].as_str().unwrap_or_default();
                 return Err(Failure::new(format!("{}{excerpt}ERROR: failed to solve: {why}", view.last_output())));
             }
-            _ => view.add(&event),
+            event => view.add(&event),
         }
     }
     view.finish();

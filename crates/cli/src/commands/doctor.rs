@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use skep_own_api::network::NetworkState;
 
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::print;
+use crate::response::typed;
 
 const DOCTOR: &str = "
     --json bool Print the findings and the network tables of every node as JSON
@@ -86,24 +88,25 @@ fn summarize(reports: &[NodeReport], nodes: &[Value]) -> (String, usize) {
     let down: BTreeSet<&str> = down.map(|n| text(&n["ID"])).collect();
     let (mut out, mut faults) = (String::new(), 0);
     for node in reports {
-        let report = match &node.report {
-            Ok(report) => report,
-            Err(why) => {
-                faults += 1;
-                out += &format!("{}\n  FAULT  {why}\n", node.name);
-                continue;
-            }
-        };
-        out += &match report["Addr"].as_str() {
-            Some(addr) => format!("{} ({addr}, MTU {})\n", node.name, report["MTU"]),
+        let report: NetworkState =
+            match node.report.clone().and_then(|report| typed("the report", report).map_err(|e| e.message)) {
+                Ok(report) => report,
+                Err(why) => {
+                    faults += 1;
+                    out += &format!("{}\n  FAULT  {why}\n", node.name);
+                    continue;
+                }
+            };
+        out += &match report.addr.as_deref() {
+            Some(addr) => format!("{} ({addr}, MTU {})\n", node.name, report.mtu),
             None => format!("{}\n", node.name),
         };
-        for finding in report["Findings"].as_array().into_iter().flatten() {
-            let peer = finding["Peer"].as_str();
+        for finding in &report.findings {
+            let peer = finding.peer.as_deref();
             if peer.is_some_and(|p| down.contains(p)) {
                 continue;
             }
-            let mark = match text(&finding["Level"]) {
+            let mark = match finding.level.as_str() {
                 "fault" => {
                     faults += 1;
                     "FAULT"
@@ -112,9 +115,9 @@ fn summarize(reports: &[NodeReport], nodes: &[Value]) -> (String, usize) {
                 _ => "ok   ",
             };
             let to = peer.map(|p| format!("to {}: ", names.get(p).copied().unwrap_or(p))).unwrap_or_default();
-            out += &format!("  {mark}  {to}{}\n", text(&finding["Text"]));
-            for command in finding["Commands"].as_array().into_iter().flatten() {
-                out += &format!("           {}\n", text(command));
+            out += &format!("  {mark}  {to}{}\n", finding.text);
+            for command in &finding.commands {
+                out += &format!("           {command}\n");
             }
         }
     }

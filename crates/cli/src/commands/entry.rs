@@ -3,8 +3,10 @@
 use std::fs::File;
 use std::io::Read;
 
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use skep_options::hosts;
+use skep_own_api::entry::{EntrySettings, EntryView, HostView, RenewalBody};
 use skep_units::date::{parse, span};
 
 use super::entry_logs;
@@ -82,8 +84,14 @@ pub(super) const GROUP: Command = Command::group(
     ],
 );
 
-async fn call(app: &App, method: &str, body: Option<&Value>) -> Result<Value, Failure> {
-    app.unversioned().call(method, "/skep/v1/entry", body).await.map_err(|e| match e {
+/// Returns the state of the host names, after a change of the settings if there is one.
+async fn call<T: DeserializeOwned>(app: &App, change: Option<&EntrySettings>) -> Result<T, Failure> {
+    let (client, path) = (app.unversioned(), "/skep/v1/entry");
+    let response = match change {
+        Some(change) => client.post_as(path, change).await,
+        None => client.get_as(path).await,
+    };
+    response.map_err(|e| match e {
         ClientError::Refused { status: 404, .. } => {
             Failure::new("this daemon does not support host names of services: update Skep on its host")
         }
@@ -104,32 +112,27 @@ fn read_key(path: &str) -> Result<String, Failure> {
 }
 
 /// Returns the request for the flags that were given.
-fn request(matches: &Matches) -> Result<Value, Failure> {
-    let mut body = json!({});
-    for (flag, field) in [
-        ("email", "Email"),
-        ("ca", "CA"),
-        ("dns-hook", "DNSHook"),
-        ("eab-key-id", "EABKeyID"),
-        ("nodes", "NodeConstraints"),
-        ("trusted-proxies", "TrustedProxies"),
-    ] {
-        if let Some(text) = matches.text(flag) {
-            body[field] = text.into();
-        }
-    }
+fn request(matches: &Matches) -> Result<EntrySettings, Failure> {
+    let given = |flag| matches.text(flag).map(str::to_owned);
+    let mut body = EntrySettings {
+        email: given("email"),
+        ca: given("ca"),
+        dns_hook: given("dns-hook"),
+        eab_key_id: given("eab-key-id"),
+        node_constraints: given("nodes"),
+        trusted_proxies: given("trusted-proxies"),
+        read_traefik: matches.switch("read-traefik"),
+        ..EntrySettings::default()
+    };
     if let Some(path) = matches.text("ca-root") {
-        body["Root"] = if path.is_empty() { String::new() } else { pem(path).map_err(Failure::new)? }.into();
+        body.root = Some(if path.is_empty() { String::new() } else { pem(path).map_err(Failure::new)? });
     }
     match (matches.text_or_empty("eab-key-id").is_empty(), matches.text("eab-key-file")) {
         (true, None) => {}
-        (false, Some(path)) => body["EABKey"] = read_key(path)?.into(),
+        (false, Some(path)) => body.eab_key = Some(read_key(path)?),
         _ => return Err(Failure::new("external account binding needs both --eab-key-id and --eab-key-file")),
     }
-    if let Some(is_on) = matches.switch("read-traefik") {
-        body["ReadTraefik"] = is_on.into();
-    }
-    if body.as_object().is_some_and(serde_json::Map::is_empty) {
+    if body == EntrySettings::default() {
         return Err(Failure::new("nothing to set: to get certificates from Let's Encrypt, use --email ADDRESS"));
     }
     Ok(body)
@@ -137,7 +140,7 @@ fn request(matches: &Matches) -> Result<Value, Failure> {
 
 async fn set(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let request = request(matches)?;
-    let status = call(app, "POST", Some(&request)).await?;
+    let status = call(app, Some(&request)).await?;
     print(&summary(&request, &status))?;
     Ok(0)
 }
@@ -147,24 +150,24 @@ async fn renew(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if is_all != hosts.is_empty() {
         return Err(Failure::new("renew certificates: give either host names or --all"));
     }
-    let body = json!({"All": is_all, "Hosts": hosts.to_vec()});
-    let status = app.unversioned().call("POST", "/skep/v1/entry/renew", Some(&body)).await?;
+    let body = RenewalBody { all: is_all, hosts: hosts.to_vec() };
+    let status = app.unversioned().post_as("/skep/v1/entry/renew", &body).await?;
     print(&renewals(&status, hosts))?;
     Ok(0)
 }
 
 /// Describes the effect of a renewal on the given host names, or on all.
-fn renewals(status: &Value, given: &[String]) -> String {
+fn renewals(status: &EntryView, given: &[String]) -> String {
     let mut lines: Vec<String> = Vec::new();
-    for host in list(status, "Hosts") {
-        let name = text(&host["Host"]);
+    for host in &status.hosts {
+        let name = host.host.as_str();
         if !given.is_empty() && !given.iter().any(|given| given.eq_ignore_ascii_case(name)) {
             continue;
         }
-        lines.push(match (host["OwnCertificate"] == true, host["ExpiresAt"].is_null()) {
+        lines.push(match (host.own_certificate, host.expires_at.is_none()) {
             (true, _) => format!("{name} keeps your own certificate: replace its secret yourself\n"),
             (false, true) => format!("{name} has no certificate yet\n"),
-            (false, false) => match (text(&host["Error"]), text(&host["Wildcard"])) {
+            (false, false) => match (host.error.as_str(), host.wildcard.as_str()) {
                 ("", "") => format!("{name} gets a new certificate\n"),
                 ("", wildcard) => format!("{name} gets the new certificate of {wildcard}\n"),
                 (error, _) => format!("{name} gets a new certificate later: {error}\n"),
@@ -180,25 +183,25 @@ fn renewals(status: &Value, given: &[String]) -> String {
 }
 
 /// Describes what applies after a change.
-fn summary(request: &Value, status: &Value) -> String {
-    let mut out = match text(&status["CA"]) {
+fn summary(request: &EntrySettings, status: &EntryView) -> String {
+    let mut out = match status.ca.as_str() {
         "" => String::new(),
         authority => format!("Certificates come from {authority}.\n"),
     };
-    if !request["EABKeyID"].is_null() {
-        out += &match text(&status["EABKeyID"]) {
+    if request.eab_key_id.is_some() {
+        out += &match status.eab_key_id.as_str() {
             "" => "New accounts are not bound to an external one.\n".to_owned(),
             id => format!("The account is bound to the key {id}: skep entry ls shows whether the authority accepts it.\n"),
         };
     }
-    if !request["DNSHook"].is_null() {
-        out += match status["DNSHook"] == true {
+    if request.dns_hook.is_some() {
+        out += match status.dns_hook {
             true => "Wildcards get certificates through the DNS hook.\n",
             false => "Wildcards need certificates of your own.\n",
         };
     }
-    if !request["ReadTraefik"].is_null() {
-        out += match status["ReadTraefik"] == true {
+    if request.read_traefik.is_some() {
+        out += match status.read_traefik {
             true => {
                 "Services get the host names of Traefik's labels when they are created or updated: deploy existing ones again.\n"
             }
@@ -207,16 +210,16 @@ fn summary(request: &Value, status: &Value) -> String {
             }
         };
     }
-    if !request["TrustedProxies"].is_null() {
-        let proxies: Vec<&str> = list(status, "TrustedProxies").iter().map(text).collect();
+    if request.trusted_proxies.is_some() {
+        let proxies = &status.trusted_proxies;
         out += &match proxies.as_slice() {
             [] => "No proxy is trusted.\n".to_owned(),
             proxies => format!("Trusted proxies: {}\n", proxies.join(", ")),
         };
     }
-    if !request["NodeConstraints"].is_null() {
-        let nodes: Vec<&str> = list(status, "Nodes").iter().map(|node| text(&node["Hostname"])).collect();
-        out += &match list(status, "NodeConstraints") {
+    if request.node_constraints.is_some() {
+        let nodes: Vec<&str> = status.nodes.iter().map(|node| node.hostname.as_str()).collect();
+        out += &match status.node_constraints.as_slice() {
             [] => "All nodes accept requests for host names.\n".to_owned(),
             _ => format!(
                 "Nodes that accept requests for host names: {}\nTo replace private keys that other nodes had: skep entry renew --all\n",
@@ -227,21 +230,17 @@ fn summary(request: &Value, status: &Value) -> String {
     out
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 /// Returns the time until a moment, such as `58 days`. `None` if it has passed or is unknown.
-fn until(at: &Value, now: i128) -> Option<String> {
-    parse(text(at)).map(|at| at - now).filter(|left| *left > 0).map(|left| span(left).to_lowercase())
+fn until(at: Option<&str>, now: i128) -> Option<String> {
+    parse(at?).map(|at| at - now).filter(|left| *left > 0).map(|left| span(left).to_lowercase())
 }
 
 /// Returns the state of a host name's certificate.
-fn certificate(host: &Value, has_authority: bool, now: i128) -> String {
-    let is_own = host["OwnCertificate"] == true;
-    if !host["ExpiresAt"].is_null() {
-        let Some(left) = until(&host["ExpiresAt"], now) else { return "expired".to_owned() };
-        return match until(&host["RenewsAt"], now) {
+fn certificate(host: &HostView, has_authority: bool, now: i128) -> String {
+    let is_own = host.own_certificate;
+    if host.expires_at.is_some() {
+        let Some(left) = until(host.expires_at.as_deref(), now) else { return "expired".to_owned() };
+        return match until(host.renews_at.as_deref(), now) {
             _ if is_own => format!("own, expires in {left}"),
             Some(renewal) => format!("valid, renews in {renewal}"),
             None => format!("valid for {left}, is being renewed"),
@@ -249,22 +248,18 @@ fn certificate(host: &Value, has_authority: bool, now: i128) -> String {
     }
     if is_own {
         "own, cannot be read".to_owned()
-    } else if !has_authority || !text(&host["Error"]).is_empty() {
+    } else if !has_authority || !host.error.is_empty() {
         "waits: see below".to_owned()
     } else {
         "requested".to_owned()
     }
 }
 
-fn list<'a>(status: &'a Value, key: &str) -> &'a [Value] {
-    status[key].as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
 /// Returns the problems of the routes, each once.
-fn warnings(status: &Value) -> Vec<String> {
+fn warnings(status: &EntryView) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
-    for warning in list(status, "Hosts").iter().flat_map(|host| list(host, "Warnings")).map(text) {
-        if !all.iter().any(|known| known == warning) {
+    for warning in status.hosts.iter().flat_map(|host| &host.warnings) {
+        if !all.contains(warning) {
             all.push(warning.to_owned());
         }
     }
@@ -274,36 +269,36 @@ fn warnings(status: &Value) -> Vec<String> {
 /// Returns the problems of the routes of all services, one in each line.
 pub(super) async fn all_warnings(app: &App) -> String {
     // The rest of the explanation does not depend on it.
-    let status = call(app, "GET", None).await.unwrap_or_default();
+    let status = call::<EntryView>(app, None).await.unwrap_or_default();
     warnings(&status).into_iter().map(|line| line + "\n").collect()
 }
 
 /// Returns the names of the services that answer for a host name, which may be given as a URL.
-pub(super) async fn services_of_host(app: &App, address: &str) -> Result<Vec<Value>, Failure> {
+pub(super) async fn services_of_host(app: &App, address: &str) -> Result<Vec<String>, Failure> {
     let name = address.rsplit("://").next().and_then(|rest| rest.split(['/', ':']).next()).unwrap_or_default().to_lowercase();
     let Some((_, parent)) = name.split_once('.') else { return Ok(Vec::new()) };
-    let status = call(app, "GET", None).await?;
-    let own = list(&status, "Hosts").iter().filter(|host| host["Host"] == name || host["Host"] == format!("*.{parent}"));
-    Ok(own.map(|host| host["Service"].clone()).collect())
+    let status = call::<EntryView>(app, None).await?;
+    let own = status.hosts.iter().filter(|host| host.host == name || host.host == format!("*.{parent}"));
+    Ok(own.map(|host| host.service.clone()).collect())
 }
 
 /// Explains the problems of the routes, and what the certificates wait for.
-fn problems(status: &Value, now: i128) -> Vec<String> {
-    let (hosts, authority) = (list(status, "Hosts"), text(&status["CA"]));
+fn problems(status: &EntryView, now: i128) -> Vec<String> {
+    let (hosts, authority) = (&status.hosts, status.ca.as_str());
     let mut notes = warnings(status);
-    if authority.is_empty() && hosts.iter().any(|host| host["OwnCertificate"] != true) {
+    if authority.is_empty() && hosts.iter().any(|host| !host.own_certificate) {
         let accept = "skep entry set --email ADDRESS";
         notes.push(format!("To get certificates from Let's Encrypt and accept its terms of service: {accept}"));
     }
-    if !text(&status["Error"]).is_empty() {
-        notes.push(format!("{authority}: {}", text(&status["Error"])));
+    if !status.error.is_empty() {
+        notes.push(format!("{authority}: {}", status.error));
     }
-    for host in hosts.iter().filter(|host| !text(&host["Error"]).is_empty()) {
-        let name = Some(text(&host["Wildcard"])).filter(|name| !name.is_empty()).unwrap_or(text(&host["Host"]));
-        let error = text(&host["Error"]).trim_end_matches('.');
+    for host in hosts.iter().filter(|host| !host.error.is_empty()) {
+        let name = Some(host.wildcard.as_str()).filter(|name| !name.is_empty()).unwrap_or(host.host.as_str());
+        let error = host.error.trim_end_matches('.');
         // A period would become part of a link when it is copied.
         let end = if error.rsplit(' ').next().is_some_and(|word| word.contains("://")) { " " } else { ". " };
-        let next = until(&host["NextAttempt"], now).map(|left| format!("Next attempt in {left}.")).unwrap_or_default();
+        let next = until(host.next_attempt.as_deref(), now).map(|left| format!("Next attempt in {left}.")).unwrap_or_default();
         let note = format!("{name}: {error}{end}{next}").trim_end().to_owned();
         // A host name with several paths has one certificate.
         if !notes.contains(&note) {
@@ -321,41 +316,39 @@ pub(super) async fn problems_of(app: &App, service: &Value) -> String {
         return String::new();
     }
     // The rest of the explanation does not depend on it.
-    let Ok(mut status) = call(app, "GET", None).await else { return String::new() };
-    if let Some(hosts) = status["Hosts"].as_array_mut() {
-        hosts.retain(|host| host["Service"] == spec["Name"]);
-        if hosts.is_empty() {
-            return String::new();
-        }
+    let Ok(mut status) = call::<EntryView>(app, None).await else { return String::new() };
+    status.hosts.retain(|host| spec["Name"] == host.service);
+    if status.hosts.is_empty() {
+        return String::new();
     }
     problems(&status, now()).into_iter().map(|line| line + "\n").collect()
 }
 
 /// Formats the host names with explanations of all problems.
-fn table(status: &Value, now: i128) -> String {
-    let (hosts, nodes) = (list(status, "Hosts"), list(status, "Nodes"));
+fn table(status: &EntryView, now: i128) -> String {
+    let (hosts, nodes) = (&status.hosts, &status.nodes);
     if hosts.is_empty() {
         let add = "skep service update --label-add skep.host=app.example.com SERVICE";
         return format!("No service has a host name. To add one: {add}\n");
     }
-    let has_authority = !text(&status["CA"]).is_empty();
-    let ready = nodes.iter().filter(|node| text(&node["Error"]).is_empty()).count();
+    let has_authority = !status.ca.is_empty();
+    let ready = nodes.iter().filter(|node| node.error.is_empty()).count();
     let mut rows = "HOST\tSERVICE\tTASKS\tCERTIFICATE\tNODES\n".to_owned();
     for host in hosts {
-        let path = Some(text(&host["Path"])).filter(|path| *path != "/").unwrap_or_default();
+        let path = Some(host.path.as_str()).filter(|path| *path != "/").unwrap_or_default();
         let state = certificate(host, has_authority, now);
-        let (name, service, tasks) = (text(&host["Host"]), text(&host["Service"]), &host["Tasks"]);
-        let target = host["RedirectsTo"].as_str().map(|target| format!(" -> {target}")).unwrap_or_default();
+        let (name, service, tasks) = (host.host.as_str(), host.service.as_str(), &host.tasks);
+        let target = host.redirects_to.as_ref().map(|target| format!(" -> {target}")).unwrap_or_default();
         rows += &format!("{name}{path}{target}\t{service}\t{tasks}\t{state}\t{ready} of {}\n", nodes.len());
     }
     let mut notes = problems(status, now);
-    let constraints: Vec<&str> = list(status, "NodeConstraints").iter().map(text).collect();
+    let constraints = &status.node_constraints;
     if !constraints.is_empty() {
         let who = if nodes.is_empty() { "No node accepts requests: none has" } else { "Requests are accepted by nodes with" };
         notes.push(format!("{who} {}", constraints.join(", ")));
     }
-    let failed = nodes.iter().filter(|node| !text(&node["Error"]).is_empty());
-    notes.extend(failed.map(|node| format!("{}: {}", text(&node["Hostname"]), text(&node["Error"]))));
+    let failed = nodes.iter().filter(|node| !node.error.is_empty());
+    notes.extend(failed.map(|node| format!("{}: {}", node.hostname, node.error)));
     let mut out = columns(&rows);
     if !notes.is_empty() {
         out += &format!("\n{}\n", notes.join("\n"));
@@ -368,18 +361,31 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if !matches!(format, "table" | "json") {
         return Err(Failure::new(format!("invalid --format {format:?}: must be table or json")));
     }
-    let status = call(app, "GET", None).await?;
-    print(&if format == "json" { format!("{status}\n") } else { table(&status, now()) })?;
+    let out = match format {
+        // Fields of a newer daemon are printed, too.
+        "json" => format!("{}\n", call::<Value>(app, None).await?),
+        _ => table(&call(app, None).await?, now()),
+    };
+    print(&out)?;
     Ok(0)
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
     use super::*;
-    use crate::commands::tests::read;
+    use crate::commands::tests::{read, sample};
 
     const DAY: i128 = 24 * 3600 * 1_000_000_000;
+
+    fn table(status: &Value, now: i128) -> String {
+        super::table(&sample(status), now)
+    }
+
+    fn summary(request: &Value, status: &Value) -> String {
+        super::summary(&sample(request), &sample(status))
+    }
 
     fn host(name: &str, expires: Option<&str>, renews: Option<&str>, error: &str) -> Value {
         json!({
@@ -398,7 +404,7 @@ mod tests {
 
     #[test]
     fn flags_become_a_request_without_the_others() {
-        let request = |line: &str| request(&read(&format!("entry set {line}")));
+        let request = |line: &str| request(&read(&format!("entry set {line}"))).map(|body| json!(body));
         assert_eq!(request("--email a@b.c").unwrap(), json!({"Email": "a@b.c"}));
         assert_eq!(request("--ca= --ca-root=").unwrap(), json!({"CA": "", "Root": ""}));
         assert_eq!(request("--read-traefik --dns-hook=").unwrap(), json!({"DNSHook": "", "ReadTraefik": true}));
@@ -411,7 +417,7 @@ mod tests {
 
     #[test]
     fn binding_key_comes_from_a_file_and_needs_its_id() {
-        let request = |line: &str| request(&read(&format!("entry set {line}")));
+        let request = |line: &str| request(&read(&format!("entry set {line}"))).map(|body| json!(body));
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "c2VjcmV0\r\n").unwrap();
         let flag = format!("--eab-key-file {}", file.path().display());
@@ -429,7 +435,7 @@ mod tests {
         let mut covered = host("pr1.w.test", None, None, error);
         covered["Wildcard"] = "*.w.test".into();
         let status = json!({"CA": "https://ca/dir", "Hosts": [host("*.w.test", None, None, error), covered]});
-        assert_eq!(problems(&status, 10 * DAY), [format!("*.w.test: {error} Next attempt in 4 minutes.")]);
+        assert_eq!(problems(&sample(&status), 10 * DAY), [format!("*.w.test: {error} Next attempt in 4 minutes.")]);
     }
 
     #[test]
@@ -471,9 +477,9 @@ mod tests {
         let hosts = vec![valid.clone(), valid, host("new.test", None, None, ""), own];
         let status = json!({"CA": "https://ca/dir", "Hosts": hosts, "NodeConstraints": ["node.role==manager"], "Nodes": []});
         assert!(table(&status, 0).ends_with("No node accepts requests: none has node.role==manager\n"));
-        let all = renewals(&status, &[]);
+        let all = renewals(&sample(&status), &[]);
         assert!(all.starts_with("a.test gets a new certificate\nnew.test has no certificate yet\nown.test keeps"), "{all}");
-        assert!(renewals(&status, &["A.test".to_owned()]).starts_with("a.test gets a new certificate\nskep entry ls"));
+        assert!(renewals(&sample(&status), &["A.test".to_owned()]).starts_with("a.test gets a new certificate\nskep entry ls"));
     }
 
     #[test]

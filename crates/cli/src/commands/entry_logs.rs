@@ -1,24 +1,21 @@
 //! `entry logs`: the requests for host names of services.
 
-use serde_json::Value;
+use skep_own_api::entry::RequestLine;
 
 use crate::app::{App, Failure};
 use crate::client::{ClientError, query};
 use crate::grammar::Matches;
 use crate::output::print;
+use crate::response::typed;
 
 pub(super) const LOGS: &str = "
     -f --follow bool Continue with the next requests
     --format string Output format: text or json (default text)
     -n --tail string Number of earlier requests, or all that the nodes keep (default 100)";
 
-fn text<'a>(line: &'a Value, key: &str) -> &'a str {
-    line[key].as_str().unwrap_or("-")
-}
-
 /// Formats a duration in µs.
-fn duration(line: &Value) -> String {
-    match line["Duration"].as_u64() {
+fn duration(line: &RequestLine) -> String {
+    match line.duration {
         Some(micros @ ..10_000) => format!("{}.{}ms", micros / 1000, micros % 1000 / 100),
         Some(micros @ ..10_000_000) => format!("{}ms", micros / 1000),
         Some(micros) => format!("{}s", micros / 1_000_000),
@@ -27,15 +24,13 @@ fn duration(line: &Value) -> String {
 }
 
 /// Formats a request: time, client, method, address, status, duration, task and node.
-fn row(line: &Value) -> String {
+fn row(line: &RequestLine) -> String {
+    let parts = [&line.time, &line.client, &line.method, &line.host, &line.path, &line.task, &line.node];
+    let [time, client, method, host, path, task, node] = parts.map(|part| part.as_deref().unwrap_or("-"));
     // Milliseconds are enough for people.
-    let time = text(line, "Time");
     let time = time.get(..23).map_or_else(|| time.to_owned(), |time| format!("{time}Z"));
-    let path = text(line, "Path").escape_debug().to_string();
-    let part = |key| text(line, key);
-    let (client, method, host, status, duration) =
-        (part("Client"), part("Method"), part("Host"), &line["Status"], duration(line));
-    format!("{time} {client} {method} {host}{path} {status} {duration} {} {}\n", part("Task"), part("Node"))
+    let status = line.status.unwrap_or_default();
+    format!("{time} {client} {method} {host}{} {status} {} {task} {node}\n", path.escape_debug(), duration(line))
 }
 
 pub(super) async fn logs(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -58,21 +53,23 @@ pub(super) async fn logs(app: &App, matches: &Matches) -> Result<u8, Failure> {
             _ = tokio::signal::ctrl_c() => return Err(Failure::quiet(130)),
         };
         let Some(line) = line else { return Ok(0) };
-        if let Some(error) = line["Error"].as_str() {
+        let request: RequestLine = typed("a request", line.clone())?;
+        if let Some(error) = request.error {
             return Err(Failure::new(error));
         }
-        print(&if format == "json" { format!("{line}\n") } else { row(&line) })?;
+        print(&if format == "json" { format!("{line}\n") } else { row(&request) })?;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn request_is_shown_on_one_line() {
+        let row = |line: &Value| row(&crate::commands::tests::sample(line));
         let mut line = json!({
             "Time": "2026-12-21T19:43:17.123456789Z", "Client": "203.0.113.9", "Method": "GET", "Host": "app.example.com",
             "Path": "/api", "Status": 502, "Duration": 1234, "Task": "web.2", "Node": "node1",

@@ -37,6 +37,12 @@ pub fn size(bytes: i64) -> String {
     scaled(bytes as f64, 1000.0, &["B", "kB", "MB", "GB", "TB", "PB", "EB"], 3)
 }
 
+/// Like [`size`], for the unsigned numbers of Skep's own API.
+#[must_use]
+pub fn unsigned_size(bytes: u64) -> String {
+    size(i64::try_from(bytes).unwrap_or(i64::MAX))
+}
+
 /// Formats a size with decimal units and four significant digits: `1.235MB`.
 #[must_use]
 pub fn longer_size(bytes: i64) -> String {

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use serde_json::Value;
+use skep_own_api::build::BuildLine;
 
-use crate::output::human::size;
+use crate::output::human::unsigned_size;
 
 /// Lines of output that are kept for each step, to be shown if it fails.
 const KEPT: usize = 10;
@@ -52,8 +52,8 @@ struct StepProgress {
 #[derive(Debug)]
 struct TransferProgress {
     what: String,
-    current: i64,
-    total: i64,
+    current: u64,
+    total: u64,
 }
 
 impl TransferProgress {
@@ -62,8 +62,8 @@ impl TransferProgress {
     }
 
     fn text(&self) -> String {
-        let total = if self.total > 0 && !self.is_done() { format!(" / {}", size(self.total)) } else { String::new() };
-        format!("{} {}{total}", self.what, size(self.current))
+        let total = if self.total > 0 && !self.is_done() { format!(" / {}", unsigned_size(self.total)) } else { String::new() };
+        format!("{} {}{total}", self.what, unsigned_size(self.current))
     }
 }
 
@@ -129,30 +129,37 @@ fn row(text: &str, time: Option<Duration>, width: usize) -> String {
 
 impl Steps {
     /// Adds an event of the daemon. Returns the lines that show it.
-    pub fn add(&mut self, event: &Value, now: Duration) -> String {
-        let text = |key: &str| event[key].as_str().unwrap_or_default();
-        let id = event["step"].as_u64().unwrap_or_default();
-        let at = self.steps.iter().rposition(|step| step.id == id);
-        match (text("event"), at) {
-            ("planned", _) => {
-                self.planned = event["steps"].as_u64().and_then(|steps| usize::try_from(steps).ok()).unwrap_or_default();
+    pub fn add(&mut self, event: &BuildLine, now: Duration) -> String {
+        self.apply(event, now).unwrap_or_default()
+    }
+
+    fn apply(&mut self, event: &BuildLine, now: Duration) -> Option<String> {
+        match event {
+            BuildLine::Planned { steps } => {
+                self.planned = *steps;
+                None
             }
             // Steps without a name are internal, so users do not see them.
-            ("started", _) if !text("name").is_empty() => {
-                self.steps.push(StepProgress { id, name: text("name").to_owned(), began: now, ..StepProgress::default() });
-                return self.line(self.steps.len() - 1, text("name"));
+            BuildLine::Started { step, name } if !name.is_empty() => {
+                self.steps.push(StepProgress { id: *step, name: name.clone(), began: now, ..StepProgress::default() });
+                Some(self.line(self.steps.len() - 1, name))
             }
-            ("transferred", Some(at)) => return self.transfer(at, event),
-            ("output", Some(at)) => return self.output(at, text("text"), now),
-            ("ended", Some(at)) => return self.end(at, event, now),
-            ("built", _) => return self.built(event),
-            ("warning", _) => {
-                let lines = event["lines"][0].as_u64().map(|line| format!(" (line {line})")).unwrap_or_default();
-                self.warnings.push(format!("{}{lines}", text("message")));
+            BuildLine::Transferred { step, what, current, total } => {
+                Some(self.transfer(self.position(*step)?, what, *current, *total))
             }
-            _ => {}
+            BuildLine::Output { step, text, .. } => Some(self.output(self.position(*step)?, text, now)),
+            BuildLine::Ended { step, cached, error } => Some(self.end(self.position(*step)?, *cached, error, now)),
+            BuildLine::Warning { message, lines } => {
+                let line = lines.map(|(first, _)| format!(" (line {first})")).unwrap_or_default();
+                self.warnings.push(format!("{message}{line}"));
+                None
+            }
+            _ => None,
         }
-        String::new()
+    }
+
+    fn position(&self, id: u64) -> Option<usize> {
+        self.steps.iter().rposition(|step| step.id == id)
     }
 
     /// Returns a line about a step. An empty line separates it from those of other steps.
@@ -161,10 +168,7 @@ impl Steps {
         format!("{gap}#{} {text}\n", at + 1)
     }
 
-    fn transfer(&mut self, at: usize, event: &Value) -> String {
-        let what = event["what"].as_str().unwrap_or_default();
-        let amount = |key: &str| event[key].as_i64().unwrap_or_default();
-        let (current, total) = (amount("current"), amount("total"));
+    fn transfer(&mut self, at: usize, what: &str, current: u64, total: u64) -> String {
         let transfers = &mut self.steps[at].transfers;
         let known = transfers.iter().position(|transfer| transfer.what == what).unwrap_or(transfers.len());
         if known == MAX_TRANSFERS {
@@ -188,13 +192,13 @@ impl Steps {
         lines.iter().map(|line| self.line(at, &format!("{time} {line}"))).collect()
     }
 
-    fn end(&mut self, at: usize, event: &Value, now: Duration) -> String {
+    fn end(&mut self, at: usize, is_cached: bool, error: &str, now: Duration) -> String {
         let rest = if self.steps[at].partial.is_empty() { String::new() } else { self.output(at, "\n", now) };
         let step = &mut self.steps[at];
         let took = now.saturating_sub(step.began);
         step.took = Some(took);
-        step.is_cached = event["cached"] == true;
-        event["error"].as_str().unwrap_or_default().clone_into(&mut step.error);
+        step.is_cached = is_cached;
+        error.clone_into(&mut step.error);
         let result = match (step.error.as_str(), step.is_cached) {
             ("", true) => "CACHED".to_owned(),
             ("", false) => format!("DONE {}s", seconds(took, 1)),
@@ -203,14 +207,13 @@ impl Steps {
         rest + &self.line(at, &result)
     }
 
-    fn built(&mut self, event: &Value) -> String {
-        let names = event["names"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        let image = event["image"].as_str().unwrap_or_default();
+    /// Adds the resulting image. Returns the lines that show it.
+    pub fn built(&mut self, image: &str, names: &[String]) -> String {
         if image.is_empty() {
             return String::new();
         }
         self.results =
-            std::iter::once(format!("writing image {image}")).chain(names.map(|n| format!("naming to {n}"))).collect();
+            std::iter::once(format!("writing image {image}")).chain(names.iter().map(|n| format!("naming to {n}"))).collect();
         let last = self.steps.len().saturating_sub(1);
         self.results.clone().iter().map(|result| self.line(last, &format!("{result} done"))).collect()
     }
@@ -291,31 +294,32 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::commands::tests::sample;
 
     fn at(milliseconds: u64) -> Duration {
         Duration::from_millis(milliseconds)
     }
 
-    fn started(step: u64, name: &str) -> Value {
-        json!({"event": "started", "step": step, "name": name})
+    fn started(step: u64, name: &str) -> BuildLine {
+        sample(&json!({"event": "started", "step": step, "name": name}))
     }
 
-    fn output(step: u64, text: &str) -> Value {
-        json!({"event": "output", "step": step, "text": text})
+    fn output(step: u64, text: &str) -> BuildLine {
+        sample(&json!({"event": "output", "step": step, "stderr": false, "text": text}))
     }
 
-    fn ended(step: u64, cached: bool, error: &str) -> Value {
-        json!({"event": "ended", "step": step, "cached": cached, "error": error})
+    fn ended(step: u64, cached: bool, error: &str) -> BuildLine {
+        sample(&json!({"event": "ended", "step": step, "cached": cached, "error": error}))
     }
 
     /// A build whose second instruction fails.
     fn failed() -> (Steps, String) {
         let mut steps = Steps::default();
         let events = [
-            (0, json!({"event": "planned", "steps": 3})),
+            (0, sample(&json!({"event": "planned", "steps": 3}))),
             (0, started(5, "[internal] load metadata for a")),
-            (10, json!({"event": "transferred", "step": 5, "what": "Downloading x", "current": 5, "total": 10})),
-            (20, json!({"event": "transferred", "step": 5, "what": "Downloading x", "current": 10, "total": 10})),
+            (10, sample(&json!({"event": "transferred", "step": 5, "what": "Downloading x", "current": 5, "total": 10}))),
+            (20, sample(&json!({"event": "transferred", "step": 5, "what": "Downloading x", "current": 10, "total": 10}))),
             (100, ended(5, false, "")),
             (100, started(6, "[1/3] FROM a")),
             (100, ended(6, true, "")),
@@ -364,9 +368,8 @@ mod tests {
         let mut steps = Steps::default();
         steps.add(&started(0, "exporting to image"), at(0));
         steps.add(&ended(0, false, ""), at(0));
-        let event = json!({"event": "built", "image": "sha256:0", "names": ["docker.io/library/a:latest"]});
         let lines = "#1 writing image sha256:0 done\n#1 naming to docker.io/library/a:latest done\n";
-        assert_eq!(steps.add(&event, at(0)), lines);
+        assert_eq!(steps.built("sha256:0", &["docker.io/library/a:latest".to_owned()]), lines);
         let rows = steps.last_rows(at(0), 80, false);
         assert_eq!(rows[0], "[+] Building 0.0s (1/1) FINISHED");
         assert_eq!(rows[2..], [" => => writing image sha256:0", " => => naming to docker.io/library/a:latest"]);
@@ -376,7 +379,7 @@ mod tests {
     fn warnings_have_lines() {
         let mut steps = Steps::default();
         assert_eq!(steps.warnings(), "");
-        steps.add(&json!({"event": "warning", "message": "Rule: text", "lines": [3, 4]}), at(0));
+        steps.add(&sample(&json!({"event": "warning", "message": "Rule: text", "lines": [3, 4]})), at(0));
         assert_eq!(steps.warnings(), "\n 1 warning found:\n - Rule: text (line 3)\n");
     }
 }

@@ -14,7 +14,7 @@ use skep_cli::options;
 use skep_cli::output::{print, time, warn};
 use skep_cli::response::typed;
 use skep_cli::terminal::confirm;
-use skep_own_api::access::CreatedToken;
+use skep_own_api::access::{CreatedToken, TokenBody};
 use tokio::sync::Semaphore;
 
 use super::program::{ANSWERS, OwnBinary};
@@ -327,7 +327,7 @@ async fn node_id(daemon: &Client) -> Result<String, String> {
 
 /// Creates a join token that expires.
 pub(super) async fn join_token(app: &App, role: &str, lifetime: i64, uses: u64) -> Result<String, String> {
-    let body = json!({"Role": role, "Lifetime": lifetime, "Uses": uses});
+    let body = json!(TokenBody { role: role.to_owned(), lifetime, uses: i64::try_from(uses).unwrap_or(i64::MAX) });
     let created = app.unversioned().call("POST", "/skep/v1/join-tokens", Some(&body)).await;
     let created: CreatedToken = typed("the join token", created.map_err(|e| e.to_string())?).map_err(|e| e.message)?;
     Ok(created.join_token)

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use skep_cli::app::{App, Failure};
+use skep_own_api::network::{NetworkFinding, NetworkState};
 
 use super::report::HostReport;
 
@@ -18,22 +18,22 @@ const SETTLE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Returns the network doctor's findings about connections between nodes. With `peer`, only those to that node.
-pub(super) fn connection_faults(report: &Value, peer: Option<&str>) -> Vec<String> {
-    let findings = report["Findings"].as_array().into_iter().flatten();
-    let concerns = |finding: &&Value| match (finding["Peer"].as_str(), peer) {
+pub(super) fn connection_faults(report: &NetworkState, peer: Option<&str>) -> Vec<String> {
+    let findings = report.findings.iter();
+    let concerns = |finding: &&NetworkFinding| match (finding.peer.as_deref(), peer) {
         (Some(found), Some(expected)) => found == expected,
         (found, None) => found.is_some(),
         (None, Some(_)) => false,
     };
-    let faults = findings.filter(|finding| finding["Level"] != "ok").filter(concerns);
-    faults.filter_map(|finding| finding["Text"].as_str()).map(str::to_owned).collect()
+    let faults = findings.filter(|finding| finding.level != "ok").filter(concerns);
+    faults.map(|finding| finding.text.clone()).collect()
 }
 
 /// Runs the network doctor on a node, or on the manager that answers this client.
-pub(super) async fn doctor(app: &App, node: Option<&str>) -> Result<Value, String> {
+pub(super) async fn doctor(app: &App, node: Option<&str>) -> Result<NetworkState, String> {
     let remote = node.map(|id| app.at_node(id));
     let client = remote.as_ref().unwrap_or(app).unversioned();
-    client.call("GET", "/skep/v1/network/doctor", None).await.map_err(|e| Failure::from(e).message)
+    client.get_as("/skep/v1/network/doctor").await.map_err(|e| Failure::from(e).message)
 }
 
 /// Checks the members among the hosts and adds the faults to their reports.
@@ -76,6 +76,7 @@ mod tests {
         let report = json!({"Findings": [
             finding("ok", Some("a"), "good"), finding("fault", Some("a"), "UDP"), finding("note", Some("b"), "TCP"), finding("note", None, "SCTP"),
         ]});
+        let report = serde_json::from_value(report).unwrap();
         assert_eq!(connection_faults(&report, None), ["UDP", "TCP"]);
         assert_eq!(connection_faults(&report, Some("b")), ["TCP"]);
     }

@@ -8,6 +8,8 @@ use skep_cli::grammar::Matches;
 use skep_cli::output::human::title;
 use skep_cli::output::list::{Column, List};
 use skep_cli::output::natural;
+use skep_own_api::network::NetworkState;
+use skep_own_api::swarm::Status;
 
 use super::health::{connection_faults, doctor};
 use super::{member, text};
@@ -24,9 +26,9 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// Returns the nodes whose certificates have expired. They cannot connect until they get new ones.
-fn expired(status: &Value) -> Vec<&str> {
-    let all = status["Certificates"].as_array().into_iter().flatten();
-    all.filter(|certificate| certificate["SecondsLeft"] == 0).map(|certificate| text(&certificate["NodeID"])).collect()
+fn expired(status: &Status) -> Vec<&str> {
+    let all = status.certificates.iter();
+    all.filter(|certificate| certificate.seconds_left == 0).map(|certificate| certificate.node_id.as_str()).collect()
 }
 
 /// Returns the row of a node. Nodes that are not ready are not queried for their version and report.
@@ -34,7 +36,7 @@ fn row(
     node: &Value,
     expired: &[&str],
     version: Option<&Result<Value, String>>,
-    report: Option<&Result<Value, String>>,
+    report: Option<&Result<NetworkState, String>>,
     info: &Value,
 ) -> Value {
     let role = if node["ManagerStatus"]["Leader"] == true { "leader" } else { text(&node["Spec"]["Role"]) };
@@ -70,7 +72,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let mut nodes = client.call("GET", "/nodes", None).await?.as_array().cloned().unwrap_or_default();
     nodes.sort_by(|a, b| natural::compare(member::name(a), member::name(b)));
-    let status = app.unversioned().call("GET", "/skep/v1/swarm/status", None).await?;
+    let status = app.unversioned().get_as("/skep/v1/swarm/status").await?;
     let expired = expired(&status);
     let rows = join_all(nodes.iter().map(async |node| {
         if node["Status"]["State"] != "ready" {
@@ -97,7 +99,8 @@ mod tests {
             "ID": "1", "Description": {"Hostname": "a"}, "Spec": {"Role": "manager", "Availability": "drain"},
             "Status": {"State": "ready", "Addr": "10.0.0.1"}, "ManagerStatus": {"Leader": true},
         });
-        let report = json!({"Findings": [{"Level": "fault", "Peer": "2", "Text": "UDP port 4789"}]});
+        let report =
+            serde_json::from_value(json!({"Findings": [{"Level": "fault", "Peer": "2", "Text": "UDP port 4789"}]})).unwrap();
         let version = Ok(json!({"Platform": {"Name": "Skep 0.1.0"}}));
         let info = json!({"Name": "a", "Warnings": ["WARNING: The disk of /data is full"]});
         let shown = row(&node, &[], Some(&version), Some(&Ok(report)), &info);
@@ -114,7 +117,10 @@ mod tests {
             (&shown["State"], &shown["Problems"], &shown["Version"]),
             (&json!("Down"), &json!("no heartbeat"), &json!(""))
         );
-        let status = json!({"Certificates": [{"NodeID": "1", "SecondsLeft": 0}, {"NodeID": "2", "SecondsLeft": 9}]});
+        let status = serde_json::from_value(
+            json!({"Certificates": [{"NodeID": "1", "SecondsLeft": 0}, {"NodeID": "2", "SecondsLeft": 9}]}),
+        )
+        .unwrap();
         let shown = row(&node, &expired(&status), Some(&version), None, &Value::Null);
         assert_eq!(shown["Problems"], "its certificate has expired: run 'skep swarm renew' on it");
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use skep_own_api::build::BuildLine;
 use tokio::time::{Interval, interval};
 
 use crate::app::Failure;
@@ -67,24 +67,34 @@ impl ProgressView {
     }
 
     /// Adds an event of the daemon.
-    pub(super) fn add(&mut self, event: &Value) {
+    pub(super) fn add(&mut self, event: &BuildLine) {
         let lines = self.steps.add(event, self.begin.elapsed());
+        self.show(&lines);
+    }
+
+    /// Adds the resulting image.
+    pub(super) fn built(&mut self, image: &str, names: &[String]) {
+        let lines = self.steps.built(image, names);
+        self.show(&lines);
+    }
+
+    fn show(&self, lines: &str) {
         if self.style == Style::Lines {
-            note(&lines);
+            note(lines);
         }
     }
 
     /// Starts to send the context. `sent` is the number of bytes so far.
     pub(super) fn start_sending(&mut self, sent: Arc<AtomicU64>) {
         self.sent = sent;
-        self.add(&json!({"event": "started", "step": OWN_STEP, "name": "[internal] send build context"}));
+        self.add(&BuildLine::Started { step: OWN_STEP, name: "[internal] send build context".to_owned() });
     }
 
     /// Ends the step that sends the context.
     pub(super) fn end_sending(&mut self) {
         self.count(true);
         self.is_sent = true;
-        self.add(&json!({"event": "ended", "step": OWN_STEP}));
+        self.add(&BuildLine::Ended { step: OWN_STEP, cached: false, error: String::new() });
     }
 
     /// Shows how much has been sent.
@@ -92,7 +102,7 @@ impl ProgressView {
         let sent = self.sent.load(Ordering::Relaxed);
         let total = if is_complete { sent } else { 0 };
         let what = "transferring context:";
-        self.add(&json!({"event": "transferred", "step": OWN_STEP, "what": what, "current": sent, "total": total}));
+        self.add(&BuildLine::Transferred { step: OWN_STEP, what: what.to_owned(), current: sent, total });
     }
 
     /// Waits for a result while the display is updated.

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_own_api::forecast::{Forecast, ForecastBody, TaskEffect};
+use skep_own_api::volumes::{MoveBody, NodeVolume};
 
 use super::volumes::Left;
 use crate::app::{App, Failure};
 use crate::client::query;
 use crate::commands::volume::moving;
 use crate::options::filter;
-use crate::output::human::size;
+use crate::output::human::unsigned_size;
 use crate::terminal::prompt;
 
 fn text(value: &Value) -> &str {
@@ -17,25 +19,23 @@ fn text(value: &Value) -> &str {
 }
 
 /// Returns the node on which the tasks of a service will run, if the planner has chosen one. `forecast` is that of the drained node.
-fn target<'a>(forecast: &'a Value, service: &Value) -> Option<&'a str> {
-    let of = |kind: &str, field: &str| {
-        let rows = forecast[kind].as_array()?.iter().filter(|row| row["Service"] == service["ID"]);
-        rows.filter_map(|row| row[field].as_str()).find(|to| !to.is_empty())
-    };
-    of("Moves", "To").or_else(|| of("Waits", "MoveTo"))
+fn target<'a>(forecast: &'a Forecast, service: &Value) -> Option<&'a str> {
+    let is_own = |row: &&TaskEffect| service["ID"] == row.service_id();
+    let moves = forecast.moves.iter().filter(is_own).filter_map(|row| row.to.as_deref());
+    moves.chain(forecast.waits.iter().filter(is_own).filter_map(|row| row.move_to.as_deref())).find(|to| !to.is_empty())
 }
 
-fn question(service: &str, bytes: Option<i64>, from: &str, to: &str) -> String {
-    let files = bytes.map_or_else(|| "files".to_owned(), size);
+fn question(service: &str, bytes: Option<u64>, from: &str, to: &str) -> String {
+    let files = bytes.map_or_else(|| "files".to_owned(), unsigned_size);
     format!("{service} has {files} on {from}. Move it to {to} first? [Y/n] ")
 }
 
 /// Returns the size of some volumes of a node. `None` if one of them is too large to measure it now.
-async fn measure(app: &App, node: &Value, volumes: &[&str]) -> Option<i64> {
+async fn measure(app: &App, node: &Value, volumes: &[&str]) -> Option<u64> {
     let path = query("/skep/v1/volumes", &[("filters", &filter("name", volumes))]);
-    let found = app.at_node(text(&node["ID"])).unversioned().call("GET", &path, None).await.ok()?;
-    let found = found.as_array()?.iter().filter(|volume| volumes.contains(&text(&volume["Name"])));
-    found.map(|volume| volume["Size"].as_i64()).sum()
+    let found = app.at_node(text(&node["ID"])).unversioned().get_as::<Vec<NodeVolume>>(&path).await.ok()?;
+    let found = found.iter().filter(|volume| volumes.contains(&volume.name.as_str()));
+    found.map(|volume| volume.size).sum()
 }
 
 /// Moves the volumes of services that would lose their files, and removes these services from `left`. Asks before each, unless
@@ -56,8 +56,8 @@ pub(super) async fn run(
     for node in nodes {
         let from = text(&node["Description"]["Hostname"]);
         let Some(at_risk) = left.get_mut(from) else { continue };
-        let change = json!({"Node": node["ID"], "Availability": "drain"});
-        let forecast = app.unversioned().call("POST", "/skep/v1/forecast", Some(&change)).await?;
+        let change = ForecastBody::drain(text(&node["ID"]), false);
+        let forecast = app.unversioned().post_as("/skep/v1/forecast", &change).await?;
         for name in at_risk.keys().cloned().collect::<Vec<_>>() {
             let has_moved = |volume: &str, moved: &BTreeSet<_>| moved.contains(&(volume.to_owned(), from.to_owned()));
             if at_risk.get(&name).is_some_and(|volumes| volumes.iter().all(|volume| has_moved(volume, moved))) {
@@ -78,7 +78,11 @@ pub(super) async fn run(
             for volume in volumes {
                 // A task moves with all of its volumes.
                 if !has_moved(volume, moved) {
-                    let body = json!({"Node": to["ID"], "From": node["ID"]});
+                    let body = MoveBody {
+                        node: text(&to["ID"]).to_owned(),
+                        from: text(&node["ID"]).to_owned(),
+                        ..MoveBody::default()
+                    };
                     let failed = |e: Failure| match e.message.is_empty() {
                         true => e,
                         false if e.message.contains("--replace") => {
@@ -102,12 +106,15 @@ pub(super) async fn run(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn volumes_move_to_the_node_of_the_next_task() {
         let forecast =
             json!({"Moves": [{"Service": "s1", "From": "n1", "To": "n3"}, {"Service": "s2", "From": "n1", "To": ""}]});
+        let forecast = crate::commands::tests::sample(&forecast);
         let of = |id: &str| target(&forecast, &json!({"ID": id}));
         assert_eq!((of("s1"), of("s2"), of("s3")), (Some("n3"), None, None));
         let expected = "shop_db has 10.2GB on node1. Move it to node3 first? [Y/n] ";

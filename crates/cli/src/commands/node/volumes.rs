@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_explain::{Names, awaited_volumes, left_volumes};
+use skep_own_api::forecast::{Forecast, ForecastBody};
+use skep_own_api::volumes::SwarmVolume;
 
 use super::offer;
 use crate::app::{App, Failure};
@@ -68,11 +70,8 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
         let services = services.as_array().into_iter().flatten().map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"])));
         let names = Names::new(services, &[]);
         // Docker and older releases have no forecasts.
-        let mut change = json!({"Node": id, "Availability": "drain"});
-        if will_return {
-            change["Returns"] = true.into();
-        }
-        let forecast = app.unversioned().call("POST", "/skep/v1/forecast", Some(&change)).await.ok();
+        let forecast =
+            app.unversioned().post_as::<Forecast>("/skep/v1/forecast", &ForecastBody::drain(id, will_return)).await.ok();
         let host = text(&node["Description"]["Hostname"]);
         left.insert(host.clone(), left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
@@ -158,15 +157,15 @@ pub(super) async fn warn_about_labels(app: &App, node: &Value, labels: &Value) {
         return;
     }
     // Docker and older releases have no records, and the labels change anyway.
-    let Ok(records) = app.unversioned().call("GET", "/skep/v1/swarm-volumes", None).await else { return };
+    let Ok(records) = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await else { return };
     let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
-    for record in records.as_array().into_iter().flatten().filter(|record| record["NodeID"] == node["ID"]) {
-        let mut constraints = record["Constraints"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    for record in records.iter().filter(|record| record.node_id == node["ID"]) {
+        let mut constraints = record.constraints.iter().map(String::as_str);
         let names_label =
             |constraint: &&str| constraint.split(['=', '!']).next().is_some_and(|key| changed.contains(key.trim()));
         let Some(constraint) = constraints.find(names_label) else { continue };
-        let volume = record["Name"].as_str().unwrap_or_default();
-        let effect = match record["Protected"] == true {
+        let volume = &record.name;
+        let effect = match record.protected {
             true => format!("{volume} moves to another node, and its services wait for that"),
             false => format!("the services of {volume} start elsewhere without its files"),
         };

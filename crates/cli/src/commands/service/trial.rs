@@ -1,6 +1,6 @@
 //! `service scale --try`: what autoscaling would have done with other settings, from the load of the last day.
 
-use serde_json::Value;
+use skep_own_api::scale::{Trial, Usage};
 use skep_units::date::{Moment, parse, span};
 
 use crate::app::{App, Failure};
@@ -29,7 +29,7 @@ pub(super) async fn trial(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut failed = Vec::new();
     for name in matches.args() {
         let path = format!("/skep/v1/services/{}/scale-trial?{}", escape(name), parameters.join("&"));
-        match client.call("GET", &path, None).await {
+        match client.get_as(&path).await {
             Ok(found) => print(&describe(name, &settings, &found, now()))?,
             Err(e) => failed.push(Failure::from(e)),
         }
@@ -38,23 +38,23 @@ pub(super) async fn trial(app: &App, matches: &Matches) -> Result<u8, Failure> {
 }
 
 /// Formats seconds as hours with one decimal place.
-fn hours(seconds: &Value) -> String {
-    format!("{:.1}", seconds.as_f64().unwrap_or_default() / 3600.0)
+fn hours(seconds: u64) -> String {
+    format!("{:.1}", seconds as f64 / 3600.0)
 }
 
-fn describe(name: &str, settings: &[&str], found: &Value, now: Moment) -> String {
-    let time = |key: &str| found[key].as_str().and_then(parse).unwrap_or_default();
-    let period = span(time("Until") - time("Since")).to_lowercase();
+fn describe(name: &str, settings: &[&str], found: &Trial, now: Moment) -> String {
+    let time = |text: &str| parse(text).unwrap_or_default();
+    let period = span(time(&found.until) - time(&found.since)).to_lowercase();
     let mut out = format!("{name} with {}, and the load of the last {period}:\n", settings.join(", "));
-    let row = |title: &str, usage: &Value| {
-        let above = usage["SecondsAboveTarget"].as_i64().unwrap_or_default();
+    let row = |title: &str, usage: &Usage| {
+        let above = usage.seconds_above_target;
         let above = if above == 0 { "never".to_owned() } else { span(i128::from(above) * 1_000_000_000).to_lowercase() };
-        format!("{title}\t{} to {}\t{}\t{above}\n", usage["Min"], usage["Max"], hours(&usage["TaskSeconds"]))
+        format!("{title}\t{} to {}\t{}\t{above}\n", usage.min, usage.max, hours(usage.task_seconds))
     };
-    let rows = [row("now", &found["Real"]), row("with these settings", &found["Simulated"])];
+    let rows = [row("now", &found.real), row("with these settings", &found.simulated)];
     out += &table::columns(&format!("\tTASKS\tTASK HOURS\tABOVE TARGET\n{}", rows.concat()));
-    let changes = skep_explain::scale_changes(&found["Changes"], now);
-    let all = found["NumberOfChanges"].as_u64().unwrap_or_default();
+    let changes = skep_explain::scale_changes(&found.changes, now);
+    let all = found.number_of_changes;
     let shown = changes.len().min(MAX_CHANGES);
     out += &match all {
         0 => "The number of tasks would not have changed.\n".to_owned(),
@@ -70,6 +70,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::commands::tests::sample;
 
     #[test]
     fn trial_is_compared_with_reality() {
@@ -81,7 +82,7 @@ mod tests {
         });
         let now = parse("2026-11-01T12:04:00Z").unwrap_or_default();
         assert_eq!(
-            describe("web", &["cpu=60%", "max=7"], &found, now),
+            describe("web", &["cpu=60%", "max=7"], &sample(&found), now),
             "web with cpu=60%, max=7, and the load of the last 24 hours:\n\
              \x20                     TASKS     TASK HOURS   ABOVE TARGET\n\
              now                   2 to 10   96.2         about an hour\n\
@@ -89,10 +90,12 @@ mod tests {
              Changes:\n  12:01 UTC: 5 → 7 tasks, cpu 96 % of 60 %\n"
         );
         let none = json!({"NumberOfChanges": 0, "Changes": []});
-        assert!(describe("web", &["cpu=60%"], &none, now).ends_with("The number of tasks would not have changed.\n"));
+        assert!(describe("web", &["cpu=60%"], &sample(&none), now).ends_with("The number of tasks would not have changed.\n"));
         let many = json!({"NumberOfChanges": 90, "Changes": vec![change; 50]});
         assert_eq!(
-            describe("web", &["cpu=60%"], &many, now).split_once("90 changes, the latest:\n").map(|(_, l)| l.lines().count()),
+            describe("web", &["cpu=60%"], &sample(&many), now)
+                .split_once("90 changes, the latest:\n")
+                .map(|(_, l)| l.lines().count()),
             Some(10)
         );
     }

@@ -33,7 +33,7 @@ fn change(spec: &mut Value, matches: &Matches) -> Result<(), Failure> {
         put(spec, &["Mode", "ReplicatedJob", "MaxConcurrent"], count);
     }
     let roll = |f: &str| (f.starts_with("update-") || f.starts_with("rollback-")) && f != "rollback";
-    if (mode.get("ReplicatedJob").is_some() || mode.get("GlobalJob").is_some()) && matches.all_given().any(roll) {
+    if skep_explain::is_job(spec) && matches.all_given().any(roll) {
         return Err(Failure::new("update and rollback configuration is not supported for jobs"));
     }
     shared(spec, matches)?;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use skep_compose::Stack;
-use skep_explain::deploy::DeployBody;
+use skep_own_api::deploy::DeployBody;
 
 use super::image::{self, Resolve};
 use super::plan::{self, ContentKind, Current, DeployedObjects, NAMESPACE, ObjectStep};

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_compose::Stack;
 use skep_options::{backup, hosts};
+use skep_own_api::forecast::{ChangeBody, Forecast, ForecastBody, TaskEffect};
 
 use super::compare::SpecDifference;
 use super::image::{self, Resolve};
@@ -60,14 +61,12 @@ impl ServicePreview {
 impl DeployPreview {
     /// Returns the changes in the form of a forecast.
     #[must_use]
-    pub fn changes(&self) -> Vec<Value> {
-        let removed = self.leftover.iter().map(|(_, id)| serde_json::json!({"Service": id, "Remove": true}));
-        let written = self.services.iter().filter(|service| service.is_changed()).map(|service| {
-            let mut change = serde_json::json!({"Spec": self.existing_parts(service)});
-            if let Some(id) = &service.id {
-                change["Service"] = id.as_str().into();
-            }
-            change
+    pub fn changes(&self) -> Vec<ChangeBody> {
+        let removed = self.leftover.iter().map(|(_, id)| ChangeBody { service: id.clone(), spec: None, remove: true });
+        let written = self.services.iter().filter(|service| service.is_changed()).map(|service| ChangeBody {
+            service: service.id.clone().unwrap_or_default(),
+            spec: Some(self.existing_parts(service)),
+            remove: false,
         });
         removed.chain(written).collect()
     }
@@ -145,20 +144,18 @@ async fn separations(app: &App, preview: &DeployPreview) -> BTreeSet<String> {
     if services.is_empty() {
         return BTreeSet::new();
     }
-    let body = serde_json::json!({"Changes": preview.changes()});
+    let body = ForecastBody::services(preview.changes());
     // Docker has no forecasts.
-    let Ok(forecast) = app.unversioned().call("POST", "/skep/v1/forecast", Some(&body)).await else { return BTreeSet::new() };
-    let rows = ["Moves", "Waits"].into_iter().flat_map(|kind| forecast[kind].as_array().into_iter().flatten());
-    let warning = |row: &Value| {
+    let Ok(forecast) = app.unversioned().post_as::<Forecast>("/skep/v1/forecast", &body).await else { return BTreeSet::new() };
+    let rows = forecast.moves.iter().chain(&forecast.waits);
+    let warning = |row: &TaskEffect| {
         let is_it = |service: &&&ServicePreview| {
-            row["Name"] == service.name || service.id.as_ref().is_some_and(|id| row["Service"] == *id)
+            row.name.as_ref() == Some(&service.name) || service.id.as_deref() == Some(row.service_id())
         };
         let name = &services.iter().find(is_it)?.name;
-        match row["Reason"].as_str() {
+        match &row.reason {
             Some(reason) => Some(format!("WARNING: {name} would be {reason}")).filter(|_| reason.starts_with("waiting")),
-            None => {
-                (row["From"] != row["To"]).then(|| format!("WARNING: {name} would start on another node, without its files"))
-            }
+            None => (row.from != row.to).then(|| format!("WARNING: {name} would start on another node, without its files")),
         }
     };
     rows.filter_map(warning).collect()

@@ -2,8 +2,9 @@
 //! deploys of any client.
 
 use serde_json::{Value, json};
-use skep_explain::deploy::DeployState;
 use skep_explain::history::{Rollback, StackVersion, versions};
+use skep_own_api::deploy::DeployState;
+use skep_own_api::history::HistoryEntry;
 
 use super::fetch;
 use super::managed::ManagedDeploy;
@@ -16,11 +17,10 @@ use crate::output::list::{self, List};
 use crate::output::{print, warn};
 
 /// Returns the changes of a stack's services as the daemon lists them, or an empty list if the stack does not exist.
-async fn changes(client: &Client, stack: &str) -> Result<Vec<Value>, ClientError> {
-    match client.call("GET", &format!("/skep/v1/stacks/{}/history", escape(stack)), None).await {
-        Ok(Value::Array(deploys)) => Ok(deploys),
-        Ok(_) | Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
-        Err(e) => Err(e),
+async fn changes(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, ClientError> {
+    match client.get_as(&format!("/skep/v1/stacks/{}/history", escape(stack))).await {
+        Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
+        result => result,
     }
 }
 
@@ -39,7 +39,7 @@ async fn known(client: &Client, stack: &str) -> Result<Vec<StackVersion>, Failur
 /// # Errors
 /// Fails if the daemon cannot be reached or returns an error.
 pub async fn recorded_services(client: &Client, stack: &str) -> Result<Vec<Value>, ClientError> {
-    let services = |deploy: Value| deploy["Services"].as_array().cloned().unwrap_or_default();
+    let services = |deploy: HistoryEntry| deploy.services.into_iter().map(|service| json!(service));
     Ok(changes(client, stack).await?.into_iter().flat_map(services).collect())
 }
 
@@ -91,7 +91,7 @@ pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
         if waits {
             deploy = managed.follow(deploy, is_quiet).await?;
         }
-        deploy.summary().iter().for_each(|line| warn(line));
+        skep_explain::deploy::summary(&deploy).iter().for_each(|line| warn(line));
         return Ok(u8::from(deploy.steps.iter().any(|step| !step.error.is_empty())));
     }
     let current = Current { services: fetch::services(client, stack).await?, ..Current::default() };

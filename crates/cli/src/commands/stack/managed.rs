@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use skep_explain::deploy::{DeployBody, DeployState, DeployView, StepView};
+use skep_explain::deploy::{events, summary};
+use skep_own_api::deploy::{DeployBody, DeployState, DeployView};
 
 use super::deploy;
 use super::plan::Current;
@@ -66,6 +67,7 @@ impl<'a> ManagedDeploy<'a> {
                 }
                 ClientError::Refused { status, .. } => *status == 503 || has(&[ANSWER_LOST, NO_LEADER]),
                 ClientError::Connection { .. } | ClientError::Unreachable { .. } => true,
+                ClientError::Unexpected { .. } => false,
             };
             if !is_passing || begin.elapsed() > OUTAGE {
                 return Err(error.into());
@@ -94,7 +96,7 @@ impl<'a> ManagedDeploy<'a> {
         match self.latest().await? {
             DeployAnswer::Found(deploy) if !deploy.state.is_final() => {
                 print(&format!("Waiting for the deploy of {} that is in progress. {}\n", self.stack, self.remedies()))?;
-                self.follow(deploy, false).await?.summary().iter().for_each(|line| warn(line));
+                summary(&self.follow(deploy, false).await?).iter().for_each(|line| warn(line));
                 Ok(true)
             }
             answer => Ok(!matches!(answer, DeployAnswer::Unsupported)),
@@ -121,7 +123,7 @@ impl<'a> ManagedDeploy<'a> {
         };
         deploy.warnings.iter().for_each(|warning| warn(warning));
         if !waits {
-            return print(&deploy.steps.iter().flat_map(StepView::events).map(|line| line + "\n").collect::<String>());
+            return print(&deploy.steps.iter().flat_map(events).map(|line| line + "\n").collect::<String>());
         }
         let deploy = self.follow(deploy, is_quiet).await?;
         if deploy.state == DeployState::Succeeded && deploy.errors.is_empty() {
@@ -130,7 +132,7 @@ impl<'a> ManagedDeploy<'a> {
         for step in deploy.steps.iter().filter(|step| !step.task.is_empty()) {
             show_log(self.app, &step.service, &step.task).await;
         }
-        Err(Failure::new(format!("{}\nFor details: {} why {}", deploy.summary().join("\n"), program(self.app), self.stack)))
+        Err(Failure::new(format!("{}\nFor details: {} why {}", summary(&deploy).join("\n"), program(self.app), self.stack)))
     }
 
     /// Prints the events of a deploy, and returns it at its end.
@@ -145,10 +147,10 @@ impl<'a> ManagedDeploy<'a> {
     async fn print_events(&self, mut deploy: DeployView, is_quiet: bool) -> Result<DeployView, Failure> {
         let (mut printed, mut last) = (BTreeSet::new(), Instant::now());
         loop {
-            let events = deploy.steps.iter().flat_map(StepView::events);
+            let events = deploy.steps.iter().flat_map(events);
             let mut lines: Vec<String> = events.filter(|line| printed.insert(line.clone())).collect();
             if lines.is_empty() && last.elapsed() > SILENCE && !deploy.state.is_final() {
-                lines = deploy.summary();
+                lines = summary(&deploy);
             }
             for line in lines.into_iter().filter(|_| !is_quiet) {
                 print(&(line + "\n"))?;

@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use serde_json::{Value, json};
-use skep_own_api::alerts::AlertStatus;
+use skep_own_api::alerts::{AlertSettings, AlertStatus};
 use skep_units::date::{parse, span};
 
 use super::status::columns;
@@ -29,7 +29,7 @@ async fn call(app: &App, method: &str, path: &str, body: Option<&Value>) -> Resu
 
 /// Returns the request for the flags that were given.
 fn request(matches: &Matches) -> Result<Option<Value>, Failure> {
-    let mut body = json!({});
+    let mut body = AlertSettings::default();
     match matches.text("alert") {
         Some("-") => {
             let mut address = String::new();
@@ -38,21 +38,21 @@ fn request(matches: &Matches) -> Result<Option<Value>, Failure> {
             if address.trim().is_empty() {
                 return Err(Failure::new("read the address for alerts from STDIN: it is empty"));
             }
-            body["Url"] = address.trim().into();
+            body.url = Some(address.trim().to_owned());
         }
-        Some(address) => body["Url"] = address.into(),
+        Some(address) => body.url = Some(address.to_owned()),
         None => {}
     }
     if let Some(format) = matches.text("alert-format") {
-        body["Format"] = format.into();
+        body.format = Some(format.to_owned());
     }
     if let Some(delay) = matches.duration("alert-after") {
         if delay <= 0 {
             return Err(Failure::new("--alert-after must be longer than zero, for example 5m"));
         }
-        body["Delay"] = delay.into();
+        body.delay = Some(delay);
     }
-    Ok(Some(body).filter(|body| body.as_object().is_some_and(|fields| !fields.is_empty())))
+    Ok((body != AlertSettings::default()).then(|| json!(body)))
 }
 
 /// Applies the flags for alerts. Returns false if there are none.

@@ -1,25 +1,16 @@
 //! The part of `swarm status` about hosts that may fail.
 
-use serde_json::Value;
-
-fn text<'a>(value: &'a Value, key: &str) -> &'a str {
-    value[key].as_str().unwrap_or_default()
-}
-
-fn rows<'a>(value: &'a Value, key: &str) -> &'a [Value] {
-    value[key].as_array().map(Vec::as_slice).unwrap_or_default()
-}
+use skep_own_api::swarm::Failures;
 
 /// Formats the response of `GET /skep/v1/swarm/failures`. Returns an empty text if it has no nodes.
-pub(super) fn table(failures: &Value) -> String {
-    let (harmless, critical): (Vec<&Value>, Vec<&Value>) =
-        rows(failures, "Nodes").iter().partition(|node| rows(node, "Problems").is_empty());
+pub(super) fn table(failures: &Failures) -> String {
+    let (harmless, critical): (Vec<_>, Vec<_>) = failures.nodes.iter().partition(|node| node.problems.is_empty());
     let mut lines: Vec<(String, String)> = Vec::new();
     for node in &critical {
-        let mut name = text(node, "Hostname");
-        for problem in rows(node, "Problems") {
-            lines.push((std::mem::take(&mut name).to_owned(), text(problem, "Text").to_owned()));
-            let advice = text(problem, "Advice");
+        let mut name = node.hostname.as_str();
+        for problem in &node.problems {
+            lines.push((std::mem::take(&mut name).to_owned(), problem.text.to_owned()));
+            let advice = problem.advice.as_str();
             if !advice.is_empty() {
                 lines.push((String::new(), format!("  → {advice}")));
             }
@@ -28,13 +19,13 @@ pub(super) fn table(failures: &Value) -> String {
     let nothing = "nothing is lost".to_owned();
     match harmless.as_slice() {
         [] => {}
-        [node] => lines.push((text(node, "Hostname").to_owned(), nothing)),
+        [node] => lines.push((node.hostname.to_owned(), nothing)),
         // A long list would hide the hosts above.
         nodes if critical.is_empty() => lines.push((format!("any of {} hosts", nodes.len()), nothing)),
         nodes => lines.push((format!("{} others", nodes.len()), nothing)),
     }
-    if let Some(count) = failures["Unchecked"].as_u64().filter(|count| *count > 0) {
-        lines.push((format!("{count} more"), "not checked: only 100 hosts are, managers first".to_owned()));
+    if failures.unchecked > 0 {
+        lines.push((format!("{} more", failures.unchecked), "not checked: only 100 hosts are, managers first".to_owned()));
     }
     if lines.is_empty() {
         return String::new();
@@ -46,20 +37,21 @@ pub(super) fn table(failures: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn hosts_with_problems_come_first() {
         let node = |name: &str, problems: Value| json!({"Hostname": name, "Problems": problems});
+        let table = |failures: &Value| table(&crate::commands::tests::sample(failures));
         let shown = table(&json!({"Unchecked": 0, "Nodes": [
             node("node2", json!([])),
             node("node1", json!([{"Text": "it is the only manager", "Advice": "skep node promote node2"}, {"Text": "db waits", "Advice": ""}])),
         ]}));
         let expected = "\nIf one host fails:\n  node1   it is the only manager\n            → skep node promote node2\n          db waits\n  node2   nothing is lost\n";
         assert_eq!(shown, expected);
-        assert_eq!(table(&Value::Null), "");
+        assert_eq!(table(&json!({})), "");
         let safe = json!({"Nodes": [node("a", json!([])), node("b", json!([]))], "Unchecked": 3});
         assert_eq!(
             table(&safe),

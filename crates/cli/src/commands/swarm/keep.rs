@@ -6,6 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use skep_own_api::swarm::{Failures, RenewBody};
 
 use super::failures;
 use super::status::table;
@@ -14,6 +15,7 @@ use crate::client::escape;
 use crate::grammar::Matches;
 use crate::output::human::cause;
 use crate::output::{print, print_bytes};
+use crate::response::typed;
 
 pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let format = matches.text("format").unwrap_or("table");
@@ -24,7 +26,12 @@ pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let mut status = client.call("GET", "/skep/v1/swarm/status", None).await?;
     // Without a leader or on an older manager, the status is still useful.
     status["Failures"] = client.call("GET", "/skep/v1/swarm/failures", None).await.unwrap_or_default();
-    print(&if format == "json" { format!("{status}\n") } else { table(&status) + &failures::table(&status["Failures"]) })?;
+    if format == "json" {
+        print(&format!("{status}\n"))?;
+    } else {
+        let losses: Option<Failures> = typed("the effects of failures", status["Failures"].take())?;
+        print(&(table(&typed("the status", status)?) + &failures::table(&losses.unwrap_or_default())))?;
+    }
     Ok(0)
 }
 
@@ -55,7 +62,8 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
 }
 
 pub(super) async fn renew(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let body = json!({"JoinToken": matches.text("token").unwrap_or_default(), "RemoteAddr": matches.arg(0)});
+    let body =
+        json!(RenewBody { join_token: matches.text_or_empty("token").to_owned(), remote_addr: matches.arg(0).to_owned() });
     app.unversioned().call("POST", "/skep/v1/swarm/renew", Some(&body)).await?;
     print("Certificate renewed.\n")?;
     Ok(0)

@@ -1,17 +1,9 @@
 //! Output of `swarm status`: quorum, Raft log, managers and certificates.
 
-use serde_json::Value;
+use skep_own_api::swarm::Status;
 
 /// Max certificates in the table. More would push the managers off the screen.
 const MAX_CERTIFICATES: usize = 20;
-
-fn text(v: &Value) -> String {
-    match v {
-        Value::Null => "-".to_owned(),
-        Value::String(s) => s.clone(),
-        other => other.to_string(),
-    }
-}
 
 /// Formats a duration in its largest suitable unit: `3d`, `5h`, `7m`, `9s`.
 fn short(seconds: u64) -> String {
@@ -35,54 +27,53 @@ pub(super) fn columns(rows: &[Vec<String>]) -> String {
 }
 
 /// Formats the status.
-pub(super) fn table(status: &Value) -> String {
-    let quorum = &status["Quorum"];
-    let mut out = format!("Swarm:     {}\n", text(&status["ClusterID"]));
-    let reachable = format!(
-        "{} of {} managers reachable, {} needed",
-        text(&quorum["Reachable"]),
-        text(&quorum["Managers"]),
-        text(&quorum["Needed"])
-    );
-    out += &match quorum["MayFail"].as_u64() {
+pub(super) fn table(status: &Status) -> String {
+    let quorum = &status.quorum;
+    let mut out = format!("Swarm:     {}\n", status.cluster_id);
+    let reachable = format!("{} of {} managers reachable, {} needed", quorum.reachable, quorum.managers, quorum.needed);
+    out += &match quorum.may_fail {
         Some(n) => format!("Quorum:    {reachable}, {n} more may fail\n"),
         None => format!("Quorum:    no leader: {reachable} (the data below is from this manager only)\n"),
     };
     out += &format!(
         "Log:       term {}, last entry {}, committed {}, {} bytes\n",
-        text(&status["Term"]),
-        text(&status["LastLog"]),
-        text(&status["Committed"]),
-        text(&status["LogBytes"])
+        status.term, status.last_log, status.committed, status.log_bytes
     );
-    let snapshot = &status["Snapshot"];
-    out += &match (snapshot["Index"].as_u64(), snapshot["AgeSeconds"].as_u64()) {
-        (Some(0) | None, _) => "Snapshot:  none yet\n".to_owned(),
-        (Some(i), Some(age)) => format!("Snapshot:  up to entry {i}, {} old, {} bytes\n", short(age), text(&snapshot["Bytes"])),
-        (Some(i), None) => format!("Snapshot:  up to entry {i}, {} bytes\n", text(&snapshot["Bytes"])),
+    let snapshot = &status.snapshot;
+    out += &match (snapshot.index, snapshot.age_seconds) {
+        (0, _) => "Snapshot:  none yet\n".to_owned(),
+        (i, Some(age)) => format!("Snapshot:  up to entry {i}, {} old, {} bytes\n", short(age), snapshot.bytes),
+        (i, None) => format!("Snapshot:  up to entry {i}, {} bytes\n", snapshot.bytes),
     };
     let heads = |h: &[&str]| h.iter().map(|t| (*t).to_owned()).collect::<Vec<_>>();
     let mut rows = vec![heads(&["MANAGER", "HOSTNAME", "ADDRESS", "STATUS", "ENTRY", "LAG"])];
-    for manager in status["Managers"].as_array().into_iter().flatten() {
-        let status = match (manager["Leader"] == true, manager["Voter"] == true, manager["Reachable"].as_bool()) {
+    for manager in &status.managers {
+        let status = match (manager.leader, manager.voter, manager.reachable) {
             (true, ..) => "Leader",
             (_, _, Some(false)) => "Unreachable",
-            (_, false, _) if manager["Observer"] == true => "Observer",
+            (_, false, _) if manager.observer => "Observer",
             (_, false, _) => "Learning",
             (_, _, Some(true)) => "Reachable",
             _ => "Unknown",
         };
-        let cell = |k: &str| text(&manager[k]);
-        rows.push(vec![cell("NodeID"), cell("Hostname"), cell("Addr"), status.to_owned(), cell("Matched"), cell("Lag")]);
+        let [matched, lag] = [manager.matched, manager.lag].map(|n| n.map_or_else(|| "-".to_owned(), |n| n.to_string()));
+        rows.push(vec![
+            manager.node_id.clone(),
+            manager.hostname.clone(),
+            manager.addr.clone(),
+            status.to_owned(),
+            matched,
+            lag,
+        ]);
     }
     out += "\n";
     out += &columns(&rows);
     let mut rows = vec![heads(&["NODE", "HOSTNAME", "CERTIFICATE UNTIL", "LEFT"])];
-    let mut certificates: Vec<&Value> = status["Certificates"].as_array().into_iter().flatten().collect();
-    certificates.sort_by_key(|certificate| certificate["SecondsLeft"].as_u64());
+    let mut certificates: Vec<_> = status.certificates.iter().collect();
+    certificates.sort_by_key(|certificate| certificate.seconds_left);
     for certificate in certificates.iter().take(MAX_CERTIFICATES) {
-        let left = certificate["SecondsLeft"].as_u64().filter(|n| *n > 0).map_or_else(|| "expired".to_owned(), short);
-        rows.push(vec![text(&certificate["NodeID"]), text(&certificate["Hostname"]), text(&certificate["NotAfter"]), left]);
+        let left = if certificate.seconds_left == 0 { "expired".to_owned() } else { short(certificate.seconds_left) };
+        rows.push(vec![certificate.node_id.clone(), certificate.hostname.clone(), certificate.not_after.clone(), left]);
     }
     if rows.len() > 1 {
         out += "\n";
@@ -96,7 +87,7 @@ pub(super) fn table(status: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -114,6 +105,7 @@ mod tests {
             ],
             "Certificates": [{"NodeID": "a", "Hostname": "one", "NotAfter": "2030", "SecondsLeft": 900}],
         });
+        let table = |status: &Value| table(&crate::commands::tests::sample(status));
         let t = table(&status);
         assert!(t.contains("2 of 3 managers reachable, 2 needed, 0 more may fail"), "{t}");
         assert!(t.contains("up to entry 50, 2h old"), "{t}");

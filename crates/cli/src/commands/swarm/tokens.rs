@@ -3,7 +3,7 @@
 use std::io::{BufRead, IsTerminal};
 
 use serde_json::{Value, json};
-use skep_own_api::access::CreatedToken;
+use skep_own_api::access::{CreatedToken, TokenBody};
 
 use super::send_spec;
 use crate::app::{App, Failure};
@@ -83,7 +83,7 @@ fn limits(matches: &Matches) -> Result<(i64, u64), Failure> {
 async fn limited_token(app: &App, matches: &Matches, role: &str) -> Result<u8, Failure> {
     let (lifetime, uses) = limits(matches)?;
     let client = app.client().await?;
-    let body = json!({"Role": role, "Lifetime": lifetime, "Uses": uses});
+    let body = json!(TokenBody { role: role.to_owned(), lifetime, uses: i64::try_from(uses).unwrap_or(i64::MAX) });
     let created = app.unversioned().call("POST", "/skep/v1/join-tokens", Some(&body)).await.map_err(|e| match e {
         ClientError::Refused { status: 404, .. } => {
             Failure::new("this daemon does not support join tokens with limits: update Skep on its host")

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::app::{App, Failure};
 use crate::commands::volume;
 use crate::grammar::Matches;
-use crate::output::human::size;
+use crate::output::human::{size, unsigned_size};
 use crate::output::list::{Column, List};
 use crate::output::print;
 
@@ -20,8 +20,8 @@ pub(super) async fn df(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if app.program != "docker" && !matches.given("format") {
         let kept = volume::place::kept(app.unversioned(), "").await?;
         if !kept.is_empty() {
-            let sum: Option<i64> = kept.iter().map(|files| files["Size"].as_i64()).sum();
-            let sum = sum.map_or_else(|| "more space".to_owned(), size);
+            let sum: Option<u64> = kept.iter().map(|files| files.size).sum();
+            let sum = sum.map_or_else(|| "more space".to_owned(), unsigned_size);
             print(&format!(
                 "Replaced files of volumes use {sum} for up to a day. To delete them: skep volume rm --kept all VOLUME\n"
             ))?;

@@ -1,7 +1,7 @@
 //! `ui link`, `ui sessions` and `ui rm`: access of a team to the page that the managers serve.
 
 use serde_json::json;
-use skep_own_api::access::{CreatedLink, Session};
+use skep_own_api::access::{CreatedLink, LinkBody, Session};
 
 use crate::app::{App, Failure};
 use crate::client::ClientError;
@@ -64,7 +64,7 @@ async fn link(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new("--for must be longer than zero, for example 8h"));
     }
     let role = matches.text("role").unwrap_or("viewer");
-    let body = json!({"Role": role, "Lifetime": lifetime});
+    let body = json!(LinkBody { role: role.to_owned(), lifetime });
     let created = app.unversioned().call("POST", "/skep/v1/ui/links", Some(&body)).await.map_err(unsupported)?;
     let created: CreatedLink = typed("the link", created)?;
     print(&format!("{}\n", created.url))?;

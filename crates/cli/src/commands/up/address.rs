@@ -1,8 +1,9 @@
 //! The addresses of a stack's services. `up` requests each of them once, on the manager.
 
 use futures_util::stream::{StreamExt, iter};
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_options::hosts;
+use skep_own_api::entry::{CheckBody, CheckResult, EntryView};
 
 use super::text;
 use crate::app::{App, Failure};
@@ -17,7 +18,7 @@ const PARALLEL: usize = 8;
 /// Time between two requests for an address.
 const PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 /// First HTTP status that means an error of the server.
-const SERVER_ERROR: u64 = 500;
+const SERVER_ERROR: u16 = 500;
 
 /// An address at which a service answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,8 +33,8 @@ pub(crate) struct ServiceAddress {
 #[derive(Debug, PartialEq)]
 pub(super) struct CheckedAddress {
     address: ServiceAddress,
-    /// Null if the manager cannot request addresses, or if there is nothing to request.
-    response: Value,
+    /// Empty if the manager cannot request addresses, or if there is nothing to request.
+    response: CheckResult,
 }
 
 /// Returns the addresses of services: their host names, and their published ports at a node with the address `node`.
@@ -85,10 +86,10 @@ pub(crate) async fn add_traefik_hosts(app: &App, services: &mut [Value]) {
         return;
     }
     // Older managers have no host names.
-    let Ok(entry) = app.unversioned().call("GET", "/skep/v1/entry", None).await else { return };
+    let Ok(entry) = app.unversioned().get_as::<EntryView>("/skep/v1/entry").await else { return };
     for service in services {
-        let own = entry["Hosts"].as_array().into_iter().flatten().filter(|host| host["Service"] == service["Spec"]["Name"]);
-        let hosts: Vec<String> = own.map(|host| format!("{}{}", text(&host["Host"]), text(&host["Path"]))).collect();
+        let own = entry.hosts.iter().filter(|host| host.service == service["Spec"]["Name"]);
+        let hosts: Vec<String> = own.map(|host| format!("{}{}", host.host, host.path)).collect();
         if !hosts.is_empty() {
             service["Spec"]["Labels"][hosts::HOST] = hosts.join(",").into();
         }
@@ -104,21 +105,21 @@ pub(super) async fn check_all(app: &App, addresses: Vec<ServiceAddress>) -> Vec<
     iter(addresses).map(check).buffered(PARALLEL).collect().await
 }
 
-async fn check(app: &App, url: &str) -> Value {
+async fn check(app: &App, url: &str) -> CheckResult {
     // Other protocols have no requests, and a wildcard stands for many names.
     if !url.starts_with("http") || url.contains('*') {
-        return Value::Null;
+        return CheckResult::default();
     }
-    let mut response = Value::Null;
+    let mut response = CheckResult::default();
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
             tokio::time::sleep(PAUSE).await;
         }
-        response = match app.unversioned().call("POST", "/skep/v1/entry/check", Some(&json!({"Url": url}))).await {
+        response = match app.unversioned().post_as("/skep/v1/entry/check", &CheckBody { url: url.to_owned() }).await {
             Ok(response) => response,
             // Older managers cannot do it.
-            Err(ClientError::Refused { status: 404 | 501, .. }) => return Value::Null,
-            Err(e) => json!({"Error": Failure::from(e).message}),
+            Err(ClientError::Refused { status: 404 | 501, .. }) => return CheckResult::default(),
+            Err(e) => CheckResult { error: Some(Failure::from(e).message), ..CheckResult::default() },
         };
         if !has_failed(&response) {
             break;
@@ -128,17 +129,17 @@ async fn check(app: &App, url: &str) -> Value {
 }
 
 /// True if the service itself may have a problem. One that does not use HTTP, or waits for its certificate, has none.
-fn has_failed(response: &Value) -> bool {
-    response["Status"].as_u64().is_some_and(|status| status >= SERVER_ERROR) || response["Problem"] == "connection"
+fn has_failed(response: &CheckResult) -> bool {
+    response.status.is_some_and(|status| status >= SERVER_ERROR) || response.problem.as_deref() == Some("connection")
 }
 
 impl CheckedAddress {
     /// Returns `SERVICE: URL   RESULT`.
     fn line(&self, width: usize) -> String {
         let response = &self.response;
-        let result = match (response["Status"].as_u64(), response["Error"].as_str()) {
-            (Some(status), _) => format!("{status} in {} ms", response["Duration"].as_u64().unwrap_or(0)),
-            (None, Some(_)) if response["Problem"] == "protocol" => "open, but not with HTTP".to_owned(),
+        let result = match (response.status, &response.error) {
+            (Some(status), _) => format!("{status} in {} ms", response.duration),
+            (None, Some(_)) if response.problem.as_deref() == Some("protocol") => "open, but not with HTTP".to_owned(),
             (None, Some(error)) => format!("does not answer: {error}"),
             (None, None) => String::new(),
         };
@@ -153,17 +154,17 @@ impl CheckedAddress {
 
     /// Returns the service if its host name has no certificate yet.
     pub(super) fn uncertified_service(&self) -> Option<&str> {
-        (self.response["Problem"] == "certificate").then_some(self.address.service.as_str())
+        (self.response.problem.as_deref() == Some("certificate")).then_some(self.address.service.as_str())
     }
 
     /// Returns the host name if DNS has no address for it.
     fn unknown_host(&self) -> Option<&str> {
-        self.address.host.as_deref().filter(|_| self.response["DNSError"].is_string())
+        self.address.host.as_deref().filter(|_| self.response.dns_error.is_some())
     }
 
     /// True for a web server without a host name.
     fn needs_host(&self) -> bool {
-        self.address.host.is_none() && self.response["Status"].is_u64()
+        self.address.host.is_none() && self.response.status.is_some()
     }
 }
 
@@ -191,6 +192,8 @@ pub(super) fn report(all: &[CheckedAddress], node: &str, prefix: Option<&str>) -
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn service(name: &str, hosts: &str, ports: &[(u64, &str, &str)]) -> Value {
@@ -227,7 +230,7 @@ mod tests {
         ];
         let all: Vec<CheckedAddress> = addresses(&services, "10.0.0.1")
             .into_iter()
-            .zip(responses)
+            .zip(responses.iter().map(crate::commands::tests::sample))
             .map(|(address, response)| CheckedAddress { address, response })
             .collect();
         let expected = "\

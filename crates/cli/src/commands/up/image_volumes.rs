@@ -6,9 +6,9 @@ use std::path::Path;
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::{PullPolicy, Stack, StackService, path_name};
+use skep_explain::is_job;
 
 use super::mounts::{is_global, mounts};
-use super::plan::is_job;
 use super::{address, text};
 use crate::app::{App, Failure};
 use crate::client::escape;

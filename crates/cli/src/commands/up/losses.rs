@@ -2,20 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
 use skep_compose::Stack;
+use skep_own_api::swarm::{Failures, LossProblem};
 
-use super::text;
 use crate::app::App;
 use crate::output::warn;
 
 /// Returns what the swarm would lose with each host. `None` if the daemon cannot say, which must not prevent a deploy.
-pub(super) async fn read(app: &App) -> Option<Value> {
-    app.unversioned().call("GET", "/skep/v1/swarm/failures", None).await.ok()
+pub(super) async fn read(app: &App) -> Option<Failures> {
+    app.unversioned().get_as("/skep/v1/swarm/failures").await.ok()
 }
 
 /// Warns about the services of a stack that had no problem in `known`.
-pub(super) async fn warn_about_new(app: &App, stack: &Stack, known: &Value) {
+pub(super) async fn warn_about_new(app: &App, stack: &Stack, known: &Failures) {
     let Some(current) = read(app).await else { return };
     for line in new_problems(known, &current, |name| stack.services.iter().any(|service| service.name == name)) {
         warn(&line);
@@ -23,28 +22,28 @@ pub(super) async fn warn_about_new(app: &App, stack: &Stack, known: &Value) {
 }
 
 /// Returns the problems of services, with their host. Images are left out, because their copies follow a moment after the deploy.
-fn problems(failures: &Value) -> Vec<(&str, &Value)> {
+fn problems(failures: &Failures) -> Vec<(&str, &LossProblem)> {
     let mut all = Vec::new();
-    for node in failures["Nodes"].as_array().into_iter().flatten() {
-        let of_node = node["Problems"].as_array().into_iter().flatten();
-        let lasting = of_node.filter(|problem| matches!(text(&problem["Kind"]), "data" | "waits"));
-        all.extend(lasting.map(|problem| (text(&node["Hostname"]), problem)));
+    for node in &failures.nodes {
+        let of_node = node.problems.iter();
+        let lasting = of_node.filter(|problem| matches!(problem.kind.as_str(), "data" | "waits"));
+        all.extend(lasting.map(|problem| (node.hostname.as_str(), problem)));
     }
     all
 }
 
 /// Returns a line for each service that `is_own` accepts and that has its first problem.
-fn new_problems(known: &Value, current: &Value, is_own: impl Fn(&str) -> bool) -> Vec<String> {
+fn new_problems(known: &Failures, current: &Failures, is_own: impl Fn(&str) -> bool) -> Vec<String> {
     // With one host, the answer is obvious.
-    if current["Nodes"].as_array().is_none_or(|nodes| nodes.len() < 2) {
+    if current.nodes.len() < 2 {
         return Vec::new();
     }
-    let mut seen: BTreeSet<&str> = problems(known).into_iter().map(|(_, problem)| text(&problem["Service"])).collect();
+    let mut seen: BTreeSet<&str> = problems(known).into_iter().map(|(_, problem)| problem.service.as_str()).collect();
     let mut lines = Vec::new();
     for (host, problem) in problems(current) {
-        let service = text(&problem["Service"]);
+        let service = problem.service.as_str();
         if is_own(service) && seen.insert(service) {
-            lines.push(format!("WARNING: if {host} fails, {}", text(&problem["Text"])));
+            lines.push(format!("WARNING: if {host} fails, {}", problem.text));
         }
     }
     lines
@@ -55,6 +54,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::commands::tests::sample;
 
     #[test]
     fn each_service_is_named_once_and_only_when_its_problem_is_new() {
@@ -66,7 +66,10 @@ mod tests {
         let known = json!({"Nodes": [node("a", &[("waits", "old")]), node("b", &[])]});
         let first = node("a", &[("quorum", ""), ("image", "web"), ("waits", "db"), ("waits", "foreign")]);
         let current = json!({"Nodes": [first.clone(), node("b", &[("waits", "old"), ("waits", "db")])]});
-        assert_eq!(new_problems(&known, &current, |name| name != "foreign"), ["WARNING: if a fails, db waits"]);
-        assert!(new_problems(&known, &json!({"Nodes": [first]}), |_| true).is_empty());
+        assert_eq!(
+            new_problems(&sample(&known), &sample(&current), |name| name != "foreign"),
+            ["WARNING: if a fails, db waits"]
+        );
+        assert!(new_problems(&sample(&known), &sample(&json!({"Nodes": [first]})), |_| true).is_empty());
     }
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep_compose::Stack;
+use skep_explain::is_job;
 use skep_options::{VOLUME_WAIT, backup, hosts, standby};
+use skep_own_api::forecast::{Forecast, ForecastBody, TaskEffect};
 
 use super::mounts::mounts;
 use super::start::DeployedServices;
@@ -62,10 +64,6 @@ pub(super) fn prefer_rollback(stack: &mut Stack) {
             }
         }
     }
-}
-
-pub(super) fn is_job(spec: &Value) -> bool {
-    ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some())
 }
 
 /// True if an update can turn one spec into the other.
@@ -225,9 +223,9 @@ impl StackChange {
         outdated: Vec<String>,
         details: Details,
     ) -> Result<Self, Failure> {
-        let body = json!({"Changes": preview.changes()});
-        let forecast = match app.unversioned().call("POST", "/skep/v1/forecast", Some(&body)).await {
-            _ if body["Changes"].as_array().is_none_or(Vec::is_empty) => Value::Null,
+        let body = ForecastBody::services(preview.changes());
+        let forecast = match app.unversioned().post_as("/skep/v1/forecast", &body).await {
+            _ if body.changes.as_ref().is_none_or(Vec::is_empty) => Forecast::default(),
             Ok(forecast) => forecast,
             // Older managers forecast only one service, and Docker none.
             Err(ClientError::Refused { status: 400 | 404 | 501, message, .. })
@@ -235,7 +233,7 @@ impl StackChange {
                     || message.contains("not found")
                     || message.contains("a forecast needs one change") =>
             {
-                Value::Null
+                Forecast::default()
             }
             Err(e) => return Err(Failure::new(format!("Nothing was changed: {}", Failure::from(e).message))),
         };
@@ -326,28 +324,25 @@ impl StackChange {
 }
 
 /// Groups a forecast by service.
-fn effects(forecast: &Value, preview: &DeployPreview, nodes: &BTreeMap<String, String>) -> BTreeMap<String, TaskEffects> {
+fn effects(forecast: &Forecast, preview: &DeployPreview, nodes: &BTreeMap<String, String>) -> BTreeMap<String, TaskEffects> {
     let mut all: BTreeMap<String, TaskEffects> = BTreeMap::new();
-    for (kind, row) in ["Starts", "Moves", "Waits"]
-        .iter()
-        .flat_map(|kind| forecast[kind].as_array().into_iter().flatten().map(move |row| (*kind, row)))
-    {
-        let existing = preview.services.iter().find(|service| service.id.as_deref() == row["Service"].as_str());
-        let name =
-            row["Name"].as_str().or(existing.filter(|_| row["Service"].is_string()).map(|service| service.name.as_str()));
-        // Other services can move, too, but `up` did not change them.
-        let Some(name) = name else { continue };
-        let effects = all.entry(name.to_owned()).or_default();
-        match kind {
-            "Starts" => {
-                effects.starts.extend(nodes.get(text(&row["To"])).cloned());
-            }
-            "Moves" => effects.replaced += 1,
-            _ => {
-                effects.waits += 1;
-                text(&row["Reason"]).clone_into(&mut effects.reason);
-            }
-        }
+    // Other services can move, too, but `up` did not change them.
+    let name = |row: &TaskEffect| {
+        let existing = preview.services.iter().find(|service| service.id.as_deref() == Some(row.service_id()));
+        row.name.as_ref().or(existing.map(|service| &service.name)).cloned()
+    };
+    for row in &forecast.starts {
+        let Some(name) = name(row) else { continue };
+        all.entry(name).or_default().starts.extend(row.to.as_ref().and_then(|node| nodes.get(node)).cloned());
+    }
+    for name in forecast.moves.iter().filter_map(name) {
+        all.entry(name).or_default().replaced += 1;
+    }
+    for row in &forecast.waits {
+        let Some(name) = name(row) else { continue };
+        let effects = all.entry(name).or_default();
+        effects.waits += 1;
+        effects.reason = row.reason.clone().unwrap_or_default();
     }
     all
 }
@@ -436,7 +431,7 @@ mod tests {
             "Waits": [{"Service": null, "Name": "shop_web", "Reason": "node1: full"}],
         });
         let nodes = [("n1", "node1"), ("n2", "node2")].map(|(id, name)| (id.to_owned(), name.to_owned())).into();
-        let effects = effects(&forecast, &preview, &nodes);
+        let effects = effects(&crate::commands::tests::sample(&forecast), &preview, &nodes);
         let change = StackChange { preview, effects, outdated: Vec::new(), details: Details::default() };
         let expected = "Stack shop:\n  - service shop_old\n  + network shop_default\n  + service shop_web      on node1, node2, 1 must wait for a node\n  \
                         ~ service shop_worker   image, 1 task is replaced\n    service shop_db       unchanged\n";

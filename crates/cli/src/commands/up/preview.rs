@@ -9,6 +9,7 @@ use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::{Project, Stack};
 use skep_options::USERNS;
+use skep_own_api::volumes::{NodeVolume, RemainingVolumes};
 use skep_units::date::{Moment, parse, span, split};
 
 use super::text;
@@ -18,6 +19,7 @@ use crate::commands::stack::plan::{EXPIRES, NAMESPACE};
 use crate::grammar::Matches;
 use crate::options::filter;
 use crate::output::warn;
+use crate::response::typed;
 
 /// Compose file with changes for previews, beside the main file.
 const FILE: &str = "compose.preview.yaml";
@@ -199,14 +201,14 @@ pub(super) async fn volumes(app: &App, stack: &str) -> Result<Vec<String>, Failu
         let name = text(&node["Description"]["Hostname"]);
         let remote = app.at_node(text(&node["ID"]));
         let found = match text(&node["Status"]["State"]) {
-            "ready" => remote.unversioned().call("GET", &path, None).await.map_err(|e| Failure::from(e).message),
+            "ready" => remote.unversioned().get_as::<Vec<NodeVolume>>(&path).await.map_err(|e| Failure::from(e).message),
             state => Err(format!("the node is {state}")),
         };
         let found = found.unwrap_or_else(|reason| {
             warn(&format!("Volumes of {stack} on {name} are not listed: {reason}"));
-            Value::Null
+            Vec::new()
         });
-        found.as_array().into_iter().flatten().map(|volume| format!("volume {} on {name}", text(&volume["Name"]))).collect()
+        found.iter().map(|volume| format!("volume {} on {name}", volume.name)).collect()
     };
     let lists: Vec<Vec<String>> = iter(nodes.as_array().into_iter().flatten()).map(list).buffered(PARALLEL).collect().await;
     Ok(lists.concat())
@@ -234,13 +236,13 @@ async fn remove_at(node: &App, path: &str) -> Result<(), String> {
     let begin = std::time::Instant::now();
     loop {
         let left = match node.unversioned().call("DELETE", path, None).await {
-            Ok(response) => response["InUse"].as_array().cloned().unwrap_or_default(),
+            Ok(response) => typed::<RemainingVolumes>("the remaining volumes", response).map_err(|e| e.message)?.in_use,
             Err(ClientError::Refused { status: 403 | 404, .. }) => return Err("its release of Skep has no previews".to_owned()),
             Err(e) => return Err(Failure::from(e).message),
         };
         let Some(volume) = left.first() else { return Ok(()) };
         if begin.elapsed() > REMOVAL_LIMIT {
-            return Err(format!("a container still uses {}", text(volume)));
+            return Err(format!("a container still uses {volume}"));
         }
         tokio::time::sleep(POLL).await;
     }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use skep_compose::{Condition, Stack, StackService};
-use skep_explain::deploy::{DeployBody, ServiceBody};
+use skep_own_api::deploy::{DeployBody, ServiceBody};
 
 use super::plan::StackChange;
 use crate::app::{App, Failure};

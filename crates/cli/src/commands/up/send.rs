@@ -39,7 +39,7 @@ pub(super) struct Uploads {
 pub(super) async fn is_on_node(app: &App, directory: &Path) -> Result<bool, Failure> {
     let Ok(meta) = std::fs::metadata(directory) else { return Ok(false) };
     let found = ties::describe_path(app, &directory.to_string_lossy()).await?;
-    Ok(found["Inode"] == meta.ino() && found["Changed"] == json!([meta.ctime(), meta.ctime_nsec()]))
+    Ok(found.inode == Some(meta.ino()) && found.changed == Some((meta.ctime(), meta.ctime_nsec())))
 }
 
 impl Uploads {

@@ -45,7 +45,8 @@ impl ServiceTasks {
         let is_global = super::mounts::is_global(&self.service["Spec"]);
         let slot = |task: &Value| task[if is_global { "NodeID" } else { "Slot" }].to_string();
         let complete: BTreeSet<String> = self.tasks.iter().filter(|task| state_of(task) == "complete").map(slot).collect();
-        let may_end = super::plan::is_job(&self.service["Spec"]) || matches!(text(&policy["Condition"]), "none" | "on-failure");
+        let may_end =
+            skep_explain::is_job(&self.service["Spec"]) || matches!(text(&policy["Condition"]), "none" | "on-failure");
         if may_end && self.tasks.iter().all(|task| complete.contains(&slot(task))) {
             return Some(true);
         }

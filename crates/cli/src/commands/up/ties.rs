@@ -5,9 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use futures_util::stream::{StreamExt, iter};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use skep_compose::{Stack, StackService};
 use skep_options::{GROUP, VOLUME_SHARED};
+use skep_own_api::forecast::{ChangeBody, Forecast, ForecastBody};
+use skep_own_api::volumes::HostPath;
 
 use super::mounts::{MountNeeds, SHARED, is_global, mounts};
 use super::start::DeployedServices;
@@ -291,11 +294,11 @@ impl TieFinder<'_> {
                 Files::Path(path) => {
                     let found = self.path_nodes(path, nodes).await?;
                     is_everywhere &= found.len() == nodes.len();
-                    let filled = found.into_iter().filter(|(_, described)| described["Empty"] != true);
+                    let filled = found.into_iter().filter(|(_, described)| described.empty != Some(true));
                     // Nodes with the same directory, for example of a file server, count as one: the first that can run the tasks.
-                    let mut distinct: BTreeMap<String, String> = BTreeMap::new();
+                    let mut distinct = BTreeMap::new();
                     for (node, described) in filled {
-                        let chosen = distinct.entry(described.to_string()).or_insert_with(|| node.clone());
+                        let chosen = distinct.entry((described.inode, described.changed)).or_insert_with(|| node.clone());
                         if *chosen != node && self.place(members, Some(chosen.as_str())).await?.is_none() {
                             *chosen = node;
                         }
@@ -311,7 +314,7 @@ impl TieFinder<'_> {
     }
 
     /// Returns the nodes that have a path, each with its description, the manager first.
-    async fn path_nodes(&self, path: &str, nodes: &[Value]) -> Result<Vec<(String, Value)>, Failure> {
+    async fn path_nodes(&self, path: &str, nodes: &[Value]) -> Result<Vec<(String, HostPath)>, Failure> {
         let ask = async |node: &Value| {
             let id = text(&node["ID"]);
             let described = match text(&node["Status"]["State"]) {
@@ -325,7 +328,7 @@ impl TieFinder<'_> {
         };
         let answers: Vec<_> = iter(nodes).map(ask).buffered(PARALLEL).collect().await;
         let mut found = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
-        found.retain(|(_, described)| described["Exists"] == true);
+        found.retain(|(_, described)| described.exists);
         found.sort_by_key(|(node, _)| node != self.manager);
         Ok(found)
     }
@@ -335,10 +338,10 @@ impl TieFinder<'_> {
         let own = members.iter().flat_map(|service| constraints(&service.body)).map(str::to_owned);
         let all: BTreeSet<String> = own.chain(node.map(|node| format!("{TIE}{node}"))).collect();
         let task = json!({"ContainerSpec": {"Image": members[0].image}, "Placement": {"Constraints": all}});
-        let body = json!({"Changes": [{"Spec": {"TaskTemplate": task, "Name": "skep-up-forecast"}}]});
-        let forecast = self.app.unversioned().call("POST", "/skep/v1/forecast", Some(&body)).await?;
-        let start = forecast["Starts"].as_array().into_iter().flatten().find(|start| start["Name"].is_string());
-        Ok(start.and_then(|start| start["To"].as_str()).map(str::to_owned))
+        let spec = Some(json!({"TaskTemplate": task, "Name": "skep-up-forecast"}));
+        let body = ForecastBody::services(vec![ChangeBody { spec, ..ChangeBody::default() }]);
+        let forecast: Forecast = self.app.unversioned().post_as("/skep/v1/forecast", &body).await?;
+        Ok(forecast.starts.into_iter().find(|start| start.name.is_some()).and_then(|start| start.to))
     }
 }
 
@@ -356,8 +359,8 @@ fn is_usable(nodes: &[Value], id: Option<&String>) -> bool {
 }
 
 /// Requests a call that the previous release lacks.
-async fn get(app: &App, path: &str) -> Result<Value, Failure> {
-    match app.unversioned().call("GET", path, None).await {
+async fn get<T: DeserializeOwned>(app: &App, path: &str) -> Result<T, Failure> {
+    match app.unversioned().get_as(path).await {
         Err(ClientError::Refused { status: 403 | 404, .. }) => Err(Failure::new(
             "the daemon is too old to find the files of mounts: run skep host upgrade, or use skep stack deploy",
         )),
@@ -366,14 +369,13 @@ async fn get(app: &App, path: &str) -> Result<Value, Failure> {
 }
 
 /// Returns the daemon's description of one of its paths.
-pub(super) async fn describe_path(app: &App, path: &str) -> Result<Value, Failure> {
+pub(super) async fn describe_path(app: &App, path: &str) -> Result<HostPath, Failure> {
     get(app, &query("/skep/v1/paths", &[("path", path)])).await
 }
 
 /// Returns the IDs of the nodes with the files of a volume.
 pub(super) async fn volume_nodes(app: &App, name: &str) -> Result<Vec<String>, Failure> {
-    let found = get(app, &format!("/skep/v1/swarm-volumes/{}/nodes", escape(name))).await?;
-    serde_json::from_value(found).map_err(|e| Failure::new(format!("read the nodes of the volume {name}: {e}")))
+    get(app, &format!("/skep/v1/swarm-volumes/{}/nodes", escape(name))).await
 }
 
 #[cfg(test)]

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::io::Read;
 
 use serde_json::{Value, json};
+use skep_own_api::backups::{Backup, BackupBody, BackupWork, ObjectStore};
 use skep_units::key_file::{KeyFile, former_file_key};
 
 use super::place::{Place, Swarm, hostname};
-use super::swarm::text;
 use crate::app::{App, Failure};
 use crate::client::{ClientError, escape};
 use crate::grammar::Matches;
-use crate::output::human::{cause, size};
+use crate::output::human::{cause, unsigned_size};
 use crate::output::list::{Column, List};
 use crate::output::time::{parse_local, rfc3339_seconds};
 use crate::output::warn;
@@ -64,21 +64,18 @@ fn key(file: &str, is_reading: bool) -> Result<(KeyFile, Vec<String>), Failure> 
 }
 
 /// Builds the part of the request body that describes a target. `flag` names the option with its location.
-fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
+fn target(matches: &Matches, flag: &str) -> Result<BackupBody, Failure> {
     let missing = |flag: &str, value: &str| Failure::new(format!("--{flag} is missing: for example --{flag} {value}"));
     let location = matches.text(flag).filter(|at| !at.is_empty()).ok_or_else(|| missing(flag, "/mnt/nas/backups"))?;
     let file = matches.text("key").filter(|file| !file.is_empty()).ok_or_else(|| missing("key", "backup.key"))?;
     let (file, former) = key(file, flag == "from")?;
-    let mut body = json!({"Key": file.key});
-    if !former.is_empty() {
-        body["FormerKeys"] = former.into();
-    }
+    let mut body = BackupBody { key: file.key, former_keys: former, ..BackupBody::default() };
     if !location.starts_with("s3://") {
         if matches.given("endpoint") {
             return Err(Failure::new(format!("--endpoint is for targets such as s3://BUCKET/PREFIX, not for {location}")));
         }
         // The daemon explains where the backups of a node are.
-        body["Target"] = if location.starts_with("node:") { location.to_owned() } else { absolute(location)? }.into();
+        body.target = if location.starts_with("node:") { location.to_owned() } else { absolute(location)? };
         return Ok(body);
     }
     let or_variable = |value: String, names: &[&str]| if value.is_empty() { variable(names) } else { value };
@@ -88,23 +85,27 @@ fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
         true => ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].map(|name| variable(&[name])),
         false => [file.id, file.secret, file.token],
     };
-    body["Target"] = location.into();
-    body["S3"] = json!({
-        "Endpoint": or_variable(endpoint, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
-        "Region": or_variable(file.region, &["AWS_REGION", "AWS_DEFAULT_REGION"]), "ID": id, "Secret": secret, "Token": token,
+    body.target = location.into();
+    let store = body.s3.insert(ObjectStore {
+        endpoint: or_variable(endpoint, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
+        region: or_variable(file.region, &["AWS_REGION", "AWS_DEFAULT_REGION"]),
+        id,
+        secret,
+        token,
+        ca_bundle: String::new(),
     });
     let bundle = or_variable(file.ca_bundle, &["AWS_CA_BUNDLE"]);
     if !bundle.is_empty() {
         // The daemon may be on another host.
         let read = std::fs::read_to_string(&bundle);
-        body["S3"]["CABundle"] = read.map_err(|e| Failure::new(format!("read AWS_CA_BUNDLE {bundle}: {}", cause(&e))))?.into();
+        store.ca_bundle = read.map_err(|e| Failure::new(format!("read AWS_CA_BUNDLE {bundle}: {}", cause(&e))))?;
     }
     Ok(body)
 }
 
 /// Shows the progress of a request. Returns its last numbers.
-pub(super) async fn follow(place: &Place, path: &str, body: &Value, what: &str) -> Result<(i64, i64), Failure> {
-    let mut lines = place.client.start(path, body).await.map_err(|e| place.failure(e))?;
+pub(super) async fn follow(place: &Place, path: &str, body: &BackupBody, what: &str) -> Result<(u64, u64), Failure> {
+    let mut lines = place.client.start(path, &json!(body)).await.map_err(|e| place.failure(e))?;
     let mut screen = Screen::new(false);
     while let Some(line) = lines.json().await? {
         if let Some(error) = line["error"].as_str() {
@@ -115,7 +116,7 @@ pub(super) async fn follow(place: &Place, path: &str, body: &Value, what: &str) 
         if let Some(warning) = line["stream"].as_str() {
             crate::output::note(warning);
         }
-        let number = |key: &str| line["progressDetail"][key].as_i64().unwrap_or(0);
+        let number = |key: &str| line["progressDetail"][key].as_u64().unwrap_or(0);
         let (current, total) = (number("current"), number("total"));
         if line["status"] == "done" {
             screen.end()?;
@@ -123,7 +124,7 @@ pub(super) async fn follow(place: &Place, path: &str, body: &Value, what: &str) 
         }
         if total > 0 {
             // Without a terminal, each change is a line.
-            screen.rows(&[format!("{what}: {} ({} %)", size(total), current.saturating_mul(20) / total * 5)])?;
+            screen.rows(&[format!("{what}: {} ({} %)", unsigned_size(total), current.saturating_mul(20) / total * 5)])?;
         }
     }
     Err(Failure::new(format!("{what}: the daemon has ended the connection: try again")))
@@ -135,42 +136,47 @@ pub(super) async fn back_up(app: &App, matches: &Matches) -> Result<u8, Failure>
         return back_up_as_scheduled(app, volume).await;
     }
     let mut body = target(matches, "to")?;
-    body["Keep"] = matches.text("keep").unwrap_or_default().into();
+    body.keep = matches.text("keep").unwrap_or_default().into();
     let path = format!("/skep/v1/volumes/{}/backup", escape(volume));
     let place = Swarm::of(app).await?.locate(matches, volume).await?;
     let (sent, all) = follow(&place, &path, &body, &format!("Reading {volume}")).await?;
     let on = place.on();
-    crate::output::print(&format!("{volume}{on} is backed up: {}, of which {} were sent.\n", size(all), size(sent)))?;
+    crate::output::print(&format!(
+        "{volume}{on} is backed up: {}, of which {} were sent.\n",
+        unsigned_size(all),
+        unsigned_size(sent)
+    ))?;
     Ok(0)
 }
 
 /// Lets the managers make the scheduled backup of a volume now.
 async fn back_up_as_scheduled(app: &App, volume: &str) -> Result<u8, Failure> {
     Swarm::of(app).await?.require_manager("--to")?;
-    let answer = through_managers(app, volume, "make", &json!({})).await?;
-    let made = answer["Backups"].as_array().filter(|made| !made.is_empty());
-    let host = text(&answer["Hostname"]);
-    for backup in
-        made.ok_or_else(|| Failure::new(format!("the daemon has not reported a backup: see skep volume backups {volume}")))?
-    {
-        let [all, sent] = ["Size", "Sent"].map(|key| size(backup[key].as_i64().unwrap_or(0)));
-        crate::output::print(&format!(
-            "{} on {host} is backed up: {all}, of which {sent} were sent.\n",
-            text(&backup["Volume"])
-        ))?;
+    let answer = through_managers(app, volume, "make", &BackupBody::default()).await?;
+    if answer.backups.is_empty() {
+        return Err(Failure::new(format!("the daemon has not reported a backup: see skep volume backups {volume}")));
+    }
+    let host = &answer.hostname;
+    for backup in &answer.backups {
+        let [all, sent] = [backup.size.unwrap_or(0), backup.sent].map(unsigned_size);
+        crate::output::print(&format!("{} on {host} is backed up: {all}, of which {sent} were sent.\n", backup.volume))?;
     }
     Ok(0)
 }
 
 /// Builds the part of the request body that describes the target to read. It is empty for scheduled backups.
-pub(super) fn source(matches: &Matches) -> Result<Value, Failure> {
-    if ["from", "key", "endpoint"].iter().any(|flag| matches.given(flag)) { target(matches, "from") } else { Ok(json!({})) }
+pub(super) fn source(matches: &Matches) -> Result<BackupBody, Failure> {
+    if ["from", "key", "endpoint"].iter().any(|flag| matches.given(flag)) {
+        target(matches, "from")
+    } else {
+        Ok(BackupBody::default())
+    }
 }
 
 /// Lets the managers order a node to work on the backups of a volume.
-pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: &Value) -> Result<Value, Failure> {
+pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: &BackupBody) -> Result<BackupWork, Failure> {
     let path = format!("/skep/v1/swarm-backups/{}/{work}", escape(volume));
-    app.unversioned().call("POST", &path, Some(body)).await.map_err(|e| match e {
+    app.unversioned().post_as(&path, body).await.map_err(|e| match e {
         ClientError::Refused { status: 404, message } if message == "page not found" => {
             let flag = if work == "make" { "--to" } else { "--from" };
             Failure::new(format!("this manager runs a release of Skep that needs {flag} and --key: add them, or update it"))
@@ -180,7 +186,7 @@ pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: 
 }
 
 /// Returns the backups that the options select.
-async fn backups(app: &App, matches: &Matches) -> Result<Value, Failure> {
+async fn backups(app: &App, matches: &Matches) -> Result<Vec<Backup>, Failure> {
     let (volume, is_check, mut body) = (matches.arg(0), matches.on("check"), source(matches)?);
     if volume.is_empty() && !matches.given("from") {
         return Err(Failure::new("name a volume with scheduled backups, or a target: for example --from /mnt/nas/backups"));
@@ -188,32 +194,31 @@ async fn backups(app: &App, matches: &Matches) -> Result<Value, Failure> {
     let swarm = Swarm::of(app).await?;
     if !matches.given("from") {
         swarm.require_manager("--from")?;
-        body["Node"] = matches.text_or_empty("node").into();
-        let mut answer = through_managers(app, volume, if is_check { "check" } else { "list" }, &body).await?;
-        if let Some(omitted) = answer["Omitted"].as_u64().filter(|omitted| *omitted > 0) {
+        body.node = matches.text_or_empty("node").into();
+        let answer = through_managers(app, volume, if is_check { "check" } else { "list" }, &body).await?;
+        if let omitted @ 1.. = answer.omitted {
             warn(&format!("{omitted} older backups are not shown. --from and --key list all of them."));
         }
-        return Ok(answer["Backups"].take());
+        return Ok(answer.backups);
     }
-    body["Volume"] = volume.into();
+    body.volume = volume.into();
     let path = if is_check { "/skep/v1/backups/check" } else { "/skep/v1/backups" };
     let place = swarm.chosen(matches).await?.unwrap_or_else(|| Place::here(app));
-    let found = place.client.call("POST", path, Some(&body)).await;
+    let found = place.client.post_as(path, &body).await;
     // `volume backup` has written to the directory of the node with the volume.
     if matches!(found, Err(ClientError::Refused { status: 404, .. }))
         && !matches.given("node")
         && !volume.is_empty()
         && let Ok(holder @ Place { node: Some(_), .. }) = swarm.locate(matches, volume).await
     {
-        return holder.client.call("POST", path, Some(&body)).await.map_err(|e| holder.failure(e));
+        return holder.client.post_as(path, &body).await.map_err(|e| holder.failure(e));
     }
     found.map_err(|e| place.failure(e))
 }
 
 pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let found = backups(app, matches).await?;
-    let found = found.as_array().ok_or_else(|| Failure::new("the daemon has not sent a list of backups"))?;
-    List { table: &table(found), quiet: "{{.Time}}", columns: COLUMNS, rows: found.iter().map(row).collect() }
+    List { table: &table(&found), quiet: "{{.Time}}", columns: COLUMNS, rows: found.iter().map(row).collect() }
         .show(app.format(matches.text("format"), "", false), false)?;
     if !matches.on("check") {
         return Ok(0);
@@ -227,9 +232,9 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
 }
 
 /// Returns the default table. It has the columns for origins and damage only if they tell backups apart.
-fn table(backups: &[Value]) -> String {
-    let readable = backups.iter().filter(|backup| backup["Damaged"] != true);
-    let origins: BTreeSet<(&str, &str)> = readable.map(|backup| (text(&backup["Volume"]), text(&backup["Origin"]))).collect();
+fn table(backups: &[Backup]) -> String {
+    let readable = backups.iter().filter(|backup| backup.damaged != Some(true));
+    let origins: BTreeSet<(&str, &str)> = readable.map(|backup| (backup.volume.as_str(), backup.origin.as_str())).collect();
     let volumes: BTreeSet<&str> = origins.iter().map(|(volume, _)| *volume).collect();
     let origin = if origins.len() > volumes.len() { "\t{{.Origin}}" } else { "" };
     let damage = if backups.iter().any(|backup| damage(backup).is_some()) { "\t{{.Damage}}" } else { "" };
@@ -237,14 +242,14 @@ fn table(backups: &[Value]) -> String {
 }
 
 /// Describes the damage of a backup.
-fn damage(backup: &Value) -> Option<Failure> {
-    let damage = Some(text(&backup["Damage"])).filter(|damage| !damage.is_empty())?;
-    let lost = backup["LostFiles"].as_array().into_iter().flatten().take(MAX_NAMED);
-    let lost: String = lost.flat_map(|path| ["\n  ", text(path)]).collect();
+fn damage(backup: &Backup) -> Option<Failure> {
+    let damage = backup.damage.as_ref().filter(|damage| !damage.is_empty())?;
+    let lost = backup.lost_files.iter().flatten().take(MAX_NAMED);
+    let lost: String = lost.flat_map(|path| ["\n  ", path.as_str()]).collect();
     Some(Failure::new(format!(
         "the backup of {} of {}: {damage}{lost}",
-        text(&backup["Volume"]),
-        local_time(text(&backup["Time"]))
+        backup.volume.as_str(),
+        local_time(backup.time.as_str())
     )))
 }
 
@@ -252,27 +257,31 @@ pub(super) fn local_time(time: &str) -> String {
     parse_local(time).map_or_else(|| time.to_owned(), rfc3339_seconds)
 }
 
-fn row(backup: &Value) -> Value {
-    let (time, damage) = (local_time(text(&backup["Time"])), text(&backup["Damage"]));
-    if backup["Damaged"] == true {
+fn row(backup: &Backup) -> Value {
+    let (time, damage) = (local_time(backup.time.as_str()), backup.damage.as_deref().unwrap_or_default());
+    if backup.damaged == Some(true) {
         return json!({
-            "Volume": backup["Volume"], "Time": time, "Host": "-", "Files": "-", "Size": "damaged", "Sent": "-", "Origin": "-",
+            "Volume": backup.volume, "Time": time, "Host": "-", "Files": "-", "Size": "damaged", "Sent": "-", "Origin": "-",
             "Damage": damage,
         });
     }
-    let bytes = |key: &str| size(backup[key].as_i64().unwrap_or(0));
     json!({
-        "Volume": backup["Volume"], "Host": backup["Host"], "Files": backup["Files"].to_string(), "Size": bytes("Size"),
-        "Time": time, "Sent": bytes("Sent"), "Origin": text(&backup["Origin"]), "Damage": damage,
+        "Volume": backup.volume, "Host": backup.host, "Files": backup.files.unwrap_or(0).to_string(),
+        "Size": unsigned_size(backup.size.unwrap_or(0)),
+        "Time": time, "Sent": unsigned_size(backup.sent), "Origin": backup.origin.as_str(), "Damage": damage,
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::tests::read;
+    use crate::commands::tests::{read, sample};
 
     const KEY: &str = "0123456789abcdef0123456789abcdef";
+
+    fn target(matches: &Matches, flag: &str) -> Result<Value, Failure> {
+        super::target(matches, flag).map(|body| json!(body))
+    }
 
     #[test]
     fn key_file_is_read_like_the_secret() {
@@ -294,7 +303,8 @@ mod tests {
 
     #[test]
     fn origins_and_damage_get_a_column_when_they_matter() {
-        let of = |volume: &str, origin: &str, damage: &str| json!({"Volume": volume, "Origin": origin, "Damage": damage});
+        let of =
+            |volume: &str, origin: &str, damage: &str| sample(&json!({"Volume": volume, "Origin": origin, "Damage": damage}));
         assert_eq!(table(&[of("a", "1", ""), of("a", "1", ""), of("b", "2", "")]), TABLE);
         assert!(table(&[of("a", "1", ""), of("a", "2", "")]).ends_with("{{.Sent}}\t{{.Origin}}"));
         assert!(table(&[of("a", "1", "a pack is missing")]).ends_with("{{.Sent}}\t{{.Damage}}"));
@@ -302,7 +312,9 @@ mod tests {
 
     #[test]
     fn damaged_backup_has_a_time_and_no_size() {
-        let backup = json!({"Volume": "v", "Time": "2026-12-19T03:00:00Z", "Host": "", "Files": 0, "Size": 0, "Sent": 0, "Damaged": true});
+        let backup = sample(
+            &json!({"Volume": "v", "Time": "2026-12-19T03:00:00Z", "Host": "", "Files": 0, "Size": 0, "Sent": 0, "Damaged": true}),
+        );
         let row = row(&backup);
         assert!(row["Time"].as_str().unwrap().starts_with("2026-12-"), "{row}");
         assert_eq!((&row["Size"], &row["Files"]), (&json!("damaged"), &json!("-")));

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use skep_own_api::volumes::{MoveBody, MoveStatus};
 use tokio::time::Instant;
 
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape};
 use crate::commands::node;
 use crate::grammar::Matches;
-use crate::output::human::size;
+use crate::output::human::unsigned_size;
 use crate::output::{print, warn};
 use crate::progress::show::Screen;
 
@@ -44,9 +45,14 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let target = node::find(app.client().await?, matches.arg(1)).await?;
     let from = matches.text("from").unwrap_or_default();
-    let body = json!({"Node": target["ID"], "From": from, "Replace": matches.on("replace"), "Repin": matches.on("repin")});
+    let body = MoveBody {
+        node: text(&target["ID"]).to_owned(),
+        from: from.to_owned(),
+        replace: matches.on("replace"),
+        repin: matches.on("repin"),
+    };
     if matches.on("detach") {
-        client.call("POST", &path, Some(&body)).await?;
+        client.post_as::<MoveStatus>(&path, &body).await?;
         print(&format!("{volume}\n"))?;
         return Ok(0);
     }
@@ -58,11 +64,11 @@ pub(in crate::commands) async fn carry_out(
     app: &App,
     volume: &str,
     target: &Value,
-    body: &Value,
+    body: &MoveBody,
 ) -> Result<Vec<String>, Failure> {
     let (client, path) = (app.unversioned(), format!("/skep/v1/volumes/{}/move", escape(volume)));
-    let begun = client.call("POST", &path, Some(body)).await?;
-    let source = node::find(app.client().await?, text(&begun["From"])).await?;
+    let begun = client.post_as::<MoveStatus>(&path, body).await?;
+    let source = node::find(app.client().await?, begun.from.as_str()).await?;
     let host = |node: &Value| text(&node["Description"]["Hostname"]).to_owned();
     let names = Names { from: host(&source), to: host(target) };
     let interrupted = tokio::signal::ctrl_c();
@@ -71,12 +77,12 @@ pub(in crate::commands) async fn carry_out(
     tokio::select! {
         ended = follow(client, &path, &names, &mut screen) => {
             ended?;
-            Ok(begun["Volumes"].as_array().into_iter().flatten().map(|name| text(name).to_owned()).collect())
+            Ok(begun.volumes)
         }
         _ = &mut interrupted => {
             screen.end()?;
             match client.call("DELETE", &path, None).await {
-                Ok(_) => warn(&format!("cancelled: {} stays on {}", text(&begun["Service"]), names.from)),
+                Ok(_) => warn(&format!("cancelled: {} stays on {}", begun.service.as_str(), names.from)),
                 Err(e) => warn(&Failure::from(e).message),
             }
             Err(Failure::quiet(130))
@@ -88,16 +94,16 @@ pub(in crate::commands) async fn carry_out(
 async fn follow(client: &Client, path: &str, names: &Names, screen: &mut Screen) -> Result<(), Failure> {
     let mut answered = Instant::now();
     loop {
-        match client.call("GET", path, None).await {
+        match client.get_as::<MoveStatus>(path).await {
             Ok(state) => {
                 answered = Instant::now();
                 let row = row(&state, names);
-                if state["Step"] == "cancelled" {
+                if state.step == "cancelled" {
                     screen.end()?;
                     return Err(Failure::new(row));
                 }
                 screen.rows(&[row])?;
-                if state["Step"] == "done" {
+                if state.step == "done" {
                     return Ok(());
                 }
             }
@@ -109,18 +115,17 @@ async fn follow(client: &Client, path: &str, names: &Names, screen: &mut Screen)
 }
 
 /// Describes the current step.
-fn row(state: &Value, Names { from, to }: &Names) -> String {
-    let service = text(&state["Service"]);
-    let volumes: Vec<&str> = state["Volumes"].as_array().into_iter().flatten().map(text).collect();
-    let volumes = volumes.join(", ");
-    let error = text(&state["Error"]);
+fn row(state: &MoveStatus, Names { from, to }: &Names) -> String {
+    let service = state.service.as_str();
+    let volumes = state.volumes.join(", ");
+    let error = state.error.as_deref().unwrap_or_default();
     let again = if error.is_empty() { String::new() } else { format!(" Trying again after an error: {error}") };
-    match text(&state["Step"]) {
+    match state.step.as_str() {
         "copying" => {
-            let sent = state["Sent"].as_i64().unwrap_or(0);
-            let progress = match state["Size"].as_i64() {
+            let sent = state.sent.unwrap_or(0);
+            let progress = match state.size {
                 // Without a terminal, each change is a line.
-                Some(all) if all > 0 => format!("{} ({} %)", size(all), (sent.saturating_mul(20) / all).min(20) * 5),
+                Some(all) if all > 0 => format!("{} ({} %)", unsigned_size(all), (sent.saturating_mul(20) / all).min(20) * 5),
                 _ => volumes,
             };
             format!("Copying {progress} to {to}. {service} keeps running.{again}")
@@ -136,6 +141,8 @@ fn row(state: &Value, Names { from, to }: &Names) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -144,7 +151,7 @@ mod tests {
         let of = |step: &str, error: Value| {
             let mut state = json!({"Step": step, "Service": "db", "Volumes": ["pg"], "Size": 10_200_000, "Sent": 5_200_000});
             state["Error"] = error;
-            row(&state, &names)
+            row(&crate::commands::tests::sample(&state), &names)
         };
         assert_eq!(of("copying", Value::Null), "Copying 10.2MB (50 %) to node3. db keeps running.");
         assert_eq!(of("cancelled", json!("node3 is full")), "pg did not move: node3 is full. db runs on node1.");

@@ -3,6 +3,7 @@
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::Value;
+use skep_own_api::volumes::{NodeVolume, SwarmVolume};
 
 use super::swarm::{PARALLEL, text};
 use crate::app::{App, Failure};
@@ -52,8 +53,8 @@ impl Place {
             Err(ClientError::Refused { status: 404, .. }) => Ok(false),
             // The previous release only lists its volumes.
             Err(ClientError::Refused { status: 403, .. }) if self.node.is_some() => {
-                let all = self.client.call("GET", "/skep/v1/volumes", None).await?;
-                Ok(all.as_array().into_iter().flatten().any(|other| other["Name"] == volume))
+                let all = self.client.get_as::<Vec<NodeVolume>>("/skep/v1/volumes").await?;
+                Ok(all.iter().any(|other| other.name == volume))
             }
             Err(e) => Err(e),
         }
@@ -118,12 +119,12 @@ impl<'a> Swarm<'a> {
     }
 
     /// Returns the managers' record of a volume.
-    pub(super) async fn record(&self, volume: &str) -> Result<Option<Value>, Failure> {
+    pub(super) async fn record(&self, volume: &str) -> Result<Option<SwarmVolume>, Failure> {
         if !self.is_manager() {
             return Ok(None);
         }
-        match self.app.unversioned().call("GET", "/skep/v1/swarm-volumes", None).await {
-            Ok(all) => Ok(all.as_array().into_iter().flatten().find(|record| record["Name"] == volume).cloned()),
+        match self.app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await {
+            Ok(all) => Ok(all.iter().find(|record| record.name == volume).cloned()),
             // The previous release has no records.
             Err(ClientError::Refused { status: 404, .. }) => Ok(None),
             Err(e) => {
@@ -133,10 +134,10 @@ impl<'a> Swarm<'a> {
     }
 
     /// Returns the daemon with the files of a record.
-    pub(super) async fn holder(&self, record: &Value) -> Result<Place, Failure> {
-        let volume = text(&record["Name"]);
+    pub(super) async fn holder(&self, record: &SwarmVolume) -> Result<Place, Failure> {
+        let volume = record.name.as_str();
         let node =
-            match self.app.client().await?.call("GET", &format!("/nodes/{}", escape(text(&record["NodeID"]))), None).await {
+            match self.app.client().await?.call("GET", &format!("/nodes/{}", escape(record.node_id.as_str())), None).await {
                 Err(ClientError::Refused { status: 404, .. }) => Err(Failure::new("its node was removed")),
                 found => self.place(found?),
             };
@@ -217,16 +218,18 @@ impl<'a> Swarm<'a> {
         if let Some(place) = self.chosen(matches).await? {
             return Ok(place);
         }
-        let fits = |kept: &Value| kept["Name"] == volume && (id == "all" || text(&kept["Kept"]["ID"]).starts_with(id));
+        let fits = |files: &NodeVolume| {
+            files.name == volume && files.kept.as_ref().is_some_and(|kept| id == "all" || kept.id.starts_with(id))
+        };
         let has = async |place: &Place| Ok(kept(&place.client, "").await?.iter().any(fits));
         Ok(self.only(&format!("replaced files of {volume}"), has).await?.unwrap_or_else(|| Place::here(self.app)))
     }
 }
 
 /// Returns the replaced files of a node. The previous release does not list them.
-pub(in crate::commands) async fn kept(client: &Client, filters: &str) -> Result<Vec<Value>, ClientError> {
-    match client.call("GET", &crate::client::query("/skep/v1/kept-volumes", &[("filters", filters)]), None).await {
-        Ok(found) => Ok(found.as_array().cloned().unwrap_or_default()),
+pub(in crate::commands) async fn kept(client: &Client, filters: &str) -> Result<Vec<NodeVolume>, ClientError> {
+    match client.get_as(&crate::client::query("/skep/v1/kept-volumes", &[("filters", filters)])).await {
+        Ok(found) => Ok(found),
         Err(ClientError::Refused { status: 403 | 404, .. }) => Ok(Vec::new()),
         Err(e) => Err(e),
     }

@@ -5,6 +5,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_own_api::backups::{Backup, BackupBody, BackupWork};
+use skep_own_api::volumes::{MoveStatus, SwarmVolume, UseBody};
 use tokio::time::Instant;
 
 use super::backup::{absolute, follow, local_time, source, through_managers};
@@ -13,7 +15,7 @@ use super::swarm::text;
 use crate::app::{App, Failure};
 use crate::client::{ClientError, escape};
 use crate::grammar::Matches;
-use crate::output::human::{ago_text, size};
+use crate::output::human::{ago_text, unsigned_size};
 use crate::output::time::{Moment, parse_local};
 use crate::output::{print, warn};
 use crate::progress::show::Screen;
@@ -26,13 +28,13 @@ const POLL: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Reads the value of `--at` in seconds since 1970. A date without a time stands for the end of the day.
-fn until(text: &str) -> Result<Moment, Failure> {
+fn until(text: &str) -> Result<u64, Failure> {
     let at = parse_local(text).ok_or_else(|| Failure::invalid_flag("at", text, "use a time such as 2026-12-19T03:00:00"))?;
-    Ok(at / SECOND + if text.contains([':', 'T']) { 0 } else { 86_399 })
+    Ok(u64::try_from(at / SECOND + if text.contains([':', 'T']) { 0 } else { 86_399 }).unwrap_or(0))
 }
 
 /// Builds the part of the request body that selects the files.
-fn selection(matches: &Matches) -> Result<Value, Failure> {
+fn selection(matches: &Matches) -> Result<BackupBody, Failure> {
     if let Some(id) = matches.text("kept") {
         if let Some(flag) = ["from", "key", "endpoint", "at", "origin", "to"].iter().find(|flag| matches.given(flag)) {
             return Err(Failure::new(format!("--{flag} is for backups, and --kept for replaced files: use one of them")));
@@ -40,15 +42,11 @@ fn selection(matches: &Matches) -> Result<Value, Failure> {
         if id.is_empty() {
             return Err(Failure::invalid_flag("kept", id, "use an ID from skep volume ls --swarm"));
         }
-        return Ok(json!({"Kept": id}));
+        return Ok(BackupBody { kept: id.to_owned(), ..BackupBody::default() });
     }
     let mut body = source(matches)?;
-    if let Some(at) = matches.text("at") {
-        body["Until"] = i64::try_from(until(at)?).unwrap_or(0).max(0).into();
-    }
-    if let Some(origin) = matches.text("origin") {
-        body["Origin"] = origin.into();
-    }
+    body.until = matches.text("at").map(until).transpose()?;
+    body.origin = matches.text("origin").map(str::to_owned);
     Ok(body)
 }
 
@@ -67,16 +65,16 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
         if let Some(flag) = ["alone", "repin"].iter().find(|flag| matches.given(flag)) {
             return Err(Failure::new(format!("--{flag} has no effect with --to")));
         }
-        body["Directory"] = absolute(to)?.into();
+        body.directory = absolute(to)?;
         let (place, bytes) = if is_scheduled {
-            body["Node"] = matches.text("node").unwrap_or("self").into();
+            body.node = matches.text("node").unwrap_or("self").into();
             let done = through_managers(app, volume, "to-directory", &body).await?;
             (matches.text("node").map(|node| format!(" on {node}")).unwrap_or_default(), total(&done))
         } else {
             let place = swarm.chosen(matches).await?.unwrap_or_else(|| Place::here(app));
             (place.on(), on_node(&place, volume, to, body).await?)
         };
-        print(&format!("{to}{place} is restored: {}.\n", size(bytes)))?;
+        print(&format!("{to}{place} is restored: {}.\n", unsigned_size(bytes)))?;
         return Ok(0);
     }
     let record = match swarm.record(volume).await {
@@ -84,27 +82,35 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
         Err(_) if !is_scheduled && matches.text("node") == Some("self") => None,
         found => found?,
     };
-    let has_users = record.as_ref().is_some_and(|record| list(&record["Services"]).next().is_some());
+    let has_users = record.as_ref().is_some_and(|record| !record.services.is_empty());
     if !is_scheduled && !has_users {
         return alone(app, matches, &swarm, record.as_ref(), body).await;
     }
-    body["Node"] = match (matches.text("node"), matches.text("kept")) {
+    body.node = match (matches.text("node"), matches.text("kept")) {
         (Some(node), _) => node.into(),
-        (None, Some(id)) => swarm.locate_kept(matches, volume, id).await?.node.map_or("self".into(), |node| node["ID"].clone()),
+        (None, Some(id)) => {
+            swarm.locate_kept(matches, volume, id).await?.node.map_or("self".into(), |node| text(&node["ID"]).to_owned())
+        }
         (None, None) => "".into(),
     };
-    (body["Alone"], body["Repin"]) = (matches.on("alone").into(), matches.on("repin").into());
+    (body.alone, body.repin) = (matches.on("alone"), matches.on("repin"));
     with_services(app, matches, body, is_scheduled).await
 }
 
 /// Lets one daemon restore files. Returns their size.
-async fn on_node(place: &Place, volume: &str, what: &str, mut body: Value) -> Result<i64, Failure> {
-    body["Volume"] = volume.into();
+async fn on_node(place: &Place, volume: &str, what: &str, mut body: BackupBody) -> Result<u64, Failure> {
+    body.volume = volume.into();
     Ok(follow(place, "/skep/v1/backups/restore", &body, &format!("Restoring {what}")).await?.1)
 }
 
 /// Restores a volume that no service uses, as far as this daemon knows.
-async fn alone(app: &App, matches: &Matches, swarm: &Swarm<'_>, record: Option<&Value>, body: Value) -> Result<u8, Failure> {
+async fn alone(
+    app: &App,
+    matches: &Matches,
+    swarm: &Swarm<'_>,
+    record: Option<&SwarmVolume>,
+    body: BackupBody,
+) -> Result<u8, Failure> {
     let volume = matches.arg(0);
     let place = match (swarm.chosen(matches).await?, matches.text("kept"), record) {
         (Some(place), _, _) => place,
@@ -124,13 +130,13 @@ async fn alone(app: &App, matches: &Matches, swarm: &Swarm<'_>, record: Option<&
     };
     let bytes = on_node(&place, volume, volume, body).await?;
     let node = place.node.as_ref().map_or(swarm.node_id(), |node| text(&node["ID"]));
-    if record.is_some_and(|record| record["NodeID"] != node) {
+    if record.is_some_and(|record| record.node_id != node) {
         // Otherwise the next service with this volume would get the files of the previous holder.
         let used = use_files(app, volume, node).await;
         used.map_err(|e| Failure::new(format!("the files are restored{}, but the swarm does not use them: {e}", place.on())))?;
     }
     let on = if place.node.is_none() && !node.is_empty() { format!(" on {}", swarm.hostname()) } else { place.on() };
-    print(&format!("{volume} is restored{on}: {}. Replaced files are kept for a day.\n", size(bytes)))?;
+    print(&format!("{volume} is restored{on}: {}. Replaced files are kept for a day.\n", unsigned_size(bytes)))?;
     Ok(0)
 }
 
@@ -138,7 +144,8 @@ async fn alone(app: &App, matches: &Matches, swarm: &Swarm<'_>, record: Option<&
 async fn use_files(app: &App, volume: &str, node: &str) -> Result<Value, ClientError> {
     let (path, begun) = (format!("/skep/v1/volumes/{}/use", escape(volume)), Instant::now());
     loop {
-        match app.unversioned().call("POST", &path, Some(&json!({"Node": node}))).await {
+        match app.unversioned().call("POST", &path, Some(&json!(UseBody { node: node.to_owned(), ..UseBody::default() }))).await
+        {
             Err(ClientError::Refused { message, .. }) if message.contains("has no volume") && begun.elapsed() < PATIENCE => {
                 tokio::time::sleep(POLL).await;
             }
@@ -151,37 +158,37 @@ fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-fn total(answer: &Value) -> i64 {
-    list(&answer["Backups"]).filter_map(|backup| backup["Size"].as_i64()).sum()
+fn total(answer: &BackupWork) -> u64 {
+    answer.backups.iter().filter_map(|backup| backup.size).sum()
 }
 
 /// Returns the services that a restore stops.
-fn stopped(chosen: &Value) -> Vec<&str> {
-    list(&chosen["Services"]).filter(|service| service["HasTask"] == true).map(|service| text(&service["Name"])).collect()
+fn stopped(chosen: &BackupWork) -> Vec<&str> {
+    chosen.services.iter().filter(|service| service.has_task).map(|service| service.name.as_str()).collect()
 }
 
 /// Describes what a restore would do.
-fn question(chosen: &Value) -> String {
-    let host = text(&chosen["Hostname"]);
-    let line = |backup: &Value| {
-        let (time, bytes) = (text(&backup["Time"]), size(backup["Size"].as_i64().unwrap_or(0)));
+fn question(chosen: &BackupWork) -> String {
+    let host = chosen.hostname.as_str();
+    let line = |backup: &Backup| {
+        let (time, bytes) = (backup.time.as_str(), unsigned_size(backup.size.unwrap_or(0)));
         let age = ago_text(time).to_lowercase();
-        format!("{} on {host} gets the files of {} ({age}, {bytes}).\n", text(&backup["Volume"]), local_time(time))
+        format!("{} on {host} gets the files of {} ({age}, {bytes}).\n", backup.volume.as_str(), local_time(time))
     };
     let services = match stopped(chosen).join(", ") {
         names if names.is_empty() => names,
         names => format!("This restarts {names} on {host}. "),
     };
-    list(&chosen["Backups"]).map(line).collect::<String>() + &services + "Replaced files are kept for a day."
+    chosen.backups.iter().map(line).collect::<String>() + &services + "Replaced files are kept for a day."
 }
 
 /// Lets the managers choose the backups, asks the user, and follows the restore.
-async fn with_services(app: &App, matches: &Matches, mut body: Value, is_scheduled: bool) -> Result<u8, Failure> {
+async fn with_services(app: &App, matches: &Matches, mut body: BackupBody, is_scheduled: bool) -> Result<u8, Failure> {
     let volume = matches.arg(0);
     let chosen = match through_managers(app, volume, "choose", &body).await {
         // `volume backup` reads one volume. A script that has stopped the service restores such backups one after the other.
         Err(apart) if !is_scheduled && apart.message.ends_with("add --alone") => {
-            body["Alone"] = true.into();
+            body.alone = true;
             let chosen = through_managers(app, volume, "choose", &body).await?;
             if !stopped(&chosen).is_empty() {
                 return Err(apart);
@@ -202,21 +209,22 @@ async fn with_services(app: &App, matches: &Matches, mut body: Value, is_schedul
     } else if !confirm(false, &question)? {
         return Err(Failure::new("Nothing was changed"));
     }
-    body["Node"] = chosen["NodeID"].clone();
-    let host = text(&chosen["Hostname"]);
-    if list(&chosen["Services"]).next().is_none() {
-        let first = &chosen["Backups"][0];
-        (body["Until"], body["Origin"]) = (json!(until(text(&first["Time"]))? as i64), first["Origin"].clone());
+    body.node = chosen.node_id.clone();
+    let host = chosen.hostname.as_str();
+    if chosen.services.is_empty() {
+        let first =
+            chosen.backups.first().ok_or_else(|| Failure::new(format!("the daemon has chosen no backup of {volume}")))?;
+        (body.until, body.origin) = (Some(until(&first.time)?), Some(first.origin.clone()));
         let done = through_managers(app, volume, "to-volume", &body).await?;
-        print(&format!("{volume} is restored on {host}: {}.\n", size(total(&done))))?;
+        print(&format!("{volume} is restored on {host}: {}.\n", unsigned_size(total(&done))))?;
         return Ok(0);
     }
-    body["Backups"] = chosen["Backups"].clone();
+    body.backups = chosen.backups.clone();
     let begun = through_managers(app, volume, "restore", &body).await?;
     let path = format!("/skep/v1/volumes/{}/move", escape(volume));
     let mut screen = Screen::new(false);
     tokio::select! {
-        ended = watch(app, &path, &begun["ID"], &chosen, &mut screen) => ended?,
+        ended = watch(app, &path, &begun.id, &chosen, &mut screen) => ended?,
         _ = tokio::signal::ctrl_c() => {
             screen.end()?;
             match app.unversioned().call("DELETE", &path, None).await {
@@ -226,22 +234,22 @@ async fn with_services(app: &App, matches: &Matches, mut body: Value, is_schedul
             return Err(Failure::quiet(130));
         }
     }
-    let volumes: Vec<&str> = list(&chosen["Backups"]).map(|backup| text(&backup["Volume"])).collect();
+    let volumes: Vec<&str> = chosen.backups.iter().map(|backup| backup.volume.as_str()).collect();
     let verb = if volumes.len() == 1 { "is" } else { "are" };
-    print(&format!("{} {verb} restored on {host}: {}.\n", volumes.join(", "), size(total(&chosen))))?;
+    print(&format!("{} {verb} restored on {host}: {}.\n", volumes.join(", "), unsigned_size(total(&chosen))))?;
     report_services(app, &stopped(&chosen)).await
 }
 
 /// Shows the progress until the restore has ended.
-async fn watch(app: &App, path: &str, id: &Value, chosen: &Value, screen: &mut Screen) -> Result<(), Failure> {
+async fn watch(app: &App, path: &str, id: &str, chosen: &BackupWork, screen: &mut Screen) -> Result<(), Failure> {
     let mut answered = Instant::now();
     loop {
-        match app.unversioned().call("GET", path, None).await {
-            Ok(state) if state["ID"] != *id => return Err(Failure::new("another move or restore of the volume has begun")),
-            Ok(state) if state["Step"] == "done" => return screen.end(),
-            Ok(state) if state["Step"] == "cancelled" => {
+        match app.unversioned().get_as::<MoveStatus>(path).await {
+            Ok(state) if state.id != id => return Err(Failure::new("another move or restore of the volume has begun")),
+            Ok(state) if state.step == "done" => return screen.end(),
+            Ok(state) if state.step == "cancelled" => {
                 screen.end()?;
-                return Err(Failure::new(format!("Nothing was restored: {}", text(&state["Error"]))));
+                return Err(Failure::new(format!("Nothing was restored: {}", state.error.as_deref().unwrap_or_default())));
             }
             Ok(state) => {
                 answered = Instant::now();
@@ -255,19 +263,19 @@ async fn watch(app: &App, path: &str, id: &Value, chosen: &Value, screen: &mut S
 }
 
 /// Describes the current step.
-fn row(state: &Value, chosen: &Value) -> String {
-    let (host, services) = (text(&chosen["Hostname"]), stopped(chosen).join(", "));
-    let row = match text(&state["Step"]) {
+fn row(state: &MoveStatus, chosen: &BackupWork) -> String {
+    let (host, services) = (chosen.hostname.as_str(), stopped(chosen).join(", "));
+    let row = match state.step.as_str() {
         "copying" => {
             // Without a terminal, each change is a line.
-            let (sent, all) = (state["Sent"].as_i64().unwrap_or(0), total(chosen));
-            format!("Copying {} to {host} ({} %).", size(all), (sent.saturating_mul(20) / all.max(1)).min(20) * 5)
+            let (sent, all) = (state.sent.unwrap_or(0), total(chosen));
+            format!("Copying {} to {host} ({} %).", unsigned_size(all), (sent.saturating_mul(20) / all.max(1)).min(20) * 5)
         }
         "stopping" if !services.is_empty() => format!("Stopping {services}."),
         "switched" if !services.is_empty() => format!("Starting {services} on {host}."),
         _ => "Replacing the files.".to_owned(),
     };
-    match text(&state["Error"]) {
+    match state.error.as_deref().unwrap_or_default() {
         "" => row,
         error => format!("{row} Trying again after an error: {error}"),
     }
@@ -288,7 +296,7 @@ async fn report_services(app: &App, names: &[&str]) -> Result<u8, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::tests::read;
+    use crate::commands::tests::{read, sample};
 
     #[test]
     fn date_stands_for_the_end_of_the_day() {
@@ -299,7 +307,8 @@ mod tests {
 
     #[test]
     fn options_without_an_effect_are_rejected() {
-        let of = |line: &str| selection(&read(&format!("volume restore v {line}"))).map_err(|e| e.message);
+        let of =
+            |line: &str| selection(&read(&format!("volume restore v {line}"))).map(|body| json!(body)).map_err(|e| e.message);
         assert_eq!(of("--origin abc"), Ok(json!({"Origin": "abc"})));
         assert!(of("--kept abc --at 2026-12-19").unwrap_err().starts_with("--at is for backups"));
         assert!(of("--key backup.key").unwrap_err().starts_with("--from is missing"));
@@ -309,7 +318,7 @@ mod tests {
     fn question_names_the_files_and_the_services() {
         let services = json!([{"Name": "db", "HasTask": true}, {"Name": "dump", "HasTask": false}]);
         let backups = json!([{"Volume": "pg", "Time": "2020-06-15T12:00:00Z", "Size": 2000}]);
-        let asked = question(&json!({"Hostname": "node2", "Services": services, "Backups": backups}));
+        let asked = question(&sample(&json!({"Hostname": "node2", "Services": services, "Backups": backups})));
         assert!(asked.starts_with("pg on node2 gets the files of 2020-06-1"), "{asked}");
         assert!(asked.ends_with(" years ago, 2kB).\nThis restarts db on node2. Replaced files are kept for a day."), "{asked}");
     }

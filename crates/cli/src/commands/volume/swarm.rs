@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
+use skep_own_api::volumes::{NodeVolume, SwarmVolume, UseBody};
 
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape, query};
 use crate::commands::node;
 use crate::grammar::Matches;
 use crate::options::filters;
-use crate::output::human::{ago_text, short_id, size};
+use crate::output::human::{ago_text, short_id, unsigned_size};
 use crate::output::list::{Column, List};
 use crate::output::time::{parse_local, rfc3339_seconds};
 use crate::output::{natural, print, warn};
@@ -57,12 +58,12 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let services: Vec<&Value> = services.as_array().into_iter().flatten().filter(|s| s["Backup"].is_object()).collect();
     let answers: Vec<_> = iter(nodes.as_array().into_iter().flatten()).map(ask).buffered(PARALLEL).collect().await;
     // Older releases have no records.
-    let records = app.unversioned().call("GET", "/skep/v1/swarm-volumes", None).await.unwrap_or_default();
-    let records = records.as_array().into_iter().flatten().map(|record| (text(&record["Name"]), record)).collect();
+    let records = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await.unwrap_or_default();
+    let records = records.iter().map(|record| (record.name.as_str(), record)).collect();
     let mut rows = Vec::new();
     for (id, name, found) in answers {
         match found {
-            Ok(volumes) => rows.extend(volumes.as_array().into_iter().flatten().map(|volume| {
+            Ok(volumes) => rows.extend(volumes.iter().map(|volume| {
                 let mut row = row(volume, &name);
                 row["Backup"] = backup(volume, &id, &services).into();
                 row["Files"] = files(volume, &id, &records).into();
@@ -87,12 +88,10 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
 }
 
 /// Returns the volumes of a node, and its replaced files. These are not volumes, so a list of names lacks them.
-async fn with_kept(client: &Client, path: &str, filters: &str, matches: &Matches) -> Result<Value, ClientError> {
-    let mut found = client.call("GET", path, None).await?;
-    if let Some(all) = found.as_array_mut()
-        && !matches.on("quiet")
-    {
-        all.extend(super::place::kept(client, filters).await?);
+async fn with_kept(client: &Client, path: &str, filters: &str, matches: &Matches) -> Result<Vec<NodeVolume>, ClientError> {
+    let mut found: Vec<NodeVolume> = client.get_as(path).await?;
+    if !matches.on("quiet") {
+        found.extend(super::place::kept(client, filters).await?);
     }
     Ok(found)
 }
@@ -101,30 +100,27 @@ async fn with_kept(client: &Client, path: &str, filters: &str, matches: &Matches
 pub(super) async fn choose(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let (volume, requested) = (matches.arg(0), matches.arg(1));
     let node = node::find(app.client().await?, requested).await?;
-    let mut body = json!({"Node": node["ID"]});
-    if matches.on("empty") {
-        body["Empty"] = true.into();
-    }
+    let mut body = UseBody { node: text(&node["ID"]).to_owned(), accept_age: None, empty: matches.on("empty") };
     match matches.text("accept-age") {
         None if matches.on("empty") => {}
         None => require_files(app, volume, requested, &node).await?,
-        Some("any") => body["AcceptAge"] = i64::MAX.into(),
+        Some("any") => body.accept_age = Some(i64::MAX.unsigned_abs()),
         Some(age) => {
             let nanos = skep_units::duration::parse(age).ok().filter(|nanos| *nanos > 0);
             let wrong = || Failure::new(format!("invalid --accept-age {age:?}: use a duration such as 30m or 2h, or any"));
-            body["AcceptAge"] = nanos.ok_or_else(wrong)?.into();
+            body.accept_age = Some(nanos.ok_or_else(wrong)?.unsigned_abs());
         }
     }
-    app.unversioned().call("POST", &format!("/skep/v1/volumes/{}/use", escape(volume)), Some(&body)).await?;
+    app.unversioned().call("POST", &format!("/skep/v1/volumes/{}/use", escape(volume)), Some(&json!(body))).await?;
     print(&format!("{volume}\n"))?;
     Ok(0)
 }
 
 /// Checks that a node has a volume. `name` is the user's name for the node.
 async fn require_files(app: &App, volume: &str, name: &str, node: &Value) -> Result<(), Failure> {
-    let found = app.at_node(text(&node["ID"])).unversioned().call("GET", "/skep/v1/volumes?standbys=1", None).await?;
-    let found: Vec<&Value> = found.as_array().into_iter().flatten().filter(|other| other["Name"] == volume).collect();
-    match found.iter().all(|found| found["Standby"].is_object()) {
+    let found = app.at_node(text(&node["ID"])).unversioned().get_as::<Vec<NodeVolume>>("/skep/v1/volumes?standbys=1").await?;
+    let found: Vec<&NodeVolume> = found.iter().filter(|other| other.name == volume).collect();
+    match found.iter().all(|found| found.standby.is_some()) {
         false => Ok(()),
         true if found.is_empty() => Err(Failure::new(format!(
             "{name} has no volume {volume}: skep volume ls --swarm shows where there is one, and --empty starts without it"
@@ -136,53 +132,49 @@ async fn require_files(app: &App, volume: &str, name: &str, node: &Value) -> Res
     }
 }
 
-fn status(volume: &Value) -> String {
-    if let Some(id) = volume["Kept"]["ID"].as_str() {
-        let until = parse_local(text(&volume["Kept"]["Until"])).map(rfc3339_seconds).unwrap_or_default();
-        return format!("kept as {} until {until}", short_id(id));
+fn status(volume: &NodeVolume) -> String {
+    if let Some(kept) = &volume.kept {
+        let until = parse_local(&kept.until).map(rfc3339_seconds).unwrap_or_default();
+        return format!("kept as {} until {until}", short_id(&kept.id));
     }
-    match volume["Standby"]["Time"].as_str() {
+    match volume.standby.as_ref().and_then(|copy| copy.time.as_deref()) {
         Some(time) => format!("standby, from {}", ago_text(time).to_lowercase()),
-        None if volume["Standby"].is_object() => "standby, incomplete".to_owned(),
-        None => if volume["InUse"] == true { "in use" } else { "unused" }.to_owned(),
+        None if volume.standby.is_some() => "standby, incomplete".to_owned(),
+        None => if volume.in_use { "in use" } else { "unused" }.to_owned(),
     }
 }
 
 /// Compares the files of a volume on a node with those that the swarm uses. Empty if they have no record, or are no volume.
-fn files(volume: &Value, node: &Value, records: &BTreeMap<&str, &Value>) -> &'static str {
-    let record = records.get(text(&volume["Name"])).filter(|_| volume["Standby"].is_null() && volume["Kept"].is_null());
+fn files(volume: &NodeVolume, node: &Value, records: &BTreeMap<&str, &SwarmVolume>) -> &'static str {
+    let record = records.get(volume.name.as_str()).filter(|_| volume.standby.is_none() && volume.kept.is_none());
     let Some(record) = record else { return "" };
-    let copy = record["Copies"].as_array().into_iter().flatten().find(|copy| copy["NodeID"] == *node);
+    let copy = record.copies.iter().find(|copy| copy.node_id == *node);
     match copy {
-        _ if record["NodeID"] == *node => "current",
-        Some(copy) if copy["Origin"] == record["Origin"] => "former",
+        _ if record.node_id == *node => "current",
+        Some(copy) if Some(&copy.origin) == record.origin.as_ref() => "former",
         _ => "other",
     }
 }
 
-fn row(volume: &Value, node: &str) -> Value {
-    let services: Vec<&str> = volume["Services"].as_array().into_iter().flatten().map(text).collect();
+fn row(volume: &NodeVolume, node: &str) -> Value {
     json!({
-        "Name": volume["Name"], "Node": node, "Driver": volume["Driver"], "Services": services.join(", "),
-        "Size": volume["Size"].as_i64().map_or_else(|| "N/A".to_owned(), size),
+        "Name": volume.name, "Node": node, "Driver": volume.driver, "Services": volume.services.join(", "),
+        "Size": volume.size.map_or_else(|| "N/A".to_owned(), unsigned_size),
         "Status": status(volume),
     })
 }
 
 /// Returns the age of the last scheduled backup of a volume, and whether the next one failed. Empty without a schedule.
-fn backup(volume: &Value, node: &Value, services: &[&Value]) -> String {
-    let uses = |service: &Value| {
-        let mut names = volume["Services"].as_array().into_iter().flatten();
-        names.any(|name| *name == service["Spec"]["Name"])
-    };
+fn backup(volume: &NodeVolume, node: &Value, services: &[&Value]) -> String {
+    let uses = |service: &Value| volume.services.iter().any(|name| *name == service["Spec"]["Name"]);
     // The backups of a service also contain the volumes that are tied to its own.
-    let contains = |service: &Value| service["Backup"]["Volumes"][text(&volume["Name"])]["Last"]["Node"] == *node;
+    let contains = |service: &Value| service["Backup"]["Volumes"][volume.name.as_str()]["Last"]["Node"] == *node;
     for service in services.iter().filter(|service| uses(service) || contains(service)) {
         let items = &service["Backup"]["Volumes"];
         let dump = &items[format!("{}.dump", text(&service["Spec"]["Name"]))];
-        let item = if dump.is_object() { dump } else { &items[text(&volume["Name"])] };
+        let item = if dump.is_object() { dump } else { &items[volume.name.as_str()] };
         // After the task has moved, there are other files with this name.
-        if volume["InUse"] != true && item["Last"]["Node"] != *node {
+        if !volume.in_use && item["Last"]["Node"] != *node {
             continue;
         }
         let last = item["Last"]["Time"].as_str().map_or_else(|| "none".to_owned(), ago_text);
@@ -199,13 +191,14 @@ fn backup(volume: &Value, node: &Value, services: &[&Value]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::tests::sample;
 
     #[test]
     fn last_backup_belongs_to_the_files_in_use() {
         let item = json!({"Last": {"Time": "2020-01-01T00:00:00Z", "Node": "n1"}, "Failure": {}});
         let service = json!({"Spec": {"Name": "db"}, "Backup": {"Volumes": {"pg": item}}});
         let of = |is_used: bool, node: &str, service: &Value| {
-            backup(&json!({"Name": "pg", "Services": ["db"], "InUse": is_used}), &json!(node), &[service])
+            backup(&sample(&json!({"Name": "pg", "Services": ["db"], "InUse": is_used})), &json!(node), &[service])
         };
         assert!(of(true, "n2", &service).ends_with(" years ago, failed"));
         assert!(of(false, "n1", &service).ends_with(" years ago, failed"));
@@ -219,7 +212,7 @@ mod tests {
 
     #[test]
     fn unknown_sizes_are_not_shown_as_zero() {
-        let of = |size: Value| row(&json!({"Name": "pg", "Size": size, "Services": ["db"], "InUse": true}), "node1");
+        let of = |size: Value| row(&sample(&json!({"Name": "pg", "Size": size, "Services": ["db"], "InUse": true})), "node1");
         assert_eq!((&of(json!(10_200_000))["Size"], &of(Value::Null)["Size"]), (&json!("10.2MB"), &json!("N/A")));
         assert_eq!((&of(json!(0))["Services"], &of(json!(0))["Status"]), (&json!("db"), &json!("in use")));
     }

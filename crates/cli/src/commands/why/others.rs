@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skep_explain::deploy::DeployState;
+use skep_own_api::deploy::DeployState;
 
 use super::{explain_service, list};
 use crate::app::{App, Failure};
@@ -36,7 +36,7 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
         services.retain(|service| own.contains(text(&service["ID"])));
     } else {
         let owners = crate::commands::entry::services_of_host(app, name).await?;
-        services.retain(|service| owners.contains(&service["Spec"]["Name"]));
+        services.retain(|service| owners.iter().any(|owner| service["Spec"]["Name"] == *owner));
         if services.is_empty() {
             return Err(Failure::new(format!(
                 "no such task or service: {name}. No stack, node or host name has this name either"
@@ -58,7 +58,7 @@ async fn print_deploy(app: &App, stack: &str) -> Result<(), Failure> {
         DeployState::Reverting => "is being taken back",
         DeployState::Failed => "has failed",
     };
-    let details: String = deploy.summary().iter().map(|line| format!("  {line}\n")).collect();
+    let details: String = skep_explain::deploy::summary(&deploy).iter().map(|line| format!("  {line}\n")).collect();
     print(&format!(
         "The latest deploy of {stack} began {}, and {state}.\n{details}",
         ago_text(&deploy.started_at).to_lowercase()

@@ -1,0 +1,135 @@
+//! `volumes/{name}/backup`, `backups…` and `swarm-backups/…`: backups of volumes.
+
+use serde::{Deserialize, Serialize};
+
+/// The request of all calls about backups. Without `Target` and `Kept`, the managers use the scheduled backups.
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupBody {
+    /// An absolute path, or `s3://BUCKET/PREFIX`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub target: String,
+    /// The key of the backups.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub key: String,
+    /// Keys that version 0.1.0 took from the same file.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub former_keys: Vec<String>,
+    /// Access to the object store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3: Option<ObjectStore>,
+    /// For a new backup: the retention, such as `7d 4w`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub keep: String,
+    /// For `backups…`: the volume, or empty for all.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub volume: String,
+    /// Restores into this directory instead of the volume.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub directory: String,
+    /// Selects the newest backup until this time, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<u64>,
+    /// Selects backups with this origin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// Selects replaced files instead of a backup.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub kept: String,
+    /// For the managers: the node that does the work.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub node: String,
+    /// For the managers: leaves out the other volumes of its services.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub alone: bool,
+    /// For the managers: changes constraints that name the holder.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub repin: bool,
+    /// For the managers' `restore`: the result of `choose`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<Backup>,
+}
+
+/// Access to a server with the API of S3.
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ObjectStore {
+    /// Its address. Empty for Amazon.
+    pub endpoint: String,
+    /// Its region.
+    pub region: String,
+    /// ID of the access key.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// The access key.
+    pub secret: String,
+    /// Token of temporary credentials.
+    pub token: String,
+    /// Root certificates as PEM.
+    #[serde(rename = "CABundle", skip_serializing_if = "String::is_empty")]
+    pub ca_bundle: String,
+}
+
+/// A backup. Only lists and checks have the fields after `Sent`.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Backup {
+    /// Name of the volume.
+    pub volume: String,
+    /// The moment of its files.
+    pub time: String,
+    /// Their origin.
+    pub origin: String,
+    /// Their size in bytes.
+    pub size: Option<u64>,
+    /// Bytes that the target did not have.
+    pub sent: u64,
+    /// Name of the host that has made it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// Number of files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
+    /// Volumes with backups of the same moment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<Vec<String>>,
+    /// True if its description cannot be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub damaged: Option<bool>,
+    /// Description of any damage, or empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub damage: Option<String>,
+    /// Paths that cannot be restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_files: Option<Vec<String>>,
+}
+
+/// The result of the work that the managers have ordered. A restore continues as a move.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupWork {
+    /// ID of the order, or of that move.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// The node that does the work.
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    /// Its name.
+    pub hostname: String,
+    /// The services that mount the volume.
+    pub services: Vec<VolumeUser>,
+    /// The listed, chosen or new backups.
+    pub backups: Vec<Backup>,
+    /// Number of older backups beyond the limit of a list.
+    pub omitted: u64,
+}
+
+/// A service that mounts a volume.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumeUser {
+    /// Name of the service.
+    pub name: String,
+    /// True if a restore stops a task of it.
+    pub has_task: bool,
+}

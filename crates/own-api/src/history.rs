@@ -1,0 +1,60 @@
+//! `stacks/{name}/history` and `stacks/{name}/rollback`: earlier deploys.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// A deploy of any client.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct HistoryEntry {
+    /// Its start.
+    pub time: String,
+    /// Identifies it as long as it is listed.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Position, counted from the oldest deploy that is known.
+    pub number: u64,
+    /// A [`crate::deploy::DeployState`]. Empty if a client has changed the services one by one.
+    pub state: String,
+    /// The services that it has changed.
+    pub services: Vec<ChangedService>,
+}
+
+/// A service in a deploy.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ChangedService {
+    /// Empty if it is unknown.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Name of the service.
+    pub name: String,
+    /// `created`, `updated` or `removed`.
+    pub change: String,
+    /// The spec after the change. For a removal, the last one.
+    pub spec: Value,
+    /// True if the managers have taken the change back.
+    pub reverted: bool,
+}
+
+/// The request to return to an earlier deploy.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RollbackBody {
+    /// Its number or ID. Empty for the previous one.
+    pub deploy: String,
+    /// Removes services that were added later.
+    pub prune: bool,
+}
+
+/// The response to a [`RollbackBody`].
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StartedRollback {
+    /// Number of the deploy to which the stack returns.
+    pub number: u64,
+    /// Services that are not restored, each with the reason.
+    pub warnings: Vec<String>,
+    /// The new deploy.
+    pub deploy: crate::deploy::DeployView,
+}
