@@ -60,6 +60,8 @@ use skep_types::page::PageRole;
 use tokio::sync::mpsc;
 
 pub use command::run_command;
+pub use host::network_create::overlay_for;
+pub use host::networks::subnets;
 pub use metrics::serve_metrics;
 pub use version::{API_VERSION, MIN_API_VERSION};
 
@@ -69,7 +71,9 @@ pub type ApiResult<T> = Result<T, ControlError>;
 /// This host's membership in a swarm, and the swarm itself.
 #[async_trait]
 pub trait SwarmBackend: ObjectSource {
-    /// Creates a swarm.
+    /// Checks that the socket offers a path, which has no API version.
+fn check_route(&self, _path: &str) -> ApiResult<()> { Ok(()) }
+/// Creates a swarm.
     async fn init(&self, request: InitRequest) -> ApiResult<NodeId>;
     /// Joins a swarm.
     async fn join(&self, request: JoinRequest) -> ApiResult<()>;
@@ -154,4 +158,9 @@ impl std::fmt::Debug for ApiState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("App")
     }
+}
+
+/// Serves the API to a client whose connection another node has accepted, until it closes.
+pub async fn serve_forwarded(app: ApiState, io: tokio::io::DuplexStream) {
+    server::listen::serve_client(io, app.router(), app, Default::default()).await;
 }

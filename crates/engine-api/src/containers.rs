@@ -3,6 +3,7 @@
 use std::pin::Pin;
 
 use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
 use skep_types::container::{ContainerInfo, CreateContainer, PathStat};
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::HostCounters;
@@ -106,7 +107,7 @@ pub trait Containers: Send + Sync + 'static {
 pub type ExitFuture = Pin<Box<dyn Future<Output = Waited> + Send>>;
 
 /// Result of waiting for a container.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Waited {
     /// Exit code of the container.
     pub code: i32,
@@ -115,7 +116,7 @@ pub struct Waited {
 }
 
 /// Event to wait for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaitCondition {
     /// The container is not running.
     NotRunning,
@@ -126,7 +127,7 @@ pub enum WaitCondition {
 }
 
 /// The streams to attach to.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct AttachOptions {
     /// Standard input.
     pub stdin: bool,
@@ -137,7 +138,7 @@ pub struct AttachOptions {
 }
 
 /// Options for copying files into a container.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct CopyOptions {
     /// Fails if a directory would replace a file or a file would replace a directory.
     pub keep_kinds: bool,

@@ -60,6 +60,16 @@ pub trait Images: Send + Sync + 'static {
     async fn download(&self, url: &str) -> Result<Upload>;
 }
 
+/// Limits for clients that share the images of this host with the services of its swarm. Each method returns the reason of a refusal.
+pub trait ImageRules: Send + Sync + 'static {
+    /// Checks that a name may be given to an image, or that a name or an ID may be removed.
+    fn check_change(&self, reference: &str) -> Result<()>;
+    /// Checks that a name may get the image of its registry.
+    fn check_pull(&self, reference: &str) -> Result<()>;
+    /// Checks the settings for the containers of a build.
+    fn check_build(&self, settings: &skep_types::container::HostConfig) -> Result<()>;
+}
+
 /// The images of this host, for the containers that are created from them or mount them.
 pub trait ContainerImages: Send + Sync + 'static {
     /// Finds an image by reference or ID. Fails with 404 and Docker's text, or with 400 for a malformed reference.

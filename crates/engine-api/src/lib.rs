@@ -56,7 +56,7 @@ pub use credentials::{decode_auth, decode_auths};
 pub use execs::Execs;
 pub use host::{Host, HostInfo};
 pub use images::{
-    ContainerImages, Distribution, ImageStep, Images, ImportParameters, LayerPiece, MAX_LAYER_PIECE, MissingLayer, NewImage,
+    ContainerImages, Distribution, ImageRules, ImageStep, Images, ImportParameters, LayerPiece, MAX_LAYER_PIECE, MissingLayer, NewImage,
     Transfer,
 };
 pub use networks::Networks;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
 use skep_types::container::VolumeInfo;
 use skep_types::host::Progress;
 use skep_types::spec::Labels;
@@ -95,7 +96,7 @@ pub struct RestoreOrder {
 }
 
 /// A volume to create.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct NewVolume {
     /// Name of the volume. If it is empty, a name is generated.
     pub name: String,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::{Value, json};
+use skep_types::runtime::DEFAULT_CAPABILITIES;
 use skep_host_api::resources::{CgroupResources, DeviceKind, DeviceRule};
 use skep_types::container::{ContainerConfig, HostConfig, MountPoint};
 use skep_types::path;
@@ -19,24 +20,6 @@ pub(crate) use mounts::SHM_SIZE;
 pub use mounts::Shm;
 pub(crate) use mounts::mount;
 pub(crate) use owners::shift_owners;
-
-/// Docker's default capabilities.
-pub const DEFAULT_CAPABILITIES: [&str; 14] = [
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_FSETID",
-    "CAP_FOWNER",
-    "CAP_MKNOD",
-    "CAP_NET_RAW",
-    "CAP_SETGID",
-    "CAP_SETUID",
-    "CAP_SETFCAP",
-    "CAP_SETPCAP",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_SYS_CHROOT",
-    "CAP_KILL",
-    "CAP_AUDIT_WRITE",
-];
 
 const ALL_CAPABILITIES: [&str; 41] = [
     "CAP_AUDIT_CONTROL",

@@ -7,7 +7,7 @@ use std::time::Instant;
 use async_trait::async_trait;
 use skep_dockerfile::Platform;
 use skep_engine_api::{
-    Archive, Containers, Distribution, EventPublisher, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, NewImage,
+    Archive, Containers, Distribution, EventPublisher, ImageRules, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, NewImage,
     Result, Transfer, Upload, merge_with_container,
 };
 use skep_types::container::ContainerInfo;
@@ -34,9 +34,8 @@ const PIECE: usize = 64 << 10;
 pub struct LocalImages {
     store: Arc<ImageStore>,
     /// All containers. Some of them use images.
-    containers: Arc<dyn Containers>,
-    events: Arc<dyn EventPublisher>,
-}
+    containers: Vec<Arc<dyn Containers>>, events: Arc<dyn EventPublisher>,
+rules: Option<Arc<dyn ImageRules>>, }
 
 impl std::fmt::Debug for LocalImages {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -76,8 +75,26 @@ impl LocalImages {
     /// Combines the image store with the containers that use its images.
     #[must_use]
     pub fn new(store: Arc<ImageStore>, containers: Arc<dyn Containers>, events: Arc<dyn EventPublisher>) -> Self {
-        Self { store, containers, events }
-    }
+        Self { store, containers: vec![containers], events, rules: None } }
+
+/// Returns the same images for clients that must follow rules. Their `containers` also keep images from being removed.
+#[must_use]
+pub fn restricted(mut self, rules: Arc<dyn ImageRules>, containers: Arc<dyn Containers>) -> Self {
+self.containers.push(containers);
+Self { rules: Some(rules), ..self }
+}
+
+fn check_change(&self, reference: &str) -> Result<()> {
+self.rules.as_ref().map_or(Ok(()), |rules| rules.check_change(reference))
+}
+
+/// Checks everything that disappears with a reference: one of several tags, or else the image with all its names.
+fn check_removal(&self, reference: &str, id: &str) -> Result<()> {
+self.check_change(reference)?;
+let tags = self.store.get(id).map(|image| image.repo_tags).unwrap_or_default();
+if tags.len() > 1 && tags.contains(&familiar(reference)) { return Ok(()); }
+tags.iter().map(String::as_str).chain([id]).try_for_each(|name| self.check_change(name))
+}
 
     fn publish(&self, action: &str, id: &str, name: &str) {
         self.store.publish(&*self.events, action, id, name);
@@ -141,13 +158,15 @@ impl Images for LocalImages {
         if is_program(reference) {
             return Ok(self.store.fetch_program(reference).await?);
         }
-        let id = self.store.fetch_named(reference).await?;
+        self.check_change(reference)?;
+let id = self.store.fetch_named(reference).await?;
         self.publish("pull", &id, &familiar(reference));
         Ok(id)
     }
 
     async fn tag(&self, source: &str, target: &str) -> Result<()> {
-        self.store.tag(source, target)?;
+        self.check_change(target)?;
+self.store.tag(source, target)?;
         self.publish("tag", &self.store.get(source)?.id, &familiar(target));
         Ok(())
     }
@@ -158,9 +177,11 @@ impl Images for LocalImages {
             let mounted = c.mounts.into_iter().filter(|m| m.kind == "image").map(|m| m.source);
             std::iter::once(c.image_id).chain(mounted).map(move |image| (image, c.id.clone(), c.pid != 0))
         };
-        let users: Vec<(String, String, bool)> = self.containers.list().await?.into_iter().flat_map(images).collect();
+        let mut users: Vec<(String, String, bool)> = Vec::new();
+for containers in &self.containers { users.extend(containers.list().await?.into_iter().flat_map(images)); }
         let usual = || self.store.get(reference).map(|image| image.id).unwrap_or_default();
         let image = only.first().cloned().unwrap_or_else(usual);
+self.check_removal(reference, &image)?;
         let (store, name, only) = (Arc::clone(&self.store), reference.to_owned(), only.to_vec());
         let work = move || {
             let of = |image: &str| {
@@ -188,6 +209,7 @@ impl Images for LocalImages {
             self.store.fetch_program(&reference).await?;
             return Ok(mpsc::channel(1).1);
         }
+self.rules.iter().try_for_each(|rules| rules.check_pull(&reference))?;
         let platform = platform_of(&platform)?;
         let name = Reference::parse(&reference).map_err(ImageError::from)?;
         let references = if name.tag.is_none() && name.digest.is_none() {
@@ -248,7 +270,7 @@ impl Images for LocalImages {
     async fn load(&self, archive: Upload, platforms: &[String]) -> Result<mpsc::Receiver<Progress>> {
         let platforms = platforms_of(platforms)?;
         Ok(self.background(|images, sender| async move {
-            for name in images.store.load(archive, platforms, &sender).await? {
+            for name in images.store.load(archive, platforms, images.rules.clone(), &sender).await? {
                 images.publish("load", &images.store.get(&name)?.id, &name);
             }
             Ok(())
@@ -287,7 +309,8 @@ impl Images for LocalImages {
     }
 
     async fn complete(&self, config: Vec<u8>, name: &str) -> Result<String> {
-        let tag = name.to_owned();
+        self.check_change(name)?;
+let tag = name.to_owned();
         let id = self.blocking(move |store| store.complete_image(&config, &tag)).await?;
         self.publish("load", &id, &familiar(name));
         Ok(id)
@@ -295,6 +318,7 @@ impl Images for LocalImages {
 
     async fn commit(&self, image: NewImage, layer: Archive) -> Result<String> {
         let NewImage { container, config, reference, changes, author, comment } = image;
+self.check_change(&reference)?;
         let (began, tag) = (Instant::now(), if reference.is_empty() { String::new() } else { familiar(&reference) });
         let config = merge_with_container(config, &container.config);
         let commit = Commit { parent: container.image_id, config, reference, changes, author, comment: comment.clone() };
@@ -309,6 +333,7 @@ impl Images for LocalImages {
 
     async fn import(&self, archive: Upload, import: ImportParameters) -> Result<String> {
         let reference = import.reference.clone();
+self.check_change(&reference)?;
         let id = self.store.import(archive, import).await?;
         self.publish("import", &id, &reference);
         Ok(id)

@@ -4,6 +4,7 @@
 mod backup;
 mod backup_now;
 mod cluster;
+mod container;
 mod expiry;
 mod file;
 mod group;
@@ -102,13 +103,14 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             drop(store);
             service::create(shared, &spec).await
         }
-        ControlRequest::ListServices => Ok(ControlResponse::Services(store.services().cloned().collect())),
+        ControlRequest::ListServices => Ok(ControlResponse::Services(store.visible_services().cloned().collect())),
         ControlRequest::GetService { target } => lookup::service(&store, &target).map(|x| ControlResponse::Services(vec![x])),
         ControlRequest::UpdateService { target, version, spec, rollback } => {
             service::update(shared, &target, version, &spec, rollback).await
         }
         ControlRequest::RemoveService { target } => service::remove(shared, &target).await,
-        ControlRequest::RebalanceService { target } => rebalance::request(shared, &target).await,
+        ControlRequest::ChangeJob(id, change) => { drop(store); container::change(shared, id, &change).await }
+ControlRequest::RebalanceService { target } => rebalance::request(shared, &target).await,
         ControlRequest::ListTasks => Ok(lists::tasks(&store, &TaskSelection::default())),
         ControlRequest::CountTasks => Ok(lists::counts(&store)),
         ControlRequest::SelectTasks(selection) => Ok(lists::tasks(&store, &selection)),
@@ -160,7 +162,8 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
         ControlRequest::Backups(request) => restore::require_support(store, request),
         ControlRequest::GetScaleHistory { .. } => require_managers(store, Feature::ScaleHistory),
         ControlRequest::Deploy { .. } => require_managers(store, Feature::Deploys),
-        ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
+        ControlRequest::ChangeJob(..) => require_managers(store, Feature::SwarmHost),
+ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
         _ => Ok(()),
     }
 }
@@ -210,7 +213,8 @@ pub fn writes(r: &ControlRequest) -> bool {
         | ControlRequest::CreateService { .. }
         | ControlRequest::UpdateService { .. }
         | ControlRequest::RemoveService { .. }
-        | ControlRequest::RebalanceService { .. }
+        | ControlRequest::ChangeJob(..)
+| ControlRequest::RebalanceService { .. }
         | ControlRequest::CreateNetwork { .. }
         | ControlRequest::RemoveNetwork { .. }
         | ControlRequest::CreateFile { .. }

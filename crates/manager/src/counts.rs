@@ -82,7 +82,7 @@ fn service(store: &Store, service: &Service, (running, desired): (u64, u64)) -> 
 fn counts(store: &Store, is_leader: bool) -> SwarmCounts {
     let mut counts = SwarmCounts {
         is_leader,
-        services: store.services().count() as u64,
+        services: store.visible_services().count() as u64,
         networks: store.networks().count() as u64,
         secrets: store.files(FileKind::Secret).count() as u64,
         configs: store.files(FileKind::Config).count() as u64,
@@ -104,7 +104,7 @@ fn counts(store: &Store, is_leader: bool) -> SwarmCounts {
     }
     if is_leader {
         let tasks = |id: ServiceId| tasks.get(&id).copied().unwrap_or_default();
-        counts.by_service = store.services().map(|s| service(store, s, tasks(s.id))).collect();
+        counts.by_service = store.visible_services().map(|s| service(store, s, tasks(s.id))).collect();
     }
     counts
 }

@@ -48,8 +48,8 @@ fn listed(store: &Store, task: &Arc<Task>) -> ListedTask {
 fn all(store: &Store) -> SwarmObjects {
     let services = store.services_with_tasks(skep_types::ServiceId(0), usize::MAX);
     SwarmObjects {
-        services: store.services().cloned().collect(),
-        tasks: services.into_iter().flat_map(|id| store.tasks_of_service(id)).map(|task| listed(store, task)).collect(),
+        services: store.visible_services().cloned().collect(),
+        tasks: services.into_iter().flat_map(|id| store.tasks_of_service(id)).filter(|task| !task.is_container()).map(|task| listed(store, task)).collect(),
         nodes: store.nodes().cloned().collect(),
         networks: store.networks().cloned().collect(),
         files: [FileKind::Secret, FileKind::Config]
@@ -67,7 +67,9 @@ fn note(change: &Change, store: &Store, ids: &mut BTreeSet<ObjectId>) {
     let id = match change {
         Change::Cluster { .. } | Change::Site { .. } => return,
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => return,
-        Change::Node { id, .. } => ObjectId::Node(*id),
+        Change::Task { old, new, .. } if new.iter().chain(old).any(|task| task.is_container()) => return,
+Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_container()) => return,
+Change::Node { id, .. } => ObjectId::Node(*id),
         Change::Task { id, .. } => ObjectId::Task(*id),
         Change::Network { id, .. } => ObjectId::Network(*id),
         Change::File { id, old, new } => match new.iter().chain(old).next() {

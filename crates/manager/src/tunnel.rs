@@ -95,7 +95,7 @@ pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStr
         id: StreamId(shared.clock.new_id()),
         manager: shared.config.addr.clone(),
         task: task.id,
-        network: false,
+        network: false, containers: false,
     };
     let timeout_text =
         || format!("node {node} did not open a tunnel to task {}: it may be busy, or run an older release of Skep", task.id);
@@ -113,8 +113,29 @@ pub(crate) async fn network(shared: &Arc<Shared>, target: &str) -> Result<Duplex
         return Err(rpc(Code::Unavailable, format!("node {} is not ready", node.id)));
     }
     let (id, manager) = (StreamId(shared.clock.new_id()), shared.config.addr.clone());
-    let request = TunnelRequest { id, manager, task: TaskId(0), network: true };
+    let request = TunnelRequest { id, manager, task: TaskId(0), network: true, containers: false };
     open_stream(shared, node.id, request, || format!("node {} did not answer", node.id)).await
+}
+
+impl crate::Manager {
+    /// Opens a tunnel to a node's containers of the swarm socket. It needs no leader, and ends when the node is down.
+    ///
+    /// # Errors
+    /// [`ControlError`] if the node is not ready or does not respond.
+    pub async fn container_tunnel(&self, node: NodeId) -> Result<DuplexStream, ControlError> {
+        let shared = &self.shared;
+        let (id, manager) = (StreamId(shared.clock.new_id()), shared.config.addr.clone());
+        let request = TunnelRequest { id, manager, task: TaskId(0), network: false, containers: true };
+        open_stream(shared, node, request, || format!("node {node} did not answer")).await
+    }
+
+    /// Returns tables with all writes that were acknowledged before this call.
+    ///
+    /// # Errors
+    /// [`ControlError`] if there is no quorum.
+    pub async fn current_store(&self) -> Result<Arc<skep_state::Store>, ControlError> {
+        logs::caught_up(&self.shared).await
+    }
 }
 
 /// Sends the request to a node and waits for its stream.

@@ -42,7 +42,7 @@ pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
 /// spec, and that of the previous one for a rollback. Deploys need those of their later steps.
 fn pins(store: &Store) -> impl Iterator<Item = (ImagePin, &str)> {
     let coming = store.deploys().flat_map(|deploy| deploy.specs()).flat_map(|spec| spec.task.pins());
-    store.services().flat_map(|service| service.pins()).chain(coming)
+    store.visible_services().flat_map(|service| service.pins()).chain(coming)
 }
 
 /// Returns the images of which a manager keeps a copy, with a service's name for each.

@@ -39,6 +39,8 @@ use spread::SpreadTree;
 const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// Number of failures from which a node is avoided, if the history of a slot can hold as many.
 const MIN_FAILURES: u32 = 5;
+/// Max nodes among which a container of the swarm socket chooses. Each of them is examined.
+const EQUAL_NODES: usize = 16;
 
 /// Ranks a node for a group: recent failures of this revision, tasks of the same service, all tasks. Lower is better.
 type Rank = (u32, u32, u32, NodeId);
@@ -258,8 +260,8 @@ fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mu
     // The first task of a service can use any branch.
     let first = tasks.len() == 1 && draft.tables.spread_of(group.service).next().is_none();
     let mut choice = if group.has_preferences() && !first {
-        NodeChoice::Tree(tree(draft, group, &ranking, pools))
-    } else {
+        NodeChoice::Tree(tree(draft, group, &ranking, pools)) } else if group.needs.spec.is_container {
+NodeChoice::Heap(any_best(heap(draft, group, &ranking, EQUAL_NODES, pools), group.service)) } else {
         NodeChoice::Heap(heap(draft, group, &ranking, tasks.len(), pools))
     };
     let mut remaining = tasks.into_iter();
@@ -323,6 +325,14 @@ fn heap(draft: &Draft<'_>, group: &Group, ranking: &Ranking, count: usize, pools
     }
     first.extend(others);
     first.into()
+}
+
+/// Keeps one of the nodes with the fewest tasks, chosen by the random ID of a job. Otherwise, containers that run one after the other would all
+/// get the same node.
+fn any_best(nodes: BinaryHeap<Reverse<Rank>>, job: ServiceId) -> BinaryHeap<Reverse<Rank>> {
+    let fewest = nodes.peek().map(|Reverse(rank)| rank.2);
+    let best: Vec<_> = nodes.into_sorted_vec().into_iter().filter(|Reverse(rank)| Some(rank.2) == fewest).collect();
+    job.0.checked_rem(best.len() as u128).map(|index| best[index as usize]).into_iter().collect()
 }
 
 /// Groups all suitable nodes by the values of their labels.

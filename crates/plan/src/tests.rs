@@ -13,6 +13,7 @@ use skep_types::{ClusterId, Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time}
 
 use super::*;
 
+mod containers;
 mod deploys;
 mod example;
 mod forecast;

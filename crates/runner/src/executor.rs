@@ -1,17 +1,20 @@
 //! Implements the agent's [`Executor`] with containers.
 
+mod swarm_host;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use skep_types::swarm_host::is_swarm_container;
 use skep_agent::{
     Attachments, ContainerEvent, EntryConfig, ExecError, Executor, MovingVolumes, ObservedState, ObservedTask, SharedImages,
     Started, TaskExit,
 };
 use skep_engine_api::{Phase, TaskEngine, TaskImages, decode_auth};
-use skep_types::container::{ContainerInfo, ContainerState, PortMap};
+use skep_types::container::{ContainerInfo, ContainerState, CreateContainer, PortMap};
 use skep_types::control::{Assignment, Code, ControlError};
 use skep_types::dataplane::DataPlane;
 use skep_types::file::StoredFile;
@@ -22,7 +25,7 @@ use skep_types::load::TaskLoad;
 use skep_types::object::TaskState;
 use skep_types::object::{ContainerStatus, NodeDescription, OBJECT_FORMAT};
 use skep_types::program::is_program;
-use skep_types::spec::{ContainerSpec, GenericResource, Mount, MountKind, PortConfig, PublishMode};
+use skep_types::spec::{ GenericResource, Mount, MountKind, PortConfig, PublishMode};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::{NetworkId, ServiceId, TaskId};
 use tokio::io::DuplexStream;
@@ -53,6 +56,8 @@ pub trait TunnelApi: Send + Sync + 'static {
     async fn container(&self, id: String, io: DuplexStream);
     /// Serves the state of this host's network on a connection until it closes.
     async fn network(&self, io: DuplexStream);
+/// Serves the calls of a swarm socket on a connection until it closes.
+async fn containers(&self, io: DuplexStream);
 }
 
 /// Properties of this node that the user has configured.
@@ -77,6 +82,7 @@ pub struct TaskRunner {
     /// The overlay networks in the current data plane.
     networks: watch::Sender<BTreeSet<NetworkId>>,
     creations: Creations,
+orders: swarm_host::Orders,
     starts: Starts,
     /// Set after the runner has been created, because the API needs the agent.
     tunnels: OnceLock<Arc<dyn TunnelApi>>,
@@ -142,6 +148,7 @@ impl TaskRunner {
             settings: RwLock::default(),
             networks: watch::Sender::default(),
             creations: Creations::default(),
+orders: swarm_host::Orders::default(),
             starts: Starts::default(),
             tunnels: OnceLock::new(),
             disk_check: OnceLock::new(),
@@ -194,10 +201,10 @@ impl TaskRunner {
     }
 
     /// Creates the container of a task. This completes even if the caller is cancelled.
-    async fn create(&self, assignment: &Assignment, container: &ContainerSpec) -> Result<String, ControlError> {
+    async fn create(&self, assignment: &Assignment, request: CreateContainer) -> Result<String, ControlError> {
         let turn = self.starts.turn().await;
         let (engine, creation) = (Arc::clone(&self.engine), self.creations.begin(assignment.task.id));
-        let (request, each_host) = (request(assignment, container), assignment.each_host.clone());
+        let each_host = assignment.each_host.clone();
         let create = async move {
             let _creation = creation;
             engine.create(request, &each_host).await
@@ -260,7 +267,8 @@ impl TaskRunner {
     async fn turn(&self, task: TaskId, met: impl Fn(&Phase) -> bool + Send) -> Result<ContainerEvent, ExecError> {
         let info = self.find(task).ok_or_else(|| gone(task))?;
         let mut watch = self.engine.watch(&info.id).map_err(failed)?;
-        let ended = |p: &Phase| p.removed || !matches!(p.state, ContainerState::Running | ContainerState::Restarting);
+        if is_swarm_container(&info.id, &info.config.labels) { return Ok(swarm_host::removal(watch).await); }
+let ended = |p: &Phase| p.removed || !matches!(p.state, ContainerState::Running | ContainerState::Restarting);
         // The sender lives as long as the container.
         let phase = watch.wait_for(|p| ended(p) || met(p)).await.map(|p| p.clone()).map_err(|_| gone(task))?;
         Ok(match phase.health {
@@ -292,6 +300,8 @@ fn started(info: &ContainerInfo) -> Started {
     };
     Started { container: status(info), ports: info.ports.iter().filter_map(port).collect() }
 }
+
+fn not_up() -> ExecError { ExecError { temporary: true, message: "the daemon is not up yet".to_owned() } }
 
 fn gone(task: TaskId) -> ExecError {
     permanent(format!("No such container for task {task}"))
@@ -371,7 +381,8 @@ impl Executor for TaskRunner {
         if let Some(info) = self.find(assignment.task.id) {
             return Ok(status(&info));
         }
-        self.fetch(assignment).await?;
+        if assignment.spec.is_container { return self.prepare_ordered(assignment).await; }
+self.fetch(assignment).await?;
         self.await_networks(assignment).await?;
         lenders::wait(&*self.engine, assignment).await;
         // Creating the container would create missing volumes. Only the files of a move arrive after that, while the task is held.
@@ -382,7 +393,7 @@ impl Executor for TaskRunner {
             self.engine.admit_volume(claim).map_err(failed)?;
         }
         let container = expand::container(assignment, &self.engine.node()).map_err(permanent)?;
-        let id = match self.create(assignment, &container).await {
+        let id = match self.create(assignment, request(assignment, &container)).await {
             Ok(id) => id,
             // An earlier call is still in progress.
             Err(e) if e.code == Code::Conflict => match self.find(assignment.task.id) {
@@ -398,8 +409,8 @@ impl Executor for TaskRunner {
         let task = assignment.task.id;
         let info = self.find(task).ok_or_else(|| gone(task))?;
         match info.state {
-            ContainerState::Created if info.error.is_empty() => {}
-            // The container has already run. `wait` returns its exit code.
+            ContainerState::Created if info.error.is_empty() && !assignment.spec.is_container => {}
+// The container has already run, and `wait` returns its exit code. Or a client of the swarm socket starts it.
             _ => return Ok(started(&info)),
         }
         for claim in assignment.task.claims() {
@@ -457,12 +468,17 @@ impl Executor for TaskRunner {
     }
 
     async fn network(&self, io: DuplexStream) -> Result<(), ExecError> {
-        let none = || ExecError { temporary: true, message: "the daemon is not up yet".to_owned() };
-        self.tunnels.get().ok_or_else(none)?.network(io).await;
+        self.tunnels.get().ok_or_else(not_up)?.network(io).await;
         Ok(())
     }
 
-    async fn healthy(&self, assignment: &Assignment) -> Result<ContainerEvent, ExecError> {
+    async fn containers(&self, io: DuplexStream) -> Result<(), ExecError> {
+self.tunnels.get().ok_or_else(not_up)?.containers(io).await;
+Ok(())
+}
+
+async fn healthy(&self, assignment: &Assignment) -> Result<ContainerEvent, ExecError> {
+if assignment.spec.is_container { return Ok(ContainerEvent::Healthy); }
         let task = assignment.task.id;
         let turn = self.turn(task, |p| p.health != Some(HealthStatus::Starting)).await?;
         let info = self.find(task).ok_or_else(|| gone(task))?;

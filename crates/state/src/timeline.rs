@@ -153,7 +153,7 @@ impl Store {
 /// True if a task has just failed although it should be running.
 fn has_failed(old: Option<&Task>, new: &Task) -> bool {
     let is_failure = |task: &Task| matches!(task.status.state, TaskState::Failed | TaskState::Rejected);
-    is_failure(new) && new.is_desired() && !old.is_some_and(is_failure)
+    is_failure(new) && new.is_desired() && !new.is_container() && !old.is_some_and(is_failure)
 }
 
 /// True for changes that explain the state of the swarm to a user. The managers write objects more often.

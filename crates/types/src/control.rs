@@ -122,7 +122,9 @@ pub enum ControlRequest {
         /// Service to remove.
         target: String,
     },
-    /// Spread the tasks of a service over the nodes again.
+    /// Create or change the hidden job of a container.
+ChangeJob(ServiceId, crate::swarm_host::JobChange),
+/// Spread the tasks of a service over the nodes again.
     RebalanceService {
         /// Service whose tasks may move.
         target: String,

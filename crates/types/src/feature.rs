@@ -81,7 +81,9 @@ pub enum Feature {
     Deploys,
     /// Services that run beside another one.
     Groups,
-    /// One volume for all tasks of a service.
+    /// Containers of the swarm socket.
+SwarmHost,
+/// One volume for all tasks of a service.
     SharedVolumes,
     /// The label `skep.userns`.
     UserNamespaces,
@@ -148,7 +150,8 @@ impl Feature {
             Self::Spellings => (13, "this spelling of a label"),
             Self::Deploys => (14, "deploys of whole stacks"),
             Self::Groups => (14, "groups of services"),
-            Self::SharedVolumes => (14, "one volume for several replicas"),
+            Self::SwarmHost => (15, "the swarm socket"),
+Self::SharedVolumes => (14, "one volume for several replicas"),
             Self::UserNamespaces => (14, "user namespaces"),
             Self::HostSettings => (14, "container settings such as devices or shm_size in services"),
             Self::Programs => (15, "host:, dir: and archive: in the place of an image"),

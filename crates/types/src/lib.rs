@@ -62,6 +62,7 @@ pub mod spec;
 pub mod stamp;
 pub mod standby;
 pub mod stored_backup;
+pub mod swarm_host;
 pub mod sync;
 pub mod task;
 pub mod template;

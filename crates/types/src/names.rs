@@ -87,6 +87,21 @@ pub fn is_valid(name: &str) -> bool {
         && chars.all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-'))
 }
 
+/// Returns Docker's text for an invalid name of a container.
+#[must_use]
+pub fn invalid_text(name: &str) -> String {
+    format!("Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed")
+}
+
+/// Returns Docker's text for a name that the container with the ID `holder` has.
+#[must_use]
+pub fn conflict_text(name: &str, holder: &str) -> String {
+    format!(
+        "Conflict. The container name \"/{name}\" is already in use by container \"{holder}\". You have to remove (or rename) that \
+         container to be able to reuse that name."
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,7 +10,8 @@ use crate::container::EngineRestart;
 use crate::resources::Limits;
 
 /// Resource usage of a container. All counters start at zero when the container starts.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Usage {
     /// Time of the measurement.
     pub read: Time,
@@ -30,7 +31,8 @@ pub struct Usage {
 }
 
 /// CPU usage. Times are in nanoseconds.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct CpuUsage {
     /// CPU time of the container.
     pub total: u64,
@@ -53,7 +55,8 @@ pub struct CpuUsage {
 }
 
 /// Memory usage in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct MemoryUsage {
     /// Current usage, including the page cache.
     pub used: u64,
@@ -68,7 +71,8 @@ pub struct MemoryUsage {
 }
 
 /// Disk usage of a container on one device.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct DiskUsage {
     /// Major device number.
     pub major: u64,
@@ -81,7 +85,8 @@ pub struct DiskUsage {
 }
 
 /// Traffic of a network interface.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct NetworkUsage {
     /// Received bytes, packets, errors and dropped packets.
     pub received: [u64; 4],
@@ -90,7 +95,8 @@ pub struct NetworkUsage {
 }
 
 /// A process of a container, with ids as seen on the host.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Process {
     /// Process id.
     pub pid: i32,
@@ -127,7 +133,8 @@ pub struct Process {
 }
 
 /// Output of the host's `ps` for the processes of a container.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ProcessTable {
     /// Titles of the columns.
     pub titles: Vec<String>,
@@ -136,7 +143,8 @@ pub struct ProcessTable {
 }
 
 /// Changes to the limits of a container. `None` keeps the current value.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct NewLimits {
     /// Memory limit in bytes.
     pub memory: Option<u64>,

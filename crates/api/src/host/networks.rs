@@ -97,7 +97,8 @@ pub(crate) fn swarm(n: &Network, containers: &[ContainerInfo]) -> Value {
 }
 
 /// Returns the subnets of a network of the swarm. Node-local networks have theirs on each host.
-fn subnets(n: &Network) -> Vec<Subnet> {
+#[must_use]
+pub fn subnets(n: &Network) -> Vec<Subnet> {
     if n.spec.each_host.is_some() {
         return Vec::new();
     }

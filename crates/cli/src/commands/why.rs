@@ -22,6 +22,8 @@ use crate::progress::tasks_of;
 const NODE_LIMIT: Duration = Duration::from_secs(2);
 /// Max nodes to query. One full disk explains most problems of a service.
 const MAX_NODES: usize = 10;
+/// Includes the containers of the swarm socket, whose reservations take room on the nodes.
+const ALL_TASKS: &str = "/tasks?all=1";
 
 /// `why`.
 pub(super) const WHY: Command = Command::new(
@@ -49,7 +51,7 @@ impl<'a> WhyContext<'a> {
     async fn of(client: &Client, service: &Value, tasks: &[Value], nodes: &'a [Value]) -> Result<Self, Failure> {
         // Other tasks matter only if the nodes have no room for a task.
         let (all, services) = match needs_all_tasks(tasks) {
-            true => (list(client, "/tasks").await?, list(client, "/services").await?),
+            true => (list(client, ALL_TASKS).await?, list(client, "/services").await?),
             false => (Vec::new(), Vec::new()),
         };
         let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
@@ -86,7 +88,7 @@ pub fn full_disk(info: &Value) -> Option<String> {
 
 /// Explains all problems of the swarm.
 async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
-    let (nodes, tasks) = (list(client, "/nodes").await?, list(client, "/tasks").await?);
+    let (nodes, tasks) = (list(client, "/nodes").await?, list(client, ALL_TASKS).await?);
     let mut services = list(client, "/services").await?;
     let name = |service: &Value| service["Spec"]["Name"].as_str().unwrap_or_default().to_owned();
     services.sort_by(|a, b| natural::compare(&name(a), &name(b)));
@@ -114,6 +116,15 @@ async fn explain_service(app: &App, client: &Client, found: &Value, nodes: &[Val
     Ok(())
 }
 
+/// Finds the task of a container of the swarm socket by the name of the container.
+async fn container_task(client: &Client, name: &str) -> Result<Option<Value>, Failure> {
+match client.call("GET", &format!("/services/container.{}", escape(name)), None).await {
+Ok(job) => Ok(tasks_of(client, job["ID"].as_str().unwrap_or_default()).await?.pop()),
+Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+Err(e) => Err(e.into()),
+}
+}
+
 async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     if matches.args().is_empty() {
@@ -127,7 +138,10 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let task = match client.call("GET", &format!("/tasks/{}", escape(argument)), None).await {
         Ok(task) => task,
-        Err(ClientError::Refused { status: 404, .. }) => return others::explain(app, client, argument).await.map(|()| 0),
+        Err(ClientError::Refused { status: 404, .. }) => match container_task(client, argument).await? {
+Some(task) => task,
+None => return others::explain(app, client, argument).await.map(|()| 0),
+},
         Err(e) => return Err(e.into()),
     };
     // The service may have been removed.

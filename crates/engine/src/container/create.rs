@@ -58,7 +58,7 @@ impl Engine {
             // The network `none` has no endpoints, but clients may send settings for it.
             request.networks.retain(|join| join.network != "none");
         }
-        let id = crate::random_hex::<32>()?;
+        let id = request.id.take().map_or_else(crate::random_hex::<32>, Ok)?;
         let name = self.reserve_name(&request.name, &id)?;
         let dir = self.config.data_root.join("containers").join(&id);
         let made = self.make_record(&request, &image, lower, &id, &name, &dir).await;
@@ -191,13 +191,10 @@ impl Engine {
         }
         let name = requested.strip_prefix('/').unwrap_or(requested);
         if !names::is_valid(name) {
-            return Err(invalid(format!("Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed")));
+            return Err(invalid(names::invalid_text(name)));
         }
         self.take_name(name, id).map_err(|holder| {
-            conflict(format!(
-                "Conflict. The container name \"/{name}\" is already in use by container \"{holder}\". You have to remove (or \
-                 rename) that container to be able to reuse that name."
-            ))
+            conflict(names::conflict_text(name, &holder))
         })?;
         Ok(name.to_owned())
     }

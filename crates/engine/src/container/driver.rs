@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use skep_types::swarm_host::is_swarm_container;
 use skep_host_api::shim::Exit;
 use skep_types::container::ContainerState;
 use skep_types::file::Bytes;
@@ -507,7 +508,8 @@ impl ContainerDriver {
 /// container must have ended because the host went down.
 fn starts_with_daemon(record: &ContainerRecord) -> bool {
     let (info, policy) = (&record.info, &record.info.host.restart);
-    info.state == ContainerState::Exited
+    // The managers give up the containers of the swarm socket when their host goes down.
+!is_swarm_container(&info.id, &info.config.labels) && info.state == ContainerState::Exited
         && (policy.name == "always" || !record.stopped_by_user && restarts(policy, info.exit_code, info.restart_count))
 }
 

@@ -54,7 +54,7 @@ impl Engine {
             let destination = path::clean(target);
             if !has_tmpfs(&destination) && !out.points.iter().any(|p| p.destination == destination) {
                 let (name, driver) = (crate::random_hex::<32>()?, request.host.volume_driver.clone());
-                let new = VolumeParameters { name, driver, anonymous: true, ..VolumeParameters::default() };
+                let new = VolumeParameters { name, driver, labels: request.volume_labels.clone(), anonymous: true, ..VolumeParameters::default() };
                 let point = self.volume_mount(new, target, true, true, &mut out).await?;
                 out.points.push(point);
             }
@@ -94,7 +94,7 @@ impl Engine {
         let (rw, mode) = (!bind.has("ro"), bind.options.to_owned());
         if !bind.source.starts_with('/') {
             let (name, driver) = (bind.source.to_owned(), request.host.volume_driver.clone());
-            let new = VolumeParameters { name, driver, ..VolumeParameters::default() };
+            let new = VolumeParameters { name, driver, labels: request.volume_labels.clone(), ..VolumeParameters::default() };
             let point = self.volume_mount(new, bind.target, rw, !bind.has("nocopy"), out).await?;
             return Ok(MountPoint { mode: if mode.is_empty() { point.mode } else { mode }, ..point });
         }
@@ -127,7 +127,8 @@ impl Engine {
             MountKind::Volume => {
                 let anonymous = mount.source.is_empty();
                 let name = if anonymous { crate::random_hex::<32>()? } else { mount.source.clone() };
-                let (labels, options) = (mount.volume_labels.clone(), mount.volume_options.clone());
+                let (mut labels, options) = (mount.volume_labels.clone(), mount.volume_options.clone());
+labels.extend(request.volume_labels.clone());
                 let driver = mount.volume_driver.clone().unwrap_or_default();
                 let new = VolumeParameters { name, labels, anonymous, options, driver };
                 let point = self.volume_mount(new, &mount.target, rw, !mount.no_copy, out).await?;

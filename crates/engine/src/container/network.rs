@@ -4,6 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+use skep_types::swarm_host::is_swarm_container;
 use skep_host_api::net::KernelError;
 use skep_types::container::{CreateContainer, EndpointInfo, NetworkJoin, PortMap};
 use skep_types::host::ImageInfo;
@@ -108,14 +109,16 @@ impl Engine {
         let hostname =
             if info.config.hostname.is_empty() { container.id[..12].to_owned() } else { info.config.hostname.clone() };
         let defaults = &self.config.defaults;
-        let request = SandboxRequest {
+        // The routing mesh publishes the ports of the swarm socket's containers.
+let ports = if is_swarm_container(&info.id, &info.config.labels) { &[][..] } else { &info.host.ports };
+let request = SandboxRequest {
             container_id: container.id.clone(),
             name: info.name.clone(),
             hostname,
             networks,
             ingress_address: record.ingress_address,
             ingress_ports: record.ingress_ports.clone(),
-            ports: info.host.ports.iter().map(port_request).collect(),
+            ports: ports.iter().map(port_request).collect(),
             no_ipv6: etc::disables_ipv6(&info.host.sysctls),
             ids: info.ids,
             dns: DnsOptions {

@@ -26,7 +26,7 @@ impl Engine {
             return Err(invalid("Neither old nor new names may be empty"));
         }
         if !names::is_valid(name) {
-            return Err(invalid(format!("Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed")));
+            return Err(invalid(names::invalid_text(name)));
         }
         let _guard = container.ops.lock().await;
         let old = container.info().name;
@@ -34,10 +34,7 @@ impl Engine {
             return Err(invalid("Renaming a container with the same name as its current name"));
         }
         self.take_name(name, &container.id).map_err(|holder| {
-            conflict(format!(
-                "Conflict. The container name \"/{name}\" is already in use by container \"{holder}\". You have to remove (or \
-                 rename) that container to be able to reuse that name."
-            ))
+            conflict(names::conflict_text(name, &holder))
         })?;
         let stored = container.update(true, |r| {
             name.clone_into(&mut r.info.name);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use skep_types::swarm_host::OWNER_LABEL;
 use skep_plan::allocate;
 use skep_state::{ObjectKey, Op, ServiceTag, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -26,6 +27,8 @@ const WIREGUARD_OVERHEAD: u32 = 60;
 const MAX_AUXILIARY: usize = 256;
 /// Maximum number of IPv4 subnets of a network. Each container gets a route for each of them.
 const MAX_SUBNETS: usize = 32;
+/// Maximum length of a name in DNS.
+const MAX_HOST_NAME: usize = 253;
 
 /// Checks an IPv4 subnet of a new network and returns its gateway.
 fn gateway(
@@ -68,6 +71,12 @@ fn check_more(first: Ipv4Net, spec: &NetworkSpec) -> Result<(), ControlError> {
     Ok(())
 }
 
+/// Clients of the swarm socket expect the rules of one host, where names may be long and contain dots.
+fn check_name(spec: &NetworkSpec) -> Result<(), ControlError> {
+    let is_host_name = skep_types::names::is_valid(&spec.name) && spec.name.len() <= MAX_HOST_NAME;
+    if is_host_name && spec.labels.contains_key(OWNER_LABEL) { Ok(()) } else { validate::name(&spec.name) }
+}
+
 pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<ControlResponse, ControlError> {
     let id = NetworkId(shared.clock.new_id());
     shared
@@ -75,7 +84,7 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
             if spec.name.is_empty() {
                 return Err(invalid("name must be provided").into());
             }
-            validate::name(&spec.name)?;
+            check_name(spec)?;
             expiry::check(store, &spec.labels, None, shared.clock.now())?;
             if store.network_by_name(&spec.name).is_some() {
                 let text = format!("network with name {} already exists", spec.name);

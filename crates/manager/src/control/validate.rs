@@ -271,7 +271,7 @@ fn require_managers_for(store: &Store, feature: Feature, what: &str) -> Result<(
 }
 
 /// Checks that no other service publishes one of the ports. An ingress port conflicts with ingress and host ports.
-fn ports_are_free(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
+pub(super) fn ports_are_free(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
     for p in spec.endpoint.ports.iter().filter(|p| p.published != 0) {
         for other in store.services_with(ServiceTag::Port(p.protocol, p.published)).filter(|s| Some(s.id) != id) {
             for o in other.ports.iter().filter(|o| o.protocol == p.protocol && o.published == p.published) {

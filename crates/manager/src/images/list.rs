@@ -62,7 +62,7 @@ fn describe(store: &Store, id: &str, reports: &[(NodeId, &HeldImage)], needed: O
 /// Returns the images that services got from registries, with the nodes that run them.
 fn of_registries(store: &Store) -> Vec<SwarmImage> {
     let mut found: BTreeMap<(String, String), (String, BTreeSet<NodeId>)> = BTreeMap::new();
-    for service in store.services().filter(|service| service.spec.task.image_pin.is_none()) {
+    for service in store.visible_services().filter(|service| service.spec.task.image_pin.is_none()) {
         let Ok(name) = Reference::parse(&service.spec.task.container.image) else { continue };
         let mut name = name.with_default_tag();
         let digest = name.digest.take().unwrap_or_default();

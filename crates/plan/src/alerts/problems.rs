@@ -55,7 +55,7 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
         text: format!("the disk of node {} is full", name(node)),
     });
     let certificates = super::certificates::problems(store, now);
-    let services = store.services().filter_map(|service| {
+    let services = store.visible_services().filter_map(|service| {
         // Last, because it lasts until the next update, and would hide all other problems.
         let label = || Some((None, format!("a label has no effect: {}", store.options(service.id).errors().next()?)));
         let (since, text) = service_problem(store, service, now)

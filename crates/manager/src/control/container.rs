@@ -1,0 +1,113 @@
+//! Creates and changes the hidden jobs of the swarm socket's containers. They are removed like services, or by the planner.
+
+use std::sync::Arc;
+
+use skep_plan::allocate;
+use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::control::{Code, ControlError, ControlResponse};
+use skep_types::object::Service;
+use skep_types::spec::{EndpointMode, PortConfig, Resources, ServiceMode, ServiceSpec};
+use skep_types::swarm_host::{JOB_PREFIX, JobChange, container_id};
+use skep_types::{ServiceId, Time, names};
+
+use super::{DecisionError, lookup, validate};
+use crate::shared::Shared;
+
+pub(super) async fn change(shared: &Shared, id: ServiceId, change: &JobChange) -> Result<ControlResponse, ControlError> {
+    let decide = |store: &Store| -> Result<_, DecisionError> {
+        let now = shared.clock.now();
+        let job = || lookup::service(store, &id.to_string()).map(Arc::unwrap_or_clone);
+        let ops = match change {
+            // The answer of the previous leader was lost.
+            JobChange::Create(_) if store.service(id).is_some() => Vec::new(),
+            JobChange::Create(spec) => create(store, Service::new(id, job_spec(store, spec, shared.clock.random())?, now))?,
+            JobChange::Rename(name) => rename(store, job()?, name)?,
+            JobChange::Publish { stopped } => publish(store, job()?, stopped, now)?,
+            JobChange::Reserve(resources) => reserve(store, job()?, resources),
+        };
+        let written = ops.iter().filter_map(|op| match op {
+            Op::PutService(service) => Some(ObjectKey::Service(service.id)),
+            Op::PutTask(task) => Some(ObjectKey::Task(task.id)),
+            _ => None,
+        });
+        let reads = written.map(|key| (key, store.version(key))).collect();
+        Ok((Transaction::new(now, reads, ops), ()))
+    };
+    shared.decide(decide).await?;
+    Ok(ControlResponse::Done)
+}
+
+/// Returns the name of the job for a container, unless another job than `own` has it.
+fn free_name(store: &Store, name: &str, own: Option<ServiceId>) -> Result<String, ControlError> {
+    if !names::is_valid(name) {
+        return Err(ControlError::new(Code::InvalidArgument, names::invalid_text(name)));
+    }
+    let job_name = format!("{JOB_PREFIX}{name}");
+    let Some(holder) = store.service_by_name(&job_name).filter(|holder| Some(holder.id) != own) else { return Ok(job_name) };
+    let id = store.tasks_of_service(holder.id).next().map(|task| container_id(task)).unwrap_or_default();
+    Err(ControlError::new(Code::Conflict, names::conflict_text(name, &id)))
+}
+
+fn job_spec(store: &Store, requested: &ServiceSpec, dice: [u8; 4]) -> Result<ServiceSpec, ControlError> {
+    let mut spec = requested.clone();
+    spec.name = match requested.name.as_str() {
+        // There are more possible names than services, so one is free.
+        "" => (0..u32::MAX).find_map(|attempt| free_name(store, &names::random_name(dice, attempt), None).ok()).unwrap_or_default(),
+        name => free_name(store, name, None)?,
+    };
+    // After a downgrade, the leader removes the task of such a job, and never starts the image as an ordinary task.
+    spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 0 };
+    // The job needs no virtual address.
+    spec.endpoint.mode = EndpointMode::Dnsrr;
+    spec.task.is_container = true;
+    Ok(spec)
+}
+
+/// Ports without a number give the task its address on the ingress network, but no node listens on them.
+fn unpublished(mut job: Service) -> Op {
+    job.ports = job.spec.endpoint.ports.iter().map(|port| PortConfig { published: 0, ..port.clone() }).collect();
+    Op::PutService(Box::new(job))
+}
+
+fn create(store: &Store, job: Service) -> Result<Vec<Op>, ControlError> {
+    skep_options::check_service(&job.spec.labels).map_err(|why| ControlError::new(Code::InvalidArgument, why))?;
+    if !job.spec.endpoint.ports.is_empty() && store.ingress().is_none() {
+        let text = "published ports need an ingress network: create one with network create --ingress --driver overlay";
+        return Err(ControlError::new(Code::FailedPrecondition, text));
+    }
+    Ok(vec![revision(&job), unpublished(job)])
+}
+
+fn revision(job: &Service) -> Op {
+    Op::PutRevision { service: job.id, revision: job.revision, spec: Arc::new(job.spec.task.clone()) }
+}
+
+fn rename(store: &Store, mut job: Service, name: &str) -> Result<Vec<Op>, ControlError> {
+    job.spec.name = free_name(store, name, Some(job.id))?;
+    Ok(vec![Op::PutService(Box::new(job))])
+}
+
+fn publish(store: &Store, mut job: Service, stopped: &[ServiceId], now: Time) -> Result<Vec<Op>, ControlError> {
+    let failed = |why: String| ControlError::new(Code::Internal, format!("failed to set up container networking: {why}"));
+    let others = stopped.iter().filter_map(|id| store.service(*id)).filter(|other| other.is_container());
+    let mut ops: Vec<Op> = others.map(|other| unpublished(Service::clone(other))).collect();
+    let mut after = store.clone();
+    for op in &ops {
+        after.stage(op, now).map_err(|error| failed(error.to_string()))?;
+    }
+    validate::ports_are_free(&after, &job.spec, Some(job.id)).map_err(|error| {
+        let holder = error.message.rsplit("desc = ").next().unwrap_or_default();
+        // Clients match on Docker's words.
+        failed(format!("port is already allocated: {holder}"))
+    })?;
+    allocate::service(&after, &mut job).map_err(|error| failed(error.to_string()))?;
+    ops.push(Op::PutService(Box::new(job)));
+    Ok(ops)
+}
+
+/// The tables count reservations when a task is added or deleted, so the task is absent while its spec changes. Its node sees no change.
+fn reserve(store: &Store, mut job: Service, resources: &Resources) -> Vec<Op> {
+    job.spec.task.resources = resources.clone();
+    let Some(task) = store.tasks_of_service(job.id).next() else { return Vec::new() };
+    vec![Op::DeleteTask(task.id), revision(&job), Op::PutService(Box::new(job)), Op::PutTask(Box::new((**task).clone()))]
+}
