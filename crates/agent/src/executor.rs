@@ -247,15 +247,15 @@ pub trait Executor: Send + Sync + 'static {
     }
 
     /// Serves the calls of a swarm socket on a connection until it closes.
-///
-/// # Errors
-/// Returns [`ExecError`] if the host cannot run such containers.
-async fn containers(&self, io: tokio::io::DuplexStream) -> Result<(), ExecError> {
-drop(io);
-Err(ExecError { temporary: false, message: "this host has no containers of the swarm socket".to_owned() })
-}
+    ///
+    /// # Errors
+    /// Returns [`ExecError`] if the host cannot run such containers.
+    async fn containers(&self, io: tokio::io::DuplexStream) -> Result<(), ExecError> {
+        drop(io);
+        Err(ExecError { temporary: false, message: "this host has no containers of the swarm socket".to_owned() })
+    }
 
-/// Returns the load of the tasks that are running on this host since the previous call. The agent sets the time. Tasks whose load
+    /// Returns the load of the tasks that are running on this host since the previous call. The agent sets the time. Tasks whose load
     /// is not known yet are left out.
     async fn loads(&self) -> Vec<(TaskId, TaskLoad)> {
         Vec::new()

@@ -72,8 +72,10 @@ pub type ApiResult<T> = Result<T, ControlError>;
 #[async_trait]
 pub trait SwarmBackend: ObjectSource {
     /// Checks that the socket offers a path, which has no API version.
-fn check_route(&self, _path: &str) -> ApiResult<()> { Ok(()) }
-/// Creates a swarm.
+    fn check_route(&self, _path: &str) -> ApiResult<()> {
+        Ok(())
+    }
+    /// Creates a swarm.
     async fn init(&self, request: InitRequest) -> ApiResult<NodeId>;
     /// Joins a swarm.
     async fn join(&self, request: JoinRequest) -> ApiResult<()>;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock,  PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures_util::future::try_join_all;
@@ -41,8 +41,8 @@ pub struct Builder {
     pub(crate) shared: Arc<BuilderState>,
     /// Plans to which other builds may refer, by ID.
     plans: Mutex<BTreeMap<String, Weak<BuildPlan>>>,
-/// Limits for all clients of this builder.
-rules: OnceLock<Arc<dyn ImageRules>>,
+    /// Limits for all clients of this builder.
+    rules: OnceLock<Arc<dyn ImageRules>>,
 }
 
 impl std::fmt::Debug for Builder {
@@ -187,7 +187,11 @@ impl Builder {
         rules: Option<Vec<PruneRule>>,
     ) -> std::io::Result<Self> {
         let workshop = Arc::new(Workshop { store, engine, events });
-        Ok(Self { shared: Arc::new(BuilderState::open(workshop, root, rules)?), plans: Mutex::default(), rules: OnceLock::new() })
+        Ok(Self {
+            shared: Arc::new(BuilderState::open(workshop, root, rules)?),
+            plans: Mutex::default(),
+            rules: OnceLock::new(),
+        })
     }
 
     /// Creates an empty directory for the files of a client.
@@ -198,29 +202,31 @@ impl Builder {
         self.shared.scratches.make()
     }
 
-/// Lets all builds follow rules. Must be called before the first build.
-pub fn restrict(&self, rules: Arc<dyn ImageRules>) {
-self.rules.get_or_init(|| rules);
-}
+    /// Lets all builds follow rules. Must be called before the first build.
+    pub fn restrict(&self, rules: Arc<dyn ImageRules>) {
+        self.rules.get_or_init(|| rules);
+    }
 
-fn check_order(&self, order: &Order) -> Result<(), BuildFailure> {
-let Some(rules) = self.rules.get() else { return Ok(()) };
-let mut settings = crate::limits::settings(&order.limits)?;
-let check = |settings: &HostConfig| rules.check_build(settings).map_err(|refusal| BuildFailure::invalid(refusal.message));
-check(&settings)?;
-// Single steps can have this network instead.
-settings.network_mode = if order.request.allows_host_network { "host".to_owned() } else { order.request.network.clone() };
-check(&settings)
-}
+    fn check_order(&self, order: &Order) -> Result<(), BuildFailure> {
+        let Some(rules) = self.rules.get() else { return Ok(()) };
+        let mut settings = crate::limits::settings(&order.limits)?;
+        let check =
+            |settings: &HostConfig| rules.check_build(settings).map_err(|refusal| BuildFailure::invalid(refusal.message));
+        check(&settings)?;
+        // Single steps can have this network instead.
+        settings.network_mode =
+            if order.request.allows_host_network { "host".to_owned() } else { order.request.network.clone() };
+        check(&settings)
+    }
 
-fn check_names(&self, outputs: &[BuildResultUse]) -> Result<(), BuildFailure> {
-let Some(rules) = self.rules.get() else { return Ok(()) };
-let mut names = outputs.iter().flat_map(|output| match output {
-BuildResultUse::Image { names } => names.as_slice(),
-BuildResultUse::Files(_) => &[],
-});
-names.try_for_each(|name| rules.check_change(name)).map_err(|refusal| BuildFailure::invalid(refusal.message))
-}
+    fn check_names(&self, outputs: &[BuildResultUse]) -> Result<(), BuildFailure> {
+        let Some(rules) = self.rules.get() else { return Ok(()) };
+        let mut names = outputs.iter().flat_map(|output| match output {
+            BuildResultUse::Image { names } => names.as_slice(),
+            BuildResultUse::Files(_) => &[],
+        });
+        names.try_for_each(|name| rules.check_change(name)).map_err(|refusal| BuildFailure::invalid(refusal.message))
+    }
 
     /// Reads the Dockerfile, looks up or pulls the base images, and determines the steps. Runs nothing.
     ///
@@ -232,7 +238,7 @@ names.try_for_each(|name| rules.check_change(name)).map_err(|refusal| BuildFailu
         client: Arc<dyn BuildClient>,
         reporter: Reporter,
     ) -> Result<PlannedBuild, BuildFailure> {
-self.check_order(&order)?;
+        self.check_order(&order)?;
         let contexts = Contexts::of(&order, Arc::clone(&client));
         let Order { dockerfile_context, dockerfile, mut request, pull, limits, .. } = order;
         let settings = limits::settings(&limits)?;
@@ -353,7 +359,7 @@ self.check_order(&order)?;
         reporter: Reporter,
     ) -> Result<Built, BuildFailure> {
         self.check_names(&outputs)?;
-let (shared, plan) = (&self.shared, &*planned.0);
+        let (shared, plan) = (&self.shared, &*planned.0);
         let work = async {
             let all = Runner::new(shared, plan, &client, &reporter).run().await?;
             let (files, config) = (plan.result(&all), plan.configuration(&all).to_string().into_bytes());

@@ -56,8 +56,8 @@ pub use credentials::{decode_auth, decode_auths};
 pub use execs::Execs;
 pub use host::{Host, HostInfo};
 pub use images::{
-    ContainerImages, Distribution, ImageRules, ImageStep, Images, ImportParameters, LayerPiece, MAX_LAYER_PIECE, MissingLayer, NewImage,
-    Transfer,
+    ContainerImages, Distribution, ImageRules, ImageStep, Images, ImportParameters, LayerPiece, MAX_LAYER_PIECE, MissingLayer,
+    NewImage, Transfer,
 };
 pub use networks::Networks;
 pub use nodes::{SwarmImages, SwarmVolumes, VolumeLink};

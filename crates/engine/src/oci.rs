@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::{Value, json};
-use skep_types::runtime::DEFAULT_CAPABILITIES;
 use skep_host_api::resources::{CgroupResources, DeviceKind, DeviceRule};
 use skep_types::container::{ContainerConfig, HostConfig, MountPoint};
 use skep_types::path;
+use skep_types::runtime::DEFAULT_CAPABILITIES;
 use skep_types::spec::Ulimit;
 
 use crate::error::{Result, invalid};

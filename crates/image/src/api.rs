@@ -7,8 +7,8 @@ use std::time::Instant;
 use async_trait::async_trait;
 use skep_dockerfile::Platform;
 use skep_engine_api::{
-    Archive, Containers, Distribution, EventPublisher, ImageRules, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, NewImage,
-    Result, Transfer, Upload, merge_with_container,
+    Archive, Containers, Distribution, EventPublisher, ImageRules, ImageStep, Images, ImportParameters, LayerPiece,
+    MissingLayer, NewImage, Result, Transfer, Upload, merge_with_container,
 };
 use skep_types::container::ContainerInfo;
 use skep_types::control::{Code, ControlError};
@@ -34,8 +34,10 @@ const PIECE: usize = 64 << 10;
 pub struct LocalImages {
     store: Arc<ImageStore>,
     /// All containers. Some of them use images.
-    containers: Vec<Arc<dyn Containers>>, events: Arc<dyn EventPublisher>,
-rules: Option<Arc<dyn ImageRules>>, }
+    containers: Vec<Arc<dyn Containers>>,
+    events: Arc<dyn EventPublisher>,
+    rules: Option<Arc<dyn ImageRules>>,
+}
 
 impl std::fmt::Debug for LocalImages {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -75,26 +77,29 @@ impl LocalImages {
     /// Combines the image store with the containers that use its images.
     #[must_use]
     pub fn new(store: Arc<ImageStore>, containers: Arc<dyn Containers>, events: Arc<dyn EventPublisher>) -> Self {
-        Self { store, containers: vec![containers], events, rules: None } }
+        Self { store, containers: vec![containers], events, rules: None }
+    }
 
-/// Returns the same images for clients that must follow rules. Their `containers` also keep images from being removed.
-#[must_use]
-pub fn restricted(mut self, rules: Arc<dyn ImageRules>, containers: Arc<dyn Containers>) -> Self {
-self.containers.push(containers);
-Self { rules: Some(rules), ..self }
-}
+    /// Returns the same images for clients that must follow rules. Their `containers` also keep images from being removed.
+    #[must_use]
+    pub fn restricted(mut self, rules: Arc<dyn ImageRules>, containers: Arc<dyn Containers>) -> Self {
+        self.containers.push(containers);
+        Self { rules: Some(rules), ..self }
+    }
 
-fn check_change(&self, reference: &str) -> Result<()> {
-self.rules.as_ref().map_or(Ok(()), |rules| rules.check_change(reference))
-}
+    fn check_change(&self, reference: &str) -> Result<()> {
+        self.rules.as_ref().map_or(Ok(()), |rules| rules.check_change(reference))
+    }
 
-/// Checks everything that disappears with a reference: one of several tags, or else the image with all its names.
-fn check_removal(&self, reference: &str, id: &str) -> Result<()> {
-self.check_change(reference)?;
-let tags = self.store.get(id).map(|image| image.repo_tags).unwrap_or_default();
-if tags.len() > 1 && tags.contains(&familiar(reference)) { return Ok(()); }
-tags.iter().map(String::as_str).chain([id]).try_for_each(|name| self.check_change(name))
-}
+    /// Checks everything that disappears with a reference: one of several tags, or else the image with all its names.
+    fn check_removal(&self, reference: &str, id: &str) -> Result<()> {
+        self.check_change(reference)?;
+        let tags = self.store.get(id).map(|image| image.repo_tags).unwrap_or_default();
+        if tags.len() > 1 && tags.contains(&familiar(reference)) {
+            return Ok(());
+        }
+        tags.iter().map(String::as_str).chain([id]).try_for_each(|name| self.check_change(name))
+    }
 
     fn publish(&self, action: &str, id: &str, name: &str) {
         self.store.publish(&*self.events, action, id, name);
@@ -159,14 +164,14 @@ impl Images for LocalImages {
             return Ok(self.store.fetch_program(reference).await?);
         }
         self.check_change(reference)?;
-let id = self.store.fetch_named(reference).await?;
+        let id = self.store.fetch_named(reference).await?;
         self.publish("pull", &id, &familiar(reference));
         Ok(id)
     }
 
     async fn tag(&self, source: &str, target: &str) -> Result<()> {
         self.check_change(target)?;
-self.store.tag(source, target)?;
+        self.store.tag(source, target)?;
         self.publish("tag", &self.store.get(source)?.id, &familiar(target));
         Ok(())
     }
@@ -178,10 +183,12 @@ self.store.tag(source, target)?;
             std::iter::once(c.image_id).chain(mounted).map(move |image| (image, c.id.clone(), c.pid != 0))
         };
         let mut users: Vec<(String, String, bool)> = Vec::new();
-for containers in &self.containers { users.extend(containers.list().await?.into_iter().flat_map(images)); }
+        for containers in &self.containers {
+            users.extend(containers.list().await?.into_iter().flat_map(images));
+        }
         let usual = || self.store.get(reference).map(|image| image.id).unwrap_or_default();
         let image = only.first().cloned().unwrap_or_else(usual);
-self.check_removal(reference, &image)?;
+        self.check_removal(reference, &image)?;
         let (store, name, only) = (Arc::clone(&self.store), reference.to_owned(), only.to_vec());
         let work = move || {
             let of = |image: &str| {
@@ -209,7 +216,7 @@ self.check_removal(reference, &image)?;
             self.store.fetch_program(&reference).await?;
             return Ok(mpsc::channel(1).1);
         }
-self.rules.iter().try_for_each(|rules| rules.check_pull(&reference))?;
+        self.rules.iter().try_for_each(|rules| rules.check_pull(&reference))?;
         let platform = platform_of(&platform)?;
         let name = Reference::parse(&reference).map_err(ImageError::from)?;
         let references = if name.tag.is_none() && name.digest.is_none() {
@@ -310,7 +317,7 @@ self.rules.iter().try_for_each(|rules| rules.check_pull(&reference))?;
 
     async fn complete(&self, config: Vec<u8>, name: &str) -> Result<String> {
         self.check_change(name)?;
-let tag = name.to_owned();
+        let tag = name.to_owned();
         let id = self.blocking(move |store| store.complete_image(&config, &tag)).await?;
         self.publish("load", &id, &familiar(name));
         Ok(id)
@@ -318,7 +325,7 @@ let tag = name.to_owned();
 
     async fn commit(&self, image: NewImage, layer: Archive) -> Result<String> {
         let NewImage { container, config, reference, changes, author, comment } = image;
-self.check_change(&reference)?;
+        self.check_change(&reference)?;
         let (began, tag) = (Instant::now(), if reference.is_empty() { String::new() } else { familiar(&reference) });
         let config = merge_with_container(config, &container.config);
         let commit = Commit { parent: container.image_id, config, reference, changes, author, comment: comment.clone() };
@@ -333,7 +340,7 @@ self.check_change(&reference)?;
 
     async fn import(&self, archive: Upload, import: ImportParameters) -> Result<String> {
         let reference = import.reference.clone();
-self.check_change(&reference)?;
+        self.check_change(&reference)?;
         let id = self.store.import(archive, import).await?;
         self.publish("import", &id, &reference);
         Ok(id)

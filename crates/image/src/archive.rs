@@ -11,9 +11,9 @@ use std::task::Poll;
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use skep_engine_api::ImageRules;
 use skep_archive::{ArchiveReader, Compression, decompress};
 use skep_dockerfile::{Platform, or_default};
+use skep_engine_api::ImageRules;
 use skep_types::host::Progress;
 use skep_types::reference::{Reference, valid_digest};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -115,7 +115,9 @@ impl ImageStore {
     pub fn load<'a>(
         self: &'a Arc<Self>,
         archive: Pin<Box<dyn AsyncRead + Send>>,
-        platforms: Vec<Platform>, rules: Option<Arc<dyn ImageRules>>, progress: &'a mpsc::Sender<Progress>,
+        platforms: Vec<Platform>,
+        rules: Option<Arc<dyn ImageRules>>,
+        progress: &'a mpsc::Sender<Progress>,
     ) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let (store, archive) = (self.clone(), Blocking::new(archive));
@@ -139,7 +141,12 @@ impl ImageStore {
         self.load_for(archive, &[], None)
     }
 
-    pub(crate) fn load_for(self: &Arc<Self>, archive: impl Read + Send, platforms: &[Platform], rules: Option<&dyn ImageRules>) -> Result<Vec<String>> {
+    pub(crate) fn load_for(
+        self: &Arc<Self>,
+        archive: impl Read + Send,
+        platforms: &[Platform],
+        rules: Option<&dyn ImageRules>,
+    ) -> Result<Vec<String>> {
         let lease = Arc::new(self.lease());
         let loaded = self.load_all(archive, platforms, rules, &lease);
         // Deletes the files that belong to no image.
@@ -147,18 +154,24 @@ impl ImageStore {
         loaded
     }
 
-    fn load_all(&self, archive: impl Read + Send, platforms: &[Platform], rules: Option<&dyn ImageRules>, lease: &Arc<Lease>) -> Result<Vec<String>> {
+    fn load_all(
+        &self,
+        archive: impl Read + Send,
+        platforms: &[Platform],
+        rules: Option<&dyn ImageRules>,
+        lease: &Arc<Lease>,
+    ) -> Result<Vec<String>> {
         let contents = self.store_files(archive, lease)?;
         let has = |path: &str| contents.0.contains_key(path);
         let saved: Vec<SavedImage> =
             if has("manifest.json") { self.parse(&contents, "manifest.json", lease)? } else { Vec::new() };
         let layout: Option<Index> = if has("index.json") { Some(self.parse(&contents, "index.json", lease)?) } else { None };
         if let Some(rules) = rules {
-let of_layout = layout.iter().flat_map(|layout| &layout.manifests).filter_map(name_of).map(|name| name.to_string());
-let mut all = saved.iter().flat_map(|image| image.repo_tags.iter().flatten().cloned()).chain(of_layout);
-all.try_for_each(|name| rules.check_change(&name)).map_err(|refusal| ImageError::Rejected(refusal.message))?;
-}
-let mut names = Vec::new();
+            let of_layout = layout.iter().flat_map(|layout| &layout.manifests).filter_map(name_of).map(|name| name.to_string());
+            let mut all = saved.iter().flat_map(|image| image.repo_tags.iter().flatten().cloned()).chain(of_layout);
+            all.try_for_each(|name| rules.check_change(&name)).map_err(|refusal| ImageError::Rejected(refusal.message))?;
+        }
+        let mut names = Vec::new();
         match layout {
             Some(layout) if saved.is_empty() || self.is_complete(&layout, &saved) => {
                 for entry in &layout.manifests {

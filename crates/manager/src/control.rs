@@ -109,8 +109,11 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
             service::update(shared, &target, version, &spec, rollback).await
         }
         ControlRequest::RemoveService { target } => service::remove(shared, &target).await,
-        ControlRequest::ChangeJob(id, change) => { drop(store); container::change(shared, id, &change).await }
-ControlRequest::RebalanceService { target } => rebalance::request(shared, &target).await,
+        ControlRequest::ChangeJob(id, change) => {
+            drop(store);
+            container::change(shared, id, &change).await
+        }
+        ControlRequest::RebalanceService { target } => rebalance::request(shared, &target).await,
         ControlRequest::ListTasks => Ok(lists::tasks(&store, &TaskSelection::default())),
         ControlRequest::CountTasks => Ok(lists::counts(&store)),
         ControlRequest::SelectTasks(selection) => Ok(lists::tasks(&store, &selection)),
@@ -163,7 +166,7 @@ pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result
         ControlRequest::GetScaleHistory { .. } => require_managers(store, Feature::ScaleHistory),
         ControlRequest::Deploy { .. } => require_managers(store, Feature::Deploys),
         ControlRequest::ChangeJob(..) => require_managers(store, Feature::SwarmHost),
-ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
+        ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
         _ => Ok(()),
     }
 }
@@ -214,7 +217,7 @@ pub fn writes(r: &ControlRequest) -> bool {
         | ControlRequest::UpdateService { .. }
         | ControlRequest::RemoveService { .. }
         | ControlRequest::ChangeJob(..)
-| ControlRequest::RebalanceService { .. }
+        | ControlRequest::RebalanceService { .. }
         | ControlRequest::CreateNetwork { .. }
         | ControlRequest::RemoveNetwork { .. }
         | ControlRequest::CreateFile { .. }

@@ -49,7 +49,12 @@ fn all(store: &Store) -> SwarmObjects {
     let services = store.services_with_tasks(skep_types::ServiceId(0), usize::MAX);
     SwarmObjects {
         services: store.visible_services().cloned().collect(),
-        tasks: services.into_iter().flat_map(|id| store.tasks_of_service(id)).filter(|task| !task.is_container()).map(|task| listed(store, task)).collect(),
+        tasks: services
+            .into_iter()
+            .flat_map(|id| store.tasks_of_service(id))
+            .filter(|task| !task.is_container())
+            .map(|task| listed(store, task))
+            .collect(),
         nodes: store.nodes().cloned().collect(),
         networks: store.networks().cloned().collect(),
         files: [FileKind::Secret, FileKind::Config]
@@ -68,8 +73,8 @@ fn note(change: &Change, store: &Store, ids: &mut BTreeSet<ObjectId>) {
         Change::Cluster { .. } | Change::Site { .. } => return,
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => return,
         Change::Task { old, new, .. } if new.iter().chain(old).any(|task| task.is_container()) => return,
-Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_container()) => return,
-Change::Node { id, .. } => ObjectId::Node(*id),
+        Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_container()) => return,
+        Change::Node { id, .. } => ObjectId::Node(*id),
         Change::Task { id, .. } => ObjectId::Task(*id),
         Change::Network { id, .. } => ObjectId::Network(*id),
         Change::File { id, old, new } => match new.iter().chain(old).next() {

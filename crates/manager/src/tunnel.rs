@@ -95,7 +95,8 @@ pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStr
         id: StreamId(shared.clock.new_id()),
         manager: shared.config.addr.clone(),
         task: task.id,
-        network: false, containers: false,
+        network: false,
+        containers: false,
     };
     let timeout_text =
         || format!("node {node} did not open a tunnel to task {}: it may be busy, or run an older release of Skep", task.id);

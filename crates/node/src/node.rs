@@ -409,10 +409,10 @@ impl SwarmNode {
     }
 
     /// Returns this host's manager.
-///
-/// # Errors
-/// Fails with the reason why this host is not a running manager.
-pub fn manager(&self) -> Result<Arc<Manager>, ControlError> {
+    ///
+    /// # Errors
+    /// Fails with the reason why this host is not a running manager.
+    pub fn manager(&self) -> Result<Arc<Manager>, ControlError> {
         let v = self.shared.view();
         match (v.manager, v.state, v.role) {
             (Some(m), _, _) => Ok(m),

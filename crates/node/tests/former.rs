@@ -25,7 +25,8 @@ fn copied(m: &Machine) -> Tls {
 
 /// A request for a tunnel to a task, which every manager passes to its agents.
 fn tunnel(node: skep_types::NodeId) -> ControlCall {
-    let request = TunnelRequest { id: StreamId(1), manager: "127.0.0.1:1".into(), task: TaskId(1), containers: false, network: false };
+    let request =
+        TunnelRequest { id: StreamId(1), manager: "127.0.0.1:1".into(), task: TaskId(1), containers: false, network: false };
     ControlCall::Tunnel { node, ask: Box::new(request) }
 }
 

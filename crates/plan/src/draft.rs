@@ -196,9 +196,9 @@ impl<'a> Draft<'a> {
                 match key {
                     ObjectKey::Node(id) => rest.extend(self.tables.node(*id).map(|n| Op::PutNode(Box::new((**n).clone())))),
                     ObjectKey::Service(id) => services.push(match self.tables.service(*id) {
-Some(service) => Op::PutService(Box::new((**service).clone())),
-None => Op::DeleteService(*id),
-}),
+                        Some(service) => Op::PutService(Box::new((**service).clone())),
+                        None => Op::DeleteService(*id),
+                    }),
                     ObjectKey::Cluster => rest.extend(self.tables.cluster().map(|c| Op::PutCluster(Box::new((**c).clone())))),
                     // Planning never writes networks, secrets or configs. Revisions are collected separately.
                     ObjectKey::Network(_) | ObjectKey::Revision(..) | ObjectKey::Task(_) | ObjectKey::File(_) => {}

@@ -177,8 +177,10 @@ fn plan_service(draft: &mut Draft<'_>, id: ServiceId) {
         remove_service(draft, id);
         return;
     };
-    if service.is_container() { return container::run(draft, &service); }
-let service = schedule::start(draft, service);
+    if service.is_container() {
+        return container::run(draft, &service);
+    }
+    let service = schedule::start(draft, service);
     let service = group::follow_scale(draft, service);
     scale::wake(draft, &service);
     volume::adopt_stopped(draft, &service);
@@ -206,7 +208,9 @@ fn plan_slot(draft: &mut Draft<'_>, id: ServiceId, key: SlotKey) {
         remove_slot(draft, id, key);
         return;
     };
-if service.is_container() { return container::run(draft, &service); }
+    if service.is_container() {
+        return container::run(draft, &service);
+    }
     match service.spec.mode {
         ServiceMode::Replicated { .. } => {
             maintain_slot(draft, &service, key, &slot::read_slot(&draft.tables, id, key));

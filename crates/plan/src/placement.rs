@@ -260,8 +260,10 @@ fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mu
     // The first task of a service can use any branch.
     let first = tasks.len() == 1 && draft.tables.spread_of(group.service).next().is_none();
     let mut choice = if group.has_preferences() && !first {
-        NodeChoice::Tree(tree(draft, group, &ranking, pools)) } else if group.needs.spec.is_container {
-NodeChoice::Heap(any_best(heap(draft, group, &ranking, EQUAL_NODES, pools), group.service)) } else {
+        NodeChoice::Tree(tree(draft, group, &ranking, pools))
+    } else if group.needs.spec.is_container {
+        NodeChoice::Heap(any_best(heap(draft, group, &ranking, EQUAL_NODES, pools), group.service))
+    } else {
         NodeChoice::Heap(heap(draft, group, &ranking, tasks.len(), pools))
     };
     let mut remaining = tasks.into_iter();

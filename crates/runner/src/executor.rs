@@ -8,7 +8,6 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_types::swarm_host::is_swarm_container;
 use skep_agent::{
     Attachments, ContainerEvent, EntryConfig, ExecError, Executor, MovingVolumes, ObservedState, ObservedTask, SharedImages,
     Started, TaskExit,
@@ -25,8 +24,9 @@ use skep_types::load::TaskLoad;
 use skep_types::object::TaskState;
 use skep_types::object::{ContainerStatus, NodeDescription, OBJECT_FORMAT};
 use skep_types::program::is_program;
-use skep_types::spec::{ GenericResource, Mount, MountKind, PortConfig, PublishMode};
+use skep_types::spec::{GenericResource, Mount, MountKind, PortConfig, PublishMode};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
+use skep_types::swarm_host::is_swarm_container;
 use skep_types::{NetworkId, ServiceId, TaskId};
 use tokio::io::DuplexStream;
 use tokio::runtime::Handle;
@@ -56,8 +56,8 @@ pub trait TunnelApi: Send + Sync + 'static {
     async fn container(&self, id: String, io: DuplexStream);
     /// Serves the state of this host's network on a connection until it closes.
     async fn network(&self, io: DuplexStream);
-/// Serves the calls of a swarm socket on a connection until it closes.
-async fn containers(&self, io: DuplexStream);
+    /// Serves the calls of a swarm socket on a connection until it closes.
+    async fn containers(&self, io: DuplexStream);
 }
 
 /// Properties of this node that the user has configured.
@@ -82,7 +82,7 @@ pub struct TaskRunner {
     /// The overlay networks in the current data plane.
     networks: watch::Sender<BTreeSet<NetworkId>>,
     creations: Creations,
-orders: swarm_host::Orders,
+    orders: swarm_host::Orders,
     starts: Starts,
     /// Set after the runner has been created, because the API needs the agent.
     tunnels: OnceLock<Arc<dyn TunnelApi>>,
@@ -148,7 +148,7 @@ impl TaskRunner {
             settings: RwLock::default(),
             networks: watch::Sender::default(),
             creations: Creations::default(),
-orders: swarm_host::Orders::default(),
+            orders: swarm_host::Orders::default(),
             starts: Starts::default(),
             tunnels: OnceLock::new(),
             disk_check: OnceLock::new(),
@@ -267,8 +267,10 @@ orders: swarm_host::Orders::default(),
     async fn turn(&self, task: TaskId, met: impl Fn(&Phase) -> bool + Send) -> Result<ContainerEvent, ExecError> {
         let info = self.find(task).ok_or_else(|| gone(task))?;
         let mut watch = self.engine.watch(&info.id).map_err(failed)?;
-        if is_swarm_container(&info.id, &info.config.labels) { return Ok(swarm_host::removal(watch).await); }
-let ended = |p: &Phase| p.removed || !matches!(p.state, ContainerState::Running | ContainerState::Restarting);
+        if is_swarm_container(&info.id, &info.config.labels) {
+            return Ok(swarm_host::removal(watch).await);
+        }
+        let ended = |p: &Phase| p.removed || !matches!(p.state, ContainerState::Running | ContainerState::Restarting);
         // The sender lives as long as the container.
         let phase = watch.wait_for(|p| ended(p) || met(p)).await.map(|p| p.clone()).map_err(|_| gone(task))?;
         Ok(match phase.health {
@@ -301,7 +303,9 @@ fn started(info: &ContainerInfo) -> Started {
     Started { container: status(info), ports: info.ports.iter().filter_map(port).collect() }
 }
 
-fn not_up() -> ExecError { ExecError { temporary: true, message: "the daemon is not up yet".to_owned() } }
+fn not_up() -> ExecError {
+    ExecError { temporary: true, message: "the daemon is not up yet".to_owned() }
+}
 
 fn gone(task: TaskId) -> ExecError {
     permanent(format!("No such container for task {task}"))
@@ -381,8 +385,10 @@ impl Executor for TaskRunner {
         if let Some(info) = self.find(assignment.task.id) {
             return Ok(status(&info));
         }
-        if assignment.spec.is_container { return self.prepare_ordered(assignment).await; }
-self.fetch(assignment).await?;
+        if assignment.spec.is_container {
+            return self.prepare_ordered(assignment).await;
+        }
+        self.fetch(assignment).await?;
         self.await_networks(assignment).await?;
         lenders::wait(&*self.engine, assignment).await;
         // Creating the container would create missing volumes. Only the files of a move arrive after that, while the task is held.
@@ -410,7 +416,7 @@ self.fetch(assignment).await?;
         let info = self.find(task).ok_or_else(|| gone(task))?;
         match info.state {
             ContainerState::Created if info.error.is_empty() && !assignment.spec.is_container => {}
-// The container has already run, and `wait` returns its exit code. Or a client of the swarm socket starts it.
+            // The container has already run, and `wait` returns its exit code. Or a client of the swarm socket starts it.
             _ => return Ok(started(&info)),
         }
         for claim in assignment.task.claims() {
@@ -473,12 +479,14 @@ self.fetch(assignment).await?;
     }
 
     async fn containers(&self, io: DuplexStream) -> Result<(), ExecError> {
-self.tunnels.get().ok_or_else(not_up)?.containers(io).await;
-Ok(())
-}
+        self.tunnels.get().ok_or_else(not_up)?.containers(io).await;
+        Ok(())
+    }
 
-async fn healthy(&self, assignment: &Assignment) -> Result<ContainerEvent, ExecError> {
-if assignment.spec.is_container { return Ok(ContainerEvent::Healthy); }
+    async fn healthy(&self, assignment: &Assignment) -> Result<ContainerEvent, ExecError> {
+        if assignment.spec.is_container {
+            return Ok(ContainerEvent::Healthy);
+        }
         let task = assignment.task.id;
         let turn = self.turn(task, |p| p.health != Some(HealthStatus::Starting)).await?;
         let info = self.find(task).ok_or_else(|| gone(task))?;

@@ -13,6 +13,7 @@ mod page;
 mod reload;
 mod sockets;
 mod stand_in;
+mod swarm_socket;
 mod tunnels;
 mod volumes;
 
@@ -37,6 +38,7 @@ use skep_linux::net::LinuxNet;
 use skep_linux::runtime::LinuxRuntime;
 use skep_node::SwarmNode;
 use skep_runner::{AgentAttachments, TaskRunner};
+use skep_swarm_host::{NodeServer, SwarmHost};
 use skep_types::host::MIN_FREE_SPACE;
 use skep_types::object::DaemonStop;
 use tokio::runtime::{Handle, Runtime};
@@ -269,8 +271,8 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     }
     // Opened early, so that a second daemon with the same socket fails before it changes anything.
     let group = group(config.group.as_deref())?;
-    let mut listeners = sockets::open(&config, group)?;
-    let mut sockets: Vec<PathBuf> = config.hosts.iter().filter_map(ListenAddress::path).collect();
+    let (mut listeners, swarm_listeners) = sockets::open(&config, group)?;
+    let mut sockets: Vec<PathBuf> = config.hosts.iter().chain(&config.swarm_hosts).filter_map(ListenAddress::path).collect();
     let docker = Path::new(stand_in::SOCKET);
     let stands_in = config.has_default_hosts && !sockets.iter().any(|path| path == docker) && !stand_in::has_docker();
     if stands_in && let Some(listener) = stand_in::listen(group) {
@@ -340,9 +342,12 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     tokio::spawn(images::keep_copies(cluster.node.clone(), Arc::clone(&images)));
     tokio::spawn(images::clean(cluster.node.clone(), Arc::clone(&images), Arc::clone(&objects) as _));
     // After the engine has ended the build steps of a killed daemon, whose files are removed here.
-    let rules = config.build_rules.clone();
-    let (steps, events) = (Arc::clone(&objects) as _, Arc::clone(&objects) as _);
-    let builds = Arc::new(BuildService::open(Arc::clone(&store), steps, events, &config.data_root, rules)?);
+    let open_builds = |root: &Path| {
+        BuildService::open(Arc::clone(&store), objects.clone(), objects.clone(), root, config.build_rules.clone()).map(Arc::new)
+    };
+    let builds = open_builds(&config.data_root)?;
+    // A separate builder, so that clients of the swarm socket do not reach the cache mounts of other builds.
+    let swarm_builds = (!swarm_listeners.is_empty()).then(|| open_builds(&config.data_root.join("swarm-host"))).transpose()?;
     let facts = WorkerFacts {
         platform: host_platform(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -350,13 +355,14 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     };
     let (daemon, current) = (id.clone(), Arc::clone(&live));
     let configured = move || HostInfo { id: daemon.clone(), ..current.get().host_info() };
+    let local_images = LocalImages::new(Arc::clone(&store), Arc::clone(&objects) as _, Arc::clone(&objects) as _);
     let app = ApiState {
         host: Arc::new(LocalHost::new(Arc::clone(&engine), configured)),
         containers: Arc::clone(&objects) as _,
         execs: Arc::clone(&objects) as _,
-        images: Arc::new(LocalImages::new(Arc::clone(&store), Arc::clone(&objects) as _, Arc::clone(&objects) as _)),
+        images: Arc::new(local_images.clone()),
         builds: Arc::clone(&builds) as _,
-        buildkit: Arc::new(BuildKitServer::new(Arc::clone(&builds), facts)),
+        buildkit: Arc::new(BuildKitServer::new(Arc::clone(&builds), facts.clone())),
         volumes: Arc::clone(&objects) as _,
         networks: Arc::clone(&objects) as _,
         events: objects,
@@ -365,7 +371,12 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         routes: skep_api::router,
         authorizer: Arc::new(authorizer::ConfiguredPlugins { engine: Arc::clone(&engine), live: Arc::clone(&live) }),
     };
-    runner.serve_tunnels(Arc::new(tunnels::Tunnels(app.clone())));
+    let node_server = Arc::new(NodeServer::new(app.clone(), Arc::clone(&runner), &config.exec_root));
+    runner.serve_tunnels(Arc::new(tunnels::Tunnels(app.clone(), Arc::clone(&node_server))));
+    if let Some(builds) = &swarm_builds {
+        let host = SwarmHost::new(cluster.node.clone(), node_server, config.swarm_host_allowed, sockets.clone());
+        swarm_socket::serve(swarm_listeners, host, local_images, Arc::clone(builds), facts);
+    }
     if let Some(listener) = metrics {
         tokio::spawn(skep_api::serve_metrics(listener, app.clone()));
     }
@@ -411,7 +422,9 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         moves.standbys.hand_over(true).await;
         cluster.node.announce_stop(DaemonStop::KeepsContainers).await;
     }
-    builds.close().await;
+    for builds in swarm_builds.iter().chain([&builds]) {
+        builds.close().await;
+    }
     cluster.stop().await;
     if with_containers || with_host {
         entry.stop().await;

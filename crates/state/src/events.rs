@@ -21,7 +21,7 @@ pub fn event_of(c: &Change, time: Time) -> Option<Event> {
     match c {
         Change::Cluster { .. } | Change::Task { .. } | Change::Site { .. } => None,
         Change::Service { old, new, .. } if new.iter().chain(old).any(|service| service.is_container()) => None,
-// Clients never see the certificates of host names.
+        // Clients never see the certificates of host names.
         Change::File { old, new, .. } if new.iter().chain(old).any(|file| file.is_managed()) => None,
         Change::Node { id, old, new } => {
             if let (Some(old), Some(new)) = (old, new)

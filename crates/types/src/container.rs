@@ -339,12 +339,12 @@ pub struct CreateContainer {
     /// ID of the image, if its name may belong to another image by now. Only for tasks.
     #[serde(default)]
     pub image_id: Option<String>,
-/// ID of the container instead of a random one. Only for containers of the swarm socket.
-#[serde(default)]
-pub id: Option<String>,
-/// Further labels for all volumes that are created together with the container.
-#[serde(default)]
-pub volume_labels: Labels,
+    /// ID of the container instead of a random one. Only for containers of the swarm socket.
+    #[serde(default)]
+    pub id: Option<String>,
+    /// Further labels for all volumes that are created together with the container.
+    #[serde(default)]
+    pub volume_labels: Labels,
 }
 
 /// Mount of a secret or config in a container.

@@ -123,8 +123,8 @@ pub enum ControlRequest {
         target: String,
     },
     /// Create or change the hidden job of a container.
-ChangeJob(ServiceId, crate::swarm_host::JobChange),
-/// Spread the tasks of a service over the nodes again.
+    ChangeJob(ServiceId, crate::swarm_host::JobChange),
+    /// Spread the tasks of a service over the nodes again.
     RebalanceService {
         /// Service whose tasks may move.
         target: String,

@@ -82,8 +82,8 @@ pub enum Feature {
     /// Services that run beside another one.
     Groups,
     /// Containers of the swarm socket.
-SwarmHost,
-/// One volume for all tasks of a service.
+    SwarmHost,
+    /// One volume for all tasks of a service.
     SharedVolumes,
     /// The label `skep.userns`.
     UserNamespaces,
@@ -151,7 +151,7 @@ impl Feature {
             Self::Deploys => (14, "deploys of whole stacks"),
             Self::Groups => (14, "groups of services"),
             Self::SwarmHost => (15, "the swarm socket"),
-Self::SharedVolumes => (14, "one volume for several replicas"),
+            Self::SharedVolumes => (14, "one volume for several replicas"),
             Self::UserNamespaces => (14, "user namespaces"),
             Self::HostSettings => (14, "container settings such as devices or shm_size in services"),
             Self::Programs => (15, "host:, dir: and archive: in the place of an image"),

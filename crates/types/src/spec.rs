@@ -309,9 +309,9 @@ pub struct TaskSpec {
     /// User namespace of the containers; see [`Self::userns_mode`]. The leader sets it from the labels of the service.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub userns: String,
-/// The task stands for a container of the [swarm socket](crate::swarm_host). This spec has only what placement needs.
-#[serde(default, skip_serializing_if = "std::ops::Not::not")]
-pub is_container: bool,
+    /// The task stands for a container of the [swarm socket](crate::swarm_host). This spec has only what placement needs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_container: bool,
 }
 
 /// Resource limits and reservations of a task. 0 means none.

@@ -47,7 +47,7 @@ impl Task {
 /// Returns the ID of the container for the task of a hidden job. Each prefix of it leads to the job without a further index.
 #[must_use]
 pub fn container_id(task: &Task) -> String {
-    format!("{:032x}{:032x}", task.service.0, task.id.0)
+    format!("{:032x}{:032x}", { task.service.0 }, { task.id.0 })
 }
 
 /// True if a container belongs to a hidden job. Labels cannot fake this, because other containers have random IDs.

@@ -20,9 +20,9 @@ pub struct TunnelRequest {
     /// there is no such task.
     #[serde(default)]
     pub network: bool,
-/// Connect to the node's containers of the [swarm socket](crate::swarm_host) instead of a task.
-#[serde(default)]
-pub containers: bool,
+    /// Connect to the node's containers of the [swarm socket](crate::swarm_host) instead of a task.
+    #[serde(default)]
+    pub containers: bool,
 }
 
 /// Message on a tunnel, in either direction.

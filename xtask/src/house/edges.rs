@@ -51,6 +51,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("manager", &["options", "types", "units", "msgpack", "state", "plan", "raft", "pki", "wire"]),
     ("node", &["types", "agent", "manager", "wire", "pki"]),
     ("outbound", &["http", "types", "units", "engine", "node", "pki"]),
+    ("swarm-host", &["api", "engine-api", "manager", "msgpack", "node", "options", "runner", "state", "types"]),
     ("compose", &["options", "types", "units"]),
     ("api", &["own-api", "options", "types", "engine-api", "units", "explain", "tls"]),
     ("cli", &["own-api", "options", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),

@@ -238,10 +238,22 @@ pub(crate) fn swarm_spec(mut request: NetworkDraft) -> Handled<NetworkSpec> {
 /// # Errors
 /// The network has settings that overlay networks lack.
 pub fn overlay_for(bridge: LocalNetworkInfo) -> crate::ApiResult<NetworkSpec> {
-let LocalNetworkInfo { name, addressing, internal, attachable, labels, options, config_only, config_from, .. } = bridge;
-let (driver, scope) = ("overlay".to_owned(), "swarm".to_owned());
-let draft = NetworkDraft { name, driver, scope, addressing, internal, attachable, ingress: false, labels, options, config_only, config_from };
-swarm_spec(draft).map_err(|error| error.0)
+    let LocalNetworkInfo { name, addressing, internal, attachable, labels, options, config_only, config_from, .. } = bridge;
+    let (driver, scope) = ("overlay".to_owned(), "swarm".to_owned());
+    let draft = NetworkDraft {
+        name,
+        driver,
+        scope,
+        addressing,
+        internal,
+        attachable,
+        ingress: false,
+        labels,
+        options,
+        config_only,
+        config_from,
+    };
+    swarm_spec(draft).map_err(|error| error.0)
 }
 
 /// Adds a subnet to the spec of an overlay network.

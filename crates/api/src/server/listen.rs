@@ -303,7 +303,7 @@ async fn serve_requests(io: Requests<Box<dyn AgentConnection>>, router: Router, 
 async fn execute(mut router: Router, app: &ApiState, peer: &ClientIdentity, path: &str, request: Request<Body>) -> Handled {
     use tower_service::Service;
     let route = request.uri().path().to_owned();
-app.cluster.check_route(&route)?;
+    app.cluster.check_route(&route)?;
     let (request, review) = authorize::request(&*app.authorizer, peer, (path, &route), request).await?;
     let client = client::name(peer, request.headers());
     let response = match client::on_behalf(client, router.call(request)).await {

@@ -128,7 +128,7 @@ fn task(mut f: JsonFields) -> Handled<TaskSpec> {
         image_pin: None,
         can_be_busy: false,
         userns: String::new(),
-is_container: false,
+        is_container: false,
     })
 }
 

@@ -153,8 +153,8 @@ async fn services(app: &ApiState) -> Handled<BTreeMap<ServiceId, Arc<Service>>> 
 
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
-/// An extension of Skep: includes the containers of the swarm socket.
-all: Option<String>,
+    /// An extension of Skep: includes the containers of the swarm socket.
+    all: Option<String>,
     filters: Option<String>,
 }
 
@@ -169,14 +169,14 @@ pub(crate) async fn list(
     let batch = limit.max(MIN_BATCH);
     let (services, nodes) = (named_services(&app, &filters).await?, named_nodes(&app, &filters).await?);
     let shows_hidden = crate::query::truth(query.all.as_ref()) || !services.is_empty();
-let mut selection = TaskSelection { services, nodes, after, limit: Some(batch) };
+    let mut selection = TaskSelection { services, nodes, after, limit: Some(batch) };
     let mut tasks = Vec::new();
     while tasks.len() < limit {
         let mut found = fetch(&app, ControlRequest::SelectTasks(selection.clone())).await?;
         let is_last = found.len() < batch;
         selection.after = found.last().map(|view| view.task.id);
         found.retain(|view| shows_hidden || !view.task.is_container());
-tasks.extend(filtered(&app, found, &filters).await?);
+        tasks.extend(filtered(&app, found, &filters).await?);
         if is_last {
             break;
         }
@@ -203,7 +203,7 @@ pub(crate) async fn of_service(app: &ApiState, id: ServiceId) -> Handled<Vec<Tas
 async fn filtered(app: &ApiState, tasks: Vec<TaskView>, filters: &Filters) -> Handled<Vec<TaskView>> {
     let services = services(app).await?;
     let none = BTreeMap::new();
-let up_to_date = filters.flag("_up-to-date")?;
+    let up_to_date = filters.flag("_up-to-date")?;
     let matches = |v: &TaskView| {
         let t = &v.task;
         filters.prefix("id", &t.id.to_string())

@@ -118,11 +118,11 @@ async fn explain_service(app: &App, client: &Client, found: &Value, nodes: &[Val
 
 /// Finds the task of a container of the swarm socket by the name of the container.
 async fn container_task(client: &Client, name: &str) -> Result<Option<Value>, Failure> {
-match client.call("GET", &format!("/services/container.{}", escape(name)), None).await {
-Ok(job) => Ok(tasks_of(client, job["ID"].as_str().unwrap_or_default()).await?.pop()),
-Err(ClientError::Refused { status: 404, .. }) => Ok(None),
-Err(e) => Err(e.into()),
-}
+    match client.call("GET", &format!("/services/container.{}", escape(name)), None).await {
+        Ok(job) => Ok(tasks_of(client, job["ID"].as_str().unwrap_or_default()).await?.pop()),
+        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+        Err(e) => Err(e.into()),
+    }
 }
 
 async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -139,9 +139,9 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let task = match client.call("GET", &format!("/tasks/{}", escape(argument)), None).await {
         Ok(task) => task,
         Err(ClientError::Refused { status: 404, .. }) => match container_task(client, argument).await? {
-Some(task) => task,
-None => return others::explain(app, client, argument).await.map(|()| 0),
-},
+            Some(task) => task,
+            None => return others::explain(app, client, argument).await.map(|()| 0),
+        },
         Err(e) => return Err(e.into()),
     };
     // The service may have been removed.

@@ -193,9 +193,7 @@ impl Engine {
         if !names::is_valid(name) {
             return Err(invalid(names::invalid_text(name)));
         }
-        self.take_name(name, id).map_err(|holder| {
-            conflict(names::conflict_text(name, &holder))
-        })?;
+        self.take_name(name, id).map_err(|holder| conflict(names::conflict_text(name, &holder)))?;
         Ok(name.to_owned())
     }
 }

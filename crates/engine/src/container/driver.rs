@@ -12,16 +12,16 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use skep_types::swarm_host::is_swarm_container;
 use skep_host_api::shim::Exit;
 use skep_types::container::ContainerState;
 use skep_types::file::Bytes;
+use skep_types::swarm_host::is_swarm_container;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::launch::CreatedContainer;
 use super::lifecycle::{
-    FoundProcess, Intent, Lifecycle, LifecycleRejection, LifecycleStep, ProcessState, Request, SIGKILL, restarts,
+    Ending, FoundProcess, Intent, Lifecycle, LifecycleRejection, LifecycleStep, ProcessState, Request, SIGKILL, restarts,
 };
 use super::start_error::StartError;
 use super::{Container, ContainerRecord};
@@ -155,13 +155,18 @@ impl ContainerDriver {
             // The daemon no longer has the task's secrets and configs. The swarm's agent starts the container again.
             self.lifecycle.finished(None, Duration::ZERO);
         }
-        if self.lifecycle.process() != ProcessState::Absent || self.lifecycle.intent().is_some() {
+        // While this host was down, the managers may have given up a container of the swarm socket, and its client may have replaced it.
+let may_start = !is_swarm_container(&record.info.id, &record.info.config.labels);
+if !may_start && self.lifecycle.process() == ProcessState::Absent && self.lifecycle.intent() == Some(Intent::Start) {
+self.change(Request::Stop(Ending::KILL), Vec::new(), oneshot::channel().0);
+}
+if self.lifecycle.process() != ProcessState::Absent || self.lifecycle.intent().is_some() {
             return None;
         }
         let (result, answer) = oneshot::channel();
         if record.info.state == ContainerState::Exited && record.info.host.auto_remove {
             self.change(Request::Remove { force: true, volumes: true }, Vec::new(), result);
-        } else if starts_with_daemon(&record) {
+        } else if may_start && starts_with_daemon(&record) {
             self.change(Request::Start, Vec::new(), result);
             return (!self.engine.has_external_dependency(&self.container).await).then_some(answer);
         } else {
@@ -508,8 +513,7 @@ impl ContainerDriver {
 /// container must have ended because the host went down.
 fn starts_with_daemon(record: &ContainerRecord) -> bool {
     let (info, policy) = (&record.info, &record.info.host.restart);
-    // The managers give up the containers of the swarm socket when their host goes down.
-!is_swarm_container(&info.id, &info.config.labels) && info.state == ContainerState::Exited
+    info.state == ContainerState::Exited
         && (policy.name == "always" || !record.stopped_by_user && restarts(policy, info.exit_code, info.restart_count))
 }
 

@@ -54,7 +54,13 @@ impl Engine {
             let destination = path::clean(target);
             if !has_tmpfs(&destination) && !out.points.iter().any(|p| p.destination == destination) {
                 let (name, driver) = (crate::random_hex::<32>()?, request.host.volume_driver.clone());
-                let new = VolumeParameters { name, driver, labels: request.volume_labels.clone(), anonymous: true, ..VolumeParameters::default() };
+                let new = VolumeParameters {
+                    name,
+                    driver,
+                    labels: request.volume_labels.clone(),
+                    anonymous: true,
+                    ..VolumeParameters::default()
+                };
                 let point = self.volume_mount(new, target, true, true, &mut out).await?;
                 out.points.push(point);
             }
@@ -128,7 +134,7 @@ impl Engine {
                 let anonymous = mount.source.is_empty();
                 let name = if anonymous { crate::random_hex::<32>()? } else { mount.source.clone() };
                 let (mut labels, options) = (mount.volume_labels.clone(), mount.volume_options.clone());
-labels.extend(request.volume_labels.clone());
+                labels.extend(request.volume_labels.clone());
                 let driver = mount.volume_driver.clone().unwrap_or_default();
                 let new = VolumeParameters { name, labels, anonymous, options, driver };
                 let point = self.volume_mount(new, &mount.target, rw, !mount.no_copy, out).await?;

@@ -4,11 +4,11 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use skep_types::swarm_host::is_swarm_container;
 use skep_host_api::net::KernelError;
 use skep_types::container::{CreateContainer, EndpointInfo, NetworkJoin, PortMap};
 use skep_types::host::ImageInfo;
 use skep_types::sharing::ContainerLink;
+use skep_types::swarm_host::is_swarm_container;
 
 use super::{Container, ContainerRecord, etc, shared};
 use crate::Engine;
@@ -110,8 +110,8 @@ impl Engine {
             if info.config.hostname.is_empty() { container.id[..12].to_owned() } else { info.config.hostname.clone() };
         let defaults = &self.config.defaults;
         // The routing mesh publishes the ports of the swarm socket's containers.
-let ports = if is_swarm_container(&info.id, &info.config.labels) { &[][..] } else { &info.host.ports };
-let request = SandboxRequest {
+        let ports = if is_swarm_container(&info.id, &info.config.labels) { &[][..] } else { &info.host.ports };
+        let request = SandboxRequest {
             container_id: container.id.clone(),
             name: info.name.clone(),
             hostname,

@@ -33,9 +33,7 @@ impl Engine {
         if old == name {
             return Err(invalid("Renaming a container with the same name as its current name"));
         }
-        self.take_name(name, &container.id).map_err(|holder| {
-            conflict(names::conflict_text(name, &holder))
-        })?;
+        self.take_name(name, &container.id).map_err(|holder| conflict(names::conflict_text(name, &holder)))?;
         let stored = container.update(true, |r| {
             name.clone_into(&mut r.info.name);
             if let Some(sandbox) = &mut r.sandbox {

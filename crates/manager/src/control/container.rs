@@ -1,5 +1,6 @@
 //! Creates and changes the hidden jobs of the swarm socket's containers. They are removed like services, or by the planner.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use skep_plan::allocate;
@@ -52,7 +53,9 @@ fn job_spec(store: &Store, requested: &ServiceSpec, dice: [u8; 4]) -> Result<Ser
     let mut spec = requested.clone();
     spec.name = match requested.name.as_str() {
         // There are more possible names than services, so one is free.
-        "" => (0..u32::MAX).find_map(|attempt| free_name(store, &names::random_name(dice, attempt), None).ok()).unwrap_or_default(),
+        "" => (0..u32::MAX)
+            .find_map(|attempt| free_name(store, &names::random_name(dice, attempt), None).ok())
+            .unwrap_or_default(),
         name => free_name(store, name, None)?,
     };
     // After a downgrade, the leader removes the task of such a job, and never starts the image as an ordinary task.
@@ -95,11 +98,14 @@ fn publish(store: &Store, mut job: Service, stopped: &[ServiceId], now: Time) ->
     for op in &ops {
         after.stage(op, now).map_err(|error| failed(error.to_string()))?;
     }
-    validate::ports_are_free(&after, &job.spec, Some(job.id)).map_err(|error| {
-        let holder = error.message.rsplit("desc = ").next().unwrap_or_default();
-        // Clients match on Docker's words.
-        failed(format!("port is already allocated: {holder}"))
-    })?;
+for port in &job.spec.endpoint.ports {
+let mut alone = ServiceSpec::default();
+alone.endpoint.ports.push(port.clone());
+validate::ports_are_free(&after, &alone, Some(job.id)).map_err(|_| {
+// Clients match on Docker's text.
+failed(format!("Bind for {}:{} failed: port is already allocated", port.host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), port.published))
+})?;
+}
     allocate::service(&after, &mut job).map_err(|error| failed(error.to_string()))?;
     ops.push(Op::PutService(Box::new(job)));
     Ok(ops)

@@ -234,10 +234,12 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
         return Err(refused(format!("{host} accepts no tasks: it must be ready and active")));
     }
     for user in &users {
-if user.service.is_container() && user.tasks(store).any(|task| task.node == Some(from)) {
-let job = &user.service.spec.name;
-return Err(refused(format!("{volume} is tied to {job} of the swarm socket, which cannot move: remove the container first")));
-}
+        if user.service.is_container() && user.tasks(store).any(|task| task.node == Some(from)) {
+            let job = &user.service.spec.name;
+            return Err(refused(format!(
+                "{volume} is tied to {job} of the swarm socket, which cannot move: remove the container first"
+            )));
+        }
         check_constraints(store, &user.service, from, target, repin)?;
     }
     let tasks = users.iter().flat_map(|user| store.tasks_of_slot(user.service.id, SlotKey::number(user.slot)));

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use skep_types::swarm_host::OWNER_LABEL;
 use skep_plan::allocate;
 use skep_state::{ObjectKey, Op, ServiceTag, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Meta, Network, Node, TaskState};
 use skep_types::spec::NetworkSpec;
+use skep_types::swarm_host::OWNER_LABEL;
 use skep_types::{Ipv4Net, NetworkId};
 
 use super::service::DecisionError;

@@ -117,7 +117,10 @@ impl Needs {
 
     fn features(&self) -> impl Iterator<Item = Feature> {
         let program = is_program(&self.spec.container.image).then_some(Feature::Programs);
-        program.into_iter().chain(self.spec.can_be_busy.then_some(Feature::BusyTasks)).chain(self.spec.is_container.then_some(Feature::SwarmHost))
+        program
+            .into_iter()
+            .chain(self.spec.can_be_busy.then_some(Feature::BusyTasks))
+            .chain(self.spec.is_container.then_some(Feature::SwarmHost))
     }
 
     fn has_userns(&self) -> bool {

@@ -25,7 +25,10 @@ fn consecutive_containers_use_all_nodes_and_leave_nothing() {
         nodes.extend(task.node);
         bed.report(&task, end);
         assert_eq!(bed.plan(), 1);
-        assert_eq!((bed.store.services().count(), bed.store.tasks().count(), bed.store.revisions(task.service).count()), (0, 0, 0));
+        assert_eq!(
+            (bed.store.services().count(), bed.store.tasks().count(), bed.store.revisions(task.service).count()),
+            (0, 0, 0)
+        );
     }
     assert_eq!(nodes.len(), 3);
 }

@@ -96,6 +96,10 @@ pub(crate) struct DaemonConfig {
     pub(crate) shutdown_timeout: i64,
     /// Variables for proxies, which all HTTP clients of the daemon read.
     pub(crate) proxies: Vec<(&'static str, String)>,
+    /// Addresses of the swarm socket.
+    pub(crate) swarm_hosts: Vec<ListenAddress>,
+    /// Rights of its clients.
+    pub(crate) swarm_host_allowed: skep_swarm_host::Allowed,
     /// Address and port for metrics.
     pub(crate) metrics: Option<String>,
     /// The web page for a team.
@@ -297,6 +301,7 @@ fn config(values: &Values, socket: &str) -> Result<DaemonConfig, ConfigError> {
         Some(_) => return Err(values.refuse("log-format", "invalid log format: use text or json")),
     };
     let (hosts, tcp) = hosts::read(values, socket)?;
+    let (swarm_hosts, swarm_host_allowed) = hosts::swarm(values, &hosts, &tcp)?;
     let proxies = [("HTTP_PROXY", "http-proxy"), ("HTTPS_PROXY", "https-proxy"), ("NO_PROXY", "no-proxy")];
     let data_root = directory(values, "data-root", "/var/lib/skep")?;
     let runtimes = containers::runtimes(values)?;
@@ -322,6 +327,8 @@ fn config(values: &Values, socket: &str) -> Result<DaemonConfig, ConfigError> {
         cgroup_parent: values.text("cgroup-parent"),
         log_driver,
         log_opts,
+        swarm_hosts,
+        swarm_host_allowed,
         metrics: hosts::metrics(values)?,
         page: page::read(values)?,
         defaults: containers::read(values)?,
@@ -506,6 +513,10 @@ mod tests {
             (&[], r#"{"default-ulimits": {"nofile": {"Soft": 1}}}"#, "default-ulimits: nofile.Hard is missing"),
             (&["--exec-opt=isolation=hyperv"], "", "use native.cgroupdriver=cgroupfs"),
             (&["--metrics-addr=9323"], "", "expected ADDRESS:PORT"),
+            (&["--swarm-host=tcp://:2380", "--allow-unauthenticated-root-over-tcp"], "", "needs client certificates"),
+            (&["--swarm-host=unix:///run/a.sock", "--host=unix:///run/a.sock"], "", "already an address of --host"),
+            (&["--swarm-host=unix:///run/a.sock", "--swarm-host-allow=binds,all"], "", "unknown value"),
+            (&["--swarm-host-allow=binds"], "", "no effect without --swarm-host"),
             (&["--dns=dns.lan"], "", "dns.lan is not an ip address"),
             (&["--default-ipc-mode=host"], "", "use \"shareable\" or \"private\""),
             (&["--seccomp-profile=/missing"], "", "opening seccomp profile failed"),

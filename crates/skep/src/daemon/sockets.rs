@@ -16,11 +16,11 @@ fn protection(security: &TcpSecurity) -> Result<Option<ServerTls>, String> {
     Ok(tls)
 }
 
-/// Opens the configured sockets. `group` may use the unix sockets.
-pub(super) fn open(config: &DaemonConfig, group: Option<u32>) -> Result<Vec<Listener>, AnyError> {
+/// Opens the configured sockets: those of the ordinary API, and those of the swarm socket. `group` may use the unix sockets.
+pub(super) fn open(config: &DaemonConfig, group: Option<u32>) -> Result<(Vec<Listener>, Vec<Listener>), AnyError> {
     let mut activated = systemd::take_sockets().map_err(|e| format!("use the sockets of systemd: {e}"))?;
     let mut listeners = Vec::new();
-    for host in &config.hosts {
+    for host in config.swarm_hosts.iter().chain(&config.hosts) {
         match host {
             ListenAddress::Unix(path) => listeners.push(Listener::bind(path, group)?),
             ListenAddress::Tcp(address) => {
@@ -42,5 +42,6 @@ pub(super) fn open(config: &DaemonConfig, group: Option<u32>) -> Result<Vec<List
             }
         }
     }
-    Ok(listeners)
+    // Each address of the swarm socket has exactly one listener.
+    Ok((listeners.split_off(config.swarm_hosts.len()), listeners))
 }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use skep_swarm_host::Allowed;
+
 use super::ConfigError;
 use super::values::Values;
 
@@ -56,13 +58,16 @@ pub(crate) struct TcpSecurity {
 }
 
 impl TcpSecurity {
+    fn is_verified(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.ca.is_some())
+    }
+
     /// Checks that clients need a certificate, or that the user has accepted the risk.
     ///
     /// # Errors
     /// Returns the reason and the flags to use.
     pub(crate) fn check(&self) -> Result<(), String> {
-        let is_verified = self.tls.as_ref().is_some_and(|t| t.ca.is_some());
-        if is_verified || self.open { Ok(()) } else { Err(OPEN.to_owned()) }
+        if self.is_verified() || self.open { Ok(()) } else { Err(OPEN.to_owned()) }
     }
 }
 
@@ -135,6 +140,32 @@ pub(super) fn read(values: &Values, default: &str) -> Result<(Vec<ListenAddress>
         hosts.extend(parse(default, default_port));
     }
     Ok((hosts, security))
+}
+
+/// Returns the addresses of the swarm socket, and the rights of its clients. `hosts` are those of the ordinary API.
+pub(super) fn swarm(
+    values: &Values,
+    hosts: &[ListenAddress],
+    security: &TcpSecurity,
+) -> Result<(Vec<ListenAddress>, Allowed), ConfigError> {
+    let read = |text: &str| match parse(text.trim(), 2376)? {
+        address if hosts.contains(&address) => Err("it is already an address of --host: choose another one".to_owned()),
+        ListenAddress::Activated(_) => Err("expected unix:///PATH or tcp://HOST:PORT".to_owned()),
+        ListenAddress::Tcp(_) if !security.is_verified() => {
+            Err("a TCP socket needs client certificates: use --tlsverify with --tlscacert, --tlscert and --tlskey".to_owned())
+        }
+        address => Ok(address),
+    };
+    let mut addresses = Vec::new();
+    for text in values.list("swarm-hosts").iter() {
+        addresses.push(read(text).map_err(|why| values.refuse("swarm-hosts", format!("{text}: {why}")))?);
+    }
+    let allowed =
+        Allowed::parse(&values.list("swarm-host-allow").join(",")).map_err(|why| values.refuse("swarm-host-allow", why))?;
+    if addresses.is_empty() && allowed != Allowed::default() {
+        return Err(values.refuse("swarm-host-allow", "it has no effect without --swarm-host"));
+    }
+    Ok((addresses, allowed))
 }
 
 /// Returns the address for metrics.

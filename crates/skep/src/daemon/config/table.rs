@@ -213,6 +213,8 @@ pub(super) const SETTINGS: &[ConfigOption] = &[
     row("storage-driver", "storage-driver", Text, "overlay2", Works, "Storage driver: only overlay2 is supported"),
     row("storage-opt", "storage-opts", List, "", Unbuilt("there are no quotas for containers"), "Option of the storage driver, KEY=VALUE"),
     row("swarm-default-advertise-addr", "swarm-default-advertise-addr", Text, "", Works, "Default advertise address or interface for swarm init and swarm join"),
+    row("swarm-host", "swarm-hosts", List, "", Works, "Socket on which a manager offers all nodes as one Docker host: unix://PATH, or tcp://HOST:PORT with --tlsverify"),
+    row("swarm-host-allow", "swarm-host-allow", List, "", Works, "Further rights of the clients of --swarm-host: binds, devices, networks, privileged"),
     row("tls", "tls", Switch, "false", Works, "Use TLS for TCP sockets"),
     row("tlscacert", "tlscacert", Text, "", Works, "CA certificate that signs the clients' certificates"),
     row("tlscert", "tlscert", Text, "", Works, "TLS certificate of the daemon"),

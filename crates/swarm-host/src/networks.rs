@@ -1,0 +1,185 @@
+//! The networks of the swarm socket. Each is an attachable overlay network, also if the client has requested a bridge, so that its containers can
+//! run on any node.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use skep_engine_api::{Containers, Networks, Result};
+use skep_state::Store;
+use skep_types::NodeId;
+use skep_types::container::{ContainerInfo, CreateContainer, NetworkJoin};
+use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
+use skep_types::dataplane::DataPlane;
+use skep_types::host::{Addressing, LocalNetworkInfo};
+use skep_types::netreport::NetworkReport;
+use skep_types::object::Network;
+use skep_types::sharing::other_container;
+use skep_types::spec::NetworkSpec;
+use skep_types::swarm_host::OWNER_LABEL;
+
+use crate::protocol::ContainerCall;
+use crate::{Allowed, SwarmHost, denied, guard};
+
+/// The networks that each node has for itself.
+const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
+
+/// Finds a network that clients may use, by its ID, its name or a unique prefix of its ID.
+fn find(store: &Store, allowed: Allowed, target: &str) -> Result<Arc<Network>> {
+    let by_prefix = || {
+        let mut all = store.networks().filter(|network| network.id.to_string().starts_with(target));
+        all.next().xor(all.next())
+    };
+    let found =
+        target.parse().ok().and_then(|id| store.network(id)).or_else(|| store.network_by_name(target)).or_else(by_prefix);
+    let network = found.ok_or_else(|| ControlError::new(Code::NotFound, format!("network {target} not found")))?;
+    guard::network(allowed, store, network)?;
+    Ok(Arc::clone(network))
+}
+
+/// Replaces the IDs with which the container was created by names, and hides the ingress network.
+pub(crate) fn show_names(store: &Store, info: &mut ContainerInfo) {
+    for text in info.networks.iter_mut().map(|join| &mut join.network).chain([&mut info.host.network_mode]) {
+        if let Some(network) = text.parse().ok().and_then(|id| store.network(id)) {
+            text.clone_from(&network.spec.name);
+        }
+    }
+    info.endpoints.retain(|endpoint| store.ingress().is_none_or(|ingress| ingress.spec.name != endpoint.network));
+}
+
+/// Shows a network like one of a single host. The owner label has the driver that the client has requested.
+fn shown(network: &Network) -> LocalNetworkInfo {
+    let NetworkSpec { name, mut labels, options, internal, .. } = network.spec.clone();
+    LocalNetworkInfo {
+        id: network.id.to_string(),
+        name,
+        created: network.meta.created_at,
+        driver: labels.remove(OWNER_LABEL).filter(|driver| driver == "bridge").unwrap_or_else(|| "overlay".to_owned()),
+        addressing: Addressing {
+            subnets: skep_api::subnets(network),
+            ipv6: Some(network.v6.is_some()),
+            ..Addressing::default()
+        },
+        internal,
+        attachable: true,
+        labels,
+        options,
+        ..LocalNetworkInfo::default()
+    }
+}
+
+impl SwarmHost {
+    async fn predefined(&self) -> Vec<LocalNetworkInfo> {
+        let mut all = self.own.local.networks.list().await;
+        all.retain(|network| PREDEFINED.contains(&network.name.as_str()));
+        all
+    }
+
+    /// Returns the text under which every node finds a network.
+    async fn on_nodes(&self, target: &str) -> Result<String> {
+        let name = match target {
+            "" | "default" | "bridge" | "host" | "none" => target.to_owned(),
+            _ => match self.predefined().await.into_iter().find(|network| network.id == target) {
+                Some(network) => network.name,
+                None => self.look_up(|store| find(store, self.allowed, target)).await?.id.to_string(),
+            },
+        };
+        guard::network_mode(self.allowed, &name)?;
+        Ok(name)
+    }
+
+    pub(crate) async fn resolve_networks(&self, request: &mut CreateContainer) -> Result<()> {
+        if other_container(&request.host.network_mode).is_some() {
+            // Clients repeat the mode in this list.
+            request.networks.retain(|join| join.network != request.host.network_mode);
+        } else {
+            request.host.network_mode = self.on_nodes(&request.host.network_mode).await?;
+        }
+        for join in &mut request.networks {
+            join.network = self.on_nodes(&join.network).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn create_network(&self, mut spec: NetworkSpec, driver: &str) -> Result<Arc<Network>> {
+        guard::new_network(&spec)?;
+        spec.attachable = true;
+        spec.labels.insert(OWNER_LABEL.to_owned(), driver.to_owned());
+        let created = match self.write(ControlRequest::CreateNetwork { spec }).await? {
+            ControlResponse::Networks(mut created) => created.pop(),
+            _ => None,
+        };
+        let network =
+            created.ok_or_else(|| ControlError::new(Code::Internal, "create a network: unexpected answer from the leader"))?;
+        self.network_event("create", &network);
+        Ok(network)
+    }
+
+    fn network_event(&self, action: &str, network: &Network) {
+        let LocalNetworkInfo { id, name, driver, .. } = shown(network);
+        self.events.emit("network", action, &id, &[("name", &name), ("type", &driver)]);
+    }
+}
+
+#[async_trait]
+impl Networks for SwarmHost {
+    async fn list(&self) -> Vec<LocalNetworkInfo> {
+        let mut all = self.predefined().await;
+        let store = self.store().unwrap_or_default();
+        all.extend(
+            store
+                .networks()
+                .filter(|network| guard::network(self.allowed, &store, network).is_ok())
+                .map(|network| shown(network)),
+        );
+        all
+    }
+
+    async fn create(&self, network: LocalNetworkInfo) -> Result<String> {
+        if network.driver != "bridge" || network.config_only {
+            return Err(guard::other_driver());
+        }
+        Ok(self.create_network(skep_api::overlay_for(network)?, "bridge").await?.id.to_string())
+    }
+
+    async fn remove(&self, target: &str) -> Result<()> {
+        if let Some(network) = self.predefined().await.iter().find(|network| network.id == target) {
+            return Err(denied(format!("{} is a pre-defined network and cannot be removed", network.name)));
+        }
+        let network = self.look_up(|store| find(store, self.allowed, target)).await?;
+        guard::network_removal(&network)?;
+        let (id, name) = (network.id.to_string(), &network.spec.name);
+        let is_connected =
+            |info: &ContainerInfo| info.pid != 0 && info.endpoints.iter().any(|endpoint| endpoint.network_id == id);
+        if Containers::list(self).await?.iter().any(is_connected) {
+            return Err(denied(format!("error while removing network: network {name} has active endpoints")));
+        }
+        // Nodes release the addresses of stopped containers in the background.
+        self.settle(|store| store.attached(network.id).next().is_none()).await;
+        self.write(ControlRequest::RemoveNetwork { target: id }).await?;
+        self.network_event("destroy", &network);
+        Ok(())
+    }
+
+    async fn connect(&self, network: &str, container: &str, join: NetworkJoin) -> Result<()> {
+        let join = NetworkJoin { network: self.on_nodes(network).await?, ..join };
+        self.call_container(container, ContainerCall::Connect(Box::new(join))).await
+    }
+
+    async fn disconnect(&self, network: &str, container: &str, force: bool) -> Result<()> {
+        // Leaving is always permitted, also if the network was removed or has become one of services.
+        let network = self.on_nodes(network).await.unwrap_or_else(|_| network.to_owned());
+        self.call_container(container, ContainerCall::Disconnect { network, force }).await
+    }
+
+    async fn overlays(&self) -> Vec<Network> {
+        Vec::new()
+    }
+
+    async fn dataplane(&self) -> Option<DataPlane> {
+        None
+    }
+
+    async fn report(&self, _: bool, _: Vec<(NodeId, String)>) -> NetworkReport {
+        NetworkReport::default()
+    }
+}

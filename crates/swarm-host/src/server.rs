@@ -1,0 +1,238 @@
+//! Carries out the calls of managers on this node's engine.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use skep_api::ApiState;
+use skep_engine_api::{Archive, NewVolume, Result};
+use skep_runner::TaskRunner;
+use skep_types::TaskId;
+use skep_types::container::{ContainerInfo, CreateContainer, VolumeInfo};
+use skep_types::control::{Code, ControlError};
+use skep_types::swarm_host::{OWNER_LABEL, is_swarm_container};
+use skep_types::sync::lock;
+use tokio::io::DuplexStream;
+
+use crate::channel::{self, Receiver, Sender, encode};
+use crate::protocol::{Call, ContainerCall, ExecCall, ListHead, VolumeCall};
+use crate::socket::ForwardedSocket;
+use crate::{events, guard, streams};
+
+/// The part of the swarm socket on each node.
+pub struct NodeServer {
+    pub(crate) local: ApiState,
+    pub(crate) runner: Arc<TaskRunner>,
+    socket: ForwardedSocket,
+}
+
+/// The last list of containers in a tunnel. Both ends keep it, so that `ps` transfers only what has changed.
+#[derive(Default)]
+pub(crate) struct KnownList {
+    pub(crate) number: u64,
+    pub(crate) containers: BTreeMap<String, ContainerInfo>,
+}
+
+impl KnownList {
+    /// Replaces the list, and encodes the difference for a manager that has the list `known`.
+    fn advance(&mut self, known: u64, now: impl Iterator<Item = ContainerInfo>) -> Result<Vec<u8>> {
+        let is_known = known == self.number;
+        let mut before = std::mem::take(&mut self.containers);
+        self.number += 1;
+        let mut changed = Vec::new();
+        for info in now {
+            if !is_known || before.remove(&info.id).as_ref() != Some(&info) {
+                changed.push(encode(&info)?);
+            }
+            self.containers.insert(info.id.clone(), info);
+        }
+        let head =
+            ListHead { number: self.number, removed: is_known.then(|| before.into_keys().collect()), changed: changed.len() };
+        Ok([encode(&head)?, changed.concat()].concat())
+    }
+}
+
+impl NodeServer {
+    /// Serves the objects in `local`. The socket for containers is created below `exec_root` when one needs it.
+    #[must_use]
+    pub fn new(local: ApiState, runner: Arc<TaskRunner>, exec_root: &Path) -> Self {
+        Self { local, runner, socket: ForwardedSocket::new(exec_root) }
+    }
+
+    /// Serves a manager until its tunnel closes.
+    pub async fn serve(self: Arc<Self>, io: DuplexStream) {
+        let list = Arc::new(Mutex::default());
+        let begin = |mut to: Sender, from| {
+            let (server, list) = (Arc::clone(&self), Arc::clone(&list));
+            tokio::spawn(async move {
+                // An error was sent to the manager, or means that it has left.
+                let _ = server.call(&list, &mut to, from).await;
+                to.finish().await;
+            });
+        };
+        if let Err(error) = channel::accept(io, begin).await {
+            tracing::debug!(%error, "swarm socket: the tunnel of a manager has ended");
+        }
+    }
+
+    async fn call(&self, list: &Mutex<KnownList>, to: &mut Sender, mut from: Receiver) -> Result<()> {
+        let call = match from.receive().await {
+            Ok(call) => call,
+            // The call may be one of a later release.
+            Err(error) => return to.send(Result::<()>::Err(error)).await,
+        };
+        match call {
+            Call::List { known } => {
+                let all = to.confirm(self.local.containers.list()).await?;
+                let own = all.into_iter().filter(|info| is_swarm_container(&info.id, &info.config.labels));
+                let difference = lock(list).advance(known, own.map(|info| self.socket.hide(info)))?;
+                to.send_encoded(difference).await
+            }
+            Call::Create { task, request, volumes } => to.answer(self.create(task, *request, volumes)).await,
+            Call::Container(id, call) => self.container(&id, call, to, from).await,
+            Call::Volume(call) => self.volume(call, to).await,
+            Call::Events { after } => events::send(&self.local, after, to).await,
+            Call::Accept => {
+                let (read, write) = to.confirm(self.socket.accept()).await?.into_split();
+                // The connection ends with the last response, or with an error if the container has closed it.
+                let _ = streams::beside(streams::write_upload(&mut from, write), streams::send_upload(to, read)).await;
+                Ok(())
+            }
+        }
+    }
+
+    async fn create(&self, task: TaskId, mut request: CreateContainer, volumes: Vec<NewVolume>) -> Result<()> {
+        for volume in volumes {
+            self.create_volume(volume).await?;
+        }
+        request.volume_labels.insert(OWNER_LABEL.to_owned(), String::new());
+        self.socket.mount(&mut request.host).await?;
+        self.runner.order(task, request).await
+    }
+
+    async fn container(&self, id: &str, call: ContainerCall, to: &mut Sender, from: Receiver) -> Result<()> {
+        let ApiState { containers, networks, execs, .. } = &self.local;
+        match call {
+            ContainerCall::Get => to.answer(async { Ok(self.socket.hide(containers.get(id).await?)) }).await,
+            ContainerCall::Start => to.answer(containers.start(id)).await,
+            ContainerCall::Stop { timeout, signal } => to.answer(containers.stop(id, timeout, signal.as_deref())).await,
+            ContainerCall::Restart { timeout, signal } => to.answer(containers.restart(id, timeout, signal.as_deref())).await,
+            ContainerCall::Kill { signal } => to.answer(containers.kill(id, signal.as_deref())).await,
+            ContainerCall::Remove { force, volumes } => to.answer(containers.remove(id, force, volumes)).await,
+            ContainerCall::RemoveLink(alias) => to.answer(self.remove_link(id, &alias)).await,
+            ContainerCall::Pause => to.answer(containers.pause(id)).await,
+            ContainerCall::Unpause => to.answer(containers.unpause(id)).await,
+            ContainerCall::Rename(name) => to.answer(containers.rename(id, &name)).await,
+            ContainerCall::Update(limits) => to.answer(containers.update(id, *limits)).await,
+            ContainerCall::Wait(condition) => {
+                let exit = to.confirm(containers.wait(id, condition)).await?;
+                to.answer(async { Ok(exit.await) }).await
+            }
+            ContainerCall::Attach(options) => {
+                let stdio = to.confirm(containers.attach(id, options)).await?;
+                streams::serve_stdio(to, from, stdio).await
+            }
+            ContainerCall::Detached => to.answer(containers.detached(id)).await,
+            ContainerCall::Resize { height, width } => to.answer(containers.resize(id, height, width)).await,
+            ContainerCall::Logs(options) => {
+                let records = to.confirm(containers.logs(id, options)).await?;
+                streams::send_items(to, records, |record| record).await
+            }
+            ContainerCall::Usage => to.answer(containers.usage(id)).await,
+            ContainerCall::Processes => to.answer(containers.processes(id)).await,
+            ContainerCall::Ps(arguments) => to.answer(containers.ps(id, &arguments)).await,
+            ContainerCall::Size => to.answer(containers.size(id)).await,
+            ContainerCall::PathStat(path) => to.answer(containers.path_stat(id, &path)).await,
+            ContainerCall::CopyOut(path) => with_archive(to, containers.copy_out(id, &path)).await,
+            ContainerCall::CopyIn(path, options) => {
+                to.answer(containers.copy_in(id, &path, options, streams::receive_upload(from))).await
+            }
+            ContainerCall::Changes => to.answer(containers.changes(id)).await,
+            ContainerCall::Export => with_archive(to, async { Ok(((), containers.export(id).await?)) }).await,
+            ContainerCall::Layer { pause } => with_archive(to, containers.layer(id, pause)).await,
+            ContainerCall::Connect(join) => to.answer(networks.connect(&join.network.clone(), id, *join)).await,
+            ContainerCall::Disconnect { network, force } => to.answer(networks.disconnect(&network, id, force)).await,
+            ContainerCall::CreateExec(config) => to.answer(execs.create(id, *config)).await,
+            ContainerCall::Exec(exec, call) => self.exec(id, &exec, call, to, from).await,
+        }
+    }
+
+    async fn remove_link(&self, id: &str, alias: &str) -> Result<()> {
+        let name = self.local.containers.get(id).await?.name;
+        self.local.containers.remove_link(&format!("{name}/{alias}")).await
+    }
+
+    async fn exec(&self, container: &str, id: &str, call: ExecCall, to: &mut Sender, from: Receiver) -> Result<()> {
+        let execs = &self.local.execs;
+        if let Err(error) = execs.get(id).await.and_then(|exec| guard::own_exec(&exec, container)) {
+            return to.send(Result::<()>::Err(error)).await;
+        }
+        match call {
+            ExecCall::Get => to.answer(execs.get(id)).await,
+            ExecCall::Check => to.answer(execs.check(id)).await,
+            ExecCall::Start => {
+                let stdio = to.confirm(execs.start(id)).await?;
+                streams::serve_stdio(to, from, stdio).await
+            }
+            ExecCall::Detached => to.answer(execs.detached(id)).await,
+            ExecCall::HangUp => to.answer(execs.hang_up(id)).await,
+            ExecCall::Resize { height, width } => to.answer(execs.resize(id, height, width)).await,
+        }
+    }
+
+    async fn volume(&self, call: VolumeCall, to: &mut Sender) -> Result<()> {
+        let volumes = &self.local.volumes;
+        match call {
+            VolumeCall::List => {
+                let own = volumes.list().await.0.into_iter().flat_map(guard::own_volume);
+                to.send(Result::<Vec<_>>::Ok(own.collect())).await
+            }
+            VolumeCall::Get(name) => to.answer(self.own_volume(&name)).await,
+            VolumeCall::Create(volume) => to.answer(self.create_volume(volume)).await,
+            VolumeCall::Remove(name) => {
+                to.answer(async { volumes.remove(&self.own_volume(&name).await?.name, false).await }).await
+            }
+            VolumeCall::Size(name) => to.answer(async { volumes.size(&self.own_volume(&name).await?.name).await }).await,
+        }
+    }
+
+    async fn own_volume(&self, name: &str) -> Result<VolumeInfo> {
+        guard::own_volume(self.local.volumes.get(name).await?)
+    }
+
+    async fn create_volume(&self, mut volume: NewVolume) -> Result<VolumeInfo> {
+        volume.labels.insert(OWNER_LABEL.to_owned(), String::new());
+        match self.own_volume(&volume.name).await {
+            // If another client has just created the volume, it keeps its labels.
+            Err(ControlError { code: Code::NotFound, .. }) => guard::own_volume(self.local.volumes.create(volume).await?),
+            found => found,
+        }
+    }
+}
+
+async fn with_archive<T: serde::Serialize>(to: &mut Sender, work: impl Future<Output = Result<(T, Archive)>>) -> Result<()> {
+    let (head, archive) = to.confirm(work).await?;
+    to.send(head).await?;
+    streams::send_archive(to, archive).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn advance(list: &mut KnownList, known: u64, now: &[(&str, i32)]) -> (Option<Vec<String>>, usize) {
+        let info = |(id, pid): &(&str, i32)| ContainerInfo { id: (*id).to_owned(), pid: *pid, ..ContainerInfo::default() };
+        let bytes = list.advance(known, now.iter().map(info)).unwrap();
+        let length = u32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize;
+        let head: ListHead = skep_msgpack::from_slice(&bytes[4..4 + length]).unwrap();
+        (head.removed, head.changed)
+    }
+
+    #[test]
+    fn list_has_only_changes_unless_the_manager_missed_one() {
+        let mut list = KnownList::default();
+        assert_eq!(advance(&mut list, 0, &[("a", 1), ("b", 2), ("c", 3)]), (Some(vec![]), 3));
+        assert_eq!(advance(&mut list, 1, &[("a", 1), ("b", 0)]), (Some(vec!["c".to_owned()]), 1));
+        assert_eq!(advance(&mut list, 1, &[("a", 1), ("b", 0)]), (None, 2));
+    }
+}
