@@ -74,6 +74,8 @@ pub struct HostInfo {
     pub default_runtime: String,
     /// Directories with descriptions of devices (CDI).
     pub cdi_dirs: Vec<String>,
+    /// Addresses of the swarm sockets.
+    pub swarm_hosts: Vec<String>,
     /// Warnings for the operator.
     pub warnings: Vec<String>,
 }

@@ -190,6 +190,9 @@ pub(crate) async fn info(State(app): State<ApiState>, Extension(version): Extens
     });
     if let (Value::Object(out), Value::Object(more)) = (&mut out, more) {
         out.extend(more);
+        if !d.swarm_hosts.is_empty() {
+            out.insert("SkepSwarmHosts".to_owned(), json!(d.swarm_hosts));
+        }
         if version >= ApiVersion(1, 49) {
             out.insert("FirewallBackend".to_owned(), json!({"Driver": "nftables"}));
         }

@@ -15,6 +15,7 @@ impl DaemonConfig {
     pub(crate) fn host_info(&self) -> HostInfo {
         let runtimes = self.runtimes.iter();
         HostInfo {
+            swarm_hosts: self.swarm_hosts.iter().map(ToString::to_string).collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: env!("SKEP_COMMIT").to_owned(),
             build_time: env!("SKEP_BUILD_TIME").to_owned(),
