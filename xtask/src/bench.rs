@@ -7,6 +7,7 @@ mod control;
 mod engine;
 mod entry;
 mod given;
+mod hollow;
 mod http;
 mod images;
 mod memory;
@@ -69,6 +70,10 @@ pub(crate) const USAGE: &str = "\
                          cost        processor time for each HTTPS request, beside Caddy and HAProxy
                          losses      failed requests among 100,000, during three updates and the loss of a host
                          pulls       bytes from the registry for an image of 1 GB on ten nodes; needs 25 GB of disk
+  bench hollow [PART…] [--nodes N] [--tasks N] [--managers N] [--observers N] [--tls] [--leader-apart] [--real-hosts] [--check]
+                         real managers and 500 real agents with simulated containers. After the joins, the parts run in the
+                         given order: idle, changes, tasks, services, failure. See docs/large-swarms.md
+                         --check     fail if bytes or work for a change grow faster than they must
   bench page [--smoke]   the streams of the web page on a swarm with 10,000 tasks: size, delay, processor time; needs root
                          --smoke     a debug build, a few services
   bench plan [--smoke]   the planner alone, up to a million tasks on 10,000 nodes
@@ -83,6 +88,7 @@ pub(crate) const USAGE: &str = "\
 ";
 pub(crate) use self::control::run as run_control;
 pub(crate) use self::entry::run as run_entry;
+pub(crate) use self::hollow::run as run_hollow;
 pub(crate) use self::net::run as run_net;
 pub(crate) use self::overload::run as run_overload;
 pub(crate) use self::page::run as run_page;

@@ -39,6 +39,7 @@ fn main() -> ExitCode {
         ["bench", "control", options @ ..] => bench::run_control(options),
         ["chaos", words @ ..] => chaos::run(words),
         ["bench", "entry", options @ ..] => bench::run_entry(options),
+        ["bench", "hollow", options @ ..] => bench::run_hollow(options),
         ["bench", "net", options @ ..] => bench::run_net(options),
         ["bench", "overload", options @ ..] => bench::run_overload(options),
         ["bench", "page", options @ ..] => bench::run_page(options),

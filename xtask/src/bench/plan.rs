@@ -5,6 +5,10 @@ use std::process::{Command, ExitCode};
 use super::table;
 use crate::workspace::{Workspace, cargo};
 
+/// The daemon configures its allocator in the same way (`linux::memory::keep_until_trimmed`), which other crates cannot do.
+pub(super) const ALLOCATOR: [(&str, &str); 3] =
+    [("MALLOC_TRIM_THRESHOLD_", "536870912"), ("MALLOC_TOP_PAD_", "16777216"), ("MALLOC_MMAP_THRESHOLD_", "4194304")];
+
 /// Runs the benchmark.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
@@ -17,11 +21,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     }
     let binary = workspace.target.join(if smoke { "debug" } else { "release" }).join("skep-bench");
     println!("{}\nOne thread, no encoding.\n", table::machine());
-    // The daemon configures its allocator in the same way (`linux::memory::keep_until_trimmed`), which pure crates
-    // cannot do.
-    let allocator =
-        [("MALLOC_TRIM_THRESHOLD_", "536870912"), ("MALLOC_TOP_PAD_", "16777216"), ("MALLOC_MMAP_THRESHOLD_", "4194304")];
-    let status = Command::new(&binary).arg("plan").args(words).envs(allocator).status();
+    let status = Command::new(&binary).arg("plan").args(words).envs(ALLOCATOR).status();
     let status = status.map_err(|e| format!("run {}: {e}", binary.display()))?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -69,7 +69,13 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "bench",
         &["types", "msgpack", "state", "plan", "pki", "raft", "wire", "manager", "netplan", "engine", "host-api", "linux"],
     ),
-    ("sim", &["options", "types", "backup", "state", "plan", "task", "netplan", "raft", "pki", "wire", "manager", "agent"]),
+    (
+        "sim",
+        &[
+            "options", "types", "msgpack", "backup", "state", "plan", "task", "netplan", "raft", "pki", "wire", "manager",
+            "agent",
+        ],
+    ),
     (
         "fuzz",
         &[

@@ -1,0 +1,29 @@
+//! `cargo xtask bench hollow`: real managers and agents with simulated containers (`skep-hollow` of `crates/sim`).
+
+use std::process::{Command, ExitCode};
+
+use super::plan::ALLOCATOR;
+use super::table;
+use crate::sim;
+use crate::test::{BuildProfile, build, build_binary};
+use crate::turn::Turn;
+use crate::workspace::Workspace;
+
+const REAL_HOSTS: &str = "--real-hosts";
+
+/// Runs the benchmark.
+pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
+    let hollow = sim::build()?.with_file_name("skep-hollow");
+    let (mut command, _turn) = if words.contains(&REAL_HOSTS) {
+        let workspace = Workspace::read()?;
+        let mut guests = Command::new(build_binary(&workspace, "skep-e2e", "guests", BuildProfile::Debug)?);
+        guests.arg(&hollow).env("SKEP_BIN", build(&workspace, "skep", BuildProfile::Debug)?);
+        (guests, Some(Turn::take()?))
+    } else {
+        (Command::new(&hollow), None)
+    };
+    println!("{}\nReal managers and agents, simulated containers.\n", table::machine());
+    let status = command.args(words.iter().filter(|word| **word != REAL_HOSTS)).envs(ALLOCATOR).status();
+    let status = status.map_err(|e| format!("run {}: {e}", hollow.display()))?;
+    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
