@@ -17,6 +17,7 @@ mod containers;
 mod deploys;
 mod example;
 mod forecast;
+mod large;
 mod load;
 mod modes;
 mod moving;
