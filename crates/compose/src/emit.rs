@@ -37,6 +37,17 @@ pub(crate) fn yaml(root: &YamlNode, variables: &Variables) -> String {
     out
 }
 
+/// Returns the text of a file in the format of the Compose Specification, with its name first.
+pub(crate) fn without_version(root: &YamlNode) -> String {
+    let mut out = String::new();
+    let mut sections: Vec<_> = root.entries().collect();
+    sections.sort_by_key(|(key, _)| !matches!(key.as_str(), "name" | "services"));
+    for (key, entry) in sections {
+        field(key, &entry.node, &mut Vec::new(), 0, &mut out);
+    }
+    out
+}
+
 /// True if a version would change the meaning of the file: an empty variable of a service then has the value of the caller's variable.
 fn would_change(root: &YamlNode, variables: &Variables) -> bool {
     let services = root.get("services").into_iter().flat_map(YamlNode::entries);

@@ -29,6 +29,7 @@ mod encoding;
 mod interpolate;
 pub mod limits;
 mod load;
+pub mod marathon;
 mod merge;
 mod mode;
 pub mod node;

@@ -2,6 +2,7 @@
 //! daemon identifies stacks only by labels.
 
 pub mod compare;
+mod convert;
 pub mod deploy;
 pub mod diff;
 pub mod fetch;
@@ -148,6 +149,7 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(config(a, m)),
         )
         .with_examples(&["stack config -c compose.yml -c production.yml"]),
+        convert::COMMAND,
     ],
 );
 
