@@ -39,11 +39,6 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
         (binary, clients.join())
     });
     let (binary, (clients, page)) = (binary?, clients.map_err(|_| "install clients: the thread panicked")??);
-    let typed = workspace.target.join("typed");
-    if extra.is_empty() {
-        // A full run records the commands that work now; entries of earlier runs are obsolete. The file may not exist.
-        let _ = std::fs::remove_file(&typed);
-    }
     // Tests of hosts mostly wait: it takes about five of them to keep two cores busy.
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = std::env::var("NEXTEST_TEST_THREADS").unwrap_or_else(|_| cores.max(5).to_string());
@@ -65,7 +60,6 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
         .current_dir(&workspace.root)
         .env("NEXTEST_TEST_THREADS", threads)
         .env("SKEP_BIN", binary)
-        .env("SKEP_TYPED", &typed)
         .env("SKEP_DOCKER", &docker)
         .env("SKEP_SSHD", &sshd)
         .env("SKEP_DOCKERD", &dockerd)

@@ -21,10 +21,6 @@ fn ok(bed: &mut Testbed, host: &str, command: &str) -> String {
     let (code, output) = bed.run(host, command);
     println!("{:6.1} s  {host}$ {command}", begin.elapsed().as_secs_f64());
     assert_eq!(code, 0, "{host}$ {command}\n{output}\n{}", bed.log(host));
-    if let Some((_, words)) = command.split_once("host ") {
-        let words: Vec<String> = ["host"].into_iter().chain(words.split(' ')).map(str::to_owned).collect();
-        skep_testkit::typed::note_words("skep", &words);
-    }
     output
 }
 

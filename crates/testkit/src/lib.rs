@@ -10,7 +10,6 @@ pub mod http;
 pub mod images;
 pub mod linear;
 pub mod registry;
-pub mod typed;
 
 use std::fs::OpenOptions;
 use std::io::Write;
