@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
+use serde_json::{json};
 use skep_cli::options::{mount, port, refs, words};
 use skep_cli::template::{Template, no_methods};
 use skep_compose::{FileReader, LoadOptions, load};
@@ -33,6 +33,16 @@ pub const TARGETS: &[Target] = &[
             "services:", "image: ", "deploy:", "\n  ", "\n    ", "- ", ": ", "{", "}", "[", "]", "&a ", "*a", "<<: *a", "${A:-b}", "$$",
             "extends:", "include:", "networks:", "volumes:", "!!str ", "!reset ", "|\n", ">-\n", "? ", "---\n", "...\n", "null", "~", "'", "\"",
         ],
+    },
+    Target {
+        name: "marathon",
+        run: |bytes| drop(skep_compose::marathon::convert(bytes)),
+        seeds: &[
+            include_bytes!("../../compose/tests/data/marathon/group.json"),
+            include_bytes!("../../compose/tests/data/marathon/pod.json"),
+            include_bytes!("../../compose/tests/data/marathon/jobs.json"),
+        ],
+        words: &["null", "[]", "{}", "/*", "//", "../", "$PORT0", "4294967295", "R//", "P1M", "HOST", "LIKE"],
     },
     crate::entry::HTTP1,
     crate::entry::HTTP2,
