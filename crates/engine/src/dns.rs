@@ -9,12 +9,10 @@ mod forward;
 #[doc(hidden)]
 pub mod fuzz;
 mod host;
-mod record;
 mod serve;
 mod table;
 
 pub use forward::{SocketOpener, Upstream};
 pub use host::HostDns;
-pub use record::{await_record, follow_aliases};
 pub use serve::{DnsSockets, Resolver};
 pub use table::{DnsTable, NetNames};

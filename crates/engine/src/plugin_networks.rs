@@ -247,7 +247,7 @@ impl Engine {
             }
         };
         if made.is_err() {
-            // Report the first error.
+            // An error of the cleanup would hide the cause.
             let _ = self.net.detach(&id).await;
             for requested in usual.iter().chain(&later).filter(|requested| requested.reserved) {
                 if let Some(network) = networks.get(&requested.network) {

@@ -4,6 +4,7 @@
 const PLAIN_UDP: usize = 512;
 
 pub(crate) fn dns(bytes: &[u8]) {
+    skep_outbound::fuzz_dns_answer(bytes);
     for (response, is_udp) in skep_engine::dns::fuzz::responses(bytes) {
         // Clients ignore an empty one.
         if response.is_empty() {

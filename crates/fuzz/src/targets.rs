@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use serde_json::{json};
+use serde_json::json;
 use skep_cli::options::{mount, port, refs, words};
 use skep_cli::template::{Template, no_methods};
 use skep_compose::{FileReader, LoadOptions, load};

@@ -7,10 +7,10 @@ use reqwest::Client;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use serde_json::json;
-use skep_engine::dns::{await_record, follow_aliases};
 use skep_node::AuthorityError;
 
 use super::alerts::with_causes;
+use crate::dns_record::{await_record, follow_aliases};
 
 /// Time limit for a request. Many servers pass it on to the interface of a DNS provider.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);

@@ -5,6 +5,8 @@
 mod acme;
 mod alerts;
 mod dns_hook;
+mod dns_record;
 
 pub use acme::Acme;
 pub use alerts::HttpAlerts;
+pub use dns_record::fuzz_dns_answer;

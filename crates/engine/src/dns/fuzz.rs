@@ -1,14 +1,12 @@
-//! Entry point for the fuzzer: messages that containers and name servers send.
+//! Entry point for the fuzzer: messages that containers send.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use simple_dns::rdata::RData;
-
 use super::answer::{QueryOutcome, answer, failure};
-use super::{DnsTable, NetNames, Upstream, record};
+use super::{DnsTable, NetNames, Upstream};
 
-/// Reads a message as a query and as an answer. Returns the responses to the query, each with whether it is for UDP.
+/// Reads a message as a query. Returns the responses, each with whether it is for UDP.
 #[must_use]
 pub fn responses(message: &[u8]) -> Vec<(Vec<u8>, bool)> {
     let mut net = NetNames { network: "net".to_owned(), ..NetNames::default() };
@@ -21,11 +19,6 @@ pub fn responses(message: &[u8]) -> Vec<(Vec<u8>, bool)> {
     // Nothing is sent to it.
     let upstream = vec![Upstream { server: (Ipv4Addr::LOCALHOST, 53).into(), from_container: false }];
     let open = DnsTable { upstream, ..closed.clone() };
-    record::read(message, |data| match data {
-        RData::NS(server) => Some(server.0.to_string().len()),
-        RData::TXT(text) => Some(text.iter_raw().count()),
-        _ => None,
-    });
     let outcomes =
         [(answer(message, &closed, true, 1), true), (answer(message, &open, false, 7), false), (failure(message), true)];
     let reply = |(outcome, is_udp)| if let QueryOutcome::Reply(bytes) = outcome { Some((bytes, is_udp)) } else { None };

@@ -10,8 +10,6 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, Question, RCODE, TYPE}
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::HostDns;
-
 /// Port of name servers.
 const PORT: u16 = 53;
 /// Time limit for an answer.
@@ -25,12 +23,17 @@ const MAX_MESSAGE: usize = 4096;
 /// Max aliases that are followed. Resolvers give up after about as many.
 const MAX_ALIASES: usize = 8;
 
+/// Returns the name servers of this host. There are none if its file is missing.
 fn resolvers() -> Vec<SocketAddr> {
-    HostDns::of_host().servers.into_iter().map(|server| (server, PORT).into()).collect()
+    let server = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["nameserver", address, ..] => Some(SocketAddr::new(address.parse().ok()?, PORT)),
+        _ => None,
+    };
+    String::from_utf8_lossy(&std::fs::read("/etc/resolv.conf").unwrap_or_default()).lines().filter_map(server).collect()
 }
 
 /// Returns the name to which the CNAME records of a name lead. Returns the name itself if it has none, or if no name server answers.
-pub async fn follow_aliases(name: &str) -> String {
+pub(crate) async fn follow_aliases(name: &str) -> String {
     last_alias(name, &resolvers()).await
 }
 
@@ -65,7 +68,7 @@ async fn alias(name: &str, resolvers: &[SocketAddr]) -> Option<String> {
 
 /// Returns when all name servers of a zone have a TXT record with this value, or at the end of `limit`. Returns at once if the zone has no
 /// name servers that this host can find: a private one, for example.
-pub async fn await_record(name: &str, value: &str, limit: Duration) {
+pub(crate) async fn await_record(name: &str, value: &str, limit: Duration) {
     let resolvers = resolvers();
     let visible = async {
         let servers = authorities(name, &resolvers).await;
@@ -117,7 +120,7 @@ async fn has_record(servers: &[SocketAddr], name: &str, value: &str) -> bool {
 }
 
 /// Returns parts of an answer. A damaged answer has none.
-pub(super) fn read<T>(answer: &[u8], part: impl Fn(&RData<'_>) -> Option<T>) -> Vec<T> {
+fn read<T>(answer: &[u8], part: impl Fn(&RData<'_>) -> Option<T>) -> Vec<T> {
     Packet::parse(answer)
         .map(|packet| packet.answers.iter().filter_map(|record| part(&record.rdata)).collect())
         .unwrap_or_default()
@@ -145,6 +148,16 @@ async fn ask(server: SocketAddr, name: &str, kind: TYPE) -> io::Result<Vec<u8>> 
         }
     };
     timeout(PATIENCE, answer).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// Entry point for the fuzzer: reads the answer of a name server.
+#[doc(hidden)]
+pub fn fuzz_dns_answer(message: &[u8]) {
+    read(message, |data| match data {
+        RData::NS(server) => Some(server.0.to_string().len()),
+        RData::TXT(text) => Some(text.iter_raw().count()),
+        _ => None,
+    });
 }
 
 #[cfg(test)]
