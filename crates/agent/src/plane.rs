@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use skep_types::dataplane::DataPlane;
+use skep_types::edits::PlaneEdits;
 use skep_types::gossip::Gossip;
 use skep_types::{NetworkId, NodeId, TaskId};
 use tokio::sync::{Notify, watch};
@@ -98,7 +99,7 @@ impl PlaneTarget {
 
     /// Stores the report of another node. Returns true if it changes anything.
     fn add_report(&mut self, node: NodeId, gossip: Gossip) -> bool {
-        let known = self.plane.as_ref().is_some_and(|p| p.peers.iter().any(|peer| peer.node == node));
+        let known = self.plane.as_ref().is_some_and(|p| p.peers.get(&node).is_some());
         let accepted = known && self.is_isolated && gossip.ended.len() <= Gossip::MAX;
         accepted && self.reports.insert(node, gossip.clone()) != Some(gossip)
     }
@@ -181,6 +182,12 @@ impl Plane {
             w.number += 1;
             w.plane = Some(plane);
         });
+    }
+
+    /// Edits the managers' latest version. Returns false, and changes nothing, if the result does not have this digest.
+    pub(crate) fn edit(&self, edits: &PlaneEdits, digest: u64) -> bool {
+        let edited = self.target.borrow().plane.as_ref().and_then(|plane| edits.apply(plane, digest));
+        edited.map(|plane| self.set(plane)).is_some()
     }
 
     /// Compares this host's attachments with those in the managers' latest version.
@@ -270,11 +277,10 @@ impl Plane {
         }
     }
 
-    /// Returns the report for the other nodes and their addresses, or `None` if a manager is reachable.
-    pub(crate) fn report(&self) -> Option<(Gossip, Vec<(NodeId, Ipv4Addr)>)> {
+    /// Returns the report for the other nodes and the managers' latest version, or `None` if a manager is reachable.
+    pub(crate) fn report(&self) -> Option<(Gossip, DataPlane)> {
         let w = self.target.borrow();
-        let peers = || w.plane.iter().flat_map(|p| p.peers.iter()).map(|p| (p.node, p.addr)).collect();
-        w.is_isolated.then(|| (w.own_report(), peers()))
+        w.is_isolated.then(|| (w.own_report(), w.plane.clone().unwrap_or_default()))
     }
 
     /// Waits until the report may have changed.
@@ -375,7 +381,7 @@ mod tests {
 
     /// Returns a data plane whose ingress network has one port, with one task on another node.
     fn plane(task: u128) -> DataPlane {
-        let backends = vec![IngressBackend { addr: A, node: OTHER, task: Some(TaskId(task)) }];
+        let backends = [IngressBackend { addr: A, node: OTHER, task: Some(TaskId(task)) }].into();
         let (protocol, published, target) = (Protocol::Tcp, 80, 8000);
         let port = IngressPort { protocol, published, target, backends, host_ip: None, prefer_local: false, counted: false };
         let subnet = Ipv4Net::new(Ipv4Addr::new(10, 0, 0, 0), 24);
@@ -390,7 +396,7 @@ mod tests {
             ingress: Some(SharedPart::new(IngressView {
                 vni: 4096,
                 subnet,
-                ports: vec![port],
+                ports: [port].into(),
                 pairing: None,
                 encrypted: false,
                 mtu: None,
@@ -401,7 +407,7 @@ mod tests {
     }
 
     fn backends(w: &PlaneTarget) -> usize {
-        w.effective().and_then(|p| p.ingress).map_or(0, |v| v.ports[0].backends.len())
+        w.effective().and_then(|p| p.ingress).map_or(0, |v| v.ports.first().unwrap().backends.len())
     }
 
     #[test]

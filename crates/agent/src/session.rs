@@ -27,6 +27,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_types::NodeId;
 use skep_types::control::StatusReport;
+use skep_types::edits::EDITS_FORMAT;
 use skep_types::load::LoadReport;
 use skep_types::object::NodeDescription;
 use skep_types::pace::{HEARTBEAT, Pace};
@@ -203,6 +204,7 @@ async fn hello(inner: &Arc<AgentState>, worker: &Worker) -> Hello {
         files: worker.stored.ids(),
         tunnels: true,
         refusals: true,
+edits: EDITS_FORMAT,
     };
     Hello { description, message }
 }
@@ -511,6 +513,13 @@ impl<'a> ManagerSession<'a> {
             ManagerMessage::Tunnel(request) => tunnel::serve(inner, *request),
             ManagerMessage::DataPlane(plane) => {
                 worker.plane.set(*plane);
+                worker.plane.compare_attachments(&inner.attachments);
+            }
+            ManagerMessage::Edits(edits, digest) => {
+                if !worker.plane.edit(&edits, digest) {
+                    tracing::warn!("agent: the data plane differs from the manager's; requesting it completely");
+                    return Err(EndReason::Reconnect);
+                }
                 worker.plane.compare_attachments(&inner.attachments);
             }
             ManagerMessage::Attached(answer) => inner.attachments.answered(answer),

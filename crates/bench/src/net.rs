@@ -114,7 +114,7 @@ async fn measure(bench: &Bench) -> Done<()> {
         backends,
         ports: Vec::new(),
     };
-    let services = vec![vip(VIP, vec![overlay(12)])];
+    let services = vec![vip(VIP, [overlay(12)].into())];
     // Tasks 11 and 12 serve on hosts 1 and 2; 21 and 22 are clients on host 1; 31 and 32 are the same on the encrypted
     // network.
     let tasks = [(11, 1), (12, 2), (21, 1), (22, 1), (31, 2), (32, 1)];

@@ -19,7 +19,9 @@ mod guard;
 mod ingress;
 mod ipam;
 mod manager;
+mod member_files;
 mod options;
+mod plane;
 mod plugged;
 mod ports;
 mod predefined;
@@ -30,6 +32,7 @@ mod settings;
 mod shown;
 mod spec;
 mod store;
+mod swarm_names;
 
 pub(crate) use self::core::ns_of;
 pub use error::NetError;

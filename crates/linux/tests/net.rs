@@ -116,19 +116,19 @@ fn plane(own: u8, tasks: &[(u8, u8)], backends: &[u8]) -> DataPlane {
                     aliases: Vec::new(),
                 })
                 .collect(),
-            services: vec![ServiceView {
+            services: [ServiceView {
                 name: "web".to_owned(),
                 aliases: vec!["www".to_owned()],
                 vip: Some(ip(VIP)),
                 backends: backends.iter().map(|n| overlay(*n)).collect(),
                 ports: Vec::new(),
-            }],
+            }].into(),
             pairing: pairing("10.0.1.0/24", "fd00:1::/64"),
         })],
         ingress: Some(SharedPart::new(IngressView {
             vni: 4096,
             subnet: "10.255.0.0/24".parse().unwrap(),
-            ports: vec![port(Protocol::Tcp), port(Protocol::Udp), port(Protocol::Sctp)],
+            ports: [port(Protocol::Tcp), port(Protocol::Udp), port(Protocol::Sctp)].into(),
             pairing: pairing("10.255.0.0/24", "fd00:ff::/64"),
             encrypted: false,
             mtu: None,

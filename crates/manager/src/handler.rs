@@ -49,11 +49,11 @@ impl Shared {
         let call = match call {
             // Any manager can have the session of the node.
             ControlCall::Logs { node, ask } => {
-                self.logs.pass_on(node, *ask);
+                self.mailboxes.pass_on(node, &ManagerMessage::Logs(ask));
                 return self.noted();
             }
             ControlCall::Tunnel { node, ask } => {
-                self.tunnels.pass_on(node, *ask);
+                self.mailboxes.pass_on(node, &ManagerMessage::Tunnel(ask));
                 return self.noted();
             }
             call => call,

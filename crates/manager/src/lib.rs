@@ -61,7 +61,7 @@ pub use scale_sources::NumberSources;
 pub use alerts::AlertSender;
 pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};
 pub use control::{shown, writes};
-pub use dispatch::SecretDrivers;
+pub use dispatch::{SecretDrivers, complete_planes};
 pub use error::ManagerError;
 pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};
 pub use manager::{Bootstrap, Manager, ManagerConfig};

@@ -12,8 +12,9 @@ use skep_types::host::LogRecord;
 use skep_types::logs::{LogMessage, LogRequest};
 use skep_types::sync::lock;
 use skep_types::{NodeId, StreamId, TaskId};
+use skep_types::session::ManagerMessage;
 use skep_wire::{ControlCall, LogStream};
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::{mpsc};
 use tokio_stream::StreamExt;
 
 pub(crate) use stream::{caught_up, open};
@@ -22,8 +23,6 @@ use crate::shared::Shared;
 
 /// Maximum number of messages queued for a client. When the queue is full, the agents wait.
 const QUEUE: usize = 16;
-/// Maximum number of requests that sessions have not read yet. A missed one is repeated, or reported as missing.
-const MAX_REQUESTS: usize = 256;
 /// Maximum time until another manager accepts the request.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -44,33 +43,16 @@ struct OpenStream {
     out: mpsc::Sender<(StreamId, StreamEvent)>,
 }
 
-/// The open log streams, and the requests for the sessions of this manager.
+/// The open log streams.
+#[derive(Default)]
 pub(crate) struct Broker {
     open: Mutex<BTreeMap<StreamId, OpenStream>>,
-    requests: broadcast::Sender<(NodeId, Arc<LogRequest>)>,
-}
-
-impl Default for Broker {
-    fn default() -> Self {
-        Self { open: Mutex::default(), requests: broadcast::channel(MAX_REQUESTS).0 }
-    }
 }
 
 impl Broker {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, OpenStream>> {
         // Each operation leaves the map consistent, so a poisoned lock can be used.
         lock(&self.open)
-    }
-
-    /// Subscribes to the requests for agents.
-    pub(crate) fn requests(&self) -> broadcast::Receiver<(NodeId, Arc<LogRequest>)> {
-        self.requests.subscribe()
-    }
-
-    /// Passes a request to the sessions of this manager.
-    pub(crate) fn pass_on(&self, node: NodeId, ask: LogRequest) {
-        // This manager may have no sessions.
-        let _ = self.requests.send((node, Arc::new(ask)));
     }
 
     /// Reads the stream of an agent while a client wants it.
@@ -143,6 +125,6 @@ fn ask<'a>(
             }
         });
     }
-    shared.logs.pass_on(node, ask);
+    shared.mailboxes.pass_on(node, &ManagerMessage::Logs(Box::new(ask)));
     asked
 }

@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
-use crate::dispatch::{self, DataPlanes};
+use crate::dispatch;
 use crate::error::{not_a_manager, rpc};
 use crate::events::EventPublisher;
 use crate::handler::ManagerHandler;
@@ -136,7 +136,6 @@ impl Manager {
         let raft = Raft::open(rc, config.storage.clone(), config.keys.clone(), Arc::new(way), tables.clone()).await?;
         raft.set_snapshot_every(snapshot_every);
         let (tx, rx) = mpsc::channel(statuses::QUEUE);
-        let planes = DataPlanes::new(&tables);
         let shared = Arc::new(Shared {
             config,
             raft,
@@ -161,7 +160,7 @@ impl Manager {
             images: Default::default(),
             known_nodes: Default::default(),
             measurements: Default::default(),
-            planes,
+            mailboxes: Default::default(),
             progress: Default::default(),
             barrier: Default::default(),
             turns: Default::default(),
@@ -182,12 +181,12 @@ impl Manager {
         spawn(leader::run(shared.clone()));
         spawn(presence::run(shared.clone()));
         spawn(statuses::run(shared.clone(), rx));
-        let (gather, mut stop) = (shared.tables.clone().gather(), shared.stop.subscribe());
+        let (reader, mut stop) = (shared.clone(), shared.stop.subscribe());
         spawn(async move {
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stopped| *stopped) => {}
-                () = gather => {}
+                () = reader.mailboxes.run(&reader.tables, &reader.progress) => {}
             }
         });
         spawn(follow_settings(shared.clone()));

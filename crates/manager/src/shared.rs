@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::barrier::SharedBarrier;
 use crate::client;
 use crate::counts::Measurements;
-use crate::dispatch::{DataPlanes, NetworkProgress};
+use crate::dispatch::{Mailboxes, NetworkProgress};
 use crate::error::WriteError;
 use crate::images::Images;
 use crate::links::{Contacts, Links};
@@ -80,8 +80,8 @@ pub(crate) struct Shared {
     pub(crate) known_nodes: crate::dispatch::KnownNodes,
     /// Durations for monitoring systems.
     pub(crate) measurements: Measurements,
-    /// Parts of the data plane that all sessions share.
-    pub(crate) planes: DataPlanes,
+    /// Changes and requests for the sessions.
+    pub(crate) mailboxes: Mailboxes,
     /// Progress of the agents in applying network changes.
     pub(crate) progress: NetworkProgress,
     /// The read barrier of requests that write.

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skep_plan::Dirty;
@@ -17,8 +16,6 @@ use crate::Observer;
 use crate::events::EventPublisher;
 use crate::topics::Topics;
 
-/// Changes are collected for this long before sessions are notified.
-const GATHER: Duration = Duration::from_millis(20);
 /// If more objects than this need planning, planning everything is cheaper.
 const MAX_DIRTY: usize = 10_000;
 /// The limit grows by this number for each node, because planning everything then costs more, too.
@@ -107,8 +104,6 @@ pub struct Tables {
     /// Only changed while `store` is locked.
     ring: Mutex<RecentChanges>,
     changed: watch::Sender<u64>,
-    /// Notified a short time after `changed`, once for all changes in that time.
-    gathered: watch::Sender<u64>,
     observer: Option<Arc<dyn Observer>>,
     publisher: Option<EventPublisher>,
     dirty: Mutex<Dirty>,
@@ -159,7 +154,6 @@ impl Tables {
             store: Mutex::default(),
             ring: Mutex::default(),
             changed: watch::channel(0).0,
-            gathered: watch::channel(0).0,
             dirty: Mutex::new(Dirty::all()),
             planner: Notify::new(),
             topics: Topics::default(),
@@ -203,27 +197,6 @@ impl Tables {
             TableUpdate::Changes(changes) => only_state_changed(changes.iter().flat_map(|all| all.iter()), key, version),
             // Too much has changed to tell.
             TableUpdate::Restart => false,
-        }
-    }
-
-    /// Like [`Tables::follow`], but notified only once for all changes within some milliseconds. Thousands of sessions
-    /// can share one timer this way. Requires [`Tables::gather`] to run.
-    pub(crate) fn follow_gathered(&self) -> Watcher {
-        let changed = self.gathered.subscribe();
-        Watcher { seen: lock(&self.store).applied(), changed }
-    }
-
-    /// Notifies the [`follow_gathered`](Tables::follow_gathered) subscribers of every change after this call. Never
-    /// completes.
-    pub(crate) fn gather(self: Arc<Self>) -> impl Future<Output = ()> {
-        let mut changed = self.changed.subscribe();
-        async move {
-            // The sender lives as long as `self`.
-            while changed.changed().await.is_ok() {
-                tokio::time::sleep(GATHER).await;
-                let newest = *changed.borrow_and_update();
-                self.gathered.send_replace(newest);
-            }
         }
     }
 
@@ -409,29 +382,5 @@ mod tests {
         lock(&tables.ring).clear(9);
         write(10, &service);
         assert!(!tables.has_same_spec(key, Version(8)) && tables.has_same_spec(key, Version(9)));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn gathered_changes_are_reported_once_and_completely() {
-        let tables = Arc::new(Tables::default());
-        let mut watcher = tables.follow_gathered();
-        let gather = tokio::spawn(tables.clone().gather());
-        let change = |index| {
-            let node = Node::new(NodeId(index), Role::Worker, Availability::Active);
-            let t = Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))]);
-            let index = u64::try_from(index).unwrap();
-            let _ = tables.apply(index, &skep_msgpack::to_vec(&t).unwrap());
-        };
-        let mut seen = 0;
-        for round in [1..=2, 3..=3, 4..=6] {
-            let last = *round.end();
-            round.for_each(change);
-            tokio::time::timeout(Duration::from_secs(60), watcher.changed()).await.unwrap();
-            let (TableUpdate::Changes(news), store) = watcher.take(&tables) else { panic!("nothing was restarted") };
-            seen += news.len() as u128;
-            assert_eq!((seen, u128::from(store.applied())), (last, last));
-            assert!(tokio::time::timeout(Duration::from_secs(1), watcher.changed()).await.is_err(), "they are told once");
-        }
-        gather.abort();
     }
 }

@@ -10,18 +10,16 @@ use skep_types::object::{NodeState, TaskState};
 use skep_types::sync::lock;
 use skep_types::tunnel::{TunnelMessage, TunnelRequest};
 use skep_types::{NodeId, StreamId, TaskId};
+use skep_types::session::ManagerMessage;
 use skep_wire::{ControlCall, TunnelStream, tunnel};
 use tokio::io::DuplexStream;
-use tokio::sync::{broadcast, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::StreamExt;
 
 use crate::error::rpc;
 use crate::shared::Shared;
 use crate::{control, logs};
 
-/// Maximum number of requests that sessions have not read yet. If one is missed, the client gets an error: the node did not
-/// respond.
-const MAX_REQUESTS: usize = 256;
 /// Maximum number of tunnels that are being opened. Each one is connected or fails within seconds.
 const MAX_OPENING: usize = 256;
 /// Maximum time until a connected agent opens its stream.
@@ -32,33 +30,16 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The agent's side of a tunnel.
 type AgentEnd = (TunnelStream, mpsc::Sender<TunnelMessage>);
 
-/// The tunnels that are being opened, and the requests for the sessions of this manager.
+/// The tunnels that are being opened.
+#[derive(Default)]
 pub(crate) struct Tunnels {
     open: Mutex<BTreeMap<StreamId, (NodeId, oneshot::Sender<AgentEnd>)>>,
-    requests: broadcast::Sender<(NodeId, Arc<TunnelRequest>)>,
-}
-
-impl Default for Tunnels {
-    fn default() -> Self {
-        Self { open: Mutex::default(), requests: broadcast::channel(MAX_REQUESTS).0 }
-    }
 }
 
 impl Tunnels {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, (NodeId, oneshot::Sender<AgentEnd>)>> {
         // Each operation leaves the map consistent, so a poisoned lock can be used.
         lock(&self.open)
-    }
-
-    /// Subscribes to the requests for agents.
-    pub(crate) fn requests(&self) -> broadcast::Receiver<(NodeId, Arc<TunnelRequest>)> {
-        self.requests.subscribe()
-    }
-
-    /// Passes a request to the sessions of this manager.
-    pub(crate) fn pass_on(&self, node: NodeId, request: TunnelRequest) {
-        // This manager may have no sessions.
-        let _ = self.requests.send((node, Arc::new(request)));
     }
 
     /// Accepts the stream of an agent if it was requested.
@@ -164,7 +145,7 @@ async fn open_stream(
         });
     }
     let id = request.id;
-    shared.tunnels.pass_on(node, request);
+    shared.mailboxes.pass_on(node, &ManagerMessage::Tunnel(Box::new(request)));
     let mut gone = Box::pin(node_lost(shared.clone(), node));
     let why = tokio::select! {
         biased;

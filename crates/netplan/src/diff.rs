@@ -5,11 +5,12 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
+use imbl::OrdMap;
 use skep_types::wireguard::PublicKey;
 
 use crate::nft::delta::{self, NftOp};
 use crate::nft::{Family, Table};
-use crate::state::{FdbEntry, Link, LinkAddress, LinkKind, Mac, NetnsState, Route, RoutingRule};
+use crate::state::{FdbEntry, Link, LinkAddress, LinkKind, Mac, NetnsState, Route, RoutingRule, changes};
 
 /// One change of one network namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,15 +114,15 @@ fn deletions(applied: &NetnsState, desired: &NetnsState, fresh: &BTreeSet<&str>,
     let stays = |dev: &str| desired.links.contains_key(dev) && !fresh.contains(dev) || !is_deleted(dev);
     let routes = applied.routes.difference(&desired.routes).filter(|r| stays(&r.dev));
     steps.extend(routes.cloned().map(NetworkStep::DelRoute));
-    for ((dev, mac), entry) in applied.fdb.iter().filter(|(key, _)| stays(&key.0) && !desired.fdb.contains_key(key)) {
-        steps.push(NetworkStep::DelFdb(dev.clone(), *mac, *entry));
+    for ((dev, mac), old, _) in changes(&applied.fdb, &desired.fdb).filter(|(key, _, new)| stays(&key.0) && new.is_none()) {
+        steps.extend(old.map(|entry| NetworkStep::DelFdb(dev.clone(), *mac, *entry)));
     }
-    for (dev, addr) in applied.neighbours.keys().filter(|key| stays(&key.0) && !desired.neighbours.contains_key(key)) {
-        steps.push(NetworkStep::DelNeighbour(dev.clone(), *addr));
-    }
+    let neighbours = changes(&applied.neighbours, &desired.neighbours).filter(|(key, _, new)| stays(&key.0) && new.is_none());
+    steps.extend(neighbours.map(|((dev, addr), ..)| NetworkStep::DelNeighbour(dev.clone(), *addr)));
     // A changed key makes a new peer.
-    let peers = applied.wireguard.iter().filter(|(key, old)| stays(&key.0) && desired.wireguard.get(key) != Some(old));
-    steps.extend(peers.map(|((dev, addr), key)| NetworkStep::DelPeer(dev.clone(), *addr, *key)));
+    for ((dev, addr), old, _) in changes(&applied.wireguard, &desired.wireguard).filter(|(key, ..)| stays(&key.0)) {
+        steps.extend(old.map(|key| NetworkStep::DelPeer(dev.clone(), *addr, *key)));
+    }
     let addresses = applied.addresses.difference(&desired.addresses).filter(|a| stays(&a.dev));
     steps.extend(addresses.cloned().map(NetworkStep::DelAddress));
     // Ports go before their bridge. Links of kind `Given` are never deleted, only forgotten.
@@ -153,17 +154,49 @@ fn additions(applied: &NetnsState, desired: &NetnsState, fresh: &BTreeSet<&str>,
     let new = |dev: &String| fresh.contains(dev.as_str());
     let addresses = desired.addresses.iter().filter(|a| new(&a.dev) || !applied.addresses.contains(a));
     steps.extend(addresses.cloned().map(NetworkStep::AddAddress));
-    for (key, mac) in desired.neighbours.iter().filter(|(k, v)| new(&k.0) || applied.neighbours.get(k) != Some(v)) {
-        steps.push(NetworkStep::SetNeighbour(key.0.clone(), key.1, *mac));
-    }
-    for (key, entry) in desired.fdb.iter().filter(|(k, v)| new(&k.0) || applied.fdb.get(k) != Some(v)) {
-        steps.push(NetworkStep::SetFdb(key.0.clone(), key.1, *entry));
-    }
-    let peers = desired.wireguard.iter().filter(|(k, v)| new(&k.0) || applied.wireguard.get(k) != Some(v));
-    steps.extend(peers.map(|((dev, addr), key)| NetworkStep::SetPeer(dev.clone(), *addr, *key)));
+    steps.extend(set_entries(&applied.neighbours, &desired.neighbours, fresh, NetworkStep::SetNeighbour));
+    steps.extend(set_entries(&applied.fdb, &desired.fdb, fresh, NetworkStep::SetFdb));
+    steps.extend(set_entries(&applied.wireguard, &desired.wireguard, fresh, NetworkStep::SetPeer));
     let routes = desired.routes.iter().filter(|r| new(&r.dev) || !applied.routes.contains(r));
     steps.extend(routes.cloned().map(NetworkStep::AddRoute));
     steps.extend(desired.rules.difference(&applied.rules).cloned().map(NetworkStep::AddRule));
+}
+
+/// The address by which a link's entries are sorted.
+trait EntryAddress: Ord + Copy {
+    const LOWEST: Self;
+}
+
+impl EntryAddress for Ipv4Addr {
+    const LOWEST: Self = Self::UNSPECIFIED;
+}
+
+impl EntryAddress for IpAddr {
+    const LOWEST: Self = Self::V4(Ipv4Addr::UNSPECIFIED);
+}
+
+impl EntryAddress for Mac {
+    const LOWEST: Self = Self([0; 6]);
+}
+
+/// Removes the entries of one link, without visiting those of the others.
+fn remove_entries<A: EntryAddress, V: Clone>(entries: &mut OrdMap<(String, A), V>, link: &str) {
+    let first = (link.to_owned(), A::LOWEST);
+    while let Some(key) = entries.get_next(&first).map(|(key, _)| key.clone()).filter(|key| key.0 == link) {
+        entries.remove(&key);
+    }
+}
+
+/// Returns a step for each entry that is new, changed or on a fresh link.
+fn set_entries<A: EntryAddress, V: Copy + PartialEq>(
+    applied: &OrdMap<(String, A), V>,
+    desired: &OrdMap<(String, A), V>,
+    fresh: &BTreeSet<&str>,
+    step: fn(String, A, V) -> NetworkStep,
+) -> Vec<NetworkStep> {
+    let mut kept = applied.clone();
+    fresh.iter().for_each(|link| remove_entries(&mut kept, link));
+    changes(&kept, desired).filter_map(|((dev, addr), _, new)| Some(step(dev.clone(), *addr, *new?))).collect()
 }
 
 /// Records a successful step in `applied`.
@@ -234,9 +267,9 @@ pub(crate) fn forget_link(applied: &mut NetnsState, name: &str) {
     applied.links.remove(name);
     applied.addresses.retain(|a| a.dev != name);
     applied.routes.retain(|r| r.dev != name);
-    applied.neighbours.retain(|(dev, _), _| dev != name);
-    applied.fdb.retain(|(dev, _), _| dev != name);
-    applied.wireguard.retain(|(dev, _), _| dev != name);
+    remove_entries(&mut applied.neighbours, name);
+    remove_entries(&mut applied.fdb, name);
+    remove_entries(&mut applied.wireguard, name);
     applied.sysctls.retain(|key, _| !key.split('/').any(|part| part == name));
 }
 

@@ -221,7 +221,7 @@ fn carried(desired: &NetnsState, seen: &ObservedNetwork, out: &mut Vec<Differenc
             out.push(Difference::Peer(key.0.clone(), key.1, found));
         }
     }
-    let strange = seen.wireguard.iter().filter(|(key, _)| !desired.wireguard.contains_key(key));
+    let strange = seen.wireguard.iter().filter(|(key, _)| !desired.wireguard.contains_key(*key));
     out.extend(strange.map(|(key, public)| Difference::Peer(key.0.clone(), key.1, Some(*public))));
     for (key, entry) in &desired.fdb {
         let found = seen.fdb.get(key).copied();

@@ -1,10 +1,10 @@
 //! Inputs of network planning: this node's membership, the data plane from the managers, bridges and containers.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
-use skep_types::dataplane::{DataPlane, OverlayView};
+use skep_types::dataplane::{DataPlane, IngressBackend, IngressPort, OverlayView};
+use skep_types::list::{self, ItemChange, List};
 use skep_types::net::Pairing;
 use skep_types::spec::Protocol;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};
@@ -33,25 +33,46 @@ pub struct SwarmMember {
     pub mtu: u32,
     /// Latest data plane from the managers.
     pub plane: DataPlane,
-    /// Ingress addresses of tasks that no longer receive new requests, with their nodes. Open connections still need a
-    /// route to them. An entry is removed when the address is reused, or when the node or the ingress network is gone,
-    /// so the map is limited by the size of that network.
-    pub drained: BTreeMap<Ipv4Addr, NodeId>,
+    /// Tasks on the ingress network that receive requests, or did so earlier: open connections still need a route to them. An entry
+    /// is removed when its address is reused or the ingress network is gone, so the list is limited by the size of that network.
+    pub routed: List<IngressBackend>,
 }
 
 impl SwarmMember {
-    /// Replaces the data plane, and moves the previous backends to `drained`.
+    /// Creates a member with its first data plane.
+    #[must_use]
+    pub fn new(node: NodeId, addr: Ipv4Addr, mtu: u32, plane: DataPlane) -> Self {
+        Self { node, addr, mtu, routed: plane.ingress_backends().copied().collect(), plane }
+    }
+
+    /// Replaces the data plane, and adds its new backends to `routed`.
     pub fn advance(&mut self, plane: DataPlane) {
-        self.drained.extend(self.plane.ingress_backends().map(|b| (b.addr, b.node)));
-        self.plane = plane;
-        for backend in self.plane.ingress_backends() {
-            self.drained.remove(&backend.addr);
+        let old = std::mem::replace(&mut self.plane, plane);
+        let new = &self.plane;
+        let subnet = |plane: &DataPlane| plane.ingress.as_ref().map(|view| view.subnet);
+        if subnet(&old) != subnet(new) {
+            self.routed = new.ingress_backends().copied().collect();
+            return;
         }
-        // Addresses of a replaced ingress network are no longer routed.
-        let mesh = self.plane.ingress.as_ref().map(|view| view.subnet);
-        let (own, peers) = (self.node, &self.plane.peers);
-        let is_member = |node: NodeId| node == own || peers.iter().any(|p| p.node == node);
-        self.drained.retain(|addr, node| mesh.is_some_and(|m| m.contains(*addr)) && is_member(*node));
+        for peer in old.peers.changes(&new.peers).into_iter().filter_map(|(_, new)| new) {
+            self.routed.remove(&peer.ingress_addr);
+        }
+        let mut add = |changes: Vec<ItemChange<'_, IngressBackend>>| {
+            changes.into_iter().filter_map(|(_, new)| new).for_each(|backend| self.routed.put(*backend));
+        };
+        if let (Some(old), Some(new)) = (&old.ingress, &new.ingress) {
+            let backends = |port: Option<&IngressPort>| port.map(|port| port.backends.clone()).unwrap_or_default();
+            for (old, new) in old.ports.changes(&new.ports) {
+                add(backends(old).changes(&backends(new)));
+            }
+        }
+        if old.entry != new.entry {
+            let [old, new] = [&old, new].map(|plane| plane.entry.as_ref().map_or(&[][..], |view| &view.routes));
+            for (old, new) in list::changes(old, new) {
+                let [old, new] = [old, new].map(|route| route.map_or(&[][..], |route| &route.backends));
+                add(list::changes(old, new));
+            }
+        }
     }
 }
 

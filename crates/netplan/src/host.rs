@@ -4,22 +4,25 @@
 //! the destination. The task's node marks the connection with the entry node, and sends the responses back to it.
 //! Published ports and tasks are map elements, so the number of rules depends only on the number of bridges.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use skep_types::{IpNet, Ipv4Net, Ipv6Net};
+use skep_types::net::Pairing;
+use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};
 
 use crate::entry;
 use crate::facts::{Bridge, ContainerNetworks, Endpoint, EndpointNetwork, Facts, IPV6_MTU, Parent, SwarmMember};
-#[cfg(doc)]
 use crate::instance::Instance;
-use crate::state::{FdbEntry, Link, LinkAddress, LinkKind, Mac, NetnsState, PortMode, Route};
+use crate::state::{Link, LinkAddress, LinkKind, Mac, NetnsState, PortMode, Route};
 use crate::version::IpVersion;
 
 mod mesh;
+mod ports;
+mod remote;
 mod tables;
 pub mod tunnel;
 
-pub use mesh::counted_port;
+pub use ports::counted_port;
 pub use tables::USER_TABLE;
 
 /// Gateway that stands for the entry node of a connection. It is never sent, so any link-local address is suitable.
@@ -60,6 +63,23 @@ pub(crate) fn veth(container: &ContainerNetworks, endpoint: &Endpoint, bridge: &
 /// Returns the desired state of the host's namespace.
 #[must_use]
 pub fn host(facts: &Facts) -> NetnsState {
+    plan(facts, &mut Kept::default())
+}
+
+/// Results of earlier plans.
+#[derive(Debug, Default)]
+pub(crate) struct Kept {
+    /// The inputs on which all results depend.
+    basis: (Instance, Option<NodeId>, Option<Pairing>),
+    remote: remote::RemoteEntries,
+    ports: BTreeMap<IpVersion, ports::PortMaps>,
+}
+
+pub(crate) fn plan(facts: &Facts, kept: &mut Kept) -> NetnsState {
+    let basis = (facts.instance, facts.member.as_ref().map(|member| member.node), facts.mesh_pairing().copied());
+    if kept.basis != basis {
+        *kept = Kept { basis, ..Kept::default() };
+    }
     let mut state = NetnsState::default();
     for bridge in &facts.bridges {
         add_bridge(facts, bridge, &mut state);
@@ -88,10 +108,11 @@ pub fn host(facts: &Facts) -> NetnsState {
         state.sysctls.insert("net/ipv6/conf/all/forwarding".to_owned(), "1".to_owned());
     }
     if let Some(member) = &facts.member {
-        add_mesh(facts, member, &mut state);
-        tunnel::add(facts, member, &mut state);
+        kept.remote.follow(facts, member);
+        add_mesh(facts, member, kept, &mut state);
+        tunnel::add(facts, member, &kept.remote, &mut state);
     }
-    tables::add(facts, &mut state);
+    tables::add(facts, &kept.remote, &mut state);
     state
 }
 
@@ -149,9 +170,13 @@ fn accept_loopback(link: &str, state: &mut NetnsState) {
     state.routes.insert(Route { table: LOCAL_TABLE, dest, gateway: None, dev: link.to_owned(), onlink: false });
 }
 
-fn add_mesh(facts: &Facts, member: &SwarmMember, state: &mut NetnsState) {
+fn add_mesh(facts: &Facts, member: &SwarmMember, kept: &mut Kept, state: &mut NetnsState) {
     let plane = &member.plane;
-    let (Some(view), Some(own)) = (&plane.ingress, plane.ingress_addr) else { return };
+    let (Some(view), Some(own)) = (&plane.ingress, plane.ingress_addr) else {
+// The maps would miss the changes of peers in the meantime.
+kept.ports.clear();
+return;
+};
     let mesh = facts.instance.mesh();
     let dev = || mesh.clone();
     let kind = LinkKind::Vxlan { id: view.vni, local: member.addr, port: frames_port(member, view.encrypted), answers: false };
@@ -164,18 +189,13 @@ fn add_mesh(facts: &Facts, member: &SwarmMember, state: &mut NetnsState) {
         add_ipv6(&mesh, Ipv6Net::new(six, pairing.v6.subnet.prefix).into(), state);
         accept_loopback(&mesh, state);
     }
-    for peer in plane.peers.iter() {
-        state.fdb.insert((dev(), Mac::of(peer.ingress_addr)), FdbEntry { dst: peer.addr, bridged: false });
-    }
+    state.fdb = kept.remote.fdb.clone();
+    state.neighbours = kept.remote.neighbours.clone();
     let versions = if facts.mesh_pairing().is_some() { &[IpVersion::V4, IpVersion::V6][..] } else { &[IpVersion::V4] };
-    mesh::answers(facts, member, versions, state);
-    for version in versions {
-        let nodes = plane.peers.iter().map(|p| (p.ingress_addr, p.ingress_addr));
-        for (addr, node) in nodes.chain(mesh::remote_backends(member)) {
-            if let Some(addr) = facts.in_mesh(addr, *version) {
-                state.neighbours.insert((dev(), addr), Mac::of(node));
-            }
-        }
+    mesh::answers(facts, member, &kept.remote, versions, state);
+    for version in versions.iter().copied() {
+        let inputs = ports::PortInputs { facts, member, view, remote: &kept.remote, version };
+        mesh::add(&inputs, kept.ports.entry(version).or_default(), state);
     }
     for way in facts.containers.iter().flat_map(|c| facts.ways_in(c)) {
         let (dest, dev) = (entry::range(facts.instance, way.own), way.bridge.link.clone());
@@ -184,5 +204,4 @@ fn add_mesh(facts: &Facts, member: &SwarmMember, state: &mut NetnsState) {
     // Clients' addresses may be routed through other links, so the source check must be loose.
     state.sysctls.insert(format!("net/ipv4/conf/{mesh}/rp_filter"), "2".to_owned());
     state.sysctls.insert(format!("net/ipv4/conf/{mesh}/route_localnet"), "1".to_owned());
-    mesh::add(facts, member, view, state);
 }

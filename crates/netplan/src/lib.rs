@@ -27,6 +27,7 @@ pub mod host;
 pub mod instance;
 pub mod nft;
 pub mod overlay;
+mod planner;
 pub mod report;
 pub mod sandbox;
 pub mod state;
@@ -34,4 +35,5 @@ pub mod version;
 
 pub use diff::{NetworkStep, absorb, diff};
 pub use instance::Instance;
+pub use planner::Planner;
 pub use state::{Mac, NetnsState, Ns};

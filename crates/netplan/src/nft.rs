@@ -79,6 +79,9 @@ pub enum Datum {
     Verdict(Verdict),
 }
 
+/// Elements of a set by key. Clones share their unchanged parts.
+pub type Elements = imbl::OrdMap<Vec<u8>, Datum>;
+
 /// A named set or map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Set {
@@ -87,14 +90,19 @@ pub struct Set {
     /// Type of the values.
     pub data: SetData,
     /// Elements by key.
-    pub elements: BTreeMap<Vec<u8>, Datum>,
+    pub elements: Elements,
 }
 
 impl Set {
     /// Creates an empty set or map.
     #[must_use]
     pub fn new(key: &[Field], data: SetData) -> Self {
-        Self { key: key.to_vec(), data, elements: BTreeMap::new() }
+        Self { key: key.to_vec(), data, elements: Elements::new() }
+    }
+
+    /// Returns the set with these elements.
+    pub(crate) fn with(self, elements: &Elements) -> Self {
+        Self { elements: elements.clone(), ..self }
     }
 
     /// True if both sets have the same type. Elements are ignored.

@@ -8,8 +8,16 @@
 //! them. As long as the host has such a container, all containers on the network use the bridge, which then has the
 //! neighbour entries.
 
+use std::net::IpAddr;
+
+use imbl::OrdMap;
+use skep_types::dataplane::{OverlayEndpoint, Peer};
+use skep_types::list::List;
+use skep_types::net::Pairing;
+
 use crate::facts::{EndpointNetwork, Facts};
 use crate::host;
+use crate::planner::{Locations, set};
 use crate::state::{FdbEntry, Link, LinkKind, Mac, NetnsState, PortMode};
 
 /// Name of the optional bridge in an overlay namespace.
@@ -21,6 +29,10 @@ pub const VXLAN: &str = "vx0";
 /// network is not in the data plane.
 #[must_use]
 pub fn overlay(facts: &Facts, id: &str) -> Option<NetnsState> {
+    plan(facts, id, &mut Entries::default())
+}
+
+pub(crate) fn plan(facts: &Facts, id: &str, kept: &mut Entries) -> Option<NetnsState> {
     let member = facts.member.as_ref()?;
     let view = facts.overlay(id)?;
     let to = EndpointNetwork::Overlay(id.to_owned());
@@ -45,15 +57,33 @@ pub fn overlay(facts: &Facts, id: &str) -> Option<NetnsState> {
         }
     }
     state.links.insert(VXLAN.to_owned(), vxlan);
-    let neighbour_dev = if bridged { BRIDGE } else { VXLAN };
-    for endpoint in view.endpoints.iter().filter(|e| e.node != member.node) {
-        let Some(peer) = member.plane.peers.iter().find(|p| p.node == endpoint.node) else { continue };
-        let mac = Mac::of(endpoint.addr);
-        state.neighbours.insert((neighbour_dev.to_owned(), endpoint.addr.into()), mac);
-        if let Some(six) = facts.pairing(view).and_then(|p| p.to_v6(endpoint.addr)) {
-            state.neighbours.insert((neighbour_dev.to_owned(), six.into()), mac);
+    kept.follow(&member.plane.peers, &view.endpoints, facts.pairing(view).copied(), bridged);
+    Some(NetnsState { neighbours: kept.neighbours.clone(), fdb: kept.fdb.clone(), ..state })
+}
+
+/// The entries for endpoints on other hosts, with the inputs that they were computed from.
+#[derive(Debug, Default)]
+pub(crate) struct Entries {
+    pairing: Option<Pairing>,
+    bridged: bool,
+    endpoints: Locations<OverlayEndpoint>,
+    neighbours: OrdMap<(String, IpAddr), Mac>,
+    fdb: OrdMap<(String, Mac), FdbEntry>,
+}
+
+impl Entries {
+    fn follow(&mut self, peers: &List<Peer>, endpoints: &List<OverlayEndpoint>, pairing: Option<Pairing>, bridged: bool) {
+        if self.pairing != pairing || self.bridged != bridged {
+            *self = Self { pairing, bridged, ..Self::default() };
         }
-        state.fdb.insert((VXLAN.to_owned(), mac), FdbEntry { dst: peer.addr, bridged });
+        let neighbour_dev = if bridged { BRIDGE } else { VXLAN };
+        for moved in self.endpoints.follow(endpoints, peers) {
+            let mac = Mac::of(moved.addr);
+            let six = pairing.and_then(|pairing| pairing.to_v6(moved.addr)).map(IpAddr::from);
+            for addr in six.into_iter().chain([IpAddr::from(moved.addr)]) {
+                set(&mut self.neighbours, (neighbour_dev.to_owned(), addr), moved.new.is_some().then_some(mac));
+            }
+            set(&mut self.fdb, (VXLAN.to_owned(), mac), moved.new.map(|peer| FdbEntry { dst: peer.addr, bridged }));
+        }
     }
-    Some(state)
 }

@@ -3,25 +3,34 @@
 //! VIPs are resolved in the client's namespace, so backends see the client's real address, and a change of backends
 //! updates only a few map elements.
 
-use std::collections::BTreeSet;
+mod vips;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use skep_types::IpNet;
 
 use crate::facts::{ContainerNetworks, Endpoint, EndpointNetwork, Facts};
 use crate::host::LOCAL_TABLE;
-use crate::nft::rule::{base, dnat, dport, in_set, is, join, key, l4proto, map, vmap};
-use crate::nft::{Chain, ChainKind, Datum, Expr, Field, HookPoint, LoadedProperty, Set, SetData, Table, Verdict, bytes};
+use crate::nft::rule::{base, dnat, dport, is, join, l4proto};
+use crate::nft::{ChainKind, Expr, HookPoint, LoadedProperty, Table};
 use crate::state::{ChildKind, Link, LinkAddress, LinkKind, MacvlanMode, NetnsState, Ns, PortMode, Route};
-use crate::version::{IpVersion, octets};
+use crate::version::IpVersion;
 use crate::{entry, overlay};
 
 /// Address of the DNS resolver in each container, as in Docker.
 pub const DNS_ADDR: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
+/// Results of earlier plans, by the IDs of a container's overlay networks.
+pub(crate) type Kept = BTreeMap<(Vec<String>, IpVersion), vips::Vips>;
+
 /// Returns the desired state of a container's namespace.
 #[must_use]
 pub fn sandbox(facts: &Facts, container: &ContainerNetworks) -> NetnsState {
+    plan(facts, container, &mut Kept::new())
+}
+
+pub(crate) fn plan(facts: &Facts, container: &ContainerNetworks, kept: &mut Kept) -> NetnsState {
     let mut state = NetnsState::default();
     let lo = Link { kind: LinkKind::Given, mtu: None, mac: None, master: None, mode: PortMode::Usual };
     state.links.insert("lo".to_owned(), lo);
@@ -82,7 +91,7 @@ pub fn sandbox(facts: &Facts, container: &ContainerNetworks) -> NetnsState {
         state.sysctls.insert(format!("net/ipv4/{key}"), value.to_owned());
     }
     for version in [IpVersion::V4, IpVersion::V6] {
-        let table = table(facts, container, version);
+        let table = table(facts, container, version, kept);
         if !table.chains.is_empty() {
             state.tables.insert((version.family(), "skep".to_owned()), table);
         }
@@ -111,7 +120,7 @@ fn interface(endpoint: &Endpoint) -> Link {
     Link { kind, mtu, mac, master: None, mode: PortMode::Usual }
 }
 
-fn table(facts: &Facts, container: &ContainerNetworks, version: IpVersion) -> Table {
+fn table(facts: &Facts, container: &ContainerNetworks, version: IpVersion, kept: &mut Kept) -> Table {
     let mut table = Table::default();
     if version == IpVersion::V4
         && let Some(port) = container.dns_port
@@ -139,72 +148,11 @@ fn table(facts: &Facts, container: &ContainerNetworks, version: IpVersion) -> Ta
         })
         .collect();
     if !overlays.is_empty() {
-        vips(facts, &overlays, version, &mut table);
+        let (ids, views): (Vec<_>, Vec<_>) = overlays.into_iter().filter_map(|id| Some((id.to_owned(), facts.overlay(id)?))).unzip();
+        let vips = kept.entry((ids, version)).or_default();
+        vips.follow(facts, &views, version);
+        vips.add(version, &mut table);
     }
     table
 }
 
-/// Minimum number of backend counts with a prepared chain.
-const FEW: usize = 4;
-/// Chains for fewer backends than this are created in advance. Adding a rule makes the kernel check all map elements,
-/// which takes longer than the rest of an update. Chains for more backends are created on demand.
-const USUAL: usize = 16;
-
-fn vips(facts: &Facts, overlays: &BTreeSet<&str>, version: IpVersion, table: &mut Table) {
-    let field = version.field();
-    let mut count = Set::new(&[field], SetData::Verdict);
-    let mut be = Set::new(&[field, Field::Mark], SetData::Value(vec![field]));
-    let mut empty = Set::new(&[field], SetData::None);
-    let mut usual = FEW;
-    let views = overlays.iter().filter_map(|id| facts.overlay(id));
-    for (view, service) in views.flat_map(|view| view.services.iter().map(move |s| (view, s))) {
-        let form = |addr: Ipv4Addr| match version {
-            IpVersion::V4 => Some(IpAddr::from(addr)),
-            IpVersion::V6 => facts.pairing(view)?.to_v6(addr).map(IpAddr::from),
-        };
-        let Some(vip) = service.vip.and_then(form).map(octets) else { continue };
-        let backends: BTreeSet<IpAddr> = service.backends.iter().filter_map(|a| form(*a)).collect();
-        if backends.is_empty() {
-            empty.elements.insert(vip, Datum::None);
-            continue;
-        }
-        let chain = spread_name(backends.len());
-        for (index, addr) in (0u32..).zip(&backends) {
-            let key = bytes(&[&vip, &index.to_ne_bytes()]);
-            be.elements.insert(key, Datum::Value(octets(*addr)));
-        }
-        table.chains.entry(chain.clone()).or_insert_with(|| spread(backends.len(), version));
-        usual = usual.max(backends.len().min(USUAL - 1) + 1);
-        count.elements.insert(vip, Datum::Verdict(Verdict::Goto(chain)));
-    }
-    for n in 1..=usual.next_power_of_two() {
-        table.chains.entry(spread_name(n)).or_insert_with(|| spread(n, version));
-    }
-    let out = vec![join(vec![key(&[(version.destination(), field)]), vmap("count")])];
-    table.chains.insert("out".to_owned(), base(ChainKind::Nat, HookPoint::Output, -100, out));
-    let refuse = |how: Vec<Expr>| in_set(version.destination(), "empty", true).into_iter().chain(how).collect();
-    let reset = l4proto(crate::nft::rule::TCP).into_iter().chain([Expr::RejectReset]).collect::<Vec<_>>();
-    let mut filter = vec![refuse(reset)];
-    if version == IpVersion::V4 {
-        // SCTP associations end only on this ICMP error (RFC 9260, 10). ICMPv6 has no equivalent, so IPv6 clients retry
-        // until their timeout.
-        filter.push(refuse(l4proto(crate::nft::rule::SCTP).into_iter().chain([Expr::RejectProtocol]).collect()));
-    }
-    filter.push(refuse(vec![Expr::RejectPort]));
-    table.chains.insert("filt".to_owned(), base(ChainKind::Filter, HookPoint::Output, 0, filter));
-    table.sets.insert("count".to_owned(), count);
-    table.sets.insert("be".to_owned(), be);
-    table.sets.insert("empty".to_owned(), empty);
-}
-
-/// Returns the name of the chain for a number of backends.
-fn spread_name(backends: usize) -> String {
-    format!("n{backends}")
-}
-
-/// Creates the chain for a number of backends: selects a random index and looks up the backend.
-fn spread(backends: usize, version: IpVersion) -> Chain {
-    let modulus = u32::try_from(backends).unwrap_or(u32::MAX);
-    let pick = key(&[(version.destination(), version.field()), (LoadedProperty::Random(modulus), Field::Mark)]);
-    Chain { hook: None, rules: vec![join(vec![pick, map("be"), dnat(version, false)])] }
-}

@@ -8,6 +8,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::str::FromStr;
 
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 use skep_types::IpNet;
 use skep_types::wireguard::PublicKey;
@@ -324,14 +326,48 @@ pub struct NetnsState {
     /// Routing rules.
     pub rules: BTreeSet<RoutingRule>,
     /// Permanent neighbours by link and address.
-    pub neighbours: BTreeMap<(String, IpAddr), Mac>,
+    pub neighbours: OrdMap<(String, IpAddr), Mac>,
     /// Forwarding entries of VXLAN links by link and Ethernet address.
-    pub fdb: BTreeMap<(String, Mac), FdbEntry>,
+    pub fdb: OrdMap<(String, Mac), FdbEntry>,
     /// Peers of WireGuard links by link and address. The address is both the peer's endpoint and the only destination
     /// allowed through it.
-    pub wireguard: BTreeMap<(String, Ipv4Addr), PublicKey>,
+    pub wireguard: OrdMap<(String, Ipv4Addr), PublicKey>,
     /// Files below `/proc/sys` by relative path. Missing files are skipped.
     pub sysctls: BTreeMap<String, String>,
     /// nftables tables.
     pub tables: BTreeMap<(Family, String), Table>,
+}
+
+impl NetnsState {
+    /// Replaces the large maps by those of `other` where they are equal. Comparisons with later versions of `other` then skip the parts
+    /// that have not changed since.
+    pub fn share(&mut self, other: &Self) {
+        fn share<T: Clone + PartialEq>(own: &mut T, other: &T) {
+            if own == other {
+                own.clone_from(other);
+            }
+        }
+        share(&mut self.neighbours, &other.neighbours);
+        share(&mut self.fdb, &other.fdb);
+        share(&mut self.wireguard, &other.wireguard);
+        for (key, table) in &mut self.tables {
+            for (name, set) in &mut table.sets {
+                if let Some(other) = other.tables.get(key).and_then(|table| table.sets.get(name)) {
+                    share(&mut set.elements, &other.elements);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the keys that differ between two maps, with the old and the new value. Shared parts take no time.
+pub fn changes<'a, K: Ord, V: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)> {
+    old.diff(new).map(|item| match item {
+        DiffItem::Add(key, new) => (key, None, Some(new)),
+        DiffItem::Update { old, new } => (new.0, Some(old.1), Some(new.1)),
+        DiffItem::Remove(key, old) => (key, Some(old), None),
+    })
 }

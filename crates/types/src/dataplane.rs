@@ -1,5 +1,5 @@
-//! Network configuration of a node: everything it needs to connect its tasks. After each change, the managers send it
-//! completely.
+//! Network configuration of a node: everything it needs to connect its tasks. The managers send it once, and then
+//! its [differences](crate::edits).
 
 use std::hash::{Hash, Hasher};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -11,9 +11,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::attach::HeldAddress;
 use crate::digest::Fnv;
 use crate::entry::EntryView;
+use crate::list::{List, keyed};
 use crate::net::Pairing;
 use crate::object::Network;
-use crate::peers::Peers;
 use crate::spec::Protocol;
 use crate::wireguard::PublicKey;
 use crate::{Ipv4Net, NetworkId, NodeId, TaskId};
@@ -31,9 +31,9 @@ pub struct DataPlane {
     pub ingress_addr: Option<Ipv4Addr>,
     /// UDP port for VXLAN traffic.
     pub data_path_port: u16,
-    /// All other members of the swarm, whether available or not.
-    pub peers: Peers,
-    /// Overlay networks that have at least one container on this node.
+    /// Other members of the swarm, whether available or not. In a large swarm, only those with which this node exchanges packets.
+    pub peers: List<Peer>,
+    /// Overlay networks that have at least one container on this node, sorted by id.
     pub networks: Vec<SharedPart<OverlayView>>,
     /// Ports that are published on every node.
     pub ingress: Option<SharedPart<IngressView>>,
@@ -61,11 +61,35 @@ impl DataPlane {
         h.finish().max(1)
     }
 
+    /// Returns the configuration without the parts that grow with the swarm.
+    #[must_use]
+    pub fn head(&self) -> Self {
+        Self { peers: List::default(), networks: Vec::new(), ingress: None, entry: None, ..self.clone() }
+    }
+
+    /// Removes this node from its peers. The managers use one list, and the same edits, for many nodes.
+    #[must_use]
+    pub fn without_own_peer(mut self) -> Self {
+        if let Some(node) = self.node {
+            self.peers.remove(&node);
+        }
+        self
+    }
+
     /// Returns all tasks that other nodes reach through the ingress network. Some are listed several times.
     pub fn ingress_backends(&self) -> impl Iterator<Item = &IngressBackend> {
         let published = self.ingress.iter().flat_map(|view| &view.ports).flat_map(|port| &port.backends);
         published.chain(self.entry.iter().flat_map(|view| &view.routes).flat_map(|route| &route.backends))
     }
+}
+
+keyed! {
+    Peer => NodeId: |peer| peer.node;
+    SharedPart<OverlayView> => NetworkId: |view| view.id;
+    OverlayEndpoint => Ipv4Addr: |endpoint| endpoint.addr;
+    ServiceView => String: |service| service.name.clone();
+    IngressPort => (Protocol, u16, Option<Ipv4Addr>): |port| (port.protocol, port.published, port.host_ip);
+    IngressBackend => Ipv4Addr: |backend| backend.addr;
 }
 
 /// A part of the configuration that is the same for many nodes. Cloning, hashing and comparing are cheap, because the
@@ -134,7 +158,8 @@ pub struct Peer {
     pub addr: Ipv4Addr,
     /// Address of the node on the ingress network. The node's MAC address and packet mark there are derived from it.
     pub ingress_addr: Ipv4Addr,
-    /// Public key for encrypted networks. Without it, no packets of encrypted networks are sent to this node.
+    /// Public key for encrypted networks. Without it, no packets of encrypted networks are sent to this node. It is left out
+    /// while the swarm has no such network.
     #[serde(default)]
     pub wireguard: Option<PublicKey>,
     /// IPv6 addresses of the node. `None` if its containers cannot have IPv6.
@@ -168,9 +193,9 @@ pub struct OverlayView {
     #[serde(default)]
     pub mtu: Option<u32>,
     /// Tasks and standalone containers on the network, on all nodes. Tasks that have ended are omitted.
-    pub endpoints: Vec<OverlayEndpoint>,
+    pub endpoints: List<OverlayEndpoint>,
     /// Services on the network.
-    pub services: Vec<ServiceView>,
+    pub services: List<ServiceView>,
     /// Mapping from IPv4 to IPv6 addresses; it applies to endpoints, virtual IPs and backends. `None` if the network
     /// has no IPv6.
     #[serde(default)]
@@ -178,6 +203,12 @@ pub struct OverlayView {
 }
 
 impl OverlayView {
+    /// Returns the network without its endpoints and services.
+    #[must_use]
+    pub fn head(&self) -> Self {
+        Self { endpoints: List::default(), services: List::default(), ..self.clone() }
+    }
+
     /// Returns the IPv4 subnets, each as the address of its gateway.
     pub fn subnets(&self) -> impl Iterator<Item = Ipv4Net> {
         std::iter::once(Ipv4Net::new(self.gateway, self.subnet.prefix)).chain(self.more_subnets.iter().copied())
@@ -211,10 +242,18 @@ pub struct ServiceView {
     /// Virtual IP address. `None` in `dnsrr` mode.
     pub vip: Option<Ipv4Addr>,
     /// Addresses of running tasks that accept requests.
-    pub backends: Vec<Ipv4Addr>,
+    pub backends: List<Ipv4Addr>,
     /// Named ports of the service, for SRV records: name, protocol and container port.
     #[serde(default)]
     pub ports: Vec<(String, Protocol, u16)>,
+}
+
+impl ServiceView {
+    /// Returns the service without its backends.
+    #[must_use]
+    pub fn head(&self) -> Self {
+        Self { backends: List::default(), ..self.clone() }
+    }
 }
 
 /// The ingress network with all published ports.
@@ -225,7 +264,7 @@ pub struct IngressView {
     /// Subnet of the network.
     pub subnet: Ipv4Net,
     /// All published ports.
-    pub ports: Vec<IngressPort>,
+    pub ports: List<IngressPort>,
     /// Mapping from IPv4 to IPv6 addresses of nodes and tasks. `None` if the network has no IPv6.
     #[serde(default)]
     pub pairing: Option<Pairing>,
@@ -235,6 +274,14 @@ pub struct IngressView {
     /// MTU of the underlay network; see [`OverlayView::mtu`].
     #[serde(default)]
     pub mtu: Option<u32>,
+}
+
+impl IngressView {
+    /// Returns the network without its ports.
+    #[must_use]
+    pub fn head(&self) -> Self {
+        Self { ports: List::default(), ..self.clone() }
+    }
 }
 
 /// A port that is published on every node.
@@ -247,7 +294,7 @@ pub struct IngressPort {
     /// Port number in the containers.
     pub target: u16,
     /// Running tasks that accept requests.
-    pub backends: Vec<IngressBackend>,
+    pub backends: List<IngressBackend>,
     /// If set, the port is published only on this address of the node that has it.
     #[serde(default)]
     pub host_ip: Option<Ipv4Addr>,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::dataplane::IngressBackend;
 use crate::hosts::{ForwardAuth, HostPath};
+use crate::list::keyed;
 use crate::{FileId, IpNet, ServiceId};
 
 /// ID that no file has. An entry answers with status 503 while a file of a route is missing, so this ID closes the route.
@@ -40,6 +41,12 @@ impl EntryView {
     }
 }
 
+keyed! {
+    Route => (String, String): |route| (route.host.clone(), route.path.clone());
+    EntryCertificate => Vec<String>: |certificate| certificate.names.clone();
+    ChallengeAnswer => (String, String): |answer| (answer.token.clone(), answer.answer.clone());
+}
+
 /// A host name with the tasks that answer its requests.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Route {
@@ -60,7 +67,7 @@ pub struct Route {
     /// Rules for requests, applied before a task gets them.
     #[serde(default)]
     pub rules: Rules,
-    /// Running tasks that accept requests.
+    /// Running tasks that accept requests, sorted by address.
     pub backends: Vec<IngressBackend>,
 }
 

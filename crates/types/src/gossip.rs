@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::dataplane::{DataPlane, IngressBackend, IngressView, OverlayView};
+use crate::dataplane::{DataPlane, IngressBackend, IngressView, OverlayView, Peer};
 use crate::entry::EntryView;
 use crate::{NetworkId, NodeId, TaskId};
 
@@ -43,10 +43,8 @@ fn is_out(ended: &BTreeMap<NodeId, Gossip>, network: NetworkId, node: NodeId, ad
 
 /// Removes addresses from the endpoints and load balancers of an overlay network.
 fn remove(view: &mut OverlayView, gone: &BTreeSet<Ipv4Addr>) {
-    view.endpoints.retain(|e| !gone.contains(&e.addr));
-    for service in &mut view.services {
-        service.backends.retain(|addr| !gone.contains(addr));
-    }
+    gone.iter().for_each(|addr| view.endpoints.remove(addr));
+    view.services.change_each(|service| gone.iter().for_each(|addr| service.backends.remove(addr)));
 }
 
 impl DataPlane {
@@ -55,13 +53,25 @@ impl DataPlane {
         self.shown.iter().find(|n| n.spec.ingress).map(|n| n.id)
     }
 
+    /// Returns the peers that may send requests to any of these addresses: all of them for the ingress network, and otherwise those
+    /// with a container on the network.
+    pub fn users_of<'a>(&self, addresses: impl Iterator<Item = &'a (NetworkId, Ipv4Addr)>) -> Vec<&Peer> {
+        let networks: BTreeSet<NetworkId> = addresses.map(|(network, _)| *network).collect();
+        if self.ingress_network().is_some_and(|id| networks.contains(&id)) {
+            return self.peers.iter().collect();
+        }
+        let endpoints = self.networks.iter().filter(|view| networks.contains(&view.id)).flat_map(|view| &view.endpoints);
+        let nodes: BTreeSet<NodeId> = endpoints.map(|endpoint| endpoint.node).collect();
+        nodes.iter().filter_map(|node| self.peers.get(node)).collect()
+    }
+
     /// Returns the task or container that uses an address.
     fn holder(&self, network: NetworkId, addr: Ipv4Addr) -> Option<Holder<'_>> {
         if self.ingress_network() == Some(network) {
             return self.ingress_backends().find(|b| b.addr == addr).map(|b| Holder::Task(b.task));
         }
         let view = self.networks.iter().find(|v| v.id == network)?;
-        view.endpoints.iter().find(|e| e.addr == addr).map(|e| Holder::Named(&e.task_name))
+        view.endpoints.get(&addr).map(|e| Holder::Named(&e.task_name))
     }
 
     /// Returns true if the same task or container uses an address in both data planes.
@@ -98,7 +108,7 @@ impl DataPlane {
                 .collect();
             if !gone.is_empty() {
                 let remains = |b: &IngressBackend| !gone.contains(&b.addr);
-                let published = |v: &mut IngressView| v.ports.iter_mut().for_each(|p| p.backends.retain(remains));
+                let published = |v: &mut IngressView| v.ports.change_each(|p| gone.iter().for_each(|addr| p.backends.remove(addr)));
                 let routed = |v: &mut EntryView| v.routes.iter_mut().for_each(|r| r.backends.retain(remains));
                 self.ingress = self.ingress.map(|view| view.with(published));
                 self.entry = self.entry.map(|view| view.with(routed));
@@ -128,7 +138,7 @@ mod tests {
             aliases: Vec::new(),
         };
         let service =
-            ServiceView { name: "web".into(), aliases: Vec::new(), vip: None, backends: vec![A, B], ports: Vec::new() };
+            ServiceView { name: "web".into(), aliases: Vec::new(), vip: None, backends: [A, B].into(), ports: Vec::new() };
         let network = OverlayView {
             id: NetworkId(1),
             name: "net".into(),
@@ -139,8 +149,8 @@ mod tests {
             internal: false,
             encrypted: false,
             mtu: None,
-            endpoints: vec![endpoint(A, 1), endpoint(B, 2)],
-            services: vec![service],
+            endpoints: [endpoint(A, 1), endpoint(B, 2)].into(),
+            services: [service].into(),
             pairing: None,
         };
         let backend = |addr, node| IngressBackend { addr, node: NodeId(node), task: Some(TaskId(node)) };
@@ -148,7 +158,7 @@ mod tests {
             protocol: Protocol::Tcp,
             published: 80,
             target: 8000,
-            backends: vec![backend(A, 1), backend(B, 2)],
+            backends: [backend(A, 1), backend(B, 2)].into(),
             host_ip: None,
             prefer_local: false,
             counted: false,
@@ -162,7 +172,7 @@ mod tests {
             ingress: Some(SharedPart::new(IngressView {
                 vni: 4096,
                 subnet,
-                ports: vec![port],
+                ports: [port].into(),
                 pairing: None,
                 encrypted: false,
                 mtu: None,
@@ -181,17 +191,17 @@ mod tests {
         let left = plane().without(&report(1, &[(1, A), (9, A)]), &plane());
         let network = &left.networks[0];
         assert_eq!(network.endpoints.iter().map(|e| e.addr).collect::<Vec<_>>(), [B]);
-        assert_eq!(network.services[0].backends, [B]);
-        assert_eq!(left.ingress.unwrap().ports[0].backends.iter().map(|b| b.addr).collect::<Vec<_>>(), [B]);
+        assert_eq!(network.services.first().unwrap().backends, [B].into());
+        assert_eq!(left.ingress.unwrap().ports.first().unwrap().backends.iter().map(|b| b.addr).collect::<Vec<_>>(), [B]);
         // The same address on another network belongs to another endpoint.
         let left = plane().without(&report(1, &[(9, A)]), &plane());
-        assert_eq!((left.networks[0].endpoints.len(), left.ingress.unwrap().ports[0].backends.len()), (2, 1));
+        assert_eq!((left.networks[0].endpoints.len(), left.ingress.unwrap().ports.first().unwrap().backends.len()), (2, 1));
     }
 
     #[test]
     fn ended_tasks_are_removed_from_host_names() {
         let mut routed = plane();
-        let backends = routed.ingress.take().expect("published").ports[0].backends.clone();
+        let backends = routed.ingress.take().expect("published").ports.first().unwrap().backends.iter().copied().collect();
         let route = Route {
             host: "app.test".into(),
             path: "/".into(),
@@ -208,6 +218,14 @@ mod tests {
     }
 
     #[test]
+    fn reports_go_only_to_nodes_on_the_network() {
+        let peer = |n| Peer { node: NodeId(n), addr: A, ingress_addr: B, wireguard: None, ipv6: None };
+        let plane = DataPlane { peers: [peer(2), peer(3)].into(), ..plane() };
+        let users = |network| plane.users_of([(NetworkId(network), A)].iter()).iter().map(|p| p.node.0).collect::<Vec<_>>();
+        assert_eq!([users(1), users(9), users(5)], [vec![2], vec![2, 3], vec![]]);
+    }
+
+    #[test]
     fn reports_about_tasks_of_other_nodes_are_ignored() {
         assert_eq!(plane().without(&report(2, &[(1, A), (9, A)]), &plane()), plane());
         assert_eq!(plane().without(&report(1, &[]), &plane()), plane());
@@ -216,11 +234,11 @@ mod tests {
     #[test]
     fn reports_do_not_apply_to_reused_addresses() {
         let mut new = plane();
-        new.networks[0] = new.networks[0].with(|v| v.endpoints[0].task_name = "web.1.new".to_owned());
+        new.networks[0] = new.networks[0].with(|v| v.endpoints.change_each(|e| e.task_name.push_str(".new")));
         let both = report(1, &[(1, A), (9, A)]);
         let left = new.clone().without(&both, &plane());
-        assert_eq!((left.networks[0].endpoints.len(), left.ingress.unwrap().ports[0].backends.len()), (2, 1));
-        new.ingress = new.ingress.map(|v| v.with(|v| v.ports[0].backends[0].task = Some(TaskId(7))));
+        assert_eq!((left.networks[0].endpoints.len(), left.ingress.unwrap().ports.first().unwrap().backends.len()), (2, 1));
+        new.ingress = new.ingress.map(|v| v.with(|v| v.ports.change_each(|p| p.backends.change_each(|b| b.task = Some(TaskId(7))))));
         assert_eq!(new.clone().without(&both, &plane()), new);
         // The same holds if the address was not in use when the report was made.
         let none = DataPlane { shown: plane().shown, ..DataPlane::default() };

@@ -45,6 +45,9 @@ pub enum AgentMessage {
         /// tasks wait until a timeout.
         #[serde(default)]
         refusals: bool,
+        /// The agent's [`crate::edits::EDITS_FORMAT`]. 0 for older releases, which do not support [`ManagerMessage::Edits`].
+        #[serde(default)]
+        edits: u32,
     },
     /// Host properties, sent after each change.
     Description(crate::object::NodeDescription),
@@ -178,4 +181,7 @@ pub enum ManagerMessage {
         /// Reason, for display to users.
         why: String,
     },
+    /// Changes to the network configuration, and the digest of the result. An agent that gets another digest opens a new session,
+    /// which starts with the complete configuration.
+    Edits(crate::edits::PlaneEdits, u64),
 }

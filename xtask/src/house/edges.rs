@@ -7,7 +7,7 @@ use serde_json::Value;
 /// The crates of this workspace that each crate may depend on. Everything else is forbidden.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("units", &[]),
-    ("types", &["units"]),
+    ("types", &["units", "msgpack"]),
     ("options", &["types", "units"]),
     ("msgpack", &[]),
     ("state", &["options", "types", "msgpack"]),

@@ -81,7 +81,7 @@ fn mesh_endpoint(network: &Network, node: NodeId, address: Ipv4Addr) -> Value {
 /// Returns the services on an overlay network with their running tasks.
 fn services(view: &OverlayView, nodes: &BTreeMap<NodeId, Ipv4Addr>) -> Value {
     let task = |address: &Ipv4Addr| {
-        let endpoint = view.endpoints.iter().find(|endpoint| endpoint.addr == *address)?;
+        let endpoint = view.endpoints.get(address)?;
         let host = nodes.get(&endpoint.node)?;
         Some(json!({
             "Name": endpoint.task_name, "EndpointID": endpoint.container, "EndpointIP": address, "Info": {"Host IP": host},

@@ -37,12 +37,12 @@ fn tables(services: &[ServiceView]) -> NetnsState {
         internal: false,
         encrypted: false,
         mtu: None,
-        endpoints: Vec::new(),
-        services: services.to_vec(),
+        endpoints: [].into(),
+        services: services.iter().cloned().collect(),
         pairing: None,
     };
     let plane = DataPlane { networks: vec![SharedPart::new(view)], ..DataPlane::default() };
-    let member = SwarmMember { node: NodeId(1), addr: underlay(1), mtu: 1500, plane, drained: Default::default() };
+    let member = SwarmMember::new(NodeId(1), underlay(1), 1500, plane);
     let endpoint = Endpoint {
         attach: EndpointNetwork::Overlay(OVERLAY.to_string()),
         ifname: "eth0".to_owned(),
@@ -100,7 +100,7 @@ pub(super) fn bench(host: &Host, services: &[ServiceView]) -> Done<()> {
     // Adds and removes one backend of one service.
     let mut fewer = services.to_vec();
     if let Some(service) = fewer.last_mut() {
-        service.backends.pop();
+        service.backends = service.backends.iter().take(service.backends.len() - 1).copied().collect();
     }
     let fewer = tables(&fewer);
     let (there, back) = (diff(&desired, &fewer), diff(&fewer, &desired));

@@ -223,7 +223,7 @@ impl Testbed {
             encrypted: false,
             mtu: None,
             endpoints: tasks.iter().map(|t| endpoint(overlay(t.0), t)).collect(),
-            services: services.to_vec(),
+            services: services.iter().cloned().collect(),
             pairing: None,
         };
         let encrypted = OverlayView {
@@ -235,7 +235,7 @@ impl Testbed {
             more_subnets: Vec::new(),
             encrypted: true,
             endpoints: tasks.iter().map(|t| endpoint(sealed(t.0), t)).collect(),
-            services: Vec::new(),
+            services: [].into(),
             ..open.clone()
         };
         Ok(DataPlane {

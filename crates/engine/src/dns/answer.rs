@@ -224,7 +224,7 @@ mod tests {
     fn srv_query_returns_port_and_task_names() {
         let mut table = table(1);
         let own = Ipv4Addr::new(10, 0, 0, 1);
-        table.networks[0].services.insert("_http._tcp.my_web".to_owned(), (8080, BTreeSet::from([own])));
+        table.networks[0].services.insert("_http._tcp.my_web".to_owned(), (8080, BTreeSet::from([own]).into()));
         let got = answer(&query("_HTTP._tcp.my_web.n", TYPE::SRV), &table, true, 0);
         let reply = reply(&got);
         let [ResourceRecord { rdata: RData::SRV(srv), .. }] = &reply.answers[..] else { panic!("{reply:?}") };

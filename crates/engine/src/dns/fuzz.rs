@@ -13,8 +13,8 @@ pub fn responses(message: &[u8]) -> Vec<(Vec<u8>, bool)> {
     // More addresses than fit into a plain UDP response.
     let addresses: BTreeSet<Ipv4Addr> = (1..=40).map(|last| Ipv4Addr::new(10, 0, 0, last)).collect();
     net.add("web", addresses.iter().map(|addr| (*addr).into()).chain([Ipv6Addr::LOCALHOST.into()]));
-    net.reverse.extend(addresses.iter().map(|addr| ((*addr).into(), format!("web.{}", addr.octets()[3]))));
-    net.services.insert("_http._tcp.web".to_owned(), (80, addresses));
+    net.reverse.extend(addresses.iter().map(|addr| (*addr, format!("web.{}", addr.octets()[3]))));
+    net.services.insert("_http._tcp.web".to_owned(), (80, addresses.into()));
     let closed = DnsTable { networks: vec![net], upstream: Vec::new() };
     // Nothing is sent to it.
     let upstream = vec![Upstream { server: (Ipv4Addr::LOCALHOST, 53).into(), from_container: false }];

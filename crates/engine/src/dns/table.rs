@@ -1,28 +1,31 @@
 //! DNS records of a container: the names on each of its networks, in order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use imbl::OrdMap;
 
 use super::forward::Upstream;
 
-/// Names on one network.
+/// Names on one network. Clones share their unchanged parts.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NetNames {
     /// Name of the network, which is also accepted as a suffix (`web.mynet`).
     pub network: String,
     /// Addresses by lower-case name. A known name without addresses has an empty set.
-    pub names: BTreeMap<String, BTreeSet<IpAddr>>,
+    pub names: OrdMap<String, Arc<BTreeSet<IpAddr>>>,
     /// Names by address.
-    pub reverse: BTreeMap<IpAddr, String>,
+    pub reverse: OrdMap<IpAddr, String>,
     /// Port and IPv4 addresses of the tasks, by `_port._protocol.name` in lower case.
-    pub services: BTreeMap<String, (u16, BTreeSet<Ipv4Addr>)>,
+    pub services: OrdMap<String, (u16, Arc<BTreeSet<Ipv4Addr>>)>,
 }
 
 impl NetNames {
     /// Adds addresses to a name. Names are case-insensitive.
     pub fn add(&mut self, name: &str, addrs: impl IntoIterator<Item = IpAddr>) {
         if !name.is_empty() {
-            self.names.entry(name.to_ascii_lowercase()).or_default().extend(addrs);
+            Arc::make_mut(self.names.entry(name.to_ascii_lowercase()).or_default()).extend(addrs);
         }
     }
 }
@@ -43,7 +46,7 @@ impl DnsTable {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         self.networks.iter().find_map(|net| {
             let suffix = format!(".{}", net.network.to_ascii_lowercase());
-            net.names.get(&name).or_else(|| net.names.get(name.strip_suffix(&suffix)?))
+            net.names.get(&name).or_else(|| net.names.get(name.strip_suffix(&suffix)?)).map(Arc::as_ref)
         })
     }
 

@@ -1,16 +1,16 @@
 //! Applies the desired network state, and adopts the state left by a previous daemon.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 use skep_host_api::net::{FoundObjects, KernelError};
 use skep_netplan::drift::{Difference, unlearn};
 use skep_netplan::facts::{EndpointNetwork, Facts};
 use skep_netplan::instance::is_daemon_link;
 use skep_netplan::nft::rule::{SCTP, UDP};
-use skep_netplan::nft::{Datum, Family, Table};
-use skep_netplan::state::LinkKind;
-use skep_netplan::{NetnsState, NetworkStep, Ns, absorb, diff, host, overlay, sandbox};
+use skep_netplan::nft::{Datum, Elements, Family};
+use skep_netplan::state::{LinkKind, changes};
+use skep_netplan::{NetnsState, NetworkStep, Ns, absorb, diff};
 use skep_types::spec::Protocol;
 
 use super::core::Core;
@@ -75,20 +75,21 @@ impl Core {
     /// before containers.
     pub(super) fn desired(&self, facts: &Facts, picked: &dyn Fn(&Ns) -> bool) -> BTreeMap<Ns, NetnsState> {
         let mut desired = BTreeMap::new();
+        let mut planner = self.planner.borrow_mut();
         if picked(&Ns::Host) {
-            desired.insert(Ns::Host, host::host(facts));
+            desired.insert(Ns::Host, planner.host(facts));
         }
         let endpoints = facts.containers.iter().flat_map(|c| &c.endpoints);
         for id in endpoints.filter_map(|e| if let EndpointNetwork::Overlay(id) = &e.attach { Some(id) } else { None }) {
             let ns = Ns::of_overlay(id);
             if picked(&ns)
-                && let Some(state) = overlay::overlay(facts, id)
+                && !desired.contains_key(&ns) && let Some(state) = planner.overlay(facts, id)
             {
                 desired.insert(ns, state);
             }
         }
         for container in facts.containers.iter().filter(|c| picked(&c.ns)) {
-            desired.insert(container.ns.clone(), sandbox::sandbox(facts, container));
+            desired.insert(container.ns.clone(), planner.sandbox(facts, container));
         }
         desired
     }
@@ -97,9 +98,10 @@ impl Core {
         let applied = self.applied.entry(ns.clone()).or_default();
         let steps = diff(applied, desired);
         if steps.is_empty() {
+applied.share(desired);
             return;
         }
-        let (before, closed) = (targets(applied), loose_ports(applied));
+        let (before, closed) = (target_maps(applied), loose_ports(applied));
         let done = self.host.apply(ns, &steps);
         let removed = removed(&steps, &done);
         let mesh = self.instance.mesh();
@@ -112,8 +114,9 @@ impl Core {
                 Err(error) => errors.push(error.into()),
             }
         }
+        applied.share(desired);
         // Delete flows after the map is updated. Otherwise a new flow could still use the old backend.
-        let gone: Vec<IpAddr> = before.difference(&targets(applied)).copied().collect();
+        let gone = removed_targets(&before, &target_maps(applied));
         let opened: BTreeSet<_> = loose_ports(applied).difference(&closed).copied().collect();
         if !gone.is_empty() || !opened.is_empty() {
             let lost = self.member.as_ref().map_or(&[][..], |member| &member.plane.lost);
@@ -249,17 +252,34 @@ fn loose_ports(state: &NetnsState) -> BTreeSet<(Protocol, u16)> {
     sets.flat_map(|set| set.elements.keys()).filter_map(port).collect()
 }
 
-/// Returns the addresses that destinations are translated to.
-fn targets(state: &NetnsState) -> BTreeSet<IpAddr> {
-    let maps = ["be", "pubbe", "local", "entries", "hostany", "hostone"];
-    let of_table = |((family, _), table): (&(Family, String), &Table)| {
-        let values = maps.iter().filter_map(|name| table.sets.get(*name)).flat_map(|set| set.elements.values());
-        let address = |datum: &Datum| match (datum, family) {
-            (Datum::Value(bytes), Family::Ip6) => <[u8; 16]>::try_from(bytes.get(..16)?).ok().map(|b| Ipv6Addr::from(b).into()),
-            (Datum::Value(bytes), _) => <[u8; 4]>::try_from(bytes.get(..4)?).ok().map(|b| Ipv4Addr::from(b).into()),
-            _ => None,
-        };
-        values.filter_map(address).collect::<Vec<IpAddr>>()
+/// The maps whose values are the addresses that destinations are translated to, by family and name.
+type TargetMaps = BTreeMap<(Family, &'static str), Elements>;
+
+fn target_maps(state: &NetnsState) -> TargetMaps {
+    let mut maps = TargetMaps::new();
+    for ((family, _), table) in &state.tables {
+        for name in ["be", "pubbe", "local", "entries", "hostany", "hostone"] {
+            maps.extend(table.sets.get(name).map(|set| ((*family, name), set.elements.clone())));
+        }
+    }
+    maps
+}
+
+/// Returns the addresses that no destination is translated to any more.
+fn removed_targets(before: &TargetMaps, after: &TargetMaps) -> Vec<IpAddr> {
+    let address = |datum: &Datum, family: Family| match (datum, family) {
+        (Datum::Value(bytes), Family::Ip6) => bytes.first_chunk::<16>().map(|octets| IpAddr::from(*octets)),
+        (Datum::Value(bytes), _) => bytes.first_chunk::<4>().map(|octets| IpAddr::from(*octets)),
+        _ => None,
     };
-    state.tables.iter().flat_map(of_table).collect()
+    let (mut gone, none) = (BTreeSet::new(), Elements::new());
+    for (key, old) in before {
+        gone.extend(changes(old, after.get(key).unwrap_or(&none)).filter_map(|(_, old, _)| address(old?, key.0)));
+    }
+    if !gone.is_empty() {
+        for addr in after.iter().flat_map(|(key, map)| map.values().filter_map(move |datum| address(datum, key.0))) {
+            gone.remove(&addr);
+        }
+    }
+    gone.into_iter().collect()
 }

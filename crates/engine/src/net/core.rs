@@ -1,23 +1,24 @@
 //! State of the network manager, and its blocking operations on local networks. Only one thread uses it at a time.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use serde::{Deserialize, Serialize};
 use skep_host_api::net::NetHost;
 use skep_netplan::doctor::Features;
 use skep_netplan::facts::{Bridge, ContainerNetworks, Endpoint, EndpointNetwork, Facts, Published, Side, SwarmMember};
 use skep_netplan::state::{ChildKind, IpvlanMode};
 use skep_netplan::version::IpVersion;
-use skep_netplan::{Instance, NetnsState, Ns};
-use skep_types::dataplane::DataPlane;
-use skep_types::{IpNet, NodeId};
+use skep_netplan::{Instance, NetnsState, Ns, Planner};
+use skep_types::IpNet;
 use tokio::sync::Notify;
 
 use super::data_path::BlockedPort;
+use super::member_files::{self, StoredMember};
+use super::swarm_names::SwarmNames;
 use super::proxy::Proxies;
 use super::store::NetworkStore;
 use super::{LocalNetwork, LocalNetworkSpec, NetConfig, NetError, NetworkRequest, Sandbox, options, shown};
@@ -28,18 +29,6 @@ pub(super) const BRIDGE: &str = "bridge";
 /// Name of the network and link through which containers on overlay networks reach other networks.
 pub(super) const GWBRIDGE: &str = "docker_gwbridge";
 const NETWORKS: &str = "networks.json";
-const MEMBER: &str = "member.json";
-
-/// Stored form of [`SwarmMember`].
-#[derive(Serialize, Deserialize)]
-struct SavedMember {
-    node: NodeId,
-    addr: Ipv4Addr,
-    mtu: u32,
-    plane: DataPlane,
-    #[serde(default)]
-    drained: BTreeMap<Ipv4Addr, NodeId>,
-}
 
 /// Returns the requests with fixed addresses of all containers, including stopped ones.
 pub(super) type FixedAddresses = Arc<dyn Fn() -> Vec<NetworkRequest> + Send + Sync>;
@@ -60,9 +49,16 @@ pub(super) struct Core {
     pub(super) networks: BTreeMap<String, LocalNetwork>,
     pub(super) sandboxes: BTreeMap<String, Sandbox>,
     pub(super) member: Option<SwarmMember>,
+    stored_member: Option<StoredMember>,
+    /// Results of earlier plans. Readers use it as well, because it has the numbering of the backends.
+    pub(super) planner: RefCell<Planner>,
+    /// DNS records from the data plane, by network ID.
+    pub(super) swarm_names: RefCell<BTreeMap<String, SwarmNames>>,
     pub(super) applied: BTreeMap<Ns, NetnsState>,
     /// Namespaces that differed from their applied state, or could not be read, when they were last checked.
     pub(super) unsettled: BTreeSet<Ns>,
+    /// Earliest times at which the guard reads namespaces again.
+    pub(super) next_checks: BTreeMap<Ns, Instant>,
     /// True if a change failed and must be tried again.
     pub(super) behind: bool,
     /// Set while another engine uses the port of the routing mesh.
@@ -98,16 +94,13 @@ impl Core {
     ) -> Result<Self, NetError> {
         let store = NetworkStore::open(&config.data_root)?;
         let saved: Vec<LocalNetwork> = store.load_with_copy(NETWORKS)?.unwrap_or_default();
-        let member = store.load::<SavedMember>(MEMBER).unwrap_or_else(|error| {
+        let member = member_files::load(&store).unwrap_or_else(|error| {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "network: cannot load the last data plane; waiting for the managers to send it again"
             );
             None
         });
-        let restored =
-            |m: SavedMember| SwarmMember { node: m.node, addr: m.addr, mtu: m.mtu, plane: m.plane, drained: m.drained };
-        let member = member.map(restored);
         let sandboxes = alive.into_iter().map(|s| (s.request.container_id.clone(), s)).collect();
         let networks = saved.into_iter().map(|n| (n.id.clone(), n)).collect();
         let (applied, resolvers) = (BTreeMap::new(), BTreeMap::new());
@@ -125,8 +118,12 @@ impl Core {
             networks,
             sandboxes,
             member,
+stored_member: None,
+planner: RefCell::default(),
+swarm_names: RefCell::default(),
             applied,
             unsettled: BTreeSet::new(),
+next_checks: BTreeMap::new(),
             behind: false,
             blocked_port: Arc::default(),
             repairs: Arc::default(),
@@ -173,12 +170,11 @@ impl Core {
         self.store.save_with_copy(NETWORKS, &self.networks.values().collect::<Vec<_>>())
     }
 
-    pub(super) fn save_member(&self) -> Result<(), NetError> {
-        let Some(member) = &self.member else { return self.store.remove(MEMBER) };
-        let SwarmMember { node, addr, mtu, plane, drained } = member.clone();
-        // Needed only by the next daemon. After a power loss no containers run, and the managers send the data plane
-        // again, so network updates do not wait for the disk.
-        self.store.save(MEMBER, &SavedMember { node, addr, mtu, plane, drained })
+    pub(super) fn save_member(&mut self) -> Result<(), NetError> {
+        let stored = self.stored_member.take();
+        let Some(member) = &self.member else { return member_files::remove(&self.store) };
+        self.stored_member = Some(member_files::save(&self.store, stored, member)?);
+        Ok(())
     }
 
     pub(super) fn by_name(&self, name: &str) -> Option<&LocalNetwork> {

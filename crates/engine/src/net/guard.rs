@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use skep_host_api::net::{NetHost, TableWatch};
 use skep_netplan::Ns;
@@ -27,6 +27,9 @@ use super::core::Core;
 const TURN: Duration = Duration::from_secs(1);
 /// Number of turns between two checks of sysctls, each time those of the host and of one other namespace.
 const SYSCTLS: u32 = 10;
+/// Minimum time between two checks of a namespace, for each of its neighbours. Skep's own changes make the guard read all entries, too,
+/// which would occupy a host of a large swarm. Up to 200 neighbours, this is less than a turn.
+const PER_NEIGHBOUR: Duration = Duration::from_millis(5);
 /// Minimum pause between checks when another program changes rules continuously.
 const REST: Duration = Duration::from_millis(50);
 
@@ -102,12 +105,18 @@ impl Core {
     /// Restores a namespace if another program may have changed it. Changes of most sysctls are noticed only with `sysctls`.
     fn check(&mut self, ns: &Ns, sysctls: bool) {
         let Some(applied) = self.applied.get(ns) else { return };
+        if self.next_checks.get(ns).is_some_and(|at| Instant::now() < *at) {
+            return;
+        }
+        self.next_checks.retain(|_, at| Instant::now() < *at);
+        let pause = PER_NEIGHBOUR * u32::try_from(applied.neighbours.len()).unwrap_or(u32::MAX);
         // Always call this, because the result refers to the time since the last call.
         let may_differ = self.host.may_differ(ns, applied, sysctls);
         if may_differ || self.unsettled.contains(ns) {
             self.unsettled.insert(ns.clone());
             if self.repair(ns) {
                 self.unsettled.remove(ns);
+                self.next_checks.insert(ns.clone(), Instant::now() + pause);
             }
         }
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use skep_host_api::net::NetHost;
-use skep_netplan::facts::SwarmMember;
 use skep_types::NodeId;
 use skep_types::dataplane::DataPlane;
 use skep_types::wireguard::PublicKey;
@@ -365,23 +364,7 @@ impl NetworkManager {
     /// All failed steps; they are retried automatically.
     #[boxed]
     pub async fn set_dataplane(&self, node: NodeId, addr: Ipv4Addr, plane: DataPlane) -> Result<(), NetError> {
-        let done = self
-            .with(move |core| {
-                let mtu = core.underlay_mtu(addr)?;
-                let drained = core.member.as_ref().map(|m| m.drained.clone()).unwrap_or_default();
-                let former = core.member.as_ref().map(|m| m.plane.clone()).unwrap_or_default();
-                let mut member = SwarmMember { node, addr, mtu, plane: former, drained };
-                member.advance(plane);
-                if core.member.as_ref() != Some(&member) {
-                    core.member = Some(member);
-                    core.save_member()?;
-                }
-                core.gwbridge()?;
-                let errors = core.reconcile(None);
-                core.refresh_tables();
-                NetError::collect(errors)
-            })
-            .await;
+        let done = self.with(move |core| core.set_dataplane(node, addr, plane)).await;
         self.planes.send_modify(|count| *count += 1);
         done
     }

@@ -1,51 +1,61 @@
 //! Builds the DNS records of each container from the local containers and the data plane.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
-use skep_types::dataplane::OverlayView;
-use skep_types::net::Pairing;
 use skep_types::sharing::ContainerLink;
 
 use super::core::{Core, GWBRIDGE};
+use super::swarm_names::SwarmNames;
 use super::{Sandbox, SandboxEndpoint};
 use crate::dns::{DnsTable, HostDns, NetNames, Upstream};
 
 impl Core {
     /// Updates the records of all resolvers.
     pub(super) fn refresh_tables(&self) {
+        let mut networks = BTreeMap::new();
         for (id, resolver) in &self.resolvers {
             if let Some(sandbox) = self.sandboxes.get(id) {
-                resolver.set(self.table(sandbox));
+                resolver.set(self.table_with(sandbox, &mut networks));
             }
         }
+        self.swarm_names.borrow_mut().retain(|id, _| networks.contains_key(id));
     }
 
     /// Returns the records of a container.
     pub(super) fn table(&self, sandbox: &Sandbox) -> DnsTable {
-        let joined = sandbox.endpoints.iter().filter(|e| e.network_name != GWBRIDGE || e.is_overlay());
-        DnsTable { networks: joined.map(|e| self.names(e)).collect(), upstream: self.upstream(sandbox) }
+        self.table_with(sandbox, &mut BTreeMap::new())
     }
 
+    /// Returns the records of a container. `networks` keeps the names on each network for further containers.
+    fn table_with(&self, sandbox: &Sandbox, networks: &mut BTreeMap<String, NetNames>) -> DnsTable {
+        let joined = sandbox.endpoints.iter().filter(|e| e.network_name != GWBRIDGE || e.is_overlay());
+        let names = |endpoint: &SandboxEndpoint| {
+            let mut names = networks.entry(endpoint.network_id.clone()).or_insert_with(|| self.names(endpoint)).clone();
+            add_links(&endpoint.links, &mut names);
+            names
+        };
+        DnsTable { networks: joined.map(names).collect(), upstream: self.upstream(sandbox) }
+    }
+
+    /// Returns the names on the network of an endpoint.
     fn names(&self, endpoint: &SandboxEndpoint) -> NetNames {
-        let mut names = NetNames { network: endpoint.network_name.clone(), ..NetNames::default() };
-        let view = self
-            .member
-            .as_ref()
-            .filter(|_| endpoint.is_overlay())
-            .and_then(|m| m.plane.networks.iter().find(|n| n.id.to_string() == endpoint.network_id));
-        if let Some(view) = view {
-            let pairing = self.member.as_ref().filter(|_| self.ipv6).and_then(|m| m.pairing(view));
-            swarm_names(view, pairing, &mut names);
+        let mut kept = self.swarm_names.borrow_mut();
+        let swarm = kept.entry(endpoint.network_id.clone()).or_default();
+        match self.member.as_ref().zip(self.overlay_view(&endpoint.network_id)) {
+            Some((member, view)) if endpoint.is_overlay() => {
+                swarm.follow(view, if self.ipv6 { member.pairing(view).copied() } else { None });
+            }
+            _ => *swarm = SwarmNames::default(),
         }
-        // For a task, the names and aliases of its service are resolved by the data plane, which knows all tasks.
-        let services = view.map(|v| v.services.as_slice()).unwrap_or_default();
-        let of_service = |name: &str| services.iter().any(|s| s.name == name || s.aliases.iter().any(|a| a == name));
+        let mut names = NetNames { network: endpoint.network_name.clone(), ..swarm.records.clone() };
         for sandbox in self.sandboxes.values() {
             let on = sandbox.endpoints.iter().filter(|e| e.network_id == endpoint.network_id);
             for e in on {
                 let short: String = sandbox.request.container_id.chars().take(12).collect();
                 let own = [&sandbox.request.name, &short, &sandbox.request.hostname];
-                for name in own.into_iter().chain(&e.aliases).filter(|n| !of_service(n)) {
+                // The names of a service are resolved by the data plane, which knows all tasks.
+                for name in own.into_iter().chain(&e.aliases).filter(|n| !swarm.is_reserved(n)) {
                     names.add(name, e.addresses());
                 }
                 for address in e.addresses() {
@@ -53,7 +63,6 @@ impl Core {
                 }
             }
         }
-        add_links(&endpoint.links, &mut names);
         names
     }
 
@@ -82,40 +91,6 @@ fn add_links(links: &[ContainerLink], names: &mut NetNames) {
     names.names.extend(found);
 }
 
-fn swarm_names(view: &OverlayView, pairing: Option<&Pairing>, names: &mut NetNames) {
-    let both = |addr: Ipv4Addr| {
-        let six = pairing.and_then(|p| p.to_v6(addr)).map(IpAddr::from);
-        [IpAddr::from(addr)].into_iter().chain(six)
-    };
-    for service in &view.services {
-        let own = [&service.name].into_iter().chain(&service.aliases);
-        for name in own {
-            let answer: Vec<Ipv4Addr> = service.vip.map_or_else(|| service.backends.clone(), |vip| vec![vip]);
-            names.add(name, answer.into_iter().flat_map(both));
-            names.add(&format!("tasks.{name}"), service.backends.iter().copied().flat_map(both));
-        }
-        for (port, protocol, number) in &service.ports {
-            let full = |name: &String| format!("_{port}._{}.{name}", protocol.as_str()).to_ascii_lowercase();
-            let all = || service.backends.iter().copied().collect();
-            let own = [&service.name].into_iter().chain(&service.aliases);
-            names.services.extend(own.map(|name| (full(name), (*number, all()))));
-        }
-        if let Some(vip) = service.vip {
-            names.reverse.extend(both(vip).map(|addr| (addr, service.name.clone())));
-        }
-    }
-    let of_service = |name: &str| view.services.iter().any(|s| s.name == name || s.aliases.iter().any(|a| a == name));
-    for endpoint in &view.endpoints {
-        let own = [&endpoint.task_name].into_iter().chain(&endpoint.aliases);
-        own.filter(|n| !of_service(n)).for_each(|n| names.add(n, both(endpoint.addr)));
-        if let Some(container) = &endpoint.container {
-            let short: String = container.chars().take(12).collect();
-            names.add(&short, both(endpoint.addr));
-        }
-        names.reverse.extend(both(endpoint.addr).map(|addr| (addr, endpoint.task_name.clone())));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -130,7 +105,7 @@ mod tests {
         names.add("store", [address(3)]);
         let link = |container: &str, alias: &str| ContainerLink { container: container.to_owned(), alias: alias.to_owned() };
         add_links(&[link("DB", "Store"), link("db", "data"), link("gone", "x")], &mut names);
-        let found = |name: &str| names.names.get(name).cloned();
+        let found = |name: &str| names.names.get(name).map(|addresses| (**addresses).clone());
         assert_eq!([found("store"), found("data")], [Some(BTreeSet::from([address(2)])), Some(BTreeSet::from([address(2)]))]);
         assert_eq!(found("x"), None);
     }

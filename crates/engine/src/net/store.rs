@@ -1,7 +1,8 @@
 //! Stores the state of the network manager: local networks, and the last data plane.
 
 use std::fs;
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -61,10 +62,33 @@ impl NetworkStore {
         write_with_copy(&path, value, true).map_err(|e| NetError::host("write", path.display().to_string(), e))
     }
 
-    /// Replaces a file without waiting for the disk.
-    pub(super) fn save<T: Serialize>(&self, name: &str, value: &T) -> Result<(), NetError> {
+    /// Replaces a file without waiting for the disk, and returns its size.
+    pub(super) fn save<T: Serialize>(&self, name: &str, value: &T) -> Result<u64, NetError> {
         let path = self.dir.join(name);
-        write_json(&path, value, false).map_err(|e| NetError::host("write", path.display().to_string(), e))
+        let size = write_json(&path, value, false).and_then(|()| Ok(fs::metadata(&path)?.len()));
+        size.map_err(|e| NetError::host("write", path.display().to_string(), e))
+    }
+
+    /// Appends a line without waiting for the disk, and returns its size.
+    pub(super) fn append_line<T: Serialize>(&self, name: &str, value: &T) -> Result<u64, NetError> {
+        let path = self.dir.join(name);
+        let append = || -> io::Result<u64> {
+            let mut line = serde_json::to_vec(value)?;
+            line.push(b'\n');
+            fs::File::options().append(true).create(true).mode(0o600).open(&path)?.write_all(&line)?;
+            Ok(line.len() as u64)
+        };
+        append().map_err(|e| NetError::host("write", path.display().to_string(), e))
+    }
+
+    /// Reads the lines of a file up to the first invalid one.
+    pub(super) fn load_lines<T: DeserializeOwned>(&self, name: &str) -> Result<Vec<T>, NetError> {
+        let path = self.dir.join(name);
+        match fs::read(&path) {
+            Ok(bytes) => Ok(bytes.split(|byte| *byte == b'\n').map_while(|line| serde_json::from_slice(line).ok()).collect()),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            Err(e) => Err(NetError::host("read", path.display().to_string(), e)),
+        }
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<(), NetError> {

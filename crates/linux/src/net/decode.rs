@@ -100,8 +100,8 @@ fn table(socket: &mut Socket, family: Family, name: &str) -> io::Result<Option<T
         let fields = attrs(&body, 4);
         if find(&fields, 1).map(text).as_deref() == Some(name) {
             let set_name = find(&fields, 2).map(text).unwrap_or_default();
-            let mut set = Set { key: types(number(&fields, 4)), data: data(&fields), elements: BTreeMap::new() };
-            set.elements = elements(socket, number_of, name, &set_name)?;
+            let elements = elements(socket, number_of, name, &set_name)?.into();
+            let set = Set { key: types(number(&fields, 4)), data: data(&fields), elements };
             out.sets.insert(set_name, set);
         }
     }

@@ -8,8 +8,8 @@ use super::*;
 fn routed(own: u8, backends: &[u8]) -> DataPlane {
     let mut plane = plane(own, &TASKS, backends);
     let view = plane.ingress.as_ref().unwrap();
-    let backends = view.ports[0].backends.clone();
-    plane.ingress = Some(view.with(|view| view.ports.clear()));
+    let backends = view.ports.first().unwrap().backends.iter().copied().collect();
+    plane.ingress = Some(view.with(|view| view.ports = [].into()));
     let (host, path, service) = ("app.test".to_owned(), "/".to_owned(), "web".to_owned());
     let route = Route {
         host,

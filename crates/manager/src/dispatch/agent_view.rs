@@ -4,25 +4,34 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skep_state::{Change, Store};
+use skep_state::Store;
 use skep_types::control::{Assignment, KnownTask};
-use skep_types::dataplane::{DataPlane, SharedPart};
-use skep_types::entry::EntryView;
+use skep_types::dataplane::DataPlane;
+use skep_types::edits::EDITS_FORMAT;
 use skep_types::file::{FileSpec, SecretDriverResponse, StoredFile};
-use skep_types::object::{Node, TaskState};
+use skep_types::object::TaskState;
 use skep_types::session::ManagerMessage;
 use skep_types::spec::{PortConfig, Role};
-use skep_types::{FileId, NodeId, ServiceId, TaskId};
+use skep_types::{FileId, NodeId, TaskId};
 
-use super::{assignments, dataplane, progress};
+use super::assignments;
+use super::news::{Dispatched, News};
 use crate::rotation::CertificateMessages;
-use crate::tables::TableUpdate;
 
 /// The fields of an assignment whose changes are sent.
 type SentFields = (TaskState, Vec<PortConfig>);
 
 fn key(a: &Assignment) -> SentFields {
     (a.task.desired, a.ports.clone())
+}
+
+/// One version of the tables, with the shared parts that a node needs of it.
+pub(super) struct Current {
+    pub(super) store: Arc<Store>,
+    /// The message that brings the agent's data plane to this version, unless it is the same.
+    pub(super) plane: Option<ManagerMessage>,
+    entry_files: Arc<Vec<FileId>>,
+    managers: Arc<[(NodeId, String)]>,
 }
 
 /// The state of one agent as known from the messages sent to it.
@@ -32,16 +41,19 @@ pub(crate) struct AgentView {
     /// The tasks that the agent knows from an earlier session, with the state that it last observed.
     known: Vec<KnownTask>,
     /// Digest of the agent's data plane.
-    plane: u64,
-    /// Host names and certificates in the last data plane.
-    entry: Option<SharedPart<EntryView>>,
+    digest: u64,
+    /// The agent's data plane, as the base of the next edits.
+    plane: Option<DataPlane>,
+    supports_edits: bool,
+    /// The certificates and other files of the agent's entry.
+    entry_files: Arc<Vec<FileId>>,
     /// Secrets and configs that the agent has.
     files: BTreeSet<FileId>,
     /// Secrets requested from drivers for the agent's tasks. Each is requested only once, whatever the result.
     requested: BTreeSet<(TaskId, FileId)>,
     /// The requests that have not been sent to drivers yet.
     pending: Vec<(TaskId, FileId)>,
-    managers: Vec<(NodeId, String)>,
+    managers: Arc<[(NodeId, String)]>,
     role: Role,
     certificates: CertificateMessages,
     /// The last change that removed a task of this agent from load balancing, until the agent was notified that all
@@ -61,23 +73,44 @@ impl AgentView {
             node,
             tasks,
             known,
-            plane,
-            entry: None,
+digest: plane, plane: None, supports_edits: false, entry_files: Arc::default(),
             files,
             requested,
             pending,
-            managers: Vec::new(),
+            managers: Arc::default(),
             role,
             certificates,
             drain: None,
         }
     }
 
-    /// Returns the first messages of a session. `planes` builds the agent's data plane, which must be at least as new
-    /// as `store`. The data plane is sent before the tasks that need it.
-    pub(crate) fn initial_messages(&mut self, store: &Store, planes: &dyn Fn() -> DataPlane) -> Vec<ManagerMessage> {
-        let mut out = self.managers(store);
-        let plane = self.plane(planes);
+    /// Sets the version of edits that the agent supports.
+    pub(super) fn with_edits(self, format: u32) -> Self {
+        Self { supports_edits: format == EDITS_FORMAT, ..self }
+    }
+
+    /// Reads what all sessions share. The result must be turned into messages, because its data plane counts as sent.
+    pub(super) fn read(&mut self, dispatched: &mut Dispatched) -> Current {
+        let views = &mut dispatched.views;
+        let plane = views.of_node(self.node);
+        let own = plane.clone().without_own_peer();
+        let digest = own.digest();
+        let message = match &self.plane {
+            _ if digest == self.digest => None,
+            Some(sent) if self.supports_edits => Some(ManagerMessage::Edits(views.edits(sent, &plane), digest)),
+            _ => Some(ManagerMessage::DataPlane(Box::new(own))),
+        };
+        let entry_files = if plane.entry.is_some() { views.entry_files() } else { Arc::default() };
+        self.plane = Some(plane);
+        self.digest = digest;
+        Current { store: views.store.clone(), plane: message, entry_files, managers: dispatched.managers.clone() }
+    }
+
+    /// Returns the first messages of a session. The data plane is sent before the tasks that need it.
+    pub(super) fn initial_messages(&mut self, current: Current) -> Vec<ManagerMessage> {
+        let Current { ref store, plane, entry_files, managers } = current;
+        let mut out = self.managers(managers);
+        self.entry_files = entry_files;
         let (new, old) = self.files(store);
         out.extend(new);
         out.extend(plane);
@@ -105,84 +138,22 @@ impl AgentView {
     }
 
     /// Returns the messages for an agent after changes of the tables.
-    pub(crate) fn changes(
-        &mut self,
-        store: &Store,
-        update: &TableUpdate,
-        planes: &dyn Fn() -> DataPlane,
-    ) -> Vec<ManagerMessage> {
-        let changes = match update {
-            TableUpdate::Changes(c) => c,
-            TableUpdate::Restart => {
-                let mut out = self.managers(store);
-                let plane = self.plane(planes);
-                let (new, old) = self.files(store);
-                out.extend(new);
-                out.extend(plane);
-                out.push(self.follow(store, true));
-                out.extend(old);
-                out.extend(self.all_task_changes(store));
-                out.extend(self.role(store));
-                out.extend(self.certificates(store));
-                return out;
-            }
-        };
-        let (mut tasks, mut services) = (Vec::new(), Vec::<ServiceId>::new());
-        let (mut plane, mut nodes, mut certificates) = (false, false, false);
-        let mut drained = None;
-        for c in changes.iter().flat_map(|c| c.iter()) {
-            plane |= dataplane::affected(c);
-            if let Some(own) = progress::confirmation(c, self.node) {
-                drained = Some(drained.unwrap_or(false) || own);
-            }
-            match c {
-                Change::Task { id, old, new } => {
-                    if old.iter().chain(new).any(|t| t.node == Some(self.node)) {
-                        tasks.push(*id);
-                    }
-                }
-                Change::Service { id, .. } => services.push(*id),
-                Change::Node { id, old, new } => {
-                    nodes |= visible_fields(old.as_deref()) != visible_fields(new.as_deref());
-                    if *id == self.node {
-                        certificates = true;
-                        // Its labels may decide whether it has an entry.
-                        plane |= store.cluster().is_some_and(|cluster| !cluster.entry_nodes.is_empty());
-                    }
-                }
-                Change::Cluster { .. } => certificates = true,
-                Change::Network { .. } | Change::File { .. } | Change::Site { .. } => {}
-            }
-        }
-        for s in services {
-            // The ports of a service may have changed, which are part of its tasks' assignments.
-            tasks.extend(store.tasks_of_service(s).filter(|t| t.node == Some(self.node)).map(|t| t.id));
-        }
-        let mut out = Vec::new();
-        if nodes {
-            out.extend(self.managers(store));
-        }
-        let mut needs_files = !tasks.is_empty();
-        let mut message = None;
-        if plane {
-            let before = self.entry_files();
-            message = self.plane(planes);
-            let now = self.entry_files();
-            needs_files |= before != now || now.iter().any(|file| !self.files.contains(file));
-        }
+    pub(super) fn changes(&mut self, current: Current, news: News) -> Vec<ManagerMessage> {
+        let Current { ref store, plane, entry_files, managers } = current;
+        let mut out = self.managers(managers);
+        let needs_files = news.all_tasks || !news.tasks.is_empty() || self.entry_files != entry_files;
+        self.entry_files = entry_files;
         let (new, old) = if needs_files { self.files(store) } else { Default::default() };
         out.extend(new);
-        out.extend(message);
-        // Sent before the tasks, so that a task to be stopped knows which change to wait for.
-        out.extend(drained.map(|own| self.follow(store, own)));
+        out.extend(plane);
+        if news.confirms {
+            // Sent before the tasks, so that a task to be stopped knows which change to wait for.
+            out.push(self.follow(store, news.drains));
+        }
         out.extend(old);
-        out.extend(self.task_changes(store, tasks));
-        if nodes {
-            out.extend(self.role(store));
-        }
-        if certificates {
-            out.extend(self.certificates(store));
-        }
+        out.extend(if news.all_tasks { self.all_task_changes(store) } else { self.task_changes(store, news.tasks) });
+        out.extend(self.role(store));
+        out.extend(self.certificates(store));
         out
     }
 
@@ -201,9 +172,7 @@ impl AgentView {
     }
 
     /// Returns the differences for these tasks, some of which may be deleted or belong to other nodes.
-    fn task_changes(&mut self, store: &Store, mut ids: Vec<TaskId>) -> Option<ManagerMessage> {
-        ids.sort_unstable();
-        ids.dedup();
+    fn task_changes(&mut self, store: &Store, ids: BTreeSet<TaskId>) -> Option<ManagerMessage> {
         let (mut put, mut remove) = (Vec::new(), Vec::new());
         for id in ids {
             match assignments::of_task(store, self.node, id) {
@@ -224,11 +193,6 @@ impl AgentView {
         (!put.is_empty() || !remove.is_empty()).then_some(ManagerMessage::Changes { put, remove })
     }
 
-    /// The certificates and other files of the agent's entry.
-    fn entry_files(&self) -> Vec<FileId> {
-        self.entry.iter().flat_map(|view| view.files()).collect()
-    }
-
     /// Returns the messages with secrets and configs that the node's tasks and its entry need, each in its own message because
     /// they may be large, and the message that removes those that nothing needs any more. The first ones precede the data plane,
     /// so that the entry has all files that it names; the other one follows.
@@ -237,8 +201,7 @@ impl AgentView {
             return (Vec::new(), None);
         }
         let assignments::NeededFiles { kept: mut needed, driven } = assignments::files_of_node(store, self.node);
-        // The data plane can be newer than `store`. The next change then contains the missing file.
-        needed.extend(self.entry_files().into_iter().filter(|id| store.file(*id).is_some()));
+        needed.extend(self.entry_files.iter());
         let new = needed.iter().filter(|id| !self.files.contains(id)).filter_map(|id| store.file(*id));
         let new: Vec<ManagerMessage> = new.map(|f| ManagerMessage::File(f.clone())).collect();
         self.requested.retain(|pair| driven.contains_key(pair));
@@ -285,23 +248,12 @@ impl AgentView {
         }
     }
 
-    fn managers(&mut self, store: &Store) -> Vec<ManagerMessage> {
-        let managers: Vec<_> = store.nodes().filter_map(|n| n.manager.as_ref().map(|m| (n.id, m.addr.clone()))).collect();
+    fn managers(&mut self, managers: Arc<[(NodeId, String)]>) -> Vec<ManagerMessage> {
         if self.managers == managers {
             return Vec::new();
         }
-        self.managers.clone_from(&managers);
-        vec![ManagerMessage::Managers(managers)]
-    }
-
-    fn plane(&mut self, planes: &dyn Fn() -> DataPlane) -> Option<ManagerMessage> {
-        let plane = planes();
-        self.entry.clone_from(&plane.entry);
-        let digest = plane.digest();
-        if std::mem::replace(&mut self.plane, digest) == digest {
-            return None;
-        }
-        Some(ManagerMessage::DataPlane(Box::new(plane)))
+        self.managers = managers;
+        vec![ManagerMessage::Managers(self.managers.to_vec())]
     }
 
     fn certificates(&mut self, store: &Store) -> Vec<ManagerMessage> {
@@ -317,7 +269,3 @@ impl AgentView {
     }
 }
 
-/// The fields of a node that agents receive in addition to the data plane.
-fn visible_fields(n: Option<&Node>) -> Option<(Role, Option<&str>)> {
-    n.map(|n| (n.role, n.manager.as_ref().map(|m| m.addr.as_str())))
-}

@@ -71,7 +71,7 @@ pub(crate) fn ask(store: &Store, task: TaskId, file: FileId) -> Option<SecretDri
     })
 }
 
-fn is_assigned(t: &Task) -> bool {
+pub(super) fn is_assigned(t: &Task) -> bool {
     t.status.state >= TaskState::Assigned && t.status.state != TaskState::Orphaned
 }
 

@@ -14,13 +14,14 @@ use skep_types::entry::{AuthService, ChallengeAnswer, EntryCertificate, EntryVie
 use skep_types::file::FileKind;
 use skep_types::history::STACK_LABEL;
 use skep_types::hosts::{HostOptions, HostRules, IDENTITY_HEADERS};
+use skep_types::list::{Keyed, List};
 use skep_types::object::{Node, Service};
 use skep_types::site::{Site, own_answer};
 use skep_types::spec::Labels;
-use skep_types::{FileId, NetworkId, ServiceId};
+use skep_types::{FileId, ServiceId};
 
 pub(crate) use self::auth::auth_route;
-use super::dataplane::{backends, counts_connections};
+use super::dataplane::counts_connections;
 use crate::control::own_certificates;
 
 /// True if a node is among those that accept requests for host names.
@@ -66,49 +67,52 @@ pub(super) fn is_awaited(change: &Change) -> bool {
     !answers(new).is_empty() && old.as_deref().map(answers) != Some(answers(new))
 }
 
-/// The part of the data plane for the entries, which all nodes share.
-#[derive(Debug, Default)]
-pub(super) struct Entries {
-    view: Option<SharedPart<EntryView>>,
-    /// The tasks of each service with a host name, so that a change of one task does not require reading those of all services.
-    backends: BTreeMap<ServiceId, Vec<IngressBackend>>,
+/// Whether a change of the data plane can affect more of the entries than the tasks of their routes.
+pub(super) fn needs_rebuild(change: &Change) -> bool {
+    match change {
+        // Any name or alias can be in an address of forward auth.
+        Change::Service { old: Some(old), new: Some(new), .. } => {
+            old.spec.name != new.spec.name
+                || old.spec.task.networks != new.spec.task.networks
+                || hosts::has_host(&old.spec)
+                || hosts::has_host(&new.spec)
+        }
+        Change::Task { .. } | Change::Node { .. } => false,
+        _ => true,
+    }
 }
 
-impl Entries {
-    /// Drops the parts that a change affects.
-    pub(super) fn note(&mut self, change: &Change) {
-        match change {
-            Change::Task { old, new, .. } => {
-                for task in old.iter().chain(new) {
-                    if self.backends.remove(&task.service).is_some() {
-                        self.view = None;
-                    }
-                }
-            }
-            Change::Service { id, old, new } => {
-                // Any name or alias can be in an address of forward auth.
-                let has_same_names =
-                    old.as_ref().zip(new.as_ref()).is_some_and(|(a, b)| a.spec.task.networks == b.spec.task.networks);
-                if !has_same_names || old.iter().chain(new).any(|service| hosts::has_host(&service.spec)) {
-                    self.backends.remove(id);
-                    self.view = None;
-                }
-            }
-            Change::Network { .. } | Change::Cluster { .. } => *self = Self::default(),
-            Change::Site { .. } => self.view = None,
-            Change::Node { .. } | Change::File { .. } => {}
-        }
-    }
+/// The tasks of each service that accept requests over the ingress network.
+pub(super) type Backends = BTreeMap<ServiceId, List<IngressBackend>>;
 
-    /// Returns the view for all nodes. `None` if no service has a host name.
-    pub(super) fn view(&mut self, store: &Store) -> Option<SharedPart<EntryView>> {
-        store.hosts().next()?;
-        if self.view.is_none() {
-            let ingress = store.ingress()?.id;
-            self.view = Some(SharedPart::new(build(store, ingress, &mut self.backends)));
-        }
-        self.view.clone()
+fn backends_of(backends: &Backends, service: ServiceId) -> Vec<IngressBackend> {
+    backends.get(&service).into_iter().flatten().copied().collect()
+}
+
+/// Returns the view for all nodes. `None` if no service has a host name.
+pub(super) fn view(store: &Store, backends: &Backends) -> Option<SharedPart<EntryView>> {
+    (store.hosts().next().is_some() && store.ingress().is_some()).then(|| SharedPart::new(build(store, backends)))
+}
+
+/// Returns the view with the current tasks of these services.
+pub(super) fn with_backends(
+    view: &SharedPart<EntryView>,
+    store: &Store,
+    services: &BTreeSet<ServiceId>,
+    backends: &Backends,
+) -> SharedPart<EntryView> {
+    let routed = services.iter().filter(|id| !store.options(**id).hosts().is_empty()).filter_map(|id| store.service(*id));
+    let by_name: BTreeMap<&str, ServiceId> = routed.map(|service| (service.spec.name.as_str(), service.id)).collect();
+    if by_name.is_empty() {
+        return view.clone();
     }
+    view.with(|view| {
+        for route in &mut view.routes {
+            if let Some(service) = by_name.get(route.service.as_str()) {
+                route.backends = backends_of(backends, *service);
+            }
+        }
+    })
 }
 
 /// Returns the rules for a host name with the IDs of their files. A missing file closes the route: without the route, its requests would
@@ -147,7 +151,7 @@ fn identity_headers(groups: &[HostOptions]) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<IngressBackend>>) -> EntryView {
+fn build(store: &Store, backends: &Backends) -> EntryView {
     let (mut view, mut requested) = (EntryView::default(), BTreeSet::new());
     let own = own_certificates(store);
     // The hosts are sorted by host name and path.
@@ -167,7 +171,7 @@ fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<I
             protocol: options.protocol,
             redirects: options.redirects,
             rules: Rules { identity: identity_headers(groups), ..rules(store, service, &name.host, &options.rules) },
-            backends: kept.entry(id).or_insert_with(|| backends(store, service, ingress)).clone(),
+            backends: backends_of(backends, id),
         });
     }
     let mut by_file: BTreeMap<FileId, Vec<String>> = BTreeMap::new();
@@ -187,7 +191,8 @@ fn build(store: &Store, ingress: NetworkId, kept: &mut BTreeMap<ServiceId, Vec<I
         view.answers.push(own_answer(cluster.id));
         view.trusted_proxies.clone_from(&cluster.trusted_proxies);
     }
-    view.answers.sort_by(|a, b| a.token.cmp(&b.token));
+    view.answers.sort_by_key(Keyed::key);
+view.answers.dedup();
     view.certificates.sort_by(|a, b| a.names.cmp(&b.names));
     view
 }

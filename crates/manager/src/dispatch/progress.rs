@@ -1,9 +1,9 @@
 //! Tracks which table changes the networks of all agents have applied, so that a task is stopped only when no node
-//! sends requests to it. Each session records what its agent received and applied. Each manager reports the minimum of
+//! sends requests to it. Only the agents whose data plane has changed must confirm. Each manager reports the minimum of
 //! its sessions to the leader, which returns the minimum of all managers. A change never counts as applied while a
 //! connected agent has not applied it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -14,7 +14,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::dataplane::serves;
-use super::entry;
 
 /// A manager that has not reported for this long is ignored: its agents have moved to other managers, or are cut off as
 /// well. Several times the report interval.
@@ -26,50 +25,50 @@ pub(crate) fn drained_node(change: &Change) -> Option<NodeId> {
     (serves(old) && !serves(new) && !new.status.state.is_terminal()).then_some(new.node)?
 }
 
-/// Returns whether the agents must confirm a change, and if so, whether it stops a task of `node`.
-pub(crate) fn confirmation(change: &Change, node: NodeId) -> Option<bool> {
-    match drained_node(change) {
-        Some(drained) => Some(drained == node),
-        None => entry::is_awaited(change).then_some(false),
-    }
-}
-
-/// The progress of one agent.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct AgentProgress {
-    /// All changes up to this index were sent.
-    sent: u64,
-    /// The agent was asked to confirm this index.
+/// The progress of an agent whose confirmation is missing.
+#[derive(Debug, Clone, Copy)]
+struct Unconfirmed {
+    /// The agent has applied all changes up to this index.
+    applied: u64,
+    /// The agent must confirm this index.
     requested: u64,
-    /// The agent confirmed this index.
-    confirmed: u64,
-}
-
-impl AgentProgress {
-    fn sent(&mut self, index: u64, requested: bool) {
-        if requested {
-            // All earlier changes are confirmed, so continue from the last one that was sent.
-            if self.confirmed >= self.requested {
-                self.confirmed = self.sent;
-            }
-            self.requested = index;
-        }
-        self.sent = index;
-    }
-
-    fn applied(&self) -> u64 {
-        if self.confirmed >= self.requested { self.sent } else { self.confirmed }
-    }
 }
 
 #[derive(Debug, Default)]
 struct ProgressState {
-    sessions: BTreeMap<u64, AgentProgress>,
-    next: u64,
+    /// Number of open sessions.
+    sessions: usize,
+    /// Number of the latest session.
+    latest: u64,
+    /// Index of the last change that was passed to the sessions. It is the progress of all agents that have nothing to confirm.
+    dispatched: u64,
+    /// The other agents, by session.
+    unconfirmed: BTreeMap<u64, Unconfirmed>,
+    /// The same as pairs of applied index and session, so that the first one is the minimum.
+    by_applied: BTreeSet<(u64, u64)>,
     /// On the leader: the reports of other managers.
     managers: BTreeMap<NodeId, (u64, Instant)>,
     /// The last change that removed a running task from load balancing.
     drain: u64,
+}
+
+impl ProgressState {
+    fn expect(&mut self, session: u64, open: Unconfirmed) {
+        self.unconfirmed.insert(session, open);
+        self.by_applied.insert((open.applied, session));
+    }
+
+    fn take(&mut self, session: u64) -> Option<Unconfirmed> {
+        let open = self.unconfirmed.remove(&session)?;
+        self.by_applied.remove(&(open.applied, session));
+        Some(open)
+    }
+
+    fn minimum(&self) -> u64 {
+        // Without agents there is nothing to wait for.
+        let idle = if self.sessions == 0 { u64::MAX } else { self.dispatched };
+        self.by_applied.first().map_or(idle, |(applied, _)| *applied)
+    }
 }
 
 /// The progress of all agents.
@@ -94,18 +93,33 @@ impl NetworkProgress {
         lock(&self.inner)
     }
 
-    /// Registers the session of a new agent.
-    pub(crate) fn session(&self) -> SessionProgress<'_> {
+    /// Registers the session of a new agent, which must confirm its first data plane.
+    pub(super) fn session(&self) -> SessionProgress<'_> {
         let mut inner = self.lock();
-        inner.next += 1;
-        let number = inner.next;
-        inner.sessions.insert(number, AgentProgress::default());
+        inner.sessions += 1;
+        inner.latest += 1;
+        let (number, requested) = (inner.latest, inner.dispatched);
+        inner.expect(number, Unconfirmed { applied: 0, requested });
         SessionProgress { progress: self, number }
     }
 
-    /// The minimum of all agents on this manager. Without agents there is nothing to wait for.
+    /// Records that the changes up to `index` were passed to the sessions. If one of them is awaited, `confirming` has the sessions
+    /// whose agents must confirm it.
+    pub(super) fn dispatched(&self, index: u64, confirming: Option<&[u64]>) {
+        let mut inner = self.lock();
+        let before = std::mem::replace(&mut inner.dispatched, index);
+        let Some(sessions) = confirming else { return };
+        for session in sessions {
+            let applied = inner.take(*session).map_or(before, |earlier| earlier.applied);
+            inner.expect(*session, Unconfirmed { applied, requested: index });
+        }
+        inner.drain = index;
+        self.urgent.notify_one();
+    }
+
+    /// The minimum of all agents on this manager.
     pub(crate) fn local_minimum(&self) -> u64 {
-        self.lock().sessions.values().map(AgentProgress::applied).min().unwrap_or(u64::MAX)
+        self.lock().minimum()
     }
 
     /// Whether a task is waiting for agents.
@@ -118,7 +132,7 @@ impl NetworkProgress {
         let mut inner = self.lock();
         inner.managers.retain(|_, (_, at)| now.saturating_duration_since(*at) < STALE);
         inner.managers.insert(manager, (applied, now));
-        let local = inner.sessions.values().map(AgentProgress::applied);
+        let local = [inner.minimum()];
         // Without any agents, the result is the index that the leader has applied.
         let all = inner.managers.values().map(|(f, _)| *f).chain(local).min().unwrap_or(leader_applied).min(leader_applied);
         drop(inner);
@@ -141,30 +155,20 @@ impl NetworkProgress {
 #[derive(Debug)]
 pub(crate) struct SessionProgress<'a> {
     progress: &'a NetworkProgress,
-    number: u64,
+    pub(super) number: u64,
 }
 
 impl SessionProgress<'_> {
-    /// Records that the agent received all changes up to `index`. With `requested`, it was also asked to confirm them.
-    pub(crate) fn sent(&self, index: u64, requested: bool) {
-        let mut inner = self.progress.lock();
-        if let Some(p) = inner.sessions.get_mut(&self.number) {
-            p.sent(index, requested);
-        }
-        if requested && inner.drain < index {
-            inner.drain = index;
-            self.progress.urgent.notify_one();
-        }
-    }
-
     /// Records a confirmation.
     pub(crate) fn confirmed(&self, index: u64) {
         let mut inner = self.progress.lock();
-        if let Some(p) = inner.sessions.get_mut(&self.number) {
-            p.confirmed = p.confirmed.max(index);
+        let was_behind = inner.minimum() < inner.drain;
+        if let Some(open) = inner.take(self.number).filter(|open| index < open.requested) {
+            inner.expect(self.number, Unconfirmed { applied: open.applied.max(index), ..open });
         }
-        let least = inner.sessions.values().map(AgentProgress::applied).min();
-        if least.is_some_and(|l| l >= inner.drain) {
+        let has_caught_up = was_behind && inner.minimum() >= inner.drain;
+        drop(inner);
+        if has_caught_up && self.progress.is_awaited() {
             self.progress.urgent.notify_one();
         }
     }
@@ -172,7 +176,9 @@ impl SessionProgress<'_> {
 
 impl Drop for SessionProgress<'_> {
     fn drop(&mut self) {
-        self.progress.lock().sessions.remove(&self.number);
+        let mut inner = self.progress.lock();
+        inner.take(self.number);
+        inner.sessions -= 1;
     }
 }
 
@@ -184,24 +190,22 @@ mod tests {
     fn minimum_follows_slowest_agent() {
         let f = NetworkProgress::default();
         let (a, b) = (f.session(), f.session());
-        a.sent(5, true);
-        b.sent(5, true);
+        let both = [a.number, b.number];
+        f.dispatched(5, Some(&both));
         assert_eq!(f.local_minimum(), 0);
         a.confirmed(5);
-        a.sent(7, false);
+        f.dispatched(7, None);
         assert_eq!(f.local_minimum(), 0);
         b.confirmed(5);
-        assert_eq!(f.local_minimum(), 5, "b has not received 7 yet");
-        b.sent(8, true);
-        a.sent(8, true);
-        assert_eq!(f.local_minimum(), 5);
+        assert_eq!(f.local_minimum(), 7, "7 needs no confirmation");
+        f.dispatched(8, Some(&both));
+        f.dispatched(9, Some(&[a.number]));
         a.confirmed(8);
-        b.sent(9, false);
-        assert_eq!(f.local_minimum(), 5, "8 is not confirmed yet");
+        assert_eq!(f.local_minimum(), 7, "b has not confirmed 8 yet");
         b.confirmed(8);
         assert_eq!(f.local_minimum(), 8);
         drop(a);
-        assert_eq!(f.local_minimum(), 9);
+        assert_eq!(f.local_minimum(), 9, "9 does not concern b");
         drop(b);
         assert_eq!(f.local_minimum(), u64::MAX);
     }
@@ -210,7 +214,7 @@ mod tests {
     fn silent_manager_is_ignored() {
         let f = NetworkProgress::default();
         let (s, now) = (f.session(), Instant::now());
-        s.sent(3, true);
+        f.dispatched(3, Some(&[s.number]));
         assert!(f.is_awaited());
         s.confirmed(3);
         assert_eq!(f.report(NodeId(2), 1, 3, now), 1);

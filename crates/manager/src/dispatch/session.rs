@@ -23,27 +23,23 @@ use skep_pki::Identity;
 use skep_types::NodeId;
 use skep_types::attach::{AttachmentRequests, AttachmentResponse};
 use skep_types::control::ControlRequest;
-use skep_types::logs::LogRequest;
 use skep_types::session::{AgentMessage, ManagerMessage};
-use skep_types::tunnel::TunnelRequest;
 use skep_wire::{AgentStream, ControlAnswer, ControlCall, Registration};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::StreamExt;
-use tokio_stream::wrappers::BroadcastStream;
 
 use super::agent_view::AgentView;
 use super::attach::limit_requests;
 use super::claims::address;
 use super::limits::{MAX_STATUSES, limit_description};
-use super::progress::SessionProgress;
+use super::mailboxes::Mailbox;
 use super::secrets::{self, SecretAnswer};
 use crate::liveness::HEARTBEAT;
 use crate::pace::Heartbeats;
 use crate::shared::Shared;
 use crate::statuses::Batch;
-use crate::tables::Watcher;
 
 /// Maximum time until an agent sends its first message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -97,9 +93,9 @@ pub(crate) async fn session(
     out: mpsc::Sender<ManagerMessage>,
 ) {
     let node = identity.node;
-    if let Ok((session, watcher, committed)) = AgentSession::open(shared, identity, peer, &mut incoming, Outbox(out)).await {
+    if let Ok((session, committed)) = AgentSession::open(shared, identity, peer, &mut incoming, Outbox(out)).await {
         // Every session ends with `Ended`.
-        let _ = session.run(incoming, watcher, committed).await;
+        let _ = session.run(incoming, committed).await;
         tracing::debug!(%node, "session ended");
     }
 }
@@ -110,7 +106,7 @@ struct AgentSession<'a> {
     node: NodeId,
     outbox: Outbox,
     agent: AgentView,
-    progress: SessionProgress<'a>,
+    mailbox: Mailbox<'a>,
     /// The agent can open tunnels. Agents of older releases cannot.
     supports_tunnels: bool,
     /// The agent accepts errors of secret drivers. Agents of older releases do not.
@@ -134,21 +130,21 @@ struct AgentSession<'a> {
 }
 
 impl<'a> AgentSession<'a> {
-    /// Registers the agent and sends it the initial state. Returns the session with the sources that its loop reads from.
+    /// Registers the agent and sends it the initial state. Returns the session with the numbers of its committed batches.
     async fn open(
         shared: &'a Arc<Shared>,
         identity: Identity,
         peer: SocketAddr,
         incoming: &mut AgentStream,
         outbox: Outbox,
-    ) -> Result<(Self, Watcher, mpsc::Receiver<u64>), Ended> {
+    ) -> Result<(Self, mpsc::Receiver<u64>), Ended> {
         let node = identity.node;
         let redirect = || ManagerMessage::Redirect { leader: shared.leader_addr() };
         let mut attached = shared.attached.subscribe();
         if tokio::time::timeout(CATCH_UP, becomes(&mut attached, true)).await.is_err() {
             return Err(outbox.end(redirect()).await);
         }
-        let (mut description, addr, known, plane, files, supports_tunnels, supports_refusals) =
+        let (mut description, addr, known, plane, files, supports_tunnels, supports_refusals, edits) =
             match tokio::time::timeout(HELLO_TIMEOUT, incoming.next()).await {
                 Ok(Some(AgentMessage::Hello {
                     description,
@@ -158,8 +154,8 @@ impl<'a> AgentSession<'a> {
                     plane,
                     files,
                     tunnels,
-                    refusals,
-                })) => (description, addr, known, plane, files, tunnels, refusals),
+refusals, edits,
+                })) => (description, addr, known, plane, files, tunnels, refusals, edits),
                 Ok(Some(AgentMessage::Goodbye)) => {
                     // The node has a certificate but could not join.
                     leave(shared, node).await;
@@ -180,14 +176,16 @@ impl<'a> AgentSession<'a> {
             }
         };
         // The agent must not receive an older state than it already has.
-        let mut watcher = shared.tables.follow_gathered();
-        if tokio::time::timeout(shared.pace().stretch(CATCH_UP), shared.tables.reached(applied)).await.is_err() {
+        if tokio::time::timeout(shared.pace().stretch(CATCH_UP), shared.mailboxes.reached(applied)).await.is_err() {
             return Err(outbox.end(redirect()).await);
         }
         tracing::debug!(%node, %peer, "session started");
         shared.sessions.note(node);
         outbox.send(ManagerMessage::Welcome { heartbeat: heartbeats.pace.period(), loads: true, images: true }).await?;
-        let (_, store) = watcher.take(&shared.tables);
+        let mailbox = shared.mailboxes.open(node, &shared.progress);
+        let mut agent = AgentView::new(node, identity.role, known, plane, files).with_edits(edits);
+        let (current, _, requests) = mailbox.take(&mut agent);
+        let store = current.store.clone();
         if store.node(node).is_none() {
             // The node was removed after it had been registered.
             return Err(outbox.end(ManagerMessage::Removed).await);
@@ -197,8 +195,8 @@ impl<'a> AgentSession<'a> {
             shared,
             node,
             outbox,
-            agent: AgentView::new(node, identity.role, known, plane, files),
-            progress: shared.progress.session(),
+            agent,
+            mailbox,
             supports_tunnels,
             supports_refusals,
             is_local: node == shared.config.node,
@@ -210,25 +208,23 @@ impl<'a> AgentSession<'a> {
             secrets: FuturesUnordered::new(),
             committed,
         };
-        let planes = || shared.planes.of_node(&shared.tables, node);
-        let messages = session.agent.initial_messages(&store, &planes);
-        session.send_all(messages).await?;
+        let messages = session.agent.initial_messages(current);
+        session.send_all(messages, requests).await?;
         session.request_secrets(&store);
-        Ok((session, watcher, commits))
+        Ok((session, commits))
     }
 
-    async fn run(mut self, mut incoming: AgentStream, watcher: Watcher, mut commits: mpsc::Receiver<u64>) -> Result<(), Ended> {
+    async fn run(mut self, mut incoming: AgentStream, mut commits: mpsc::Receiver<u64>) -> Result<(), Ended> {
         let shared = self.shared;
         let (mut stop, mut attached) = (shared.stop.subscribe(), shared.attached.subscribe());
-        let mut log_requests = BroadcastStream::new(shared.logs.requests());
-        let mut tunnel_requests = BroadcastStream::new(shared.tunnels.requests());
         let mut applied_by_all = shared.progress.minimum();
         // These futures are kept between iterations: registering them again for every message would be most of the work.
         let mut silence = std::pin::pin!(tokio::time::sleep(MAX_SILENCE));
         let mut heartbeat = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         let mut stopped = std::pin::pin!(becomes(&mut stop, true));
         let mut detached = std::pin::pin!(becomes(&mut attached, false));
-        let mut changed = std::pin::pin!(next_change(watcher));
+        let wake = self.mailbox.wake.clone();
+let mut changed = std::pin::pin!(wake.notified());
         let mut closed = false;
         loop {
             self.handle_next();
@@ -262,9 +258,6 @@ impl<'a> AgentSession<'a> {
                 }
                 Some(answer) = self.secrets.next(), if !self.secrets.is_empty() => self.send_secret(answer).await?,
                 Some(batch) = commits.recv() => self.outbox.send(ManagerMessage::Acknowledged { batch }).await?,
-                // Requests that are lost because this session is too slow are repeated by their sender.
-                Some(Ok((node, request))) = log_requests.next() => self.request_logs(node, &request).await?,
-                Some(Ok((node, request))) = tunnel_requests.next() => self.request_tunnel(node, &request).await?,
                 // An agent is silent after its goodbye, until that is stored.
                 () = silence.as_mut(), if self.handling.is_none() && !self.is_local => {
                     self.check_silence()?;
@@ -279,9 +272,9 @@ impl<'a> AgentSession<'a> {
                     heartbeat.as_mut().reset(self.heartbeats.next(shared));
                     self.outbox.send(ManagerMessage::Heartbeat).await?;
                 }
-                mut watcher = changed.as_mut() => {
-                    self.send_changes(&mut watcher).await?;
-                    changed.set(next_change(watcher));
+                () = changed.as_mut() => {
+                    changed.set(wake.notified());
+                    self.send_changes().await?;
                 }
             }
         }
@@ -293,7 +286,7 @@ impl<'a> AgentSession<'a> {
         self.shared.sessions.note(self.node);
         match message {
             AgentMessage::Heartbeat => {}
-            AgentMessage::Followed { index } => self.progress.confirmed(index),
+            AgentMessage::Followed { index } => self.mailbox.progress.confirmed(index),
             AgentMessage::Attach(list) => self.attaching = Some(Box::pin(attach(self.shared, self.node, list))),
             AgentMessage::Load(report) => {
                 let shared = self.shared;
@@ -331,25 +324,23 @@ impl<'a> AgentSession<'a> {
         Ok(())
     }
 
-    /// Sends the changes of the tables that concern the agent.
-    async fn send_changes(&mut self, watcher: &mut Watcher) -> Result<(), Ended> {
-        let (shared, node) = (self.shared, self.node);
-        let (update, store) = watcher.take(&shared.tables);
-        if store.node(node).is_none() {
+    /// Sends the content of the mailbox.
+    async fn send_changes(&mut self) -> Result<(), Ended> {
+        let (current, news, requests) = self.mailbox.take(&mut self.agent);
+        let store = current.store.clone();
+        if store.node(self.node).is_none() {
             return Err(self.outbox.end(ManagerMessage::Removed).await);
         }
-        let messages = self.agent.changes(&store, &update, &|| shared.planes.of_node(&shared.tables, node));
-        self.send_all(messages).await?;
+        let messages = self.agent.changes(current, news);
+        self.send_all(messages, requests).await?;
         self.request_secrets(&store);
-        self.progress.sent(store.applied(), false);
         Ok(())
     }
 
-    async fn send_all(&mut self, messages: Vec<ManagerMessage>) -> Result<(), Ended> {
-        for message in messages {
-            if let ManagerMessage::Follow { index } = &message {
-                self.progress.sent(*index, true);
-            }
+    async fn send_all(&mut self, messages: Vec<ManagerMessage>, mut requests: Vec<ManagerMessage>) -> Result<(), Ended> {
+        // Without support for tunnels, the client's request times out.
+        requests.retain(|request| self.supports_tunnels || !matches!(request, ManagerMessage::Tunnel(_)));
+        for message in messages.into_iter().chain(requests) {
             self.outbox.send(message).await?;
         }
         Ok(())
@@ -369,27 +360,6 @@ impl<'a> AgentSession<'a> {
             None => Ok(()),
         }
     }
-
-    async fn request_logs(&mut self, node: NodeId, request: &LogRequest) -> Result<(), Ended> {
-        if node != self.node {
-            return Ok(());
-        }
-        self.outbox.send(ManagerMessage::Logs(Box::new(request.clone()))).await
-    }
-
-    /// Requests a tunnel, if the agent supports them. Otherwise the client's request times out.
-    async fn request_tunnel(&mut self, node: NodeId, request: &TunnelRequest) -> Result<(), Ended> {
-        if node != self.node || !self.supports_tunnels {
-            return Ok(());
-        }
-        self.outbox.send(ManagerMessage::Tunnel(Box::new(request.clone()))).await
-    }
-}
-
-/// Waits for a change of the tables.
-async fn next_change(mut watcher: Watcher) -> Watcher {
-    watcher.changed().await;
-    watcher
 }
 
 /// Waits until the work is complete. Never completes if there is none.

@@ -14,14 +14,15 @@ use skep_types::{FileId, Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use super::agent_view::AgentView;
 use super::assignments;
-use super::dataplane::Views;
+use super::news::{Dispatched, News};
+use super::views::Views;
 use crate::tables::TableUpdate;
 
 fn net(t: &str) -> Ipv4Net {
     t.parse().unwrap()
 }
 
-fn network(id: u128, name: &str, subnet: &str, ingress: bool) -> Op {
+pub(super) fn network(id: u128, name: &str, subnet: &str, ingress: bool) -> Op {
     let subnet = net(subnet);
     let spec = NetworkSpec { name: name.into(), ingress, ..NetworkSpec::default() };
     let (id, meta, gateway, vni) = (NetworkId(id), Meta::default(), subnet.nth(1).unwrap(), 4095 + id as u32);
@@ -39,14 +40,29 @@ fn task(id: u128, node: u128) -> Op {
     }))
 }
 
-/// Applies operations, and checks that cached views equal newly built ones.
-fn apply(store: &mut Store, kept: &mut Views, ops: Vec<Op>) {
+/// Applies operations, and checks that updated views equal newly built ones. Returns the news for node 1.
+pub(super) fn apply(store: &mut Store, kept: &mut Dispatched, ops: Vec<Op>) -> News {
     let n = store.applied() + 1;
     let changes = store.apply(n, &Transaction::new(Time(0), vec![], ops)).unwrap();
-    changes.iter().for_each(|c| kept.note(c));
+    let mut sorted = kept.update(&TableUpdate::Changes(vec![changes.into()]), &Arc::new(store.clone()));
     for node in (1..4).map(NodeId) {
-        assert_eq!(kept.of_node(store, node), Views::default().of_node(store, node));
+        assert_eq!(kept.views.of_node(node), Views::new(Arc::new(store.clone())).of_node(node));
     }
+    let mut news = sorted.by_node.remove(&NodeId(1)).unwrap_or_default();
+    news.add(&sorted.for_all.unwrap_or_default());
+    news
+}
+
+pub(super) fn first_messages(agent: &mut AgentView, store: &Store) -> Vec<ManagerMessage> {
+    let current = agent.read(&mut Dispatched { views: Views::new(Arc::new(store.clone())), ..Dispatched::default() });
+    agent.initial_messages(current)
+}
+
+/// Applies operations, and returns the messages for the agent of node 1.
+pub(super) fn messages_after(agent: &mut AgentView, store: &mut Store, kept: &mut Dispatched, ops: Vec<Op>) -> Vec<ManagerMessage> {
+    let news = apply(store, kept, ops);
+    let current = agent.read(kept);
+    agent.changes(current, news)
 }
 
 #[test]
@@ -88,7 +104,7 @@ fn node_receives_its_tasks_and_their_networks() {
         task(2, 2),
         running,
     ];
-    let mut kept = Views::default();
+    let mut kept = Dispatched::default();
     apply(&mut store, &mut kept, ops);
 
     let mine = assignments::of_node(&store, NodeId(1));
@@ -97,23 +113,23 @@ fn node_receives_its_tasks_and_their_networks() {
     assert!(mine[0].networks[0].ingress);
     assert_eq!(mine[0].ports, [port], "the node routes to its task before others do");
 
-    let plane = Views::default().of_node(&store, NodeId(1));
+    let plane = kept.views.of_node(NodeId(1));
     assert_eq!(plane.networks.len(), 1);
     assert_eq!(plane.networks[0].endpoints.len(), 2);
-    assert_eq!(plane.networks[0].services[0].vip, Some("10.0.1.2".parse().unwrap()));
-    assert_eq!(plane.networks[0].services[0].backends, ["10.0.1.12".parse::<std::net::Ipv4Addr>().unwrap()]);
+    assert_eq!(plane.networks[0].services.first().unwrap().vip, Some("10.0.1.2".parse().unwrap()));
+    assert_eq!(plane.networks[0].services.first().unwrap().backends, ["10.0.1.12".parse::<std::net::Ipv4Addr>().unwrap()].into());
     let mesh = plane.ingress.unwrap();
-    assert_eq!(mesh.ports[0].backends.len(), 1);
+    assert_eq!(mesh.ports.first().unwrap().backends.len(), 1);
     // A node without tasks has no overlay networks, but the ingress network.
-    let plane = Views::default().of_node(&store, NodeId(3));
+    let plane = kept.views.of_node(NodeId(3));
     assert!(plane.networks.is_empty() && plane.ingress.is_some());
 
     // A task that is being stopped is no longer a backend but still reachable.
     let mut t = (**store.task(TaskId(2)).unwrap()).clone();
     t.desired = TaskState::Shutdown;
     apply(&mut store, &mut kept, vec![Op::PutTask(Box::new(t))]);
-    let plane = Views::default().of_node(&store, NodeId(1));
-    assert!(plane.networks[0].services[0].backends.is_empty());
+    let plane = kept.views.of_node(NodeId(1));
+    assert!(plane.networks[0].services.first().unwrap().backends.is_empty());
     assert_eq!(plane.networks[0].endpoints.len(), 2);
 
     // Every kind of change updates the cache.
@@ -136,7 +152,7 @@ fn node_receives_its_tasks_and_their_networks() {
 #[test]
 fn node_receives_files_once_and_before_its_tasks() {
     let mut store = Store::default();
-    let mut kept = Views::default();
+    let mut kept = Dispatched::default();
     let file = |id: u128| {
         let (name, data) = (format!("f{id}"), vec![1].into());
         let spec = FileSpec { kind: FileKind::Secret, name, labels: Labels::new(), data, template: false, driver: None };
@@ -156,9 +172,7 @@ fn node_receives_files_once_and_before_its_tasks() {
     let revision = Op::PutRevision { service: ServiceId(1), revision: 1, spec };
     let node = |id| Op::PutNode(Box::new(Node::new(NodeId(id), Role::Worker, Availability::Active)));
     apply(&mut store, &mut kept, vec![file(1), file(2), revision, node(1), node(2), task(1, 1)]);
-    let told = |t: &mut AgentView, store: &Store, changes: Vec<skep_state::Change>| {
-        let news = TableUpdate::Changes(vec![changes.into()]);
-        let all = t.changes(store, &news, &|| Views::default().of_node(store, NodeId(1)));
+    let told = |all: Vec<ManagerMessage>| {
         let words = |m: &ManagerMessage| match m {
             ManagerMessage::File(f) => Some(format!("file {}", { f.id.0 })),
             ManagerMessage::ForgetFiles(ids) => Some(format!("forget {}", { ids[0].0 })),
@@ -167,24 +181,20 @@ fn node_receives_files_once_and_before_its_tasks() {
         };
         all.iter().filter_map(words).collect::<Vec<_>>()
     };
-    let begin = |t: &mut AgentView, n: u128| -> Vec<FileId> {
-        let all = t.initial_messages(&store, &|| Views::default().of_node(&store, NodeId(n)));
+    let begin = |t: &mut AgentView| -> Vec<FileId> {
+        let all = first_messages(t, &store);
         all.iter().filter_map(|m| if let ManagerMessage::File(f) = m { Some(f.id) } else { None }).collect()
     };
     let fresh = |n: u128, has: Vec<FileId>| AgentView::new(NodeId(n), Role::Worker, vec![], 0, has);
-    assert_eq!(begin(&mut fresh(1, vec![]), 1), [FileId(1)]);
+    assert_eq!(begin(&mut fresh(1, vec![])), [FileId(1)]);
     // The file is not sent to an agent that has it, nor to a node without a task that needs it.
-    assert!(begin(&mut fresh(1, vec![FileId(1)]), 1).is_empty());
-    assert!(begin(&mut fresh(2, vec![]), 2).is_empty());
+    assert!(begin(&mut fresh(1, vec![FileId(1)])).is_empty());
+    assert!(begin(&mut fresh(2, vec![])).is_empty());
     let mut t = fresh(1, vec![]);
-    begin(&mut t, 1);
+    begin(&mut t);
     let mut done = (**store.task(TaskId(1)).unwrap()).clone();
     done.status.state = TaskState::Failed;
-    let mut next = |ops: Vec<Op>| {
-        let n = store.applied() + 1;
-        let changes = store.apply(n, &Transaction::new(Time(0), vec![], ops)).unwrap();
-        told(&mut t, &store, changes)
-    };
+    let mut next = |ops: Vec<Op>| told(messages_after(&mut t, &mut store, &mut kept, ops));
     assert_eq!(next(vec![Op::PutTask(Box::new(done))]), ["forget 1"]);
     assert_eq!(next(vec![task(2, 1)]), ["file 1", "put 1"]);
     assert_eq!(next(vec![task(3, 1)]), ["put 1"]);
@@ -193,7 +203,7 @@ fn node_receives_files_once_and_before_its_tasks() {
 #[test]
 fn secret_driver_is_asked_per_task_unless_secret_is_reusable() {
     let mut store = Store::default();
-    let mut kept = Views::default();
+    let mut kept = Dispatched::default();
     let driver = Some(FileDriver { name: "vault".into(), options: BTreeMap::new() });
     let spec = FileSpec {
         kind: FileKind::Secret,
@@ -218,9 +228,8 @@ fn secret_driver_is_asked_per_task_unless_secret_is_reusable() {
     let starting = |id: u128| in_state(id, TaskState::Preparing);
     let running = in_state(3, TaskState::Running);
     apply(&mut store, &mut kept, vec![secret, revision, node, starting(1), starting(2), running]);
-    let planes = |store: &Store| Views::default().of_node(store, NodeId(1));
     let mut told = AgentView::new(NodeId(1), Role::Worker, vec![], 0, vec![]);
-    let first = told.initial_messages(&store, &|| planes(&store));
+    let first = first_messages(&mut told, &store);
     assert!(!first.iter().any(|m| matches!(m, ManagerMessage::File(_))), "secrets of drivers are not stored");
     // The third task is already running.
     let pair = |t: u128| (TaskId(t), FileId(9));
@@ -237,10 +246,7 @@ fn secret_driver_is_asked_per_task_unless_secret_is_reusable() {
     assert!(told.secret(&store, pair(2), Err("sealed".into()), false).is_none(), "an older agent");
     // A task's own copy is removed with the task. A shared one is not requested again.
     let mut next = |told: &mut AgentView, ops: Vec<Op>| {
-        let n = store.applied() + 1;
-        let changes = store.apply(n, &Transaction::new(Time(0), vec![], ops)).unwrap();
-        let news = TableUpdate::Changes(vec![changes.into()]);
-        let all = told.changes(&store, &news, &|| planes(&store));
+        let all = messages_after(told, &mut store, &mut kept, ops);
         let forgets = |m: &ManagerMessage| if let ManagerMessage::ForgetFiles(ids) = m { ids.clone() } else { vec![] };
         (all.iter().flat_map(forgets).collect::<Vec<_>>(), told.take_secret_requests(), store.clone())
     };
@@ -253,6 +259,6 @@ fn secret_driver_is_asked_per_task_unless_secret_is_reusable() {
     assert!(asks.is_empty());
     // If the agent already has the secret, a new session does not request it.
     let mut again = AgentView::new(NodeId(1), Role::Worker, vec![], 0, vec![FileId(9)]);
-    again.initial_messages(&now, &|| planes(&now));
+    first_messages(&mut again, &now);
     assert!(again.take_secret_requests().is_empty());
 }

@@ -35,7 +35,7 @@ impl Gen {
         (z ^ (z >> 31)) % n
     }
 
-    fn byte(&mut self, n: u8) -> u8 {
+    pub(crate) fn byte(&mut self, n: u8) -> u8 {
         u8::try_from(self.below(u64::from(n))).unwrap_or(0)
     }
 }
@@ -100,13 +100,13 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
                     aliases: Vec::new(),
                 })
                 .collect(),
-            services: vec![ServiceView {
+            services: [ServiceView {
                 name: "s".to_owned(),
                 aliases: Vec::new(),
                 vip: Some(Ipv4Addr::new(10, 0, 1, 2)),
                 backends: taking.iter().map(|(t, _)| Ipv4Addr::new(10, 0, 1, *t)).collect(),
                 ports: Vec::new(),
-            }],
+            }].into(),
             pairing: dual.then(|| pairing(net("10.0.1.0/24"), "fd00:1::/64")),
         })],
         ingress: (g.below(4) > 0).then(|| {
@@ -114,7 +114,7 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
             SharedPart::new(IngressView {
                 vni: 4096,
                 subnet: net("10.255.0.0/24"),
-                ports: vec![IngressPort {
+                ports: [IngressPort {
                     protocol: protocol(published),
                     published,
                     target: 80,
@@ -125,7 +125,7 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
                     host_ip: (g.below(4) == 0).then_some(Ipv4Addr::new(192, 168, 0, 1)),
                     prefer_local: g.below(4) == 0,
                     counted: g.below(4) == 0,
-                }],
+                }].into(),
                 pairing: dual_mesh.then(|| pairing(net("10.255.0.0/24"), "fd00:ff::/64")),
                 encrypted: g.below(4) == 0,
                 mtu: (g.below(4) == 0).then_some(1400),
@@ -134,7 +134,7 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
         ..DataPlane::default()
     };
     let own = Ipv4Addr::new(192, 168, 0, 1);
-    let member = SwarmMember { node: node(1), addr: own, mtu: 1500, plane, drained: Default::default() };
+    let member = SwarmMember::new(node(1), own, 1500, plane);
     let bridge = |link: &str, gwbridge, third| Bridge {
         link: link.to_owned(),
         given: false,
@@ -258,14 +258,14 @@ fn diff_leads_from_any_state_to_any_other() {
 fn changed_backend_changes_set_elements_only() {
     let mut g = Gen(1);
     let usable = |f: &Facts| {
-        let services = f.member.as_ref().map(|m| m.plane.networks[0].services[0].backends.len());
+        let services = f.member.as_ref().map(|m| m.plane.networks[0].services.first().unwrap().backends.len());
         services.is_some_and(|n| n > 1 && !(n > 2 && n.is_power_of_two())) && !f.containers.is_empty()
     };
     for before in std::iter::repeat_with(|| facts(&mut g)).filter(usable).take(50) {
         let mut after = before.clone();
         let networks = &mut after.member.as_mut().expect("checked").plane.networks;
         networks[0] = networks[0].with(|n| {
-            n.services[0].backends.pop();
+            n.services.change_each(|s| s.backends = s.backends.iter().take(s.backends.len() - 1).copied().collect());
         });
         let (one, two) = (&states(&before)[2], &states(&after)[2]);
         for (from, to) in [(one, two), (two, one)] {
@@ -284,7 +284,7 @@ fn changed_backend_changes_set_elements_only() {
 fn port_keys_include_the_protocol() {
     let mut g = Gen(17);
     let usable = |f: &Facts| {
-        let port = f.member.as_ref().and_then(|m| m.plane.ingress.as_ref()).map(|i| i.ports[0].clone());
+        let port = f.member.as_ref().and_then(|m| m.plane.ingress.as_ref()).map(|i| i.ports.first().unwrap().clone());
         !f.containers.is_empty() && port.is_some_and(|p| p.host_ip.is_none() && !p.prefer_local && p.backends.len() > 1)
     };
     let mut facts = std::iter::repeat_with(|| facts(&mut g)).find(usable).expect("one in a few");
@@ -292,7 +292,7 @@ fn port_keys_include_the_protocol() {
     let plane = &mut facts.member.as_mut().expect("checked").plane;
     plane.ingress = plane.ingress.as_ref().map(|view| {
         view.with(|view| {
-            let port = view.ports[0].clone();
+            let port = view.ports.first().unwrap().clone();
             view.ports = PROTOCOLS.map(|protocol| IngressPort { protocol, published: 9999, ..port.clone() }).into();
         })
     });
@@ -385,7 +385,7 @@ fn ipv6_tables_lead_to_the_same_tasks_as_ipv4() {
         let published = |family| table(0, family).and_then(|t| t.sets.get("pubbe")).map_or(0, |s| s.elements.len());
         if let (Some(_), Some(mesh)) = (facts.mesh_pairing(), &member.plane.ingress) {
             // Node 3 has no IPv6. Without an IPv6 bridge, this node's tasks are not reachable by IPv6 either.
-            let port = &mesh.ports[0];
+            let port = mesh.ports.first().unwrap();
             let bridge6 = facts.bridges[0].v6.is_some();
             let reached = |b: &&IngressBackend| if b.node == member.node { bridge6 } else { b.node != NodeId(3) };
             let own = port.prefer_local && bridge6 && port.backends.iter().any(|b| b.node == member.node);

@@ -21,9 +21,9 @@ fn seen(state: &NetnsState) -> ObservedNetwork {
         addresses: state.addresses.clone(),
         routes: state.routes.clone(),
         rules: state.rules.clone(),
-        neighbours: state.neighbours.clone(),
-        wireguard: state.wireguard.clone(),
-        fdb: state.fdb.clone(),
+        neighbours: state.neighbours.clone().into_iter().collect(),
+        wireguard: state.wireguard.clone().into_iter().collect(),
+        fdb: state.fdb.clone().into_iter().collect(),
         sysctls: state.sysctls.clone(),
         tables: state.tables.clone(),
     }
@@ -86,7 +86,7 @@ fn damage(g: &mut Gen, seen: &mut ObservedNetwork) -> Option<()> {
             let table = seen.tables.get_mut(&key)?;
             let name = pick(g, &table.sets)?;
             let set = table.sets.get_mut(&name)?;
-            let element = pick(g, &set.elements)?;
+            let element = pick(g, &BTreeMap::from_iter(set.elements.clone()))?;
             match g.below(2) {
                 0 => _ = set.elements.remove(&element),
                 _ => _ = set.elements.insert(element, Datum::Verdict(Verdict::Drop)),

@@ -1,5 +1,6 @@
 //! Tables `ip skep` and `ip6 skep` of the host: rules for bridges, published ports and the routing mesh.
 
+use super::remote::RemoteEntries;
 use super::{mesh, tunnel, vxlan_port};
 use crate::facts::{Bridge, Facts, GatewayMode, MarkMatch, SwarmMember, proto_number};
 use crate::nft::rule::{
@@ -19,13 +20,13 @@ pub const USER_TABLE: &str = "skep-user";
 const USER_CHAIN: &str = "SKEP-USER";
 
 /// Adds the tables if there are bridges, or if the host is in a swarm.
-pub(super) fn add(facts: &Facts, state: &mut NetnsState) {
+pub(super) fn add(facts: &Facts, remote: &RemoteEntries, state: &mut NetnsState) {
     if facts.bridges.is_empty() && facts.member.is_none() {
         return;
     }
     for version in facts.versions() {
         if facts.managed.has_rules(*version) || facts.member.is_some() {
-            of_version(facts, *version, state);
+            of_version(facts, remote, *version, state);
         }
     }
 }
@@ -35,7 +36,7 @@ pub(super) fn has_rules(facts: &Facts, bridge: &Bridge, version: IpVersion) -> b
     facts.managed.has_rules(version) || bridge.gwbridge && facts.member.is_some()
 }
 
-fn of_version(facts: &Facts, version: IpVersion, state: &mut NetnsState) {
+fn of_version(facts: &Facts, remote: &RemoteEntries, version: IpVersion, state: &mut NetnsState) {
     if facts.managed.has_rules(version) {
         let user = base(ChainKind::Filter, HookPoint::Forward, -10, Vec::new());
         let user = Table { chains: [(USER_CHAIN.to_owned(), user)].into(), shared: true, ..Table::default() };
@@ -74,9 +75,7 @@ fn of_version(facts: &Facts, version: IpVersion, state: &mut NetnsState) {
     if version == IpVersion::V4
         && let Some(member) = facts.member.as_ref()
     {
-        let mut members = Set::new(&[Field::Ipv4], SetData::None);
-        members.elements.extend(member.plane.peers.iter().map(|p| (p.addr.octets().to_vec(), Datum::None)));
-        table.sets.insert("members".to_owned(), members);
+        table.sets.insert("members".to_owned(), Set::new(&[Field::Ipv4], SetData::None).with(&remote.members));
         raw.push(tunnel::plain_in(instance, member));
         raw.extend(tunnel::untracked(member, LoadedProperty::IpSaddr));
         let leaving = tunnel::untracked(member, LoadedProperty::IpDaddr).into();

@@ -9,6 +9,7 @@ use std::net::Ipv4Addr;
 
 use skep_types::Ipv4Net;
 
+use super::remote::RemoteEntries;
 use super::vxlan_port;
 use crate::facts::{EndpointNetwork, Facts, SwarmMember, WIREGUARD_OVERHEAD};
 use crate::instance::Instance;
@@ -34,7 +35,7 @@ pub(crate) fn inner_port(member: &SwarmMember) -> u16 {
 
 /// Adds the WireGuard link with its peers and routes, if the ingress network or the network of a local container is
 /// encrypted.
-pub(super) fn add(facts: &Facts, member: &SwarmMember, state: &mut NetnsState) {
+pub(super) fn add(facts: &Facts, member: &SwarmMember, remote: &RemoteEntries, state: &mut NetnsState) {
     let attached = |id: String| facts.attached(&EndpointNetwork::Overlay(id)).next().is_some();
     if !member.seals_mesh() && !member.plane.networks.iter().any(|n| n.encrypted && attached(n.id.to_string())) {
         return;
@@ -44,8 +45,7 @@ pub(super) fn add(facts: &Facts, member: &SwarmMember, state: &mut NetnsState) {
     let kind = LinkKind::WireGuard { port: port(member) };
     let mtu = Some(member.mtu.saturating_sub(WIREGUARD_OVERHEAD));
     state.links.insert(dev(), Link { kind, mtu, mac: None, master: None, mode: PortMode::Usual });
-    let peers = member.plane.peers.iter().filter_map(|p| Some(((dev(), p.addr), p.wireguard?)));
-    state.wireguard.extend(peers);
+    state.wireguard = remote.wireguard.clone();
     let dest = IpVersion::V4.everything();
     state.routes.insert(Route { table, dest, gateway: None, dev: dev(), onlink: false });
     state.rules.insert(RoutingRule { priority: 5001, version: IpVersion::V4, of: Selector::OwnUdp(inner_port(member)), table });
@@ -97,8 +97,8 @@ mod tests {
             internal: false,
             encrypted,
             mtu: None,
-            endpoints: Vec::new(),
-            services: Vec::new(),
+            endpoints: [].into(),
+            services: [].into(),
             pairing: None,
         };
         let peer = Peer {
@@ -135,7 +135,7 @@ mod tests {
             ingress_ports: Vec::new(),
             dns_port: None,
         };
-        let member = SwarmMember { node: NodeId(1), addr, mtu: 1500, plane, drained: Default::default() };
+        let member = SwarmMember::new(NodeId(1), addr, 1500, plane);
         Facts { member: Some(member), containers: vec![container], ..Facts::default() }
     }
 

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Chain, Datum, Hook, Rule, Set, Table};
+use super::{Chain, Datum, Elements, Hook, Rule, Set, Table};
+use crate::state::changes;
 
 /// One operation inside a batch on one table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +69,7 @@ fn in_place(applied: &Table, desired: &Table) -> Vec<NftOp> {
     let mut ops = Vec::new();
     for (name, set) in &desired.sets {
         if !applied.sets.contains_key(name) {
-            ops.push(NftOp::NewSet(name.clone(), Set { elements: BTreeMap::new(), ..set.clone() }));
+            ops.push(NftOp::NewSet(name.clone(), Set { elements: Elements::new(), ..set.clone() }));
         }
     }
     for (name, chain) in &desired.chains {
@@ -87,20 +88,14 @@ fn in_place(applied: &Table, desired: &Table) -> Vec<NftOp> {
             }
         }
     }
-    let empty = BTreeMap::new();
+    let empty = Elements::new();
     for (name, set) in &desired.sets {
         let old = applied.sets.get(name).map_or(&empty, |old| &old.elements);
-        let gone: BTreeMap<_, _> = old
-            .iter()
-            .filter(|(key, value)| set.elements.get(*key) != Some(*value))
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect();
-        let new: BTreeMap<_, _> = set
-            .elements
-            .iter()
-            .filter(|(key, value)| old.get(*key) != Some(*value))
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect();
+        let (mut gone, mut new) = (BTreeMap::new(), BTreeMap::new());
+        for (key, before, after) in changes(old, &set.elements) {
+            gone.extend(before.map(|value| (key.clone(), value.clone())));
+            new.extend(after.map(|value| (key.clone(), value.clone())));
+        }
         if !gone.is_empty() {
             ops.push(NftOp::DelElements(name.clone(), gone));
         }
@@ -111,7 +106,7 @@ fn in_place(applied: &Table, desired: &Table) -> Vec<NftOp> {
     // Remove references before their targets: first verdicts, then chains, then sets.
     for (name, old) in &applied.sets {
         if !desired.sets.contains_key(name) && !old.elements.is_empty() {
-            ops.push(NftOp::DelElements(name.clone(), old.elements.clone()));
+            ops.push(NftOp::DelElements(name.clone(), old.elements.clone().into_iter().collect()));
         }
     }
     for (name, old) in &applied.chains {
@@ -172,7 +167,9 @@ fn absorb_one(table: &mut Table, op: &NftOp) {
         }
         NftOp::DelElements(name, elements) => {
             if let Some(set) = table.sets.get_mut(name) {
-                set.elements.retain(|key, _| !elements.contains_key(key));
+                for key in elements.keys() {
+set.elements.remove(key);
+}
             }
         }
     }

@@ -7,12 +7,12 @@ use skep_types::object::*;
 use skep_types::session::ManagerMessage;
 use skep_types::site::{MANAGED, SiteCertificate, SiteOrder};
 use skep_types::spec::*;
-use skep_types::{NodeId, Secret, TaskId, Time};
+use skep_types::{NetworkId, NodeId, Secret, TaskId, Time};
 
 use super::super::agent_view::AgentView;
-use super::super::dataplane::Views;
+use super::super::news::Dispatched;
+use super::super::tests::{apply, first_messages, messages_after};
 use super::*;
-use crate::tables::TableUpdate;
 
 fn labels(pairs: &[(&str, &str)]) -> Labels {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -62,20 +62,16 @@ fn basics() -> Vec<Op> {
 #[derive(Default)]
 struct World {
     store: Store,
-    kept: Views,
+    kept: Dispatched,
 }
 
 impl World {
-    fn apply(&mut self, ops: Vec<Op>) -> Vec<Change> {
-        let index = self.store.applied() + 1;
-        let changes = self.store.apply(index, &Transaction::new(Time(0), vec![], ops)).unwrap();
-        changes.iter().for_each(|change| self.kept.note(change));
-        assert_eq!(self.kept.of_node(&self.store, NodeId(1)), Views::default().of_node(&self.store, NodeId(1)));
-        changes
+    fn apply(&mut self, ops: Vec<Op>) {
+        apply(&mut self.store, &mut self.kept, ops);
     }
 
     fn view(&mut self) -> EntryView {
-        (*self.kept.of_node(&self.store, NodeId(1)).entry.unwrap()).clone()
+        (*self.kept.views.of_node(NodeId(1)).entry.unwrap()).clone()
     }
 }
 
@@ -83,13 +79,13 @@ impl World {
 fn entries_follow_services_tasks_and_certificates() {
     let mut world = World::default();
     world.apply(basics());
-    assert_eq!(world.kept.of_node(&world.store, NodeId(1)).entry, None, "no service has a host name");
+    assert_eq!(world.kept.views.of_node(NodeId(1)).entry, None, "no service has a host name");
     let web = service(1, &[(hosts::HOST, "b.test/api,a.test"), (hosts::PORT, "8080")]);
     world.apply(vec![web, task(1, 1, TaskState::Running), task(2, 1, TaskState::Running)]);
     let view = world.view();
     let routes: Vec<_> = view.routes.iter().map(|r| (r.host.as_str(), r.path.as_str(), r.port, r.backends.len())).collect();
     assert_eq!(routes, [("a.test", "/", 8080, 2), ("b.test", "/api", 8080, 2)]);
-    assert_eq!(world.kept.of_node(&world.store, NodeId(2)).entry, None, "the node runs an earlier release");
+    assert_eq!(world.kept.views.of_node(NodeId(2)).entry, None, "the node runs an earlier release");
 
     world.apply(vec![task(2, 1, TaskState::Shutdown)]);
     assert_eq!(world.view().routes[0].backends.len(), 1, "a task that stops gets no new requests");
@@ -113,7 +109,7 @@ fn entries_follow_services_tasks_and_certificates() {
     world.apply(vec![secret(8, "mine", &[]), own]);
     assert_eq!(world.view().certificates.iter().map(|one| one.file).collect::<Vec<_>>(), [FileId(8)]);
     world.apply(vec![Op::DeleteService(ServiceId(1))]);
-    assert_eq!(world.kept.of_node(&world.store, NodeId(1)).entry, None);
+    assert_eq!(world.kept.views.of_node(NodeId(1)).entry, None);
 }
 
 #[test]
@@ -247,10 +243,9 @@ fn nodes_get_private_keys_before_the_certificates_and_confirm_answers() {
     world.apply(basics());
     world.apply(vec![service(1, &[(hosts::HOST, "a.test"), (hosts::PORT, "8080")])]);
     let mut agent = AgentView::new(NodeId(1), Role::Worker, vec![], 0, vec![]);
-    agent.initial_messages(&world.store, &|| Views::default().of_node(&world.store, NodeId(1)));
+    first_messages(&mut agent, &world.store);
     let mut next = |ops: Vec<Op>| {
-        let update = TableUpdate::Changes(vec![world.apply(ops).into()]);
-        let messages = agent.changes(&world.store, &update, &|| Views::default().of_node(&world.store, NodeId(1)));
+        let messages = messages_after(&mut agent, &mut world.store, &mut world.kept, ops);
         let word = |message: &ManagerMessage| match message {
             ManagerMessage::File(file) => format!("file {}", { file.id.0 }),
             ManagerMessage::ForgetFiles(ids) => format!("forget {}", { ids[0].0 }),
