@@ -204,7 +204,7 @@ async fn hello(inner: &Arc<AgentState>, worker: &Worker) -> Hello {
         files: worker.stored.ids(),
         tunnels: true,
         refusals: true,
-edits: EDITS_FORMAT,
+        edits: EDITS_FORMAT,
     };
     Hello { description, message }
 }

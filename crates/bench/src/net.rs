@@ -1,6 +1,7 @@
 //! `bench net`: measures the data plane between network namespaces. Each row is the ratio of two paths that are
 //! measured alternately.
 
+mod changes;
 mod rules;
 mod testbed;
 mod traffic;
@@ -106,6 +107,12 @@ const BULK: (f64, &str) = (1e9 / 8.0, "Gbit/s");
 const PER_SECOND: (f64, &str) = (1e3, "k/s");
 
 async fn measure(bench: &Bench) -> Done<()> {
+    if changes::ROWS.contains(&bench.only) {
+        changes::bench().await?;
+    }
+    if bench.only == changes::ROWS {
+        return Ok(());
+    }
     let bed = Testbed::new().await?;
     let vip = |vip, backends| ServiceView {
         name: "web".to_owned(),

@@ -122,7 +122,8 @@ fn plane(own: u8, tasks: &[(u8, u8)], backends: &[u8]) -> DataPlane {
                 vip: Some(ip(VIP)),
                 backends: backends.iter().map(|n| overlay(*n)).collect(),
                 ports: Vec::new(),
-            }].into(),
+            }]
+            .into(),
             pairing: pairing("10.0.1.0/24", "fd00:1::/64"),
         })],
         ingress: Some(SharedPart::new(IngressView {

@@ -18,15 +18,15 @@ mod views;
 pub(crate) use attach::attach;
 pub(crate) use claims::KnownNodes;
 pub(crate) use dataplane::serves as accepts_requests;
-pub(crate) use mailboxes::Mailboxes;
-pub use views::complete_planes;
 pub(crate) use entry::{auth_route, has_entry};
 pub(crate) use limits::{MAX_STATUSES, keep_within, limit_answer, limit_text, status_groups};
+pub(crate) use mailboxes::Mailboxes;
 pub(crate) use progress::NetworkProgress;
 pub(crate) use register::register;
 pub(crate) use secrets::MAX_SECRET_REQUESTS;
 pub use secrets::SecretDrivers;
 pub(crate) use session::session;
+pub use views::complete_planes;
 
 #[cfg(test)]
 mod tests;

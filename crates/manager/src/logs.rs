@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use skep_types::host::LogRecord;
 use skep_types::logs::{LogMessage, LogRequest};
+use skep_types::session::ManagerMessage;
 use skep_types::sync::lock;
 use skep_types::{NodeId, StreamId, TaskId};
-use skep_types::session::ManagerMessage;
 use skep_wire::{ControlCall, LogStream};
-use tokio::sync::{mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 
 pub(crate) use stream::{caught_up, open};

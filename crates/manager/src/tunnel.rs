@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use skep_types::control::{Code, ControlError};
 use skep_types::object::{NodeState, TaskState};
+use skep_types::session::ManagerMessage;
 use skep_types::sync::lock;
 use skep_types::tunnel::{TunnelMessage, TunnelRequest};
 use skep_types::{NodeId, StreamId, TaskId};
-use skep_types::session::ManagerMessage;
 use skep_wire::{ControlCall, TunnelStream, tunnel};
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};

@@ -173,10 +173,10 @@ fn accept_loopback(link: &str, state: &mut NetnsState) {
 fn add_mesh(facts: &Facts, member: &SwarmMember, kept: &mut Kept, state: &mut NetnsState) {
     let plane = &member.plane;
     let (Some(view), Some(own)) = (&plane.ingress, plane.ingress_addr) else {
-// The maps would miss the changes of peers in the meantime.
-kept.ports.clear();
-return;
-};
+        // The maps would miss the changes of peers in the meantime.
+        kept.ports.clear();
+        return;
+    };
     let mesh = facts.instance.mesh();
     let dev = || mesh.clone();
     let kind = LinkKind::Vxlan { id: view.vni, local: member.addr, port: frames_port(member, view.encrypted), answers: false };

@@ -148,11 +148,11 @@ fn table(facts: &Facts, container: &ContainerNetworks, version: IpVersion, kept:
         })
         .collect();
     if !overlays.is_empty() {
-        let (ids, views): (Vec<_>, Vec<_>) = overlays.into_iter().filter_map(|id| Some((id.to_owned(), facts.overlay(id)?))).unzip();
+        let (ids, views): (Vec<_>, Vec<_>) =
+            overlays.into_iter().filter_map(|id| Some((id.to_owned(), facts.overlay(id)?))).unzip();
         let vips = kept.entry((ids, version)).or_default();
         vips.follow(facts, &views, version);
         vips.add(version, &mut table);
     }
     table
 }
-

@@ -6,6 +6,7 @@ mod healthy;
 mod history;
 mod invariant;
 mod liveness;
+mod planes;
 mod runs;
 mod scale;
 mod tables;
@@ -26,6 +27,7 @@ pub(crate) use end::converged;
 pub(crate) use healthy::check_healthy;
 pub(crate) use history::History;
 pub use invariant::Invariant;
+pub(crate) use planes::{SessionPlane, as_sent_by, planes_are_complete};
 
 use crate::demand::Demand;
 

@@ -84,6 +84,11 @@ fn no_such(task: TaskId) -> ExecError {
 }
 
 impl SimExecutor {
+    /// Returns the data plane that was applied last.
+    pub(crate) fn plane(&self) -> Option<DataPlane> {
+        self.lock().plane.clone()
+    }
+
     pub(crate) fn new(host: usize, start: Instant, rng: Rng, gate: Arc<Gate>, demand: Arc<Demand>, disks: Arc<Disks>) -> Self {
         let inner = Inner {
             containers: BTreeMap::new(),
@@ -251,7 +256,7 @@ impl Executor for SimExecutor {
     }
 
     async fn dataplane(&self) -> Option<DataPlane> {
-        self.lock().plane.clone()
+        self.plane()
     }
 
     async fn prepare(&self, a: &Assignment) -> Result<ContainerStatus, ExecError> {

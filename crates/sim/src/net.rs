@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::check::{Invariant, SessionPlane, as_sent_by};
 use crate::rng::Rng;
 use crate::world::World;
 
@@ -293,7 +294,7 @@ impl Uplink for Outlet {
         tokio::spawn(async move {
             let noted = |m| {
                 transport.received(who);
-                m
+                as_sent_by(me.host, m)
             };
             let arrived = me.carry((me.host, to.0), to, outgoing, up_tx.clone(), noted).await;
             if arrived && me.is_over() {
@@ -303,7 +304,14 @@ impl Uplink for Outlet {
             drop(up_tx);
         });
         let me = self.clone();
-        tokio::spawn(async move { me.carry((to.0, me.host), to, out_rx, down_tx, Ok).await });
+        tokio::spawn(async move {
+            let mut plane = SessionPlane::default();
+            let checked = |mut message| {
+                me.world.check.check(Invariant::DataPlanes, plane.pass(me.host, &mut message));
+                Ok(message)
+            };
+            me.carry((to.0, me.host), to, out_rx, down_tx, checked).await
+        });
         let peer = SocketAddr::from(([10, 0, 0, u8::try_from(self.host + 1).unwrap_or(255)], 40_000));
         let work = async move { handler.session(who, peer, Box::pin(ReceiverStream::new(up_rx)), out_tx).await };
         tokio::spawn(self.world.hosts[to.0].gate.run(work));
@@ -320,7 +328,7 @@ impl Outlet {
         target: (usize, u64),
         mut sent: mpsc::Receiver<T>,
         received: mpsc::Sender<U>,
-        taken: impl Fn(T) -> U,
+        mut taken: impl FnMut(T) -> U,
     ) -> bool {
         // The arrival time is `None` for a lost message, which is retransmitted.
         let mut under_way: VecDeque<(T, Option<Instant>)> = VecDeque::new();

@@ -7,7 +7,7 @@ use skep_types::control::ControlRequest;
 use skep_types::spec::{NetworkSpec, Role};
 use tokio::time::Instant;
 
-use crate::check::{Invariant, Violation, check_healthy, converged};
+use crate::check::{Invariant, Violation, check_healthy, converged, planes_are_complete};
 use crate::schedule::{Event, STEP, Schedule, Size};
 use crate::world::World;
 use crate::{operator, schedule};
@@ -276,10 +276,11 @@ async fn settle(world: &Arc<World>) {
         if world.check.violation().is_some() {
             return;
         }
-        match converged(world) {
+        let tasks = converged(world).map_err(|why| (Invariant::Convergence, why));
+        match tasks.and_then(|()| planes_are_complete(world).map_err(|why| (Invariant::DataPlanes, why))) {
             Ok(()) => break,
-            Err(why) if Instant::now() > end => {
-                world.check.broken(Invariant::Convergence, format!("not converged within {} s: {why}", CONVERGE.as_secs()));
+            Err((invariant, why)) if Instant::now() > end => {
+                world.check.broken(invariant, format!("not converged within {} s: {why}", CONVERGE.as_secs()));
                 return;
             }
             Err(_) => {}

@@ -78,9 +78,8 @@ impl PlaneEdits {
 }
 
 fn overlay_edit(old: &SharedPart<OverlayView>, new: &SharedPart<OverlayView>) -> Option<OverlayEdit> {
-    let service = |old: &ServiceView, new: &ServiceView| {
-        (old.head() == new.head()).then(|| ListEdit::flat(&old.backends, &new.backends))
-    };
+    let service =
+        |old: &ServiceView, new: &ServiceView| (old.head() == new.head()).then(|| ListEdit::flat(&old.backends, &new.backends));
     (old.head() == new.head())
         .then(|| (ListEdit::flat(&old.endpoints, &new.endpoints), ListEdit::nested(&old.services, &new.services, service)))
 }

@@ -108,7 +108,8 @@ impl DataPlane {
                 .collect();
             if !gone.is_empty() {
                 let remains = |b: &IngressBackend| !gone.contains(&b.addr);
-                let published = |v: &mut IngressView| v.ports.change_each(|p| gone.iter().for_each(|addr| p.backends.remove(addr)));
+                let published =
+                    |v: &mut IngressView| v.ports.change_each(|p| gone.iter().for_each(|addr| p.backends.remove(addr)));
                 let routed = |v: &mut EntryView| v.routes.iter_mut().for_each(|r| r.backends.retain(remains));
                 self.ingress = self.ingress.map(|view| view.with(published));
                 self.entry = self.entry.map(|view| view.with(routed));
@@ -238,7 +239,8 @@ mod tests {
         let both = report(1, &[(1, A), (9, A)]);
         let left = new.clone().without(&both, &plane());
         assert_eq!((left.networks[0].endpoints.len(), left.ingress.unwrap().ports.first().unwrap().backends.len()), (2, 1));
-        new.ingress = new.ingress.map(|v| v.with(|v| v.ports.change_each(|p| p.backends.change_each(|b| b.task = Some(TaskId(7))))));
+        new.ingress =
+            new.ingress.map(|v| v.with(|v| v.ports.change_each(|p| p.backends.change_each(|b| b.task = Some(TaskId(7))))));
         assert_eq!(new.clone().without(&both, &plane()), new);
         // The same holds if the address was not in use when the report was made.
         let none = DataPlane { shown: plane().shown, ..DataPlane::default() };

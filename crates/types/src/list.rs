@@ -190,7 +190,8 @@ impl<'a, T: Keyed> IntoIterator for &'a List<T> {
         std::iter::Map<<&'a OrdMap<T::Key, Arc<T>> as IntoIterator>::IntoIter, fn((&'a T::Key, &'a Arc<T>)) -> &'a T>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.items.iter().map(|(_, item)| item.as_ref())
+        let item: fn((&'a T::Key, &'a Arc<T>)) -> &'a T = |(_, item)| item.as_ref();
+        self.items.iter().map(item)
     }
 }
 

@@ -183,7 +183,13 @@ impl Testbed {
         Ok(ns)
     }
 
-    fn plane(&self, own: u8, tasks: &[(u8, u8)], services: &[ServiceView], published: &[(u16, u8)]) -> Done<DataPlane> {
+    pub(crate) fn plane(
+        &self,
+        own: u8,
+        tasks: &[(u8, u8)],
+        services: &[ServiceView],
+        published: &[(u16, u8)],
+    ) -> Done<DataPlane> {
         let mut peers = Vec::new();
         for n in (1..=HOSTS).filter(|n| *n != own) {
             let key = self.host(n)?.net.wireguard_key().map_err(|e| e.to_string())?;

@@ -83,7 +83,8 @@ impl Core {
         for id in endpoints.filter_map(|e| if let EndpointNetwork::Overlay(id) = &e.attach { Some(id) } else { None }) {
             let ns = Ns::of_overlay(id);
             if picked(&ns)
-                && !desired.contains_key(&ns) && let Some(state) = planner.overlay(facts, id)
+                && !desired.contains_key(&ns)
+                && let Some(state) = planner.overlay(facts, id)
             {
                 desired.insert(ns, state);
             }
@@ -98,7 +99,7 @@ impl Core {
         let applied = self.applied.entry(ns.clone()).or_default();
         let steps = diff(applied, desired);
         if steps.is_empty() {
-applied.share(desired);
+            applied.share(desired);
             return;
         }
         let (before, closed) = (target_maps(applied), loose_ports(applied));

@@ -18,9 +18,9 @@ use tokio::sync::Notify;
 
 use super::data_path::BlockedPort;
 use super::member_files::{self, StoredMember};
-use super::swarm_names::SwarmNames;
 use super::proxy::Proxies;
 use super::store::NetworkStore;
+use super::swarm_names::SwarmNames;
 use super::{LocalNetwork, LocalNetworkSpec, NetConfig, NetError, NetworkRequest, Sandbox, options, shown};
 use crate::dns::Resolver;
 
@@ -118,12 +118,12 @@ impl Core {
             networks,
             sandboxes,
             member,
-stored_member: None,
-planner: RefCell::default(),
-swarm_names: RefCell::default(),
+            stored_member: None,
+            planner: RefCell::default(),
+            swarm_names: RefCell::default(),
             applied,
             unsettled: BTreeSet::new(),
-next_checks: BTreeMap::new(),
+            next_checks: BTreeMap::new(),
             behind: false,
             blocked_port: Arc::default(),
             repairs: Arc::default(),

@@ -109,8 +109,14 @@ mod tests {
     use super::*;
 
     fn member(peers: std::ops::Range<u32>) -> SwarmMember {
-        let peer = |n: u32| Peer { node: NodeId(n.into()), addr: n.into(), ingress_addr: n.into(), wireguard: None, ipv6: None };
-        SwarmMember::new(NodeId(0), Ipv4Addr::LOCALHOST, 1500, DataPlane { peers: peers.map(peer).collect(), ..DataPlane::default() })
+        let peer =
+            |n: u32| Peer { node: NodeId(n.into()), addr: n.into(), ingress_addr: n.into(), wireguard: None, ipv6: None };
+        SwarmMember::new(
+            NodeId(0),
+            Ipv4Addr::LOCALHOST,
+            1500,
+            DataPlane { peers: peers.map(peer).collect(), ..DataPlane::default() },
+        )
     }
 
     #[test]

@@ -59,7 +59,8 @@ impl Core {
                 concerned.insert(Ns::of_overlay(&id));
             }
             if old.services != new.services {
-                let attached = self.sandboxes.iter().filter(|(_, sandbox)| sandbox.endpoints.iter().any(|e| e.network_id == id));
+                let attached =
+                    self.sandboxes.iter().filter(|(_, sandbox)| sandbox.endpoints.iter().any(|e| e.network_id == id));
                 concerned.extend(attached.map(|(container, _)| ns_of(container)));
             }
         }

@@ -73,7 +73,10 @@ impl AgentView {
             node,
             tasks,
             known,
-digest: plane, plane: None, supports_edits: false, entry_files: Arc::default(),
+            digest: plane,
+            plane: None,
+            supports_edits: false,
+            entry_files: Arc::default(),
             files,
             requested,
             pending,
@@ -268,4 +271,3 @@ digest: plane, plane: None, supports_edits: false, entry_files: Arc::default(),
         (std::mem::replace(&mut self.role, role) != role).then_some(ManagerMessage::RoleChanged { role })
     }
 }
-

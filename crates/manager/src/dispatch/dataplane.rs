@@ -66,7 +66,9 @@ pub(super) fn counts_connections(s: &Service) -> bool {
 /// Whether a change can affect the data plane of any node.
 pub(crate) fn affected(c: &Change) -> bool {
     match c {
-        Change::Task { old, new, .. } => old.iter().chain(new).any(|t| !t.networks.is_empty()) && old.as_deref().map(shown) != new.as_deref().map(shown),
+        Change::Task { old, new, .. } => {
+            old.iter().chain(new).any(|t| !t.networks.is_empty()) && old.as_deref().map(shown) != new.as_deref().map(shown)
+        }
         Change::Service { old, new, .. } => match (old, new) {
             (Some(a), Some(b)) => {
                 a.ports != b.ports
@@ -86,7 +88,7 @@ pub(crate) fn affected(c: &Change) -> bool {
         },
         Change::Network { .. } | Change::Cluster { .. } => true,
         // Routes refer to files by name.
-Change::File { old, new, .. } => old.is_none() || new.is_none(),
+        Change::File { old, new, .. } => old.is_none() || new.is_none(),
         Change::Site { old, new } => entry::affected(old.as_deref(), new.as_deref()),
     }
 }

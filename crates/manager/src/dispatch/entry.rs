@@ -192,7 +192,7 @@ fn build(store: &Store, backends: &Backends) -> EntryView {
         view.trusted_proxies.clone_from(&cluster.trusted_proxies);
     }
     view.answers.sort_by_key(Keyed::key);
-view.answers.dedup();
+    view.answers.dedup();
     view.certificates.sort_by(|a, b| a.names.cmp(&b.names));
     view
 }

@@ -154,7 +154,8 @@ impl<'a> AgentSession<'a> {
                     plane,
                     files,
                     tunnels,
-refusals, edits,
+                    refusals,
+                    edits,
                 })) => (description, addr, known, plane, files, tunnels, refusals, edits),
                 Ok(Some(AgentMessage::Goodbye)) => {
                     // The node has a certificate but could not join.
@@ -224,7 +225,7 @@ refusals, edits,
         let mut stopped = std::pin::pin!(becomes(&mut stop, true));
         let mut detached = std::pin::pin!(becomes(&mut attached, false));
         let wake = self.mailbox.wake.clone();
-let mut changed = std::pin::pin!(wake.notified());
+        let mut changed = std::pin::pin!(wake.notified());
         let mut closed = false;
         loop {
             self.handle_next();

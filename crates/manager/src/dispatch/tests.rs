@@ -59,7 +59,12 @@ pub(super) fn first_messages(agent: &mut AgentView, store: &Store) -> Vec<Manage
 }
 
 /// Applies operations, and returns the messages for the agent of node 1.
-pub(super) fn messages_after(agent: &mut AgentView, store: &mut Store, kept: &mut Dispatched, ops: Vec<Op>) -> Vec<ManagerMessage> {
+pub(super) fn messages_after(
+    agent: &mut AgentView,
+    store: &mut Store,
+    kept: &mut Dispatched,
+    ops: Vec<Op>,
+) -> Vec<ManagerMessage> {
     let news = apply(store, kept, ops);
     let current = agent.read(kept);
     agent.changes(current, news)
@@ -117,7 +122,10 @@ fn node_receives_its_tasks_and_their_networks() {
     assert_eq!(plane.networks.len(), 1);
     assert_eq!(plane.networks[0].endpoints.len(), 2);
     assert_eq!(plane.networks[0].services.first().unwrap().vip, Some("10.0.1.2".parse().unwrap()));
-    assert_eq!(plane.networks[0].services.first().unwrap().backends, ["10.0.1.12".parse::<std::net::Ipv4Addr>().unwrap()].into());
+    assert_eq!(
+        plane.networks[0].services.first().unwrap().backends,
+        ["10.0.1.12".parse::<std::net::Ipv4Addr>().unwrap()].into()
+    );
     let mesh = plane.ingress.unwrap();
     assert_eq!(mesh.ports.first().unwrap().backends.len(), 1);
     // A node without tasks has no overlay networks, but the ingress network.

@@ -147,7 +147,9 @@ impl Views {
             self.store = store;
             return Concerned::Nodes(BTreeSet::new());
         }
-        if !touched.networks.is_empty() && (store.ingress().map(|n| n.id) != self.ingress || needs_keys(&store) != self.needs_keys) {
+        if !touched.networks.is_empty()
+            && (store.ingress().map(|n| n.id) != self.ingress || needs_keys(&store) != self.needs_keys)
+        {
             *self = Self::new(store);
             return Concerned::All;
         }
@@ -223,7 +225,11 @@ impl Views {
         }
         for held in &node.attached.held {
             self.count_container(node.id, held.network, is_present, memberships);
-            set(&mut self.networks.entry(held.network).or_default().endpoints, dataplane::held_endpoint(node.id, held), is_present);
+            set(
+                &mut self.networks.entry(held.network).or_default().endpoints,
+                dataplane::held_endpoint(node.id, held),
+                is_present,
+            );
         }
     }
 
@@ -285,7 +291,8 @@ impl Views {
             peers: if self.all_peers.len() <= SMALL_SWARM { self.all_peers.clone() } else { with_tasks() },
             ingress: store.ingress().map(|network| SharedPart::new(dataplane::ingress(network, self.ports.clone()))),
             object: parts.and_then(|parts| parts.object.clone()),
-entry, entry_files,
+            entry,
+            entry_files,
             lost: dataplane::lost(store),
         }
     }
@@ -328,7 +335,8 @@ entry, entry_files,
         let peers = self.peers_of(id);
         let Common { ingress, object, entry, lost, .. } = self.common.clone();
         let overlays = self.networks_of(id).filter_map(|network| self.networks.get(&network));
-        let (networks, mut shown): (Vec<_>, Vec<_>) = overlays.filter_map(|parts| parts.view.clone().zip(parts.object.clone())).unzip();
+        let (networks, mut shown): (Vec<_>, Vec<_>) =
+            overlays.filter_map(|parts| parts.view.clone().zip(parts.object.clone())).unzip();
         shown.extend(object);
         let node = self.store.node(id);
         // Other nodes, including workers of an earlier release, do not need the private keys.

@@ -106,7 +106,8 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
                 vip: Some(Ipv4Addr::new(10, 0, 1, 2)),
                 backends: taking.iter().map(|(t, _)| Ipv4Addr::new(10, 0, 1, *t)).collect(),
                 ports: Vec::new(),
-            }].into(),
+            }]
+            .into(),
             pairing: dual.then(|| pairing(net("10.0.1.0/24"), "fd00:1::/64")),
         })],
         ingress: (g.below(4) > 0).then(|| {
@@ -125,7 +126,8 @@ pub(crate) fn facts(g: &mut Gen) -> Facts {
                     host_ip: (g.below(4) == 0).then_some(Ipv4Addr::new(192, 168, 0, 1)),
                     prefer_local: g.below(4) == 0,
                     counted: g.below(4) == 0,
-                }].into(),
+                }]
+                .into(),
                 pairing: dual_mesh.then(|| pairing(net("10.255.0.0/24"), "fd00:ff::/64")),
                 encrypted: g.below(4) == 0,
                 mtu: (g.below(4) == 0).then_some(1400),

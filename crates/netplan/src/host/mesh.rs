@@ -13,8 +13,8 @@ use crate::nft::rule::{
     tcp_syn, to_local, udp_to, verdict, vmap,
 };
 use crate::nft::{
-    Chain, ChainKind, Expr, Family, Field, Hook, HookPoint, LoadedProperty, LookupResult, Rule, Set, SetData,
-    StoredProperty, Table, Verdict,
+    Chain, ChainKind, Expr, Family, Field, Hook, HookPoint, LoadedProperty, LookupResult, Rule, Set, SetData, StoredProperty,
+    Table, Verdict,
 };
 use crate::state::{Mac, NetnsState, Route, RoutingRule, Selector};
 use crate::version::IpVersion;
@@ -44,7 +44,13 @@ pub(super) fn add(inputs: &PortInputs<'_>, ports: &mut PortMaps, state: &mut Net
 
 /// Adds the routes for responses to the entry nodes. With egress hooks, one route with a placeholder as its gateway is
 /// sufficient. Otherwise each entry node needs its own route.
-pub(super) fn answers(facts: &Facts, member: &SwarmMember, remote: &RemoteEntries, versions: &[IpVersion], state: &mut NetnsState) {
+pub(super) fn answers(
+    facts: &Facts,
+    member: &SwarmMember,
+    remote: &RemoteEntries,
+    versions: &[IpVersion],
+    state: &mut NetnsState,
+) {
     let (instance, mesh) = (facts.instance, facts.instance.mesh());
     let mut lead = |version: IpVersion, (mark, mask), table, gateway| {
         state.rules.insert(RoutingRule { priority: 5000, version, of: Selector::Mark { mark, mask }, table });

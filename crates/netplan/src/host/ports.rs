@@ -219,4 +219,3 @@ fn spread(count: usize, version: IpVersion) -> Chain {
     ]);
     Chain { hook: None, rules: vec![join(vec![pick, map("pubbe"), dnat(version, true)])] }
 }
-

@@ -168,8 +168,8 @@ fn absorb_one(table: &mut Table, op: &NftOp) {
         NftOp::DelElements(name, elements) => {
             if let Some(set) = table.sets.get_mut(name) {
                 for key in elements.keys() {
-set.elements.remove(key);
-}
+                    set.elements.remove(key);
+                }
             }
         }
     }

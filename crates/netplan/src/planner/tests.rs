@@ -79,7 +79,9 @@ fn incremental_plans_equal_complete_plans() {
                 }
                 _ => current = other,
             }
-            for ((state, complete), applied) in planned(&mut planner, &current).into_iter().zip(states(&current)).zip(&mut applied) {
+            for ((state, complete), applied) in
+                planned(&mut planner, &current).into_iter().zip(states(&current)).zip(&mut applied)
+            {
                 diff(applied, &state).iter().for_each(|step| absorb(applied, step));
                 assert_eq!(diff(applied, &state), [], "seed {seed}, round {round}");
                 applied.share(&state);
@@ -104,7 +106,13 @@ fn set_backends(facts: &mut Facts, hosts: std::ops::Range<u8>) {
 }
 
 fn peer(n: u8) -> Peer {
-    Peer { node: NodeId(n.into()), addr: [192, 168, 0, n].into(), ingress_addr: [10, 255, 0, n].into(), wireguard: None, ipv6: None }
+    Peer {
+        node: NodeId(n.into()),
+        addr: [192, 168, 0, n].into(),
+        ingress_addr: [10, 255, 0, n].into(),
+        wireguard: None,
+        ipv6: None,
+    }
 }
 
 #[test]

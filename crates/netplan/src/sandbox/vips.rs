@@ -96,18 +96,18 @@ impl Vips {
         for n in (1..=usual.next_power_of_two()).chain(self.sizes.keys().copied()) {
             table.chains.entry(spread_name(n)).or_insert_with(|| spread(n, version));
         }
-    let out = vec![join(vec![key(&[(version.destination(), field)]), vmap("count")])];
-    table.chains.insert("out".to_owned(), base(ChainKind::Nat, HookPoint::Output, -100, out));
-    let refuse = |how: Vec<Expr>| in_set(version.destination(), "empty", true).into_iter().chain(how).collect();
-    let reset = l4proto(crate::nft::rule::TCP).into_iter().chain([Expr::RejectReset]).collect::<Vec<_>>();
-    let mut filter = vec![refuse(reset)];
-    if version == IpVersion::V4 {
-        // SCTP associations end only on this ICMP error (RFC 9260, 10). ICMPv6 has no equivalent, so IPv6 clients retry
-        // until their timeout.
-        filter.push(refuse(l4proto(crate::nft::rule::SCTP).into_iter().chain([Expr::RejectProtocol]).collect()));
-    }
-    filter.push(refuse(vec![Expr::RejectPort]));
-    table.chains.insert("filt".to_owned(), base(ChainKind::Filter, HookPoint::Output, 0, filter));
+        let out = vec![join(vec![key(&[(version.destination(), field)]), vmap("count")])];
+        table.chains.insert("out".to_owned(), base(ChainKind::Nat, HookPoint::Output, -100, out));
+        let refuse = |how: Vec<Expr>| in_set(version.destination(), "empty", true).into_iter().chain(how).collect();
+        let reset = l4proto(crate::nft::rule::TCP).into_iter().chain([Expr::RejectReset]).collect::<Vec<_>>();
+        let mut filter = vec![refuse(reset)];
+        if version == IpVersion::V4 {
+            // SCTP associations end only on this ICMP error (RFC 9260, 10). ICMPv6 has no equivalent, so IPv6 clients retry
+            // until their timeout.
+            filter.push(refuse(l4proto(crate::nft::rule::SCTP).into_iter().chain([Expr::RejectProtocol]).collect()));
+        }
+        filter.push(refuse(vec![Expr::RejectPort]));
+        table.chains.insert("filt".to_owned(), base(ChainKind::Filter, HookPoint::Output, 0, filter));
         table.sets.insert("count".to_owned(), Set::new(&[field], SetData::Verdict).with(&self.count));
         table.sets.insert("be".to_owned(), Set::new(&[field, Field::Mark], SetData::Value(vec![field])).with(&self.backends));
         table.sets.insert("empty".to_owned(), Set::new(&[field], SetData::None).with(&self.empty));

@@ -41,6 +41,8 @@ pub enum Invariant {
     Backups,
     /// A task that waits for its volumes has advice that helps.
     Advice,
+    /// Differences lead to the complete data plane.
+    DataPlanes,
 }
 
 impl Invariant {
@@ -92,6 +94,10 @@ impl Invariant {
             Self::Advice => "Without faults, a task runs, or it waits and `skep why` names a command that lets it run.",
             Self::Containment => {
                 "Whatever a worker reports or sends, the tasks, images and volumes of other nodes stay as they are."
+            }
+            Self::DataPlanes => {
+                "Edits fit the data plane that was sent before them, and go only to agents that support them. Without faults, each host \
+                 has the data plane that follows from the tables."
             }
             Self::BoundedHistory => "The history of each slot is bounded.",
             Self::Liveness => {

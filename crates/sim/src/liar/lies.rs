@@ -132,7 +132,7 @@ impl Lies<'_> {
             files: Vec::new(),
             tunnels: true,
             refusals: true,
-edits: skep_types::edits::EDITS_FORMAT,
+            edits: skep_types::edits::EDITS_FORMAT,
         }
     }
 

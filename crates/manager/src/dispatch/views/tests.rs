@@ -44,7 +44,8 @@ fn networks_of(service: u32) -> Vec<u32> {
 
 fn service(n: u32, variant: u32) -> Op {
     let mut spec = ServiceSpec { name: format!("s{n}-{}", variant % 2), mode: ServiceMode::Global, ..ServiceSpec::default() };
-    let attach = |target: u32| NetworkAttachmentSpec { target: NetworkId(target.into()), aliases: vec![], driver_opts: Labels::new() };
+    let attach =
+        |target: u32| NetworkAttachmentSpec { target: NetworkId(target.into()), aliases: vec![], driver_opts: Labels::new() };
     spec.task.networks = networks_of(n).into_iter().filter(|network| *network > 1).map(attach).collect();
     if n < 2 && variant > 1 {
         spec.labels = [(hosts::HOST.to_owned(), format!("h{variant}.test")), (hosts::PORT.to_owned(), "80".to_owned())].into();
@@ -90,7 +91,8 @@ impl Swarm {
         let (mut woken, mut bytes) = (0, 0);
         for node in self.store.nodes().map(|n| n.id).filter(|id| sorted.for_all.is_some() || sorted.by_node.contains_key(id)) {
             woken += 1;
-            let fresh = || (AgentView::new(node, Role::Worker, vec![], 0, vec![]).with_edits(EDITS_FORMAT), DataPlane::default());
+            let fresh =
+                || (AgentView::new(node, Role::Worker, vec![], 0, vec![]).with_edits(EDITS_FORMAT), DataPlane::default());
             let (agent, plane) = self.agents.entry(node).or_insert_with(fresh);
             let Some(message) = agent.read(&mut self.dispatched).plane else { continue };
             let encoded = skep_msgpack::to_vec(&message).unwrap();
@@ -154,7 +156,8 @@ fn agents_have_the_complete_data_plane_and_exactly_the_peers_that_they_need() {
             large += usize::from(!is_small);
             for (node, (_, plane)) in &swarm.agents {
                 assert_eq!(*plane, complete(*node), "seed {seed}, round {round}");
-                let needed = swarm.agents.keys().filter(|other| *other != node && (is_small || swarm.are_connected([*node, **other])));
+                let needed =
+                    swarm.agents.keys().filter(|other| *other != node && (is_small || swarm.are_connected([*node, **other])));
                 assert!(needed.eq(plane.peers.iter().map(|peer| &peer.node)), "seed {seed}, round {round}");
                 routed += plane.entry.iter().flat_map(|view| &view.routes).filter(|route| !route.backends.is_empty()).count();
             }
@@ -171,7 +174,8 @@ fn join_and_new_replica_cost_at_most_200_bytes_for_each_node() {
     let (woken, bytes) = swarm.apply(vec![node(1_001, 0)]);
     assert!(woken == 4 && bytes < 2_000, "{woken} sessions, {bytes} bytes");
     // The worst case: the node of the replica needs all others from now on, and they need it.
-    let bytes: usize = [TaskState::Assigned, TaskState::Running].into_iter().map(|s| swarm.apply(vec![task(9, 0, 9, 19, s)]).1).sum();
+    let bytes: usize =
+        [TaskState::Assigned, TaskState::Running].into_iter().map(|s| swarm.apply(vec![task(9, 0, 9, 19, s)]).1).sum();
     assert!((100_000..=200_000).contains(&bytes), "{bytes}");
     assert!(swarm.dispatched.views.edits.len() <= 2, "nodes with tasks share their edits, and so do the others");
     assert_eq!(swarm.apply(vec![service(3, 0), task(10, 3, 10, 10, TaskState::Running)]).0, 1);
