@@ -18,8 +18,8 @@ use super::msg::{ACK, DUMP, Msg, Socket, attrs, find};
 
 const GET: u16 = (1 << 8) | 1;
 const DELETE: u16 = (1 << 8) | 2;
-const AF_INET: u8 = 2;
-const AF_INET6: u8 = 10;
+/// Selects all address families. Each dump walks through the whole hash table of the kernel, which takes milliseconds.
+const AF_UNSPEC: u8 = 0;
 const TUPLE_ORIG: u16 = 1;
 const TUPLE_REPLY: u16 = 2;
 const STATUS: u16 = 3;
@@ -53,23 +53,9 @@ pub(super) fn forget(
 ) -> io::Result<usize> {
     let targets: BTreeSet<_> = targets.iter().collect();
     let mut gone = 0;
-    for family in [AF_INET, AF_INET6] {
-        gone += forget_of(socket, family, &targets, lost, opened)?;
-    }
-    Ok(gone)
-}
-
-fn forget_of(
-    socket: &mut Socket,
-    family: u8,
-    targets: &BTreeSet<&IpAddr>,
-    lost: &[IpAddr],
-    opened: &BTreeSet<TrackedPort>,
-) -> io::Result<usize> {
-    let mut gone = 0;
-    let header = [family, 0, 0, 0];
     // Filtered here, because only recent kernels can filter deletions.
-    for body in socket.dump(Msg::new(GET, DUMP).raw(&header))? {
+    for body in socket.dump(Msg::new(GET, DUMP).raw(&[AF_UNSPEC, 0, 0, 0]))? {
+let Some(family) = body.first().copied() else { continue };
         let fields = attrs(&body, 4);
         let (Some(orig), Some(reply)) = (find(&fields, TUPLE_ORIG), find(&fields, TUPLE_REPLY)) else { continue };
         let status = find(&fields, STATUS).and_then(|b| b.try_into().ok()).map_or(0, u32::from_be_bytes);
@@ -86,7 +72,7 @@ fn forget_of(
         if !stale && !nowhere {
             continue;
         }
-        let mut msg = Msg::new(DELETE, ACK).raw(&header);
+        let mut msg = Msg::new(DELETE, ACK).raw(&[family, 0, 0, 0]);
         msg.attr(TUPLE_ORIG | 0x8000, orig);
         if let Some(id) = find(&fields, ID) {
             msg.attr(ID, id);
