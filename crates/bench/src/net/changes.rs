@@ -15,7 +15,7 @@ use super::{PUBLISHED, VIP};
 pub(super) const ROWS: &str = "one change";
 /// Tasks on the host, each with its host. They are published, so the host needs all nodes.
 const OWN_TASKS: [(u8, u8); 2] = [(11, 1), (12, 1)];
-/// Number of measured changes in a row. Every other one undoes the previous one.
+/// Number of measured changes in a cell. The kernel reports processor time in steps of 10 ms.
 const CHANGES: u32 = 400;
 
 /// Adds or removes the node or task with a number.
@@ -76,21 +76,22 @@ async fn apply(bed: &Testbed, plane: &DataPlane) -> Done<()> {
     bed.host(1)?.manager()?.set_dataplane(NodeId(1), underlay(1), plane.clone()).await.map_err(|e| e.to_string())
 }
 
-/// Returns the milliseconds for one change of the first `count` items; see [`processor_time`].
-async fn measure(bed: &Testbed, plane: &mut DataPlane, change: Change, count: u32) -> Done<[f64; 2]> {
-    let (mut sent, mut messages) = (plane.clone(), Vec::new());
+/// Removes and adds some of the first `count` items. Returns the average times of both; see [`processor_time`].
+async fn measure(bed: &Testbed, plane: &mut DataPlane, change: Change, count: u32) -> Done<[[Duration; 2]; 2]> {
+    let mut averages = [[Duration::ZERO; 2]; 2];
     for n in 0..CHANGES {
-        let before = sent.clone();
-        change(&mut sent, n / 2 * 37 % count, n % 2 == 1);
-        messages.push((PlaneEdits::between(&before, &sent), sent.digest()));
+        for (exists, average) in [false, true].into_iter().zip(&mut averages) {
+            let mut sent = plane.clone();
+            change(&mut sent, n * 37 % count, exists);
+            let edits = PlaneEdits::between(plane, &sent);
+            let start = processor_time()?;
+            *plane = edits.apply(plane, sent.digest()).ok_or("the edits do not fit")?;
+            apply(bed, plane).await?;
+            let end = processor_time()?;
+            *average = [0, 1].map(|i| average[i] + (end[i] - start[i]) / CHANGES);
+        }
     }
-    let start = processor_time()?;
-    for (edits, digest) in messages {
-        *plane = edits.apply(plane, digest).ok_or("the edits do not fit")?;
-        apply(bed, plane).await?;
-    }
-    let end = processor_time()?;
-    Ok([0, 1].map(|i| ((end[i] - start[i]) / CHANGES).as_secs_f64() * 1e3))
+    Ok(averages)
 }
 
 /// Prints a table.
@@ -103,7 +104,7 @@ pub(super) async fn bench() -> Done<()> {
     for (task, host) in OWN_TASKS {
         bed.task(host, task, false, Vec::new()).await?;
     }
-    println!("| Processor time of a host | Daemon | Kernel | Target for both |\n|---|---|---|---|");
+    println!("| Processor time of a host, daemon + kernel | Added | Removed | Target |\n|---|---|---|---|");
     for (nodes, tasks) in [(100, 10), (10_000, 10), (10_000, 1_000)] {
         let rows: [(&str, Change, u32); 3] = [
             ("a node", set_node, nodes),
@@ -115,8 +116,10 @@ pub(super) async fn bench() -> Done<()> {
         }
         apply(&bed, &plane).await?;
         for (what, change, count) in rows {
-            let [own, kernel] = measure(&bed, &mut plane, change, count).await?;
-            println!("| {ROWS} of {what}: {nodes} nodes, services of {tasks} tasks | {own:.2} ms | {kernel:.2} ms | ≤ 1 ms |");
+            let text =
+                |[own, kernel]: [Duration; 2]| format!("{:.2} + {:.2} ms", own.as_secs_f64() * 1e3, kernel.as_secs_f64() * 1e3);
+            let [removed, added] = measure(&bed, &mut plane, change, count).await?.map(text);
+            println!("| {ROWS} of {what}: {nodes} nodes, services of {tasks} tasks | {added} | {removed} | ≤ 1 ms |");
         }
     }
     println!();

@@ -55,7 +55,7 @@ pub(super) fn forget(
     let mut gone = 0;
     // Filtered here, because only recent kernels can filter deletions.
     for body in socket.dump(Msg::new(GET, DUMP).raw(&[AF_UNSPEC, 0, 0, 0]))? {
-let Some(family) = body.first().copied() else { continue };
+        let Some(family) = body.first().copied() else { continue };
         let fields = attrs(&body, 4);
         let (Some(orig), Some(reply)) = (find(&fields, TUPLE_ORIG), find(&fields, TUPLE_REPLY)) else { continue };
         let status = find(&fields, STATUS).and_then(|b| b.try_into().ok()).map_or(0, u32::from_be_bytes);
