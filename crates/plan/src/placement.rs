@@ -234,6 +234,8 @@ struct Pools(BTreeMap<NodeNeeds, BTreeSet<(u32, NodeId)>>);
 
 /// Maximum number of pools per plan. Each of them must be updated for every placed task.
 const MAX_POOLS: usize = 16;
+/// Number of unsuitable nodes, besides one for each task, that are examined before a pool is built.
+const MAX_SKIPPED: usize = 64;
 
 impl Pools {
     /// Iterates over the nodes that the group can use, those with the fewest tasks first.
@@ -308,9 +310,30 @@ impl NodeChoice {
 /// Returns the best nodes, as many as there are tasks. If enough nodes have the minimum number of the service's tasks,
 /// only those are examined; otherwise all suitable nodes are returned.
 fn heap(draft: &Draft<'_>, group: &Group, ranking: &Ranking, count: usize, pools: &mut Pools) -> BinaryHeap<Reverse<Rank>> {
+    // A new pool examines all nodes. Most constraints exclude so few that this is not needed.
+    if group.needs.of_nodes().is_some_and(|needs| !pools.0.contains_key(&needs))
+        && let Ok(best) = candidates(draft, group, ranking, count, draft.tables.ranked().take(2 * count + MAX_SKIPPED))
+    {
+        return best.into();
+    }
+    let (Ok(nodes) | Err(nodes)) = candidates(draft, group, ranking, count, pools.of(draft, group));
+    nodes.into()
+}
+
+/// Returns the first `count` suitable nodes that have the minimum number of the service's tasks.
+///
+/// # Errors
+/// All suitable nodes, if there are fewer of those.
+fn candidates(
+    draft: &Draft<'_>,
+    group: &Group,
+    ranking: &Ranking,
+    count: usize,
+    nodes: impl Iterator<Item = (u32, NodeId)>,
+) -> Result<Vec<Reverse<Rank>>, Vec<Reverse<Rank>>> {
     let best = (0, draft.tables.min_live_per_node(group.service));
     let (mut first, mut others) = (Vec::new(), Vec::new());
-    for (active, n) in pools.of(draft, group) {
+    for (active, n) in nodes {
         let Some(node) = draft.tables.node(n) else { continue };
         if group.first_failing(&draft.tables, node).is_some() {
             continue;
@@ -319,14 +342,14 @@ fn heap(draft: &Draft<'_>, group: &Group, ranking: &Ranking, count: usize, pools
         if (r.0, r.1) == best {
             first.push(Reverse(r));
             if first.len() == count {
-                return first.into();
+                return Ok(first);
             }
         } else {
             others.push(Reverse(r));
         }
     }
     first.extend(others);
-    first.into()
+    Err(first)
 }
 
 /// Keeps one of the nodes with the fewest tasks, chosen by the random ID of a job. Otherwise, containers that run one after the other would all
