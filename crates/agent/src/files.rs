@@ -121,8 +121,14 @@ impl AgentFiles {
     }
 
     pub(crate) fn put_task(&self, a: &Assignment) {
-        // Before the start, repeating a step after a power failure does no harm.
-        let written = self.put_named(&task(a.task.id), a, a.task.status.state >= TaskState::Starting);
+        let (name, state) = (task(a.task.id), a.task.status.state);
+        let written = if a.spec.is_container {
+            // Such a task starts nothing, so each of its steps can be repeated. One file lets a restarted agent follow its container.
+            state != TaskState::Running || self.put_named(&name, a, false)
+        } else {
+            // Before the start, repeating a step after a power failure does no harm.
+            self.put_named(&name, a, state >= TaskState::Starting)
+        };
         // If writing failed, the file still has the older status, which counts after a restart.
         if written {
             self.statuses().insert(a.task.id, a.task.status.clone());

@@ -59,8 +59,9 @@ async fn inspect_any(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 // Nodes outside a swarm have no swarm objects, and a daemon may not support every type.
                 Err(ClientError::Refused { status: 404 | 406 | 501 | 503, .. }) => {}
                 // The swarm socket refuses the objects of the swarm.
-Err(ClientError::Refused { status: 403, .. }) if requested.is_none() && !matches!(*kind, "container" | "image" | "volume" | "network") => {}
-Err(ClientError::Refused { status: 400 | 500, .. }) if requested.is_none() && *kind == "plugin" => {}
+                Err(ClientError::Refused { status: 403, .. })
+                    if requested.is_none() && !matches!(*kind, "container" | "image" | "volume" | "network") => {}
+                Err(ClientError::Refused { status: 400 | 500, .. }) if requested.is_none() && *kind == "plugin" => {}
                 Err(e) => return Err(e.into()),
             }
         }

@@ -156,11 +156,11 @@ impl ContainerDriver {
             self.lifecycle.finished(None, Duration::ZERO);
         }
         // While this host was down, the managers may have given up a container of the swarm socket, and its client may have replaced it.
-let may_start = !is_swarm_container(&record.info.id, &record.info.config.labels);
-if !may_start && self.lifecycle.process() == ProcessState::Absent && self.lifecycle.intent() == Some(Intent::Start) {
-self.change(Request::Stop(Ending::KILL), Vec::new(), oneshot::channel().0);
-}
-if self.lifecycle.process() != ProcessState::Absent || self.lifecycle.intent().is_some() {
+        let may_start = !is_swarm_container(&record.info.id, &record.info.config.labels);
+        if !may_start && self.lifecycle.process() == ProcessState::Absent && self.lifecycle.intent() == Some(Intent::Start) {
+            self.change(Request::Stop(Ending::KILL), Vec::new(), oneshot::channel().0);
+        }
+        if self.lifecycle.process() != ProcessState::Absent || self.lifecycle.intent().is_some() {
             return None;
         }
         let (result, answer) = oneshot::channel();

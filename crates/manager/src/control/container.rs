@@ -98,14 +98,18 @@ fn publish(store: &Store, mut job: Service, stopped: &[ServiceId], now: Time) ->
     for op in &ops {
         after.stage(op, now).map_err(|error| failed(error.to_string()))?;
     }
-for port in &job.spec.endpoint.ports {
-let mut alone = ServiceSpec::default();
-alone.endpoint.ports.push(port.clone());
-validate::ports_are_free(&after, &alone, Some(job.id)).map_err(|_| {
-// Clients match on Docker's text.
-failed(format!("Bind for {}:{} failed: port is already allocated", port.host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), port.published))
-})?;
-}
+    for port in &job.spec.endpoint.ports {
+        let mut alone = ServiceSpec::default();
+        alone.endpoint.ports.push(port.clone());
+        validate::ports_are_free(&after, &alone, Some(job.id)).map_err(|_| {
+            // Clients match on Docker's text.
+            failed(format!(
+                "Bind for {}:{} failed: port is already allocated",
+                port.host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+                port.published
+            ))
+        })?;
+    }
     allocate::service(&after, &mut job).map_err(|error| failed(error.to_string()))?;
     ops.push(Op::PutService(Box::new(job)));
     Ok(ops)

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use skep_state::Store;
+use skep_state::{Change, Store};
 use skep_types::NodeId;
+use skep_types::object::TaskState;
 use skep_types::session::ManagerMessage;
 use skep_types::sync::lock;
 use tokio::sync::{Notify, watch};
@@ -58,7 +59,7 @@ impl Mailboxes {
             let woken = self.deliver(&update, &store, progress);
             let earliest = Instant::now() + (PER_SESSION * woken).min(MAX_PAUSE);
             watcher.changed().await;
-            (update, store) = gather(&mut watcher, tables, earliest.max(Instant::now() + GATHER)).await;
+            (update, store) = gather(&mut watcher, tables, earliest).await;
         }
     }
 
@@ -110,13 +111,25 @@ impl Mailboxes {
     }
 }
 
-/// Returns all changes until a deadline. They are taken as they come, because the tables keep only a limited number.
-async fn gather(watcher: &mut Watcher, tables: &Tables, until: Instant) -> (TableUpdate, Arc<Store>) {
+/// True if a client of the swarm socket waits for the node to receive this change.
+fn is_urgent(change: &Change) -> bool {
+    matches!(change, Change::Task { new: Some(task), .. } if task.is_container() && task.status.state == TaskState::Assigned)
+}
+
+/// Returns the changes of the next [`GATHER`], unless one is urgent, and at least all until `earliest`.
+/// They are taken as they come, because the tables keep only a limited number.
+async fn gather(watcher: &mut Watcher, tables: &Tables, earliest: Instant) -> (TableUpdate, Arc<Store>) {
+    let mut until = earliest.max(Instant::now() + GATHER);
     let mut gathered = TableUpdate::Changes(Vec::new());
     loop {
         let (update, store) = watcher.take(tables);
         match (&mut gathered, update) {
-            (TableUpdate::Changes(all), TableUpdate::Changes(more)) => all.extend(more),
+            (TableUpdate::Changes(all), TableUpdate::Changes(more)) => {
+                if more.iter().flat_map(|changes| changes.iter()).any(is_urgent) {
+                    until = earliest;
+                }
+                all.extend(more);
+            }
             _ => gathered = TableUpdate::Restart,
         }
         if Instant::now() >= until {
