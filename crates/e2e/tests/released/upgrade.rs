@@ -138,6 +138,15 @@ fn create_service(bed: &Testbed) {
     bed.await_running("manager", "new", 3);
 }
 
+/// Upgrades a follower. It lists tasks although the leader lacks its calls, and refuses a role that the leader would ignore.
+fn check_one_new_manager(bed: &Testbed) {
+    let host = order(bed)[0];
+    replace(bed, host, &binary());
+    bed.await_running(host, "web", 3);
+    assert_eq!(bed.d(host, "service ls --filter name=web --format {{.Replicas}}").ok(), "3/3");
+    bed.d(host, &format!("node update --role observer {host}")).fails("does not support observers");
+}
+
 #[test]
 fn managers_of_the_first_release_are_upgraded_under_load() {
     if let Some(why) = missing() {
@@ -159,6 +168,7 @@ fn managers_are_upgraded_and_downgraded_under_load() {
     let (_dir, old) = released::binary(released::PREVIOUS);
     let bed = start(&old);
     under_load(&bed, || {
+        check_one_new_manager(&bed);
         replace_all(&bed, &binary());
         create_service(&bed);
         replace_all(&bed, &old);
