@@ -35,6 +35,8 @@ def containers():
         ulimits=[docker.types.Ulimit(name="nofile", soft=512, hard=1024)],
     )
     one.reload()
+    if sys.argv[1].endswith("swarm.sock"):
+        assert one.labels.pop("com.docker.swarm.node.id") and one.labels.pop("com.docker.swarm.node.name")
     assert one.status == "running" and one.labels == {"app": ""}, (one.status, one.labels)
     stream = one.logs(stream=True, follow=True)
     assert next(stream).startswith(b"line 1")
