@@ -28,6 +28,7 @@ const USAGE: &str = "usage: cargo xtask TASK
   house                  check the code's layout, dependencies and comments
   test [ARGS…]           install the tools for the tests, build skep, run the tests; ARGS go to `cargo nextest run`
   test --long            run the long loads, which `test` without arguments leaves out
+  test --swarm-host      run the tests of containers on one host through a swarm socket
 ";
 
 fn main() -> ExitCode {

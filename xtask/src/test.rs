@@ -10,13 +10,17 @@ use crate::{clients, packages, sim, ui};
 
 /// Runs the tests and passes `extra` to `cargo nextest run`. Its summary is the last output.
 pub(crate) fn run(extra: &[&str]) -> Result<ExitCode, String> {
-    run_with(extra, &[])
+    run_with(extra, if extra == ["--swarm-host"] { &[("SKEP_SWARM_HOST", "1")] } else { &[] })
 }
 
 /// Runs the tests with additional environment variables.
 pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<ExitCode, String> {
-    let is_long = extra == ["--long"];
-    let selection = Selection::read(if is_long { &["--profile", "long"] } else { extra })?;
+    let profile: Option<&[&str]> = match extra {
+        ["--long"] => Some(&["--profile", "long"]),
+        ["--swarm-host"] => Some(&["--profile", "swarm-host"]),
+        _ => None,
+    };
+    let selection = Selection::read(profile.unwrap_or(extra))?;
     let workspace = Workspace::read()?;
     if selection.needs_clients() {
         packages::for_tests()?;
@@ -47,7 +51,7 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
     // With a selection, all tests are compiled alike: that is faster for a few of them.
     let is_full = matches!(extra, [] | ["--no-run"]);
     let has_simulated = !is_full || sim::tests(&workspace, extra)?;
-    let filter: &[&str] = if is_full || is_long { &[] } else { &["--ignore-default-filter"] };
+    let filter: &[&str] = if is_full || profile.is_some() { &[] } else { &["--ignore-default-filter"] };
     // Create the copy only after getting the lock, because another run may still be using the old one.
     let binary = std::env::var_os("SKEP_BIN").map_or_else(|| stripped(binary), PathBuf::from);
     let skipped = workspace.target.join("skipped");

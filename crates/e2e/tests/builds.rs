@@ -400,6 +400,10 @@ fn interruptions(bed: &Testbed) {
     assert!(!is_running(), "a daemon that stops ends its builds");
     assert!(!client.wait().expect("ended").success());
 
+    if bed.is_swarm_host() {
+        // With the empty disk below, the host would no longer be a manager.
+        return;
+    }
     // A disk that is too small for the build.
     let small = Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "small"]).arg(&data).status();
     assert!(small.expect("mount").success());

@@ -33,7 +33,7 @@ fn options_of_networks_and_interfaces_take_effect() {
     }
     let Some(busybox) = skep_testkit::images::busybox() else { return };
     let flags = ["--bip=10.231.0.1/24", "--fixed-cidr=10.231.0.64/26", "--default-address-pool=base=10.230.0.0/16,size=26"];
-    let bed = Testbed::one_host(|_| flags.map(str::to_owned).into());
+    let bed = Testbed::bare(1, &flags.map(str::to_owned));
     bed.load(skep_testkit::images::archive(&busybox, "busybox:latest"));
     let d = |args: &str| bed.d("manager", args);
     let inside = |options: &str, script: &str| {

@@ -192,7 +192,7 @@ fn invalid_requests_are_rejected_without_side_effects() {
         (&["run", "nosuch.invalid/image"], 125, "nosuch.invalid"),
         (&["run", "-p", "8080:81", "busybox", "true"], 125, "Bind for 0.0.0.0:8080 failed: port is already allocated"),
         (&["run", "--network", "nosuch", "busybox", "true"], 125, "network nosuch not found"),
-        (&["run", "--gpus", "all", "busybox", "true"], 125, "could not select device driver"),
+        (&["run", "--gpus", "all", "busybox", "true"], 125, bed.expected("could not select device driver", "missing device")),
         (
             &["run", "-u", "nobodyhere", "busybox", "true"],
             125,
@@ -211,10 +211,10 @@ fn invalid_requests_are_rejected_without_side_effects() {
         (&["rmi", "busybox"], 1, "is using its referenced image"),
         (&["volume", "inspect", "nosuch"], 1, "get nosuch: no such volume"),
         (&["network", "rm", "bridge"], 1, "bridge is a pre-defined network and cannot be removed"),
-        (&["network", "create", "-d", "macvlan", "-o", "macvlan_mode=sideways", "x"], 1, "sideways"),
+        (&["network", "create", "-d", "macvlan", "-o", "macvlan_mode=sideways", "x"], 1, bed.expected("sideways", "only ordinary networks")),
         (&["cp", "taken:/nosuch", "-"], 1, "Could not find the file /nosuch in container taken"),
-        (&["service", "ls"], 1, "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\""),
-        (&["swarm", "leave"], 1, "This node is not part of a swarm"),
+        (&["service", "ls"], 1, bed.expected("This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\"", "ordinary socket")),
+        (&["swarm", "leave"], 1, bed.expected("This node is not part of a swarm", "ordinary socket")),
     ] {
         let run = d(args);
         assert_eq!(run.code, code, "{args:?}: {}", run.err);

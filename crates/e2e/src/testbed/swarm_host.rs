@@ -47,6 +47,18 @@ impl Testbed {
         bed
     }
 
+    /// True if this is a test of one host whose clients use the swarm socket.
+    #[must_use]
+    pub fn is_swarm_host(&self) -> bool {
+        self.playground.place.swarm_sockets == SwarmSockets::Instead
+    }
+
+    /// Returns the text that a test expects: that of one host, or a documented difference of the swarm socket.
+    #[must_use]
+    pub fn expected<'a>(&self, of_one_host: &'a str, of_swarm_socket: &'a str) -> &'a str {
+        if self.is_swarm_host() { of_swarm_socket } else { of_one_host }
+    }
+
     /// Returns the path of a manager's swarm socket.
     #[must_use]
     pub fn swarm_socket(&self, manager: &str) -> PathBuf {

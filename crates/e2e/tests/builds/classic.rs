@@ -49,7 +49,12 @@ fn steps_use_volumes_and_networks(bed: &Testbed) {
     let fetch = "FROM busybox\nRUN wget -q -O /page http://server/passwd || wget -q -O /page http://127.0.0.1/passwd";
     for network in ["built", "container:server"] {
         let args = format!("--no-cache --network {network}");
-        project.build(fetch, &args).ok();
+        let built = project.build(fetch, &args);
+        if bed.is_swarm_host() {
+            built.fails("cannot use the network");
+        } else {
+            built.ok();
+        }
     }
     assert!(project.build(fetch, "--no-cache").code != 0, "the default network does not have the server");
     d("rm -f server");
