@@ -211,9 +211,20 @@ fn invalid_requests_are_rejected_without_side_effects() {
         (&["rmi", "busybox"], 1, "is using its referenced image"),
         (&["volume", "inspect", "nosuch"], 1, "get nosuch: no such volume"),
         (&["network", "rm", "bridge"], 1, "bridge is a pre-defined network and cannot be removed"),
-        (&["network", "create", "-d", "macvlan", "-o", "macvlan_mode=sideways", "x"], 1, bed.expected("sideways", "only ordinary networks")),
+        (
+            &["network", "create", "-d", "macvlan", "-o", "macvlan_mode=sideways", "x"],
+            1,
+            bed.expected("sideways", "only ordinary networks"),
+        ),
         (&["cp", "taken:/nosuch", "-"], 1, "Could not find the file /nosuch in container taken"),
-        (&["service", "ls"], 1, bed.expected("This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\"", "ordinary socket")),
+        (
+            &["service", "ls"],
+            1,
+            bed.expected(
+                "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\"",
+                "ordinary socket",
+            ),
+        ),
         (&["swarm", "leave"], 1, bed.expected("This node is not part of a swarm", "ordinary socket")),
     ] {
         let run = d(args);

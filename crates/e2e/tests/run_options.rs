@@ -289,12 +289,18 @@ devices:
     let unknown = host.refused("run --device skep.test/thing=two busybox true");
     assert!(unknown.contains(host.bed.expected("unresolvable CDI devices skep.test/thing=two", "missing device")), "{unknown}");
     let no_gpu = host.refused("run --gpus all busybox true");
-    assert!(no_gpu.contains(host.bed.expected("could not select device driver \"\" with capabilities: [[gpu]]", "missing device")), "{no_gpu}");
+    assert!(
+        no_gpu.contains(host.bed.expected("could not select device driver \"\" with capabilities: [[gpu]]", "missing device")),
+        "{no_gpu}"
+    );
     assert_eq!(host.docker("info --format {{.CDISpecDirs}}").ok(), format!("[{}]", dir.display()));
 }
 
 fn other_runtime(host: &Host) {
-    assert!(host.refused("run --runtime nobody busybox true").contains(host.bed.expected("unknown or invalid runtime name: nobody", "no suitable node")));
+    assert!(
+        host.refused("run --runtime nobody busybox true")
+            .contains(host.bed.expected("unknown or invalid runtime name: nobody", "no suitable node"))
+    );
     if runc().is_none() {
         // The rest of this test does not need it. `cargo xtask test` installs it.
         eprintln!("without runc, containers of other runtimes are not tested");

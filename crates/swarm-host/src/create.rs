@@ -12,7 +12,7 @@ use skep_types::program::is_program;
 use skep_types::sharing::other_container;
 use skep_types::spec::{Mount, MountKind, Resources, ServiceSpec};
 use skep_types::swarm_host::JobChange;
-use skep_types::{NodeId, ServiceId};
+use skep_types::{NetworkId, NodeId, ServiceId};
 
 use crate::jobs::Job;
 use crate::links::is_ready;
@@ -117,7 +117,7 @@ impl SwarmHost {
         job.spec.endpoint.ports = ports::requested(&*self.store()?, &request, &exposed)?;
         self.await_name(&request.name).await?;
         for _ in 0..MAX_LOST_NODES {
-            if let Some(id) = self.attempt(&request, &job).await.map_err(not_image)? {
+            if let Some(id) = self.attempt(&request, &job).await? {
                 return Ok(id);
             }
         }
@@ -173,8 +173,15 @@ impl SwarmHost {
                 *mode = format!("container:{}", self.beside(target, job).await?.container());
             }
         }
+        if host.network_mode.parse::<NetworkId>().is_ok() {
+            // Clients repeat these links in the settings of the network, where they are names in its DNS on every node.
+            host.sharing.links.clear();
+        }
         for link in &mut host.sharing.links {
-            link.container = self.beside(&link.container, job).await?.container();
+            let failed = |error: ControlError| {
+                ControlError::new(error.code, format!("could not get container for {}: {}", link.container, error.message))
+            };
+            link.container = self.beside(&link.container, job).await.map_err(failed)?.container();
         }
         for text in &mut host.sharing.volumes_from {
             let end = text.find(':').unwrap_or(text.len());

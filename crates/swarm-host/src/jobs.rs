@@ -80,9 +80,13 @@ pub(crate) fn find(store: &Store, target: &str) -> Result<Job> {
     }
 }
 
-/// Lets the error for a removed container, whose job lasts a moment longer, name it as the client did.
+/// Lets a node's error for a missing container or file name the container as the client did.
 pub(crate) fn as_named(error: ControlError, job: &Job, target: &str) -> ControlError {
-    if error == no_container(&job.container()) { no_container(target) } else { error }
+    if error.code == Code::NotFound {
+        ControlError::new(error.code, error.message.replace(&job.container(), target))
+    } else {
+        error
+    }
 }
 
 impl SwarmHost {
@@ -120,8 +124,16 @@ impl SwarmHost {
         let _ = tokio::time::timeout(REPORTED, self.until(|store| is_met(store).then_some(()))).await;
     }
 
+    /// Finds a container, also by the name of a link, such as `web/db`.
     pub(crate) async fn job(&self, target: &str) -> Result<Job> {
-        self.look_up(|store| find(store, target)).await
+        let Some((parent, alias)) = target.trim_start_matches('/').split_once('/') else {
+            return self.look_up(|store| find(store, target)).await;
+        };
+        let parent = find(&*self.store()?, parent).map_err(|_| no_container(target))?;
+        let links = self.container_of(&parent).await?.map(|info| info.host.sharing.links).unwrap_or_default();
+        let link = links.iter().find(|link| link.alias == alias).ok_or_else(|| no_container(target))?;
+        // The node has named this container, so it must be one of its own.
+        find(&*self.store()?, &link.container).ok().filter(|job| job.node == parent.node).ok_or_else(|| no_container(target))
     }
 
     pub(crate) async fn call_job<T: DeserializeOwned>(&self, job: &Job, call: ContainerCall) -> Result<T> {

@@ -148,6 +148,7 @@ services:
     command: sleep 1000
     init: true
     scale: 3
+    links: ['web:site']
     depends_on: { web: { condition: service_healthy } }
 volumes:
   www:
@@ -166,7 +167,7 @@ fn compose_builds_and_replaces_containers(socket: Socket<'_>, usr: &Path) {
         await_page(socket, &compose("port web 80"), version);
         assert_eq!(compose("exec -T reader cat /www/index.html"), version);
         for number in 1..=3 {
-            socket.await_output(&format!("exec shop-client-{number} wget -qO- http://web"), version);
+            socket.await_output(&format!("exec shop-client-{number} wget -qO- http://site"), version);
         }
     }
     assert!(HOSTS.iter().all(|host| !socket.bed.containers(host).is_empty()), "each host runs a part of the project");
