@@ -27,7 +27,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(400);
 /// Max unread requests for logs and tunnels of one session. Further ones are dropped, and their senders repeat them or time out.
 const MAX_REQUESTS: usize = 256;
 
-/// What a session has not read yet.
+/// The news and requests that a session has not read yet.
 #[derive(Default)]
 struct Unread {
     news: News,
