@@ -13,6 +13,8 @@ use skep_testkit::{images, skip};
 
 /// TCP port of the API.
 const PORT: u16 = 2376;
+/// Port of the swarm socket.
+const SWARM_PORT: u16 = 3376;
 
 /// TCP port of the metrics.
 const METRICS_PORT: u16 = 9323;
@@ -150,6 +152,17 @@ fn authorization(bed: &Testbed) {
     d(&["rm", "-f", "box"]).ok();
 }
 
+fn swarm_socket_requires_the_same_certificates(bed: &Testbed, files: &str) {
+    let d = |line: &str| bed.d("manager", line);
+    let endpoint = |port: u16| format!("--docker host=tcp://{}:{port},skip-tls-verify=true", bed.address("manager"));
+    d(&format!("context create far {},{files}", endpoint(PORT))).ok();
+    bed.skep("manager", &["--context", "far", "context", "create", "fleet", "--swarm-host"]).ok();
+    d("--context fleet version").ok();
+    d("--context fleet ps").fails("not a swarm manager");
+    d(&format!("context create stranger {}", endpoint(SWARM_PORT))).ok();
+    assert_ne!(d("--context stranger version").code, 0, "a client without a certificate");
+}
+
 #[test]
 fn sockets_signals_and_live_restore_work_as_with_dockerd() {
     if let Some(why) = missing() {
@@ -162,6 +175,7 @@ fn sockets_signals_and_live_restore_work_as_with_dockerd() {
         1,
         &[
             format!("--host=tcp://0.0.0.0:{PORT}"),
+            format!("--swarm-host=tcp://0.0.0.0:{SWARM_PORT}"),
             "--tlsverify".to_owned(),
             format!("--tlscacert={}", file("ca.pem")),
             format!("--tlscert={}", file("server.pem")),
@@ -185,6 +199,7 @@ fn sockets_signals_and_live_restore_work_as_with_dockerd() {
     tcp(&["--tls", "--tlscacert", &ca, "--tlscert", &cert, "--tlskey", &key]).ok();
     assert_ne!(tcp(&["--tls", "--tlscacert", &ca]).code, 0, "a client without a certificate");
     assert!(tcp(&[]).err.contains("Client sent an HTTP request to an HTTPS server"));
+    swarm_socket_requires_the_same_certificates(&bed, &format!("cert={cert},key={key}"));
 
     // SIGHUP applies the file. An invalid one changes nothing.
     let configure = |text: &str| std::fs::write(place.run.join("daemon.json"), text).expect("written");
