@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skep_plan::{MOVING, waits_for_volumes};
 use skep_types::object::TaskStatus;
+use skep_types::program::reaches_host;
 use skep_units::date::Moment;
 
 use crate::many::{MAX_SHOWN, listed};
@@ -180,6 +181,8 @@ fn only_node<'a>(service: &Value, running: &[&'a Value], nodes: &[Value]) -> Opt
         service.pointer("/Spec/TaskTemplate/Placement/Constraints").and_then(Value::as_array).is_none_or(Vec::is_empty);
     // Tasks with volumes return to their nodes.
     let is_free = is_free && volumes::local_volumes(&service["Spec"]["TaskTemplate"]).is_empty();
+    // Other nodes may lack or refuse the program.
+    let is_free = is_free && !reaches_host(text(service, "/Spec/TaskTemplate/ContainerSpec/Image"));
     let is_alone = running.len() > 2 && running.iter().all(|t| text(t, "/NodeID") == node);
     (is_free && is_alone && nodes.iter().filter(accepts_tasks).count() > 1).then_some(node)
 }
