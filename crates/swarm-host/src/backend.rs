@@ -66,7 +66,7 @@ impl SwarmBackend for SwarmHost {
             return Ok(());
         }
         guard::route(path)?;
-        self.node.manager().map(drop)
+        self.store().map(drop)
     }
 
     async fn call(&self, request: ControlRequest) -> Result<ControlResponse> {

@@ -13,6 +13,7 @@ use skep_types::sharing::other_container;
 use skep_types::spec::{Mount, MountKind, Resources, ServiceSpec};
 use skep_types::swarm_host::JobChange;
 use skep_types::{NetworkId, NodeId, ServiceId};
+use tokio::sync::oneshot;
 
 use crate::jobs::Job;
 use crate::links::is_ready;
@@ -30,6 +31,9 @@ const CPU_PERIOD: u64 = 100_000;
 const UNTAGGED: &str = "skep-untagged";
 /// Labels with the ID and the name of a container's node.
 pub(crate) const NODE_LABELS: [&str; 2] = ["com.docker.swarm.node.id", "com.docker.swarm.node.name"];
+
+/// Closes when the client of a creation leaves.
+type Client = oneshot::Sender<()>;
 
 /// Everything that decides the node of a new container.
 #[derive(Default)]
@@ -94,17 +98,6 @@ fn describe(request: &CreateContainer) -> NewJob {
     job
 }
 
-/// Deletes a job whose client has left during the creation.
-struct Unfinished(Option<(SwarmHost, ServiceId)>);
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        if let Some((host, id)) = self.0.take() {
-            tokio::spawn(async move { host.give_up(id).await });
-        }
-    }
-}
-
 impl SwarmHost {
     pub(crate) async fn create_container(&self, mut request: CreateContainer) -> Result<String> {
         mounts::unify_sockets(&mut request.host, &self.sockets);
@@ -116,32 +109,29 @@ impl SwarmHost {
         self.resolve(&mut request, &mut job).await.map_err(not_image)?;
         job.spec.endpoint.ports = ports::requested(&*self.store()?, &request, &exposed)?;
         self.await_name(&request.name).await?;
+        // As on one host, a creation completes even if its client leaves. Only the wait for room ends then.
+        let (host, (mut client, _present)) = (self.clone(), oneshot::channel());
+        let created = tokio::spawn(async move { host.create_on_any_node(&request, &job, &mut client).await }).await;
+        created.map_err(|panic| ControlError::new(Code::Internal, format!("create a container: {panic}")))?.map_err(not_image)
+    }
+
+    /// Tries again if the chosen node goes down: it counts as ready for some seconds after its failure.
+    async fn create_on_any_node(&self, request: &CreateContainer, job: &NewJob, client: &mut Client) -> Result<String> {
         for _ in 0..MAX_LOST_NODES {
-            if let Some(id) = self.attempt(&request, &job).await? {
-                return Ok(id);
+            let mut random = [0; 16];
+            getrandom::fill(&mut random)
+                .map_err(|error| ControlError::new(Code::Internal, format!("choose an ID: {error}")))?;
+            let id = ServiceId(u128::from_be_bytes(random));
+            let created = self.place_and_create(id, request.clone(), job, client).await;
+            if let Ok(Some(container)) = created {
+                return Ok(container);
             }
+            if let Err(error) = self.delete_job(id).await {
+                tracing::debug!(job = %id, %error, "swarm socket: the job of a failed container remains until its task ends");
+            }
+            created?;
         }
         Err(ControlError::new(Code::Unavailable, "several nodes went down while they created the container: see skep node ls"))
-    }
-
-    /// Returns `None` if the chosen node has gone down. It counts as ready for some seconds after its failure.
-    async fn attempt(&self, request: &CreateContainer, job: &NewJob) -> Result<Option<String>> {
-        let mut random = [0; 16];
-        getrandom::fill(&mut random).map_err(|error| ControlError::new(Code::Internal, format!("choose an ID: {error}")))?;
-        let id = ServiceId(u128::from_be_bytes(random));
-        let mut unfinished = Unfinished(Some((self.clone(), id)));
-        let created = self.place_and_create(id, request.clone(), job).await;
-        if !matches!(created, Ok(Some(_))) {
-            self.give_up(id).await;
-        }
-        unfinished.0 = None;
-        created
-    }
-
-    async fn give_up(&self, id: ServiceId) {
-        if let Err(error) = self.delete_job(id).await {
-            tracing::debug!(job = %id, %error, "swarm socket: the job of a failed container remains until its task ends");
-        }
     }
 
     /// Pins the image that this manager has, so that every node runs what the client has inspected. Returns its exposed ports.
@@ -202,7 +192,14 @@ impl SwarmHost {
         Ok(other)
     }
 
-    async fn place_and_create(&self, id: ServiceId, mut request: CreateContainer, new: &NewJob) -> Result<Option<String>> {
+    /// Returns `None` if the chosen node has gone down.
+    async fn place_and_create(
+        &self,
+        id: ServiceId,
+        mut request: CreateContainer,
+        new: &NewJob,
+        client: &mut Client,
+    ) -> Result<Option<String>> {
         self.node.call(ControlRequest::ChangeJob(id, JobChange::Create(Box::new(new.spec.clone())))).await?;
         self.gather_volumes(id, new).await?;
         let create = async {
@@ -220,13 +217,14 @@ impl SwarmHost {
         tokio::select! {
             biased;
             created = create => created,
-            reason = self.stuck(id) => Err(ControlError::new(Code::Unavailable, reason?)),
+            reason = self.stuck(id, client) => Err(ControlError::new(Code::Unavailable, reason?)),
         }
     }
 
-    /// Returns the reason why a job makes no progress after [`PATIENCE`]. The transfer of an image may take longer.
-    async fn stuck(&self, id: ServiceId) -> Result<String> {
-        tokio::time::sleep(PATIENCE).await;
+    /// Returns the reason why a job makes no progress after [`PATIENCE`], or after its client has left.
+    /// The transfer of an image may take longer.
+    async fn stuck(&self, id: ServiceId, client: &mut Client) -> Result<String> {
+        let _ = tokio::time::timeout(PATIENCE, client.closed()).await;
         self.until(|store| match (store.service(id), store.tasks_of_service(id).next()) {
             (None, _) => Some("the container was removed during its creation".to_owned()),
             (Some(_), None) => Some("the managers have not placed the container: see skep swarm status".to_owned()),

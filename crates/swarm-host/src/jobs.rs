@@ -22,6 +22,8 @@ use crate::{SwarmHost, invalid};
 pub(crate) const JOB_DIGITS: usize = 32;
 /// Time in which the tables show what a node has done, even during an election.
 pub(crate) const REPORTED: Duration = Duration::from_secs(3);
+/// Time for which a job may have neither a container nor an order before another client gets its name. An order takes milliseconds.
+const VACANCY: Duration = Duration::from_secs(1);
 
 /// A hidden job whose task has a node.
 #[derive(Debug, Clone)]
@@ -92,7 +94,9 @@ pub(crate) fn as_named(error: ControlError, job: &Job, target: &str) -> ControlE
 impl SwarmHost {
     /// Returns this manager's tables. They may lack the writes of the last milliseconds, but need no leader.
     pub(crate) fn store(&self) -> Result<Arc<Store>> {
-        Ok(self.node.manager()?.store())
+        // Empty tables would hide all containers, and let the guards overlook all services.
+        let store = Some(self.node.manager()?.store()).filter(|store| store.applied() > 0);
+        store.ok_or_else(|| ControlError::new(Code::Unavailable, "this manager is still starting: try again"))
     }
 
     pub(crate) async fn current_store(&self) -> Result<Arc<Store>> {
@@ -159,10 +163,21 @@ impl SwarmHost {
         }
     }
 
-    /// Waits for the end of a job whose container was removed. `rm` does not wait for that, because few clients need it.
+    /// True if the container of a job was removed, or if the manager that wanted to create it has failed.
+    async fn is_vacant(&self, job: &Job) -> Result<bool> {
+        let is_creating: bool = self.link(job.node).await?.call(Call::IsCreating(job.task.id)).await?;
+        Ok(!is_creating && self.container_of(job).await?.is_none())
+    }
+
+    /// Waits for the end of a job without a container. `rm` does not wait for that, because few clients need it. If the job stays, the caller's
+    /// next step names it.
     pub(crate) async fn await_removal(&self, job: &Job) {
-        if matches!(self.container_of(job).await, Ok(None)) {
-            self.settle(|store| store.service(job.service.id).is_none()).await;
+        if self.is_vacant(job).await != Ok(true) {
+            return;
+        }
+        let deleted = self.until(|store| store.service(job.service.id).is_none().then_some(()));
+        if tokio::time::timeout(VACANCY, deleted).await.is_err() && self.is_vacant(job).await == Ok(true) {
+            let _ = self.delete_job(job.service.id).await;
         }
     }
 

@@ -46,6 +46,11 @@ pub(crate) fn show_names(store: &Store, info: &mut ContainerInfo) {
     info.endpoints.retain(|endpoint| store.ingress().is_none_or(|ingress| ingress.spec.name != endpoint.network));
 }
 
+/// Lets the error of a node name a network as the client did.
+fn as_named(error: &ControlError, id: &str, name: &str) -> ControlError {
+    ControlError::new(error.code, error.message.replace(id, name))
+}
+
 /// Shows a network like one of a single host. The owner label has the driver that the client has requested.
 fn shown(network: &Network) -> LocalNetworkInfo {
     let NetworkSpec { name, mut labels, options, internal, .. } = network.spec.clone();
@@ -161,14 +166,29 @@ impl Networks for SwarmHost {
     }
 
     async fn connect(&self, network: &str, container: &str, join: NetworkJoin) -> Result<()> {
-        let join = NetworkJoin { network: self.on_nodes(network).await?, ..join };
-        self.call_container(container, ContainerCall::Connect(Box::new(join))).await
+        let id = self.on_nodes(network).await?;
+        let call = ContainerCall::Connect(Box::new(NetworkJoin { network: id.clone(), ..join }));
+        self.call_container(container, call).await.map_err(|error| as_named(&error, &id, network))
     }
 
     async fn disconnect(&self, network: &str, container: &str, force: bool) -> Result<()> {
-        // Leaving is always permitted, also if the network was removed or has become one of services.
-        let network = self.on_nodes(network).await.unwrap_or_else(|_| network.to_owned());
-        self.call_container(container, ContainerCall::Disconnect { network, force }).await
+        // Leaving is always permitted, also if the network has become one of services.
+        let mut id = self.store()?.network_by_name(network).map(|network| network.id.to_string());
+        if force && id.is_none() && self.on_nodes(network).await.is_err() {
+            // The name of a removed network is no longer known, so the container shows its ID.
+            let joins = Containers::get(self, container).await?.networks.into_iter();
+            let store = self.store()?;
+            let is_removed = |text: &String| {
+                text.parse().is_ok_and(|id| store.network(id).is_none()) && store.network_by_name(text).is_none()
+            };
+            id = joins.map(|join| join.network).find(is_removed);
+        }
+        let id = match id {
+            Some(id) => id,
+            None => self.on_nodes(network).await?,
+        };
+        let call = ContainerCall::Disconnect { network: id.clone(), force };
+        self.call_container(container, call).await.map_err(|error| as_named(&error, &id, network))
     }
 
     async fn overlays(&self) -> Vec<Network> {

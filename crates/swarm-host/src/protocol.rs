@@ -20,6 +20,8 @@ pub(crate) enum Call {
         request: Box<CreateContainer>,
         volumes: Vec<NewVolume>,
     },
+    /// Answered with true while a manager waits for [`Call::Create`] of this task.
+    IsCreating(TaskId),
     /// A call on the container with this ID.
     Container(String, ContainerCall),
     Volume(VolumeCall),

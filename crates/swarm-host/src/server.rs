@@ -1,6 +1,6 @@
 //! Carries out the calls of managers on this node's engine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -24,6 +24,8 @@ pub struct NodeServer {
     pub(crate) local: ApiState,
     pub(crate) runner: Arc<TaskRunner>,
     socket: ForwardedSocket,
+    /// Tasks with an open [`Call::Create`].
+    creating: Mutex<BTreeSet<TaskId>>,
 }
 
 /// The last list of containers in a tunnel. Both ends keep it, so that `ps` transfers only what has changed.
@@ -56,7 +58,7 @@ impl NodeServer {
     /// Serves the objects in `local`. The socket for containers is created below `exec_root` when one needs it.
     #[must_use]
     pub fn new(local: ApiState, runner: Arc<TaskRunner>, exec_root: &Path) -> Self {
-        Self { local, runner, socket: ForwardedSocket::new(exec_root) }
+        Self { local, runner, socket: ForwardedSocket::new(exec_root), creating: Mutex::default() }
     }
 
     /// Serves a manager until its tunnel closes.
@@ -88,7 +90,13 @@ impl NodeServer {
                 let difference = lock(list).advance(known, own.map(|info| self.socket.hide(info)))?;
                 to.send_encoded(difference).await
             }
-            Call::Create { task, request, volumes } => to.answer(self.create(task, *request, volumes)).await,
+            Call::Create { task, request, volumes } => {
+                lock(&self.creating).insert(task);
+                let answered = to.answer(self.create(task, *request, volumes)).await;
+                lock(&self.creating).remove(&task);
+                answered
+            }
+            Call::IsCreating(task) => to.answer(async { Ok(lock(&self.creating).contains(&task)) }).await,
             Call::Container(id, call) => self.container(&id, call, to, from).await,
             Call::Volume(call) => self.volume(call, to).await,
             Call::Events { after } => events::send(&self.local, after, to).await,

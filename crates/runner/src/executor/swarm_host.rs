@@ -80,7 +80,8 @@ impl TaskRunner {
             Ok(()) => self.create_ordered(assignment, request).await,
             Err(error) => Err(ControlError::new(Code::Internal, error.message)),
         };
-        answer.send(created.clone()).map_err(|_| permanent("the client has left during the creation".to_owned()))?;
+        // If the manager has failed, the container stays: clients may have seen it through another one.
+        let _ = answer.send(created.clone());
         created.map_err(|error| permanent(error.message))?;
         Ok(ContainerStatus { id: container_id(&assignment.task), ..ContainerStatus::default() })
     }
