@@ -18,6 +18,7 @@ fn constraint(service: &mut Service, item: &Field<'_>) {
     };
     let Some(name) = field.text() else { return item.error("must have a field and an operator") };
     let name = name.trim_start_matches('@');
+    let name = if name.eq_ignore_ascii_case("hostname") { "hostname" } else { name };
     let placement = &mut service.keys["deploy"]["placement"];
     let operator = operator.word();
     match (operator.as_str(), value.text()) {

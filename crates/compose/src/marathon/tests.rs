@@ -41,7 +41,7 @@ fn group_becomes_a_stack_and_names_each_loss() {
     let web = json!({
         "After": ["shop_db-main"], "Mode/Replicated/Replicas": 10, "Labels/team": "Café",
         "~/Image": "shop:2", "~/Command": ["/bin/sh", "-c"], "~/Args": ["serve --port $PORT0 --name ${NAME:-x}"],
-        "~/Env": ["EMPTY=", "PORT=8080", "PORT0=8080", "PORT_HTTP=8080", "PRICE=$5"],
+        "~/Env": ["EMPTY=", "PORT0=8080", "PORT=8080", "PORT_HTTP=8080", "PRICE=$5"],
         "~/Healthcheck/Test": ["CMD", "curl", "-fgsS", "http://127.0.0.1:8080/ready"], "~/Ulimits/0/Hard": 2048,
         "TaskTemplate/Resources/Limits": {"MemoryBytes": 256 << 20}, "TaskTemplate/Resources/Reservations/NanoCPUs": 250_000_000,
         "TaskTemplate/Placement/Preferences/0/Spread/SpreadDescriptor": "node.labels.rack",
@@ -66,7 +66,9 @@ fn group_becomes_a_stack_and_names_each_loss() {
 #[test]
 fn pod_becomes_a_group_with_one_network_and_shared_volumes() {
     let (specs, losses) = converted(POD);
-    let both = json!({"Mode/Replicated/Replicas": 2, "~/Mounts/0/Source": "news_site-pages-{{.Task.Slot}}"});
+    let both = json!({
+        "Mode/Replicated/Replicas": 2, "~/Mounts/0/Source": "news_site-pages-{{.Task.Slot}}", "Labels/skep.volume.wait": "0",
+    });
     specs.as_object().unwrap().values().for_each(|spec| check(spec, &both));
     check(&specs["news_site"], &json!({"EndpointSpec/Ports/0/TargetPort": 9100, "~/Mounts/0/ReadOnly": true}));
     let member = json!({
@@ -80,7 +82,7 @@ fn pod_becomes_a_group_with_one_network_and_shared_volumes() {
 #[test]
 fn host_network_stays_unless_the_command_takes_its_port_from_a_variable() {
     let movable = converted(r#"{"id": "a", "cmd": "serve $PORT0"}"#).0;
-    check(&movable["a_a"], &json!({"~/Image": "host:", "EndpointSpec/Ports/0/TargetPort": 20000, "~/Env/1": "PORT0=20000"}));
+    check(&movable["a_a"], &json!({"~/Image": "host:", "EndpointSpec/Ports/0/TargetPort": 20000, "~/Env/0": "PORT0=20000"}));
     let fixed = converted(&app(r#""ports": [81], "requirePorts": true"#)).0;
     check(&fixed["a_a"], &json!({"TaskTemplate/Networks/0/Target": "host", "TaskTemplate/Placement/MaxReplicas": 1}));
 }
@@ -130,6 +132,7 @@ fn files_are_read_as_people_save_them() {
 fn errors_name_their_place() {
     for (text, expected) in [
         (String::new(), "no application"),
+        (r#"{"id": "café", "cmd": "x"}"#.to_owned(), "characters of ASCII"),
         (app(r#""mem": ${MEMORY}"#), "line 1 column 34: if this is a template"),
         (app(r#""instances": 1.5"#), "instances: must be a whole number"),
         (app(r#""env": ["A=1"]"#), "env: must be an object"),

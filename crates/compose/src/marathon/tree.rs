@@ -70,7 +70,7 @@ impl<'a> Tree<'a> {
         let prefix = tree.stack.as_ref().map_or(0, |stack| stack.len() + 1);
         for unit in &mut tree.units {
             unit.name = valid_name(&unit.id[usize::from(prefix > 0 && unit.id.len() > 1)..].join("-"));
-            if unit.name.is_empty() || prefix + unit.name.len() > MAX_NAME {
+            if unit.name.is_empty() || !unit.id.concat().is_ascii() || prefix + unit.name.len() > MAX_NAME {
                 unit.field
                     .error(&format!("the name of its service must have 1 to {MAX_NAME} characters of ASCII: change its ID"));
             }

@@ -1,6 +1,7 @@
 //! Converts volumes: paths of the host, persistent and external volumes, and secrets as files.
 
 use serde_json::{Value, json};
+use skep_options::VOLUME_WAIT;
 
 use super::input::Field;
 use super::service::{Service, push};
@@ -11,7 +12,6 @@ const SANDBOX: &str = "/mnt/mesos/sandbox";
 
 pub(super) fn of_app(service: &mut Service, list: &Field<'_>, secrets: &Field<'_>) {
     let items = list.items();
-    let is_persistent = |item: &Field<'_>| item.value["persistent"].is_object();
     // A persistent volume has a relative path. A second entry with this `hostPath` mounts it at an absolute one.
     let mounts =
         |item: &Field<'_>, volume: &Field<'_>| is_persistent(volume) && item.value["hostPath"] == volume.value["containerPath"];
@@ -58,10 +58,20 @@ pub(super) fn of_container(service: &mut Service, list: &Field<'_>, pod: &Field<
         }
         let source = match volume.get("host") {
             path if path.is_set() => host_path(service, &path, is_read_only),
-            _ => Some(per_task(service, owner, &volume.get("name"), volume)),
+            _ => {
+                // Ephemeral files are no reason to wait for a failed node.
+                if !volumes.iter().any(is_persistent) {
+                    service.label(VOLUME_WAIT, "0");
+                }
+                Some(per_task(service, owner, &volume.get("name"), volume))
+            }
         };
         mount(service, source, &target, is_read_only);
     }
+}
+
+fn is_persistent(volume: &Field<'_>) -> bool {
+    volume.value["persistent"].is_object()
 }
 
 fn target(field: &Field<'_>) -> String {
@@ -109,7 +119,7 @@ fn per_task(service: &mut Service, owner: &str, name: &Field<'_>, volume: &Field
             settings.skip();
             settings.differs("the volume starts empty, on any disk and without a limit of its size: copy its files");
         }
-        _ => volume.differs("the files stay when the pod restarts"),
+        _ => volume.differs("the files stay when the pod restarts on the same node"),
     }
     let key = valid_name(&format!("{owner}-{}", name.text().unwrap_or_default()));
     let definition = json!({"name": format!("{}{key}-{{{{.Task.Slot}}}}", service.prefix)});
