@@ -59,14 +59,24 @@ impl SwarmHost {
         Ok((from.receive().await?, streams::receive_archive(from)))
     }
 
-    async fn rename_container(&self, job: &Job, name: &str) -> Result<()> {
-        self.await_name(name).await?;
-        self.change(job, JobChange::Rename(name.to_owned())).await?;
-        let renamed = self.call_job(job, ContainerCall::Rename(name.to_owned())).await;
-        if renamed.is_err() {
-            self.change(job, JobChange::Rename(job.name().to_owned())).await?;
-        }
-        renamed
+    /// Changes a job and then its container, even if the client leaves. If the node refuses, the job gets the change `undo`.
+    async fn change_both<T: DeserializeOwned + Send + 'static>(
+        &self,
+        job: &Job,
+        change: JobChange,
+        call: ContainerCall,
+        undo: JobChange,
+    ) -> Result<T> {
+        let (host, job) = (self.clone(), job.clone());
+        let both = tokio::spawn(async move {
+            host.change(&job, change).await?;
+            let changed = host.call_job::<T>(&job, call).await;
+            if changed.is_err() {
+                host.change(&job, undo).await?;
+            }
+            changed
+        });
+        both.await.map_err(|panic| ControlError::new(Code::Internal, format!("change a container: {panic}")))?
     }
 }
 
@@ -175,25 +185,29 @@ impl Containers for SwarmHost {
     }
 
     async fn rename(&self, target: &str, name: &str) -> Result<()> {
-        let (host, job) = (self.clone(), self.job(target).await?);
+        let job = self.job(target).await?;
         let name = name.strip_prefix('/').unwrap_or(name).to_owned();
         if name.is_empty() {
             return Err(invalid("Neither old nor new names may be empty"));
         }
-        // Both steps happen even if the client leaves.
-        let renamed = tokio::spawn(async move { host.rename_container(&job, &name).await }).await;
-        renamed.map_err(|panic| ControlError::new(Code::Internal, format!("rename {target}: {panic}")))?
+        self.await_name(&name).await?;
+        let undo = JobChange::Rename(job.name().to_owned());
+        self.change_both(&job, JobChange::Rename(name.clone()), ContainerCall::Rename(name), undo).await
     }
 
     async fn update(&self, target: &str, limits: NewLimits) -> Result<Vec<String>> {
         guard::limits(self.allowed, &limits.limits)?;
         let job = self.job(target).await?;
-        let warnings = self.call_job(&job, ContainerCall::Update(Box::new(limits))).await?;
-        let reserved = reservations(&self.get(target).await?.host);
-        if reserved != job.service.spec.task.resources {
-            self.change(&job, JobChange::Reserve(reserved)).await?;
+        let mut host = self.get(target).await?.host;
+        host.memory = limits.memory.unwrap_or(host.memory);
+        host.nano_cpus = limits.nano_cpus.unwrap_or(host.nano_cpus);
+        host.limits.change(limits.limits.clone());
+        let (before, after) = (&job.service.spec.task.resources, reservations(&host));
+        let call = ContainerCall::Update(Box::new(limits));
+        if *before == after {
+            return self.call_job(&job, call).await;
         }
-        Ok(warnings)
+        self.change_both(&job, JobChange::Reserve(after), call, JobChange::Reserve(before.clone())).await
     }
 
     async fn wait(&self, target: &str, condition: WaitCondition) -> Result<ExitFuture> {

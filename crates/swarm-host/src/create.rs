@@ -98,6 +98,21 @@ fn describe(request: &CreateContainer) -> NewJob {
     job
 }
 
+/// Completes the reason for which a task has waited.
+fn with_next_step(reason: &str) -> String {
+    if reason.starts_with("waiting for ") {
+        format!(
+            "gave up {reason}. Try again when that node can run the container, or start elsewhere with empty volumes: --label {VOLUME_WAIT}=0s"
+        )
+    } else if reason.contains("insufficient resources") {
+        format!(
+            "{reason}. --cpus and --memory must fit on one node, where stopped containers also reserve theirs: request less, or remove containers"
+        )
+    } else {
+        reason.to_owned()
+    }
+}
+
 impl SwarmHost {
     pub(crate) async fn create_container(&self, mut request: CreateContainer) -> Result<String> {
         mounts::unify_sockets(&mut request.host, &self.sockets);
@@ -228,7 +243,7 @@ impl SwarmHost {
         self.until(|store| match (store.service(id), store.tasks_of_service(id).next()) {
             (None, _) => Some("the container was removed during its creation".to_owned()),
             (Some(_), None) => Some("the managers have not placed the container: see skep swarm status".to_owned()),
-            (Some(_), Some(task)) => task.status.err.clone(),
+            (Some(_), Some(task)) => task.status.err.as_deref().map(with_next_step),
         })
         .await
     }

@@ -46,6 +46,13 @@ pub(crate) fn show_names(store: &Store, info: &mut ContainerInfo) {
     info.endpoints.retain(|endpoint| store.ingress().is_none_or(|ingress| ingress.spec.name != endpoint.network));
 }
 
+/// Finds a removed network among those of a container. A container that has never run has only its ID, so `force` accepts any name.
+fn removed_network(store: &Store, joins: &[NetworkJoin], target: &str, force: bool) -> Option<String> {
+    let all = || joins.iter().map(|join| &join.network);
+    let is_removed = |text: &str| !PREDEFINED.contains(&text) && store.network_by_name(text).is_none();
+    all().find(|text| *text == target).or_else(|| all().find(|text| force && is_removed(text))).cloned()
+}
+
 /// Lets the error of a node name a network as the client did.
 fn as_named(error: &ControlError, id: &str, name: &str) -> ControlError {
     ControlError::new(error.code, error.message.replace(id, name))
@@ -172,20 +179,14 @@ impl Networks for SwarmHost {
     }
 
     async fn disconnect(&self, network: &str, container: &str, force: bool) -> Result<()> {
-        // Leaving is always permitted, also if the network has become one of services.
-        let mut id = self.store()?.network_by_name(network).map(|network| network.id.to_string());
-        if force && id.is_none() && self.on_nodes(network).await.is_err() {
-            // The name of a removed network is no longer known, so the container shows its ID.
-            let joins = Containers::get(self, container).await?.networks.into_iter();
-            let store = self.store()?;
-            let is_removed = |text: &String| {
-                text.parse().is_ok_and(|id| store.network(id).is_none()) && store.network_by_name(text).is_none()
-            };
-            id = joins.map(|join| join.network).find(is_removed);
-        }
-        let id = match id {
-            Some(id) => id,
-            None => self.on_nodes(network).await?,
+        let id = match self.on_nodes(network).await {
+            Err(error) if error.code == Code::NotFound => {
+                let joins = Containers::get(self, container).await?.networks;
+                removed_network(&*self.store()?, &joins, network, force).ok_or(error)?
+            }
+            // Leaving needs no switch.
+            Err(error) => self.store()?.network_by_name(network).ok_or(error)?.id.to_string(),
+            Ok(id) => id,
         };
         let call = ContainerCall::Disconnect { network: id.clone(), force };
         self.call_container(container, call).await.map_err(|error| as_named(&error, &id, network))

@@ -19,6 +19,14 @@ pub fn active_tasks(tasks: &[Value]) -> usize {
     tasks.iter().filter(|t| !ended.iter().any(|e| t["Status"]["State"] == *e)).count()
 }
 
+/// Returns the last line for a node whose remaining tasks are containers of the swarm socket.
+fn drained(tasks: &[Value]) -> String {
+    match active_tasks(tasks) {
+        0 => "drained: no task is left on the node".to_owned(),
+        count => format!("drained, but containers of the swarm socket stay ({count}): they are removed if the node goes down"),
+    }
+}
+
 /// Waits until a node has no active tasks. Ctrl-C stops the wait, but the node is still drained.
 ///
 /// # Errors
@@ -31,7 +39,9 @@ pub async fn wait(client: &Client, node: &Value) -> Result<u8, Failure> {
         let tasks = client.call("GET", &path, None).await?;
         let active_tasks = active_tasks(tasks.as_array().map(Vec::as_slice).unwrap_or_default());
         if active_tasks == 0 {
-            screen.rows(&["drained: no task is left on the node".to_owned()])?;
+            // Only the containers of the swarm socket are hidden without this parameter.
+            let all = client.call("GET", &format!("{path}&all=1"), None).await?;
+            screen.rows(&[drained(all.as_array().map(Vec::as_slice).unwrap_or_default())])?;
             return Ok(0);
         }
         screen.rows(&[format!("draining: {active_tasks} tasks left")])?;

@@ -8,7 +8,8 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Service;
 use skep_types::spec::{EndpointMode, PortConfig, Resources, ServiceMode, ServiceSpec};
-use skep_types::swarm_host::{JOB_PREFIX, JobChange, container_id};
+use skep_types::swarm_host::{JOB_PREFIX, JobChange, OWNER_LABEL, container_id};
+use skep_types::volume::on_node;
 use skep_types::{ServiceId, Time, names};
 
 use super::{DecisionError, lookup, validate};
@@ -24,7 +25,7 @@ pub(super) async fn change(shared: &Shared, id: ServiceId, change: &JobChange) -
             JobChange::Create(spec) => create(store, Service::new(id, job_spec(store, spec, shared.clock.random())?, now))?,
             JobChange::Rename(name) => rename(store, job()?, name)?,
             JobChange::Publish { stopped } => publish(store, job()?, stopped, now)?,
-            JobChange::Reserve(resources) => reserve(store, job()?, resources),
+            JobChange::Reserve(resources) => reserve(store, job()?, resources)?,
         };
         let written = ops.iter().filter_map(|op| match op {
             Op::PutService(service) => Some(ObjectKey::Service(service.id)),
@@ -116,8 +117,44 @@ fn publish(store: &Store, mut job: Service, stopped: &[ServiceId], now: Time) ->
 }
 
 /// The tables count reservations when a task is added or deleted, so the task is absent while its spec changes. Its node sees no change.
-fn reserve(store: &Store, mut job: Service, resources: &Resources) -> Vec<Op> {
-    job.spec.task.resources = resources.clone();
-    let Some(task) = store.tasks_of_service(job.id).next() else { return Vec::new() };
-    vec![Op::DeleteTask(task.id), revision(&job), Op::PutService(Box::new(job)), Op::PutTask(Box::new((**task).clone()))]
+fn reserve(store: &Store, mut job: Service, resources: &Resources) -> Result<Vec<Op>, ControlError> {
+    let before = std::mem::replace(&mut job.spec.task.resources, resources.clone());
+    let Some(task) = store.tasks_of_service(job.id).next() else { return Ok(Vec::new()) };
+    if let Some(node) = task.node.and_then(|id| store.node(id)) {
+        let (all, load) = (&node.description, store.load(node.id));
+        let cpus =
+            ("CPUs", resources.reserve_nano_cpus, before.reserve_nano_cpus, all.nano_cpus.saturating_sub(load.nano_cpus));
+        let memory = ("memory", resources.reserve_memory, before.reserve_memory, all.memory.saturating_sub(load.memory));
+        for (what, new, old, free) in [cpus, memory] {
+            if new.saturating_sub(old) > free {
+                let text = format!(
+                    "insufficient unreserved {what} on {}: request less, or remove other containers there",
+                    all.hostname
+                );
+                return Err(ControlError::new(Code::Conflict, text));
+            }
+        }
+    }
+    Ok(vec![Op::DeleteTask(task.id), revision(&job), Op::PutService(Box::new(job)), Op::PutTask(Box::new((**task).clone()))])
+}
+
+/// Names the container of a hidden job in errors.
+pub(super) fn describe(job: &Service) -> String {
+    format!("the container {} of the swarm socket", job.spec.name.strip_prefix(JOB_PREFIX).unwrap_or_default())
+}
+
+/// Checks that a service uses no network or volume through which clients of the swarm socket would reach it.
+pub(super) fn check_apart(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    let refuse = |text: String| Err(ControlError::new(Code::InvalidArgument, text));
+    let mut networks = spec.task.networks.iter().filter_map(|joined| store.network(joined.target));
+    if let Some(network) = networks.find(|network| network.spec.labels.contains_key(OWNER_LABEL)) {
+        let next = "use another one. To share a network, create it here with --attachable, and set --swarm-host-allow networks";
+        return refuse(format!("network {} belongs to the swarm socket: {next}", network.spec.name));
+    }
+    for name in on_node(&spec.task.container) {
+        if let Some(job) = store.services_near_volume(name).find(|user| user.is_container()) {
+            return refuse(format!("volume {name} is in use by {}: use another name, or remove the container", describe(job)));
+        }
+    }
+    Ok(())
 }

@@ -65,6 +65,7 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
     settings::check(store, spec)?;
     super::program::check(store, spec)?;
     super::group::check(store, spec).map_err(invalid)?;
+    super::container::check_apart(store, spec)?;
     let publishes = spec.endpoint.ports.iter().any(|p| p.mode == PublishMode::Ingress);
     let is_routed = skep_options::hosts::has_host(spec);
     let mut networks: Vec<Arc<Network>> = Vec::new();
@@ -275,6 +276,14 @@ pub(super) fn ports_are_free(store: &Store, spec: &ServiceSpec, id: Option<Servi
     for p in spec.endpoint.ports.iter().filter(|p| p.published != 0) {
         for other in store.services_with(ServiceTag::Port(p.protocol, p.published)).filter(|s| Some(s.id) != id) {
             for o in other.ports.iter().filter(|o| o.protocol == p.protocol && o.published == p.published) {
+                if other.is_container() {
+                    let next = format!("choose another port, or remove the container: service rm {}", other.spec.name);
+                    return Err(invalid(format!(
+                        "port '{}' is already in use by {}: {next}",
+                        p.published,
+                        super::container::describe(other)
+                    )));
+                }
                 let how = match (p.mode, o.mode) {
                     (_, PublishMode::Ingress) => "an ingress port",
                     (PublishMode::Ingress, PublishMode::Host) => "a host-published port",

@@ -50,6 +50,8 @@ fn clients_reach_only_what_a_switch_permits() {
     let socket = Socket { bed: &bed, manager: "manager" };
     socket.ok("run -d --name own busybox sleep 1000");
     swarm_is_hidden(socket);
+    image_of_service_stays(socket, &dir);
+    services_stay_apart(socket);
     container_is_hidden(socket, &task.container, "rows");
     container_is_hidden(socket, &plain, "notes");
     check_switches(socket, &dir, &[]);
@@ -122,4 +124,37 @@ fn container_is_hidden(socket: Socket<'_>, id: &str, volume: &str) {
     assert!(!socket.ok("volume ls -q").contains(volume));
     let run = socket.run(&format!("run --rm -v {volume}:/rows busybox ls /rows"));
     assert!(run.code == 125 && run.err.contains(volume), "{run:?}");
+}
+
+/// Tries each way of giving the name `busybox`, which a service uses, to another image.
+fn image_of_service_stays(socket: Socket<'_>, dir: &str) {
+    let (id, archive) = (socket.ok("images -q busybox"), socket.bed.scratch().join("image.tar").display().to_string());
+    socket.ok("commit own other");
+    socket.ok(&format!("save -o {archive} busybox"));
+    for line in [
+        "tag other busybox",
+        "commit own busybox",
+        "load -i FILE",
+        "import FILE busybox",
+        "build -t busybox DIR",
+        "rmi -f busybox",
+    ] {
+        socket.run(&line.replace("FILE", &archive).replace("DIR", dir)).fails("a service uses the image");
+    }
+    assert_eq!(socket.ok("images -q busybox"), id);
+}
+
+/// Services cannot take the objects of the socket's containers, and containers cannot take the room of each other.
+fn services_stay_apart(socket: Socket<'_>) {
+    socket.ok("network create jobs");
+    socket.ok("run -d --name job --cpus 0.5 -v cache:/cache -p 8090:80 busybox sleep 1000");
+    for option in ["--network jobs", "--mount src=cache,dst=/cache", "-p 8090:80"] {
+        socket
+            .bed
+            .d("manager", &format!("service create -d --no-resolve-image {option} busybox sleep 1000"))
+            .fails("the swarm socket");
+    }
+    let all = format!("update --cpus {} own", socket.ok("info -f {{.NCPU}}"));
+    socket.run(&all).fails("insufficient unreserved CPUs");
+    socket.ok("rm -f job");
 }
