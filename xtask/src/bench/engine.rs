@@ -55,8 +55,7 @@ const FULL: Size = Size {
     listed: 1000,
     adopted: 500,
     log: 100,
-    // The kernel reports processor time in steps of 10 ms.
-    idle: Duration::from_secs(60),
+    idle: super::script::IDLE,
     settle: Duration::from_secs(12),
 };
 const SMOKE: Size = Size {

@@ -12,8 +12,8 @@ use super::{engine, memory};
 const STEP: Duration = Duration::from_secs(180);
 /// Time for the daemons to settle before their memory is measured.
 const SETTLE: Duration = Duration::from_secs(3);
-/// Time for which an idle manager is observed. The kernel counts in steps of 10 ms.
-const IDLE: Duration = Duration::from_secs(60);
+/// Time for which an idle manager is observed. The kernel counts in steps of 10 ms, which is 0.05 % of this time.
+pub(super) const IDLE: Duration = Duration::from_secs(20);
 /// Replicas of the service that loses a host.
 const CUT_REPLICAS: u64 = 12;
 /// Number of clients that create services concurrently.
