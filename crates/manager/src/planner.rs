@@ -22,6 +22,8 @@ const FULL_PASS: Duration = Duration::from_secs(10);
 const SLICE: usize = 50;
 /// Delay between two slices. A million tasks are then scanned in about two minutes, with a few percent of a core.
 const PAUSE: Duration = Duration::from_millis(250);
+/// Delay after a plan without effect. Each plan takes a snapshot, so that the writes meanwhile copy parts of the tables.
+const GATHER: Duration = Duration::from_millis(2);
 /// Delay after a write that failed for a reason other than a conflict.
 const RETRY: Duration = Duration::from_millis(200);
 /// If more deadlines than this are pending, they are replaced by a full scan at the first of them.
@@ -124,6 +126,7 @@ async fn step(shared: &Arc<Shared>, dirty: Arc<Dirty>) -> Result<Plan, WriteErro
     let mut p = leader::compute(shared, NAME, work).await.map_err(|e| WriteError::Encode(format!("planner failed: {e}")))?;
     if let Some(t) = p.transaction.take() {
         shared.write(&t).await?;
-    }
+    } else {
+tokio::time::sleep(GATHER).await; }
     Ok(p)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skep_state::{Change, Store};
-use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
+use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::spec::ServiceMode;
 use skep_types::{NodeId, ServiceId, Time};
 
@@ -115,6 +115,8 @@ impl Dirty {
             }
             // All nodes need an address on a new ingress network.
             Change::Network { new, .. } => self.all |= new.as_ref().is_some_and(|n| n.spec.ingress),
+// A node describes itself right after it has joined. That would invalidate a plan with it, and all plans while many join.
+Change::Node { old: None, new: Some(node), .. } if node.state == NodeState::Unknown && node.description.hostname.is_empty() => {}
             Change::Node { id, old, new } => {
                 let has_other_volumes = old.as_deref().zip(new.as_deref()).is_some_and(|(old, new)| {
                     (&old.volumes, &old.description.volumes) != (&new.volumes, &new.description.volumes)
