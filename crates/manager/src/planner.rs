@@ -127,6 +127,7 @@ async fn step(shared: &Arc<Shared>, dirty: Arc<Dirty>) -> Result<Plan, WriteErro
     if let Some(t) = p.transaction.take() {
         shared.write(&t).await?;
     } else {
-tokio::time::sleep(GATHER).await; }
+        tokio::time::sleep(GATHER).await;
+    }
     Ok(p)
 }

@@ -115,8 +115,9 @@ impl Dirty {
             }
             // All nodes need an address on a new ingress network.
             Change::Network { new, .. } => self.all |= new.as_ref().is_some_and(|n| n.spec.ingress),
-// A node describes itself right after it has joined. That would invalidate a plan with it, and all plans while many join.
-Change::Node { old: None, new: Some(node), .. } if node.state == NodeState::Unknown && node.description.hostname.is_empty() => {}
+            // A node describes itself right after it has joined. That would invalidate a plan with it, and all plans while many join.
+            Change::Node { old: None, new: Some(node), .. }
+                if node.state == NodeState::Unknown && node.description.hostname.is_empty() => {}
             Change::Node { id, old, new } => {
                 let has_other_volumes = old.as_deref().zip(new.as_deref()).is_some_and(|(old, new)| {
                     (&old.volumes, &old.description.volumes) != (&new.volumes, &new.description.volumes)

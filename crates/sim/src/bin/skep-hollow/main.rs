@@ -42,9 +42,9 @@ fn main() -> ExitCode {
 
 fn run() -> Result {
     let options = Options::parse(std::env::args().skip(1))?;
-// Sessions over TLS need two descriptors each.
-let limit = getrlimit(Resource::Nofile);
-setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
+    // Sessions over TLS need two descriptors each.
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if options.is_leader_process {
         runtime.block_on(managers::lead(options.listen))

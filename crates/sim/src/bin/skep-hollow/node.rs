@@ -45,6 +45,8 @@ const CONNECTING: Duration = Duration::from_secs(120);
 pub(crate) struct Network {
     pub(crate) managers: Mutex<BTreeMap<String, (NodeId, Arc<Manager>)>>,
     pub(crate) sessions: AtomicU64,
+    /// Messages with a new period of heartbeats. They follow the joins with a delay, and are not among `messages`.
+    pub(crate) advice: AtomicU64,
     pub(crate) messages: AtomicU64,
     /// Encoded size of the messages while `counts_bytes` is set.
     pub(crate) bytes: AtomicU64,
@@ -59,6 +61,10 @@ impl Network {
     fn count(&self, message: &ManagerMessage) {
         match message {
             ManagerMessage::Heartbeat => return,
+            ManagerMessage::Advice { .. } => {
+                self.advice.fetch_add(1, Relaxed);
+                return;
+            }
             ManagerMessage::Welcome { .. } => drop(self.sessions.fetch_add(1, Relaxed)),
             _ => {}
         }

@@ -34,6 +34,7 @@ pub(crate) async fn joins(swarm: &mut Swarm, nodes: usize, report: &mut Report) 
 
 /// Measures a swarm in which nothing changes.
 pub(crate) async fn idle(swarm: &Swarm, report: &Report) -> Result {
+    swarm.wait_until_steady(&swarm.network.advice).await?;
     let began = swarm.usage()?;
     tokio::time::sleep(IDLE).await;
     let used = swarm.usage()?.since(began);

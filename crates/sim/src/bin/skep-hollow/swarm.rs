@@ -1,6 +1,7 @@
 //! The swarm under measurement: adds managers and nodes, sends requests, and waits for their effects.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -225,9 +226,14 @@ impl Swarm {
 
     /// Waits until the managers send nothing but heartbeats.
     pub(crate) async fn settle(&self) -> Result {
+        self.wait_until_steady(&self.network.messages).await
+    }
+
+    /// Waits until a counter of messages no longer changes.
+    pub(crate) async fn wait_until_steady(&self, counter: &AtomicU64) -> Result {
         let (mut seen, mut since) = (0, Instant::now());
         self.wait("the last message of a change", |_| {
-            let sent = self.network.messages.load(Relaxed);
+            let sent = counter.load(Relaxed);
             if sent != seen {
                 (seen, since) = (sent, Instant::now());
             }
