@@ -186,8 +186,8 @@ impl Plane {
 
     /// Edits the managers' latest version. Returns false, and changes nothing, if the result does not have this digest.
     pub(crate) fn edit(&self, edits: &PlaneEdits, digest: u64) -> bool {
-        let edited = self.target.borrow().plane.as_ref().and_then(|plane| edits.apply(plane, digest));
-        edited.map(|plane| self.set(plane)).is_some()
+        let base = self.target.borrow().plane.clone().unwrap_or_default();
+        edits.apply(&base, digest).map(|plane| self.set(plane)).is_some()
     }
 
     /// Compares this host's attachments with those in the managers' latest version.

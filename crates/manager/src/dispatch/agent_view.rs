@@ -89,7 +89,9 @@ impl AgentView {
 
     /// Sets the version of edits that the agent supports.
     pub(super) fn with_edits(self, format: u32) -> Self {
-        Self { supports_edits: format == EDITS_FORMAT, ..self }
+        // A new node starts from the empty data plane, because peers are much shorter in edits.
+        let plane = (self.digest == 0).then(DataPlane::default);
+        Self { supports_edits: format == EDITS_FORMAT, plane, ..self }
     }
 
     /// Reads what all sessions share. The result must be turned into messages, because its data plane counts as sent.

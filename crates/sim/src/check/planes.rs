@@ -41,7 +41,11 @@ impl SessionPlane {
             ManagerMessage::DataPlane(plane) => self.plane = Some((**plane).clone()),
             ManagerMessage::Edits(..) if is_older(host) => return Err(format!("host {host} gets edits, but cannot read them")),
             ManagerMessage::Edits(edits, digest) => {
-                let Some(base) = self.plane.take() else { return Ok(()) };
+                let Some(base) = self.plane.take() else {
+                    // A new node starts from the empty data plane.
+                    self.plane = edits.apply(&DataPlane::default(), *digest);
+                    return Ok(());
+                };
                 self.plane =
                     Some(edits.apply(&base, *digest).ok_or_else(|| format!("host {host}: {edits:?} do not fit {base:?}"))?);
                 self.edits += 1;

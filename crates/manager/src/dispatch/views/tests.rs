@@ -98,7 +98,6 @@ impl Swarm {
             let encoded = skep_msgpack::to_vec(&message).unwrap();
             bytes += encoded.len();
             *plane = match skep_msgpack::from_slice(&encoded).unwrap() {
-                ManagerMessage::DataPlane(first) if plane.node.is_none() => *first,
                 ManagerMessage::Edits(edits, digest) => edits.apply(plane, digest).expect("the edits fit"),
                 other => panic!("{other:?}"),
             };
@@ -179,6 +178,14 @@ fn join_and_new_replica_cost_at_most_200_bytes_for_each_node() {
     assert!((100_000..=200_000).contains(&bytes), "{bytes}");
     assert!(swarm.dispatched.views.edits.len() <= 2, "nodes with tasks share their edits, and so do the others");
     assert_eq!(swarm.apply(vec![service(3, 0), task(10, 3, 10, 10, TaskState::Running)]).0, 1);
+}
+
+#[test]
+fn join_beside_a_published_task_on_each_node_costs_at_most_200_bytes_for_each() {
+    let mut swarm = Swarm::new(200);
+    swarm.apply((0..200).map(|n| task(n, 0, n, 10 + n, TaskState::Running)).chain([service(0, 0)]).collect());
+    let (woken, bytes) = swarm.apply(vec![node(200, 0)]);
+    assert!(woken == 201 && bytes <= 200 * 200, "{woken} sessions, {bytes} bytes");
 }
 
 #[test]
