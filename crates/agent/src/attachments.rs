@@ -49,7 +49,7 @@ impl Attachments {
     }
 
     /// Requests an address for a container. An existing attachment is returned immediately, even without managers.
-    /// Dropping the future withdraws the request.
+    /// They get its new names later. Dropping the future withdraws the request.
     ///
     /// # Errors
     /// Returns the managers' error, or 404 if this host is not in a swarm.
@@ -61,7 +61,15 @@ impl Attachments {
             let same = |e: &&mut AttachmentEntry| e.desired.container == container && e.is_on(&network);
             let (tx, rx) = oneshot::channel();
             match inner.entries.iter_mut().find(same) {
-                Some(AttachmentEntry { held: Some(held), .. }) => return Ok(held.clone()),
+                Some(AttachmentEntry { held: Some(held), desired: known, .. }) => {
+                    let held = HeldAddress { names: desired.names, ..held.clone() };
+                    if known.names != held.names {
+                        known.names.clone_from(&held.names);
+                        inner.due = true;
+                        self.changed.notify_one();
+                    }
+                    return Ok(held);
+                }
                 _ if !open => return Err(not_found(&network)),
                 Some(entry) => entry.waiting.push(tx),
                 None => inner.entries.push(AttachmentEntry { desired, held: None, waiting: vec![tx] }),

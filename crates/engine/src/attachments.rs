@@ -97,6 +97,17 @@ impl Engine {
         Ok(held)
     }
 
+    /// Sends the current names of a container to the other nodes of its overlay networks.
+    pub(crate) async fn renew_names(&self, container: &Container) -> Result<()> {
+        let record = container.record();
+        for place in &record.places {
+            // The network of `--network` may have no settings of its own.
+            let settings = record.networks.iter().find(|join| join.network == place.asked).cloned().unwrap_or_default();
+            self.request_address(container, &record, &NetworkJoin { network: place.asked.clone(), ..settings }).await?;
+        }
+        Ok(())
+    }
+
     /// Releases all addresses that a container holds on overlay networks.
     pub(crate) fn release_addresses(self: &Arc<Self>, container: &Container) {
         self.attachments.release(&container.id, None);

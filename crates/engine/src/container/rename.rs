@@ -48,6 +48,7 @@ impl Engine {
         }
         self.release_name(&old, &container.id);
         self.net.rename(&container.id, name).await?;
+        self.renew_names(&container).await?;
         self.container_event(&container, "rename", [("oldName".to_owned(), format!("/{old}"))]);
         Ok(())
     }

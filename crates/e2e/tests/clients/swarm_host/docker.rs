@@ -115,6 +115,7 @@ fn containers_on_different_nodes_work_together(socket: Socket<'_>) {
         assert_eq!(socket.ok(&format!("run --rm -v {name}:/www busybox cat /www/index.html")), name);
     }
     socket.ok("volume rm one two three");
+    renamed_container_is_found(socket);
     socket.ok("network rm app");
 }
 
@@ -174,4 +175,12 @@ fn compose_builds_and_replaces_containers(socket: Socket<'_>, usr: &Path) {
     assert_eq!(compose("run --rm -T client wget -qO- http://web"), "second");
     compose("down --volumes");
     assert_eq!(socket.ok("volume ls -q") + &socket.ok("network ls -q --filter name=shop"), "");
+}
+
+fn renamed_container_is_found(socket: Socket<'_>) {
+    socket.ok("run -d --name before --network app busybox -- echo found > /tmp/index.html; httpd -f -h /tmp");
+    socket.ok("rename before after");
+    // The node with fewer containers is another one.
+    socket.await_output("run --rm --network app busybox wget -qO- http://after", "found");
+    socket.ok("rm -f after");
 }
