@@ -1,5 +1,5 @@
 //! Creates a swarm with a single manager from the survivor of a failed one, or from a backup. All services, networks
-//! and nodes are kept. The other managers become workers that are down, because their raft group no longer exists.
+//! and nodes are kept. The other managers become workers, because their raft group no longer exists.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +30,9 @@ fn alone(store: &Store, node: NodeId, status: &ManagerStatus, availability: Avai
         if n.role == Role::Manager || n.spec.role == Role::Manager {
             (new.role, new.spec.role, new.manager) = (Role::Worker, Role::Worker, None);
             new.spec.observer = false;
+        }
+        // Observers have no part in the lost quorum. Like workers, they keep their tasks if they reach this manager in time.
+        if n.is_voter() || n.spec.is_voter() {
             new.state = NodeState::Down;
             new.message = "a new swarm was created without this manager".into();
         }
@@ -146,5 +149,28 @@ impl Manager {
         let status = ManagerStatus { raft_id: c.raft_id, addr: c.addr.clone() };
         let ops = alone(&self.shared.store(), c.node, &status, Availability::Active);
         self.shared.write_ops(ops).await.map_err(|e| ManagerError::Bootstrap(e.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use skep_types::Time;
+
+    use super::*;
+
+    #[test]
+    fn surviving_observer_gets_the_vote_and_other_observers_stay_ready() {
+        let node = |id, observer| {
+            let mut node = Node { state: NodeState::Ready, ..Node::new(NodeId(id), Role::Manager, Availability::Active) };
+            node.spec.observer = observer;
+            Op::PutNode(Box::new(node))
+        };
+        let mut store = Store::default();
+        store.apply(1, &Transaction::new(Time(1), vec![], vec![node(1, false), node(2, true), node(3, true)])).unwrap();
+        let ops = alone(&store, NodeId(2), &ManagerStatus { raft_id: 1, addr: String::new() }, Availability::Active);
+        store.apply(2, &Transaction::new(Time(2), vec![], ops)).unwrap();
+        let nodes: Vec<_> = store.nodes().map(|node| (node.role_name(), node.state)).collect();
+        assert_eq!(nodes, [("worker", NodeState::Down), ("manager", NodeState::Ready), ("worker", NodeState::Ready)]);
     }
 }
