@@ -281,7 +281,19 @@ pub fn update(existing: &Value, desired: &Value) -> (Vec<SpecDifference>, Value)
     if let Some(replicas) = scale::number_by_load(existing, &body).or_else(|| scale::number_by_group(existing, &body)) {
         body["Mode"] = json!({"Replicated": {"Replicas": replicas}});
     }
-    (changes(&existing["Spec"], &body), body)
+    (changes(&with_predefined_names(existing["Spec"].clone()), &with_predefined_names(body.clone())), body)
+}
+
+/// Names the networks `host` and `bridge` in a spec. Managers store them under fixed IDs, which no list of networks contains.
+fn with_predefined_names(mut spec: Value) -> Value {
+    for network in spec.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut).into_iter().flatten() {
+        match text(&network["Target"]) {
+            "0000000000000000000sz6bn8" => network["Target"] = json!("host"),
+            "00000000000000012dae5d84l" => network["Target"] = json!("bridge"),
+            _ => {}
+        }
+    }
+    spec
 }
 
 /// Returns name and ID of services that belong to the stack but are no longer defined.
@@ -480,6 +492,14 @@ mod tests {
         assert!(unused(ContentKind::Secret, &new.secrets, "other", &existing, &services).is_empty());
         let by_label = [json!({"PreviousSpec": {"Labels": {"skep.host.auth": "app_pw"}}})];
         assert!(unused(ContentKind::Secret, &new.secrets, "app", &existing, &by_label).is_empty());
+    }
+
+    #[test]
+    fn stored_id_of_the_host_network_is_no_change() {
+        let on = |network: &str| json!({"TaskTemplate": {"Networks": [{"Target": network}]}});
+        let existing = json!({"Spec": on("0000000000000000000sz6bn8")});
+        assert!(update(&existing, &on("host")).0.is_empty());
+        assert!(!update(&existing, &on("bridge")).0.is_empty());
     }
 
     #[test]
