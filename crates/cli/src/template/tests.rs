@@ -59,6 +59,7 @@ fn actions_match_go_templates() {
         ("{{'a'}} {{'€'}} {{'\\n'}} {{'\\''}} {{'\\x41'}}", "97 8364 10 39 65"),
         ("{{html \"<a>\"}} {{urlquery \"a b&c\"}}", "&lt;a&gt; a+b%26c"),
         ("{{.Nil}}", "<no value>"),
+        ("{{.Labels.missing}}", "<no value>"),
         ("{{.UpdateStatus}}", "<no value>"),
     ] {
         assert_eq!(run(template), want, "{template}");
