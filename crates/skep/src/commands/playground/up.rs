@@ -131,6 +131,8 @@ fn check_flags(place: &PlaygroundConfig, flags: &[String]) -> Result<(), Playgro
     }
     let mut check = Command::new(&place.binary);
     check.args(["daemon", "--validate", "--config-file", "/dev/null"]).args(flags).stdin(Stdio::null());
+    // The hosts have this socket, and some flags are valid only with it.
+    check.args(["--swarm-host", "unix:///run/skep/swarm.sock"]);
     let output = check.output().map_err(|e| PlaygroundError::Invalid(format!("check --daemon-flag: {e}")))?;
     if output.status.success() {
         return Ok(());
