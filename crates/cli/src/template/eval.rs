@@ -331,7 +331,11 @@ impl Run<'_> {
                 FieldLookup::Value(v) => v.clone(),
                 FieldLookup::Absent => Value::Null,
                 // These are maps in Go, where a missing key is not an error.
-                FieldLookup::Unknown(_) if value.is_object() && i > 0 && matches!(operand.fields[i - 1].as_str(), "Attributes" | "Labels") => Value::Null,
+                FieldLookup::Unknown(_)
+                    if value.is_object() && i > 0 && matches!(operand.fields[i - 1].as_str(), "Attributes" | "Labels") =>
+                {
+                    Value::Null
+                }
                 FieldLookup::Nil => {
                     let why = format!("nil pointer evaluating interface {{}}.{field}");
                     return Err(self.fail(operand.at, self.source(operand), &why));

@@ -61,7 +61,8 @@ fn request(check: &Field<'_>, protocol: &str, host: &str, port: Option<u16>, pat
         "TCP" => json!(["CMD", "nc", "-z", host.trim_matches(['[', ']']), port]),
         _ => return None,
     };
-    check.differs(&format!("the check runs in the container, which must contain {}", test[1].as_str()?));
+    let program = if protocol == "TCP" { "nc with the option -z" } else { "curl" };
+    check.differs(&format!("the check runs in the container, which must contain {program}"));
     Some(test)
 }
 
