@@ -21,9 +21,8 @@ use crate::Result;
 use crate::node::{self, Network};
 use crate::usage::{FOLLOWER, LEADER, Threads};
 
-/// Number and priority of a manager's threads, as in the daemon on a host with up to 11 cores.
+/// Number of a manager's threads, as in the daemon on a host with up to 11 cores.
 const THREADS: usize = 2;
-const NICE: i32 = -5;
 /// Events that wait for the benchmark. A transaction has at most a few thousand.
 const EVENTS: usize = 1 << 16;
 
@@ -41,7 +40,7 @@ pub(crate) struct LocalManager {
 
 impl LocalManager {
     async fn start(name: &str, listen: Ipv4Addr, identity: Identity, credentials: Credentials) -> Result<Self> {
-        let threads = Threads::start(name, THREADS, NICE)?;
+        let threads = Threads::start(name, THREADS)?;
         let runtime = tokio::runtime::Handle::clone(&threads);
         let start = async move {
             let listener = TcpListener::bind((listen, 0)).await?;

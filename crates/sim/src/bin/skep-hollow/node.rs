@@ -25,6 +25,7 @@ use skep_types::spec::Availability;
 use skep_types::sync::lock;
 use skep_types::{NodeId, TaskId};
 use skep_wire::{Identity, SessionStream, SystemClock, Tls, WireError};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -43,6 +44,8 @@ const CONNECTING: Duration = Duration::from_secs(120);
 /// The managers that agents can reach through channels, and what all managers have sent to agents besides heartbeats.
 #[derive(Default)]
 pub(crate) struct Network {
+    /// Threads for the agents' ends of sessions.
+    pub(crate) threads: Vec<Handle>,
     pub(crate) managers: Mutex<BTreeMap<String, (NodeId, Arc<Manager>)>>,
     pub(crate) sessions: AtomicU64,
     /// Messages with a new period of heartbeats. They follow the joins with a delay, and are not among `messages`.
@@ -79,6 +82,7 @@ impl Network {
 pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity, tls: Option<Tls>) -> Result<Agent> {
     let addr = Ipv4Addr::from(u32::from(FIRST_ADDRESS) + number);
     let managers = lock(&network.managers).iter().map(|(addr, (node, _))| (*node, addr.clone())).collect();
+let session = (number as usize).checked_rem(network.threads.len()).map(|index| network.threads[index].clone());
     let config = AgentConfig {
         node: identity.node,
         memory: Arc::new(NoDisk),
@@ -87,7 +91,7 @@ pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity
         managers,
         addr: Some(addr),
         availability: Availability::Active,
-        executor: Arc::new(HollowHost { number, running: watch::Sender::default() }),
+        executor: Arc::new(HollowHost { number, session, running: watch::Sender::default() }),
     };
     let (agent, mut events) = Agent::start(config).await;
     tokio::spawn(async move { while events.recv().await.is_some() {} });
@@ -165,6 +169,7 @@ impl FileStore for NoDisk {
 }
 
 struct HollowHost {
+session: Option<Handle>,
     number: u32,
     /// Notifies only when a task stops.
     running: watch::Sender<BTreeSet<TaskId>>,
@@ -176,6 +181,8 @@ fn container(task: TaskId) -> ContainerStatus {
 
 #[async_trait]
 impl Executor for HollowHost {
+fn session_runtime(&self) -> Option<Handle> { self.session.clone() }
+
     async fn describe(&self) -> NodeDescription {
         NodeDescription {
             hostname: format!("hollow{}", self.number),

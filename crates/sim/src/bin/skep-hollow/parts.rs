@@ -29,12 +29,11 @@ pub(crate) async fn joins(swarm: &mut Swarm, nodes: usize, report: &mut Report) 
     // A cost in proportion to the number of nodes gives 900.
     report.limited("the last fifth in percent of the first", (100.0 * costs[2].div_duration_f64(costs[0])) as u64, 400);
     report.limited("log entries for the joins", swarm.store().applied() - applied, 5 * nodes as u64);
-    swarm.settle().await
+    swarm.renew_sessions().await
 }
 
 /// Measures a swarm in which nothing changes.
 pub(crate) async fn idle(swarm: &Swarm, report: &Report) -> Result {
-    swarm.wait_until_steady(&swarm.network.advice).await?;
     let began = swarm.usage()?;
     tokio::time::sleep(IDLE).await;
     let used = swarm.usage()?.since(began);

@@ -24,10 +24,12 @@ use crate::Result;
 use crate::managers::{LeaderProcess, LocalManager};
 use crate::node::{self, LABEL, Network};
 use crate::options::Options;
-use crate::usage::{Usage, agent_threads};
+use crate::usage::{NICE, Usage, agent_threads};
 
 /// Nodes that join at the same time.
 const JOINING: usize = 64;
+/// Agents that replace their sessions at the same time.
+const RENEWING: usize = 256;
 /// Port of the demo image, which real hosts run.
 const TARGET_PORT: u16 = 8000;
 /// A wait fails after this time without progress.
@@ -60,11 +62,11 @@ impl Swarm {
     /// Starts the managers and observers.
     pub(crate) async fn start(options: &Options) -> Result<Self> {
         let mut swarm = Self {
-            threads: agent_threads()?,
+            threads: agent_threads(0)?,
             agents: BTreeMap::new(),
             managers: Vec::new(),
             leader: None,
-            network: Arc::default(),
+            network: Arc::new(Network { threads: agent_threads(NICE)?, ..Network::default() }),
             options: options.clone(),
             number: 0,
             killed: Vec::new(),
@@ -155,6 +157,19 @@ impl Swarm {
         .await
     }
 
+/// Gives each agent a session with the final period of heartbeats. Otherwise they would open them during the next measurement.
+pub(crate) async fn renew_sessions(&self) -> Result {
+self.wait_until_steady(&self.network.advice).await?;
+let opened = || self.network.sessions.load(Relaxed) as usize;
+for agents in self.agents.values().collect::<Vec<_>>().chunks(RENEWING) {
+let before = opened();
+let count = agents.iter().filter(|agent| *agent.connected().borrow()).count();
+agents.iter().for_each(|agent| agent.reconnect());
+self.wait("new sessions", |_| (before + count).saturating_sub(opened())).await?;
+}
+self.settle().await
+}
+
     /// Sends a request as the daemon does: only writes run on the threads of the manager.
     pub(crate) async fn call(&self, request: ControlRequest) -> Result<ControlResponse> {
         let (manager, writes) = (self.manager().clone(), skep_manager::writes(&request));
@@ -230,7 +245,7 @@ impl Swarm {
     }
 
     /// Waits until a counter of messages no longer changes.
-    pub(crate) async fn wait_until_steady(&self, counter: &AtomicU64) -> Result {
+    async fn wait_until_steady(&self, counter: &AtomicU64) -> Result {
         let (mut seen, mut since) = (0, Instant::now());
         self.wait("the last message of a change", |_| {
             let sent = counter.load(Relaxed);

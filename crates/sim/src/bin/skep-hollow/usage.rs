@@ -15,6 +15,13 @@ pub(crate) const LEADER: &str = "leader";
 pub(crate) const FOLLOWER: &str = "follower";
 /// The thread with which each manager writes its log.
 const LOG: &str = "raft-log";
+/// Priority of managers and of the sessions of agents. In the daemon, too, they come before the work on containers.
+pub(crate) const NICE: i32 = -5;
+
+fn set_priority(nice: i32) {
+// Only root may raise a priority.
+let _ = rustix::process::setpriority_process(None, nice);
+}
 
 /// A runtime whose tasks end abruptly when it is dropped, as in a process that is killed.
 pub(crate) struct Threads {
@@ -23,16 +30,13 @@ pub(crate) struct Threads {
 }
 
 impl Threads {
-    pub(crate) fn start(name: &str, count: usize, nice: i32) -> Result<Self> {
+    pub(crate) fn start(name: &str, count: usize) -> Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
             .thread_name(name)
             // The kernel forgets the processor time of a thread that has ended.
             .thread_keep_alive(Duration::from_secs(24 * 3600))
-            .on_thread_start(move || {
-                // Only root may raise a priority.
-                let _ = rustix::process::setpriority_process(None, nice);
-            })
+.on_thread_start(|| set_priority(NICE))
             .enable_all()
             .build()?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
@@ -57,12 +61,12 @@ impl Drop for Threads {
 
 /// Starts a runtime for agents on each core, until the process ends. In a runtime with several threads, an agent would change its
 /// thread for each file that it writes.
-pub(crate) fn agent_threads() -> Result<Vec<Handle>> {
+pub(crate) fn agent_threads(nice: i32) -> Result<Vec<Handle>> {
     let mut handles = Vec::new();
     for _ in 0..std::thread::available_parallelism()?.get() {
         let runtime = Builder::new_current_thread().thread_name(AGENTS).enable_all().build()?;
         handles.push(runtime.handle().clone());
-        std::thread::Builder::new().name(AGENTS.into()).spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+        std::thread::Builder::new().name(AGENTS.into()).spawn(move || { set_priority(nice); runtime.block_on(std::future::pending::<()>()); })?;
     }
     Ok(handles)
 }
