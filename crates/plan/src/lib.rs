@@ -213,10 +213,15 @@ fn plan_slot(draft: &mut Draft<'_>, id: ServiceId, key: SlotKey) {
     }
     match service.spec.mode {
         ServiceMode::Replicated { .. } => {
-let before = slot::read_slot(&draft.tables, id, key);
-// The most frequent event: a task has started, and nothing follows from it.
-if !volume::has_volumes(&service) && restart::is_settled(draft, &service, &before) && !rolling_update::is_ended(&service, &before) { return; }
-maintain_slot(draft, &service, key, &before);
+            let before = slot::read_slot(&draft.tables, id, key);
+            // The most frequent event: a task has started, and nothing follows from it.
+            if !volume::has_volumes(&service)
+                && restart::is_settled(draft, &service, &before)
+                && !rolling_update::is_ended(&service, &before)
+            {
+                return;
+            }
+            maintain_slot(draft, &service, key, &before);
             let s = slot::read_slot(&draft.tables, id, key);
             if !s.tasks.is_empty() && !replicated::is_filled(draft, &service, &s) {
                 // Other slots may already provide enough replicas: count them in the next pass.

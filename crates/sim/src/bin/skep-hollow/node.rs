@@ -82,7 +82,7 @@ impl Network {
 pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity, tls: Option<Tls>) -> Result<Agent> {
     let addr = Ipv4Addr::from(u32::from(FIRST_ADDRESS) + number);
     let managers = lock(&network.managers).iter().map(|(addr, (node, _))| (*node, addr.clone())).collect();
-let session = (number as usize).checked_rem(network.threads.len()).map(|index| network.threads[index].clone());
+    let session = (number as usize).checked_rem(network.threads.len()).map(|index| network.threads[index].clone());
     let config = AgentConfig {
         node: identity.node,
         memory: Arc::new(NoDisk),
@@ -169,7 +169,7 @@ impl FileStore for NoDisk {
 }
 
 struct HollowHost {
-session: Option<Handle>,
+    session: Option<Handle>,
     number: u32,
     /// Notifies only when a task stops.
     running: watch::Sender<BTreeSet<TaskId>>,
@@ -181,7 +181,9 @@ fn container(task: TaskId) -> ContainerStatus {
 
 #[async_trait]
 impl Executor for HollowHost {
-fn session_runtime(&self) -> Option<Handle> { self.session.clone() }
+    fn session_runtime(&self) -> Option<Handle> {
+        self.session.clone()
+    }
 
     async fn describe(&self) -> NodeDescription {
         NodeDescription {

@@ -157,18 +157,18 @@ impl Swarm {
         .await
     }
 
-/// Gives each agent a session with the final period of heartbeats. Otherwise they would open them during the next measurement.
-pub(crate) async fn renew_sessions(&self) -> Result {
-self.wait_until_steady(&self.network.advice).await?;
-let opened = || self.network.sessions.load(Relaxed) as usize;
-for agents in self.agents.values().collect::<Vec<_>>().chunks(RENEWING) {
-let before = opened();
-let count = agents.iter().filter(|agent| *agent.connected().borrow()).count();
-agents.iter().for_each(|agent| agent.reconnect());
-self.wait("new sessions", |_| (before + count).saturating_sub(opened())).await?;
-}
-self.settle().await
-}
+    /// Gives each agent a session with the final period of heartbeats. Otherwise they would open them during the next measurement.
+    pub(crate) async fn renew_sessions(&self) -> Result {
+        self.wait_until_steady(&self.network.advice).await?;
+        let opened = || self.network.sessions.load(Relaxed) as usize;
+        for agents in self.agents.values().collect::<Vec<_>>().chunks(RENEWING) {
+            let before = opened();
+            let count = agents.iter().filter(|agent| *agent.connected().borrow()).count();
+            agents.iter().for_each(|agent| agent.reconnect());
+            self.wait("new sessions", |_| (before + count).saturating_sub(opened())).await?;
+        }
+        self.settle().await
+    }
 
     /// Sends a request as the daemon does: only writes run on the threads of the manager.
     pub(crate) async fn call(&self, request: ControlRequest) -> Result<ControlResponse> {

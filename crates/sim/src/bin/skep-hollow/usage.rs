@@ -19,8 +19,8 @@ const LOG: &str = "raft-log";
 pub(crate) const NICE: i32 = -5;
 
 fn set_priority(nice: i32) {
-// Only root may raise a priority.
-let _ = rustix::process::setpriority_process(None, nice);
+    // Only root may raise a priority.
+    let _ = rustix::process::setpriority_process(None, nice);
 }
 
 /// A runtime whose tasks end abruptly when it is dropped, as in a process that is killed.
@@ -36,7 +36,7 @@ impl Threads {
             .thread_name(name)
             // The kernel forgets the processor time of a thread that has ended.
             .thread_keep_alive(Duration::from_secs(24 * 3600))
-.on_thread_start(|| set_priority(NICE))
+            .on_thread_start(|| set_priority(NICE))
             .enable_all()
             .build()?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
@@ -66,7 +66,10 @@ pub(crate) fn agent_threads(nice: i32) -> Result<Vec<Handle>> {
     for _ in 0..std::thread::available_parallelism()?.get() {
         let runtime = Builder::new_current_thread().thread_name(AGENTS).enable_all().build()?;
         handles.push(runtime.handle().clone());
-        std::thread::Builder::new().name(AGENTS.into()).spawn(move || { set_priority(nice); runtime.block_on(std::future::pending::<()>()); })?;
+        std::thread::Builder::new().name(AGENTS.into()).spawn(move || {
+            set_priority(nice);
+            runtime.block_on(std::future::pending::<()>());
+        })?;
     }
     Ok(handles)
 }
