@@ -48,8 +48,6 @@ pub(crate) struct Network {
     pub(crate) threads: Vec<Handle>,
     pub(crate) managers: Mutex<BTreeMap<String, (NodeId, Arc<Manager>)>>,
     pub(crate) sessions: AtomicU64,
-    /// Messages with a new period of heartbeats. They follow the joins with a delay, and are not among `messages`.
-    pub(crate) advice: AtomicU64,
     pub(crate) messages: AtomicU64,
     /// Encoded size of the messages while `counts_bytes` is set.
     pub(crate) bytes: AtomicU64,
@@ -64,10 +62,6 @@ impl Network {
     fn count(&self, message: &ManagerMessage) {
         match message {
             ManagerMessage::Heartbeat => return,
-            ManagerMessage::Advice { .. } => {
-                self.advice.fetch_add(1, Relaxed);
-                return;
-            }
             ManagerMessage::Welcome { .. } => drop(self.sessions.fetch_add(1, Relaxed)),
             _ => {}
         }

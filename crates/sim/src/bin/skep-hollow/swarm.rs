@@ -1,7 +1,6 @@
 //! The swarm under measurement: adds managers and nodes, sends requests, and waits for their effects.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -13,6 +12,7 @@ use skep_state::Store;
 use skep_types::container::Event;
 use skep_types::control::{CertificateRequest, ControlRequest, ControlResponse};
 use skep_types::object::TaskState;
+use skep_types::pace::Pace;
 use skep_types::spec::{Availability, NodeSpec, PortConfig, Protocol, PublishMode, ServiceMode, ServiceSpec};
 use skep_types::sync::lock;
 use skep_types::{NodeId, ServiceId};
@@ -159,7 +159,8 @@ impl Swarm {
 
     /// Gives each agent a session with the final period of heartbeats. Otherwise they would open them during the next measurement.
     pub(crate) async fn renew_sessions(&self) -> Result {
-        self.wait_until_steady(&self.network.advice).await?;
+        // Agents receive the period with their next heartbeat.
+tokio::time::sleep(Pace::for_nodes(self.agents.len()).period()).await;
         let opened = || self.network.sessions.load(Relaxed) as usize;
         for agents in self.agents.values().collect::<Vec<_>>().chunks(RENEWING) {
             let before = opened();
@@ -241,14 +242,9 @@ impl Swarm {
 
     /// Waits until the managers send nothing but heartbeats.
     pub(crate) async fn settle(&self) -> Result {
-        self.wait_until_steady(&self.network.messages).await
-    }
-
-    /// Waits until a counter of messages no longer changes.
-    async fn wait_until_steady(&self, counter: &AtomicU64) -> Result {
         let (mut seen, mut since) = (0, Instant::now());
         self.wait("the last message of a change", |_| {
-            let sent = counter.load(Relaxed);
+            let sent = self.network.messages.load(Relaxed);
             if sent != seen {
                 (seen, since) = (sent, Instant::now());
             }
