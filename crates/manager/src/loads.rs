@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_plan::Dirty;
-use skep_state::Store;
+use skep_state::{ServiceTag, Store};
 use skep_types::control::ControlError;
 use skep_types::load::{LoadReadings, LoadReport, MAX_REPORTED, SourceReading, TaskLoad};
 use skep_types::object::TaskState;
@@ -24,20 +24,24 @@ const MAX_WAITING: usize = 20 * MAX_REPORTED;
 const MAX_KEPT: usize = 100_000;
 /// Interval for dropping the readings of tasks that have ended. In between, there are at most as many as tasks that ran.
 const TIDY: Duration = Duration::from_secs(10);
+/// Approximate max readings that are checked each time, which takes some milliseconds.
+const TIDIED_AT_ONCE: usize = 5000;
 
 #[derive(Debug, Default)]
 struct LeaderReadings {
     all: Arc<LoadReadings>,
     tidied: Time,
+    /// The part of the readings that was checked then.
+    part: u128,
 }
 
 /// The readings that a manager has.
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     /// Readings from this manager's agents for the leader.
-    waiting: Mutex<VecDeque<(TaskId, TaskLoad)>>,
+    waiting: Mutex<VecDeque<(NodeId, TaskId, TaskLoad)>>,
     /// The same for tasks whose services follow their load. They are sent first.
-    waiting_scaled: Mutex<VecDeque<(TaskId, TaskLoad)>>,
+    waiting_scaled: Mutex<VecDeque<(NodeId, TaskId, TaskLoad)>>,
     /// Published ports with new connections, for the leader.
     waiting_ports: Mutex<BTreeSet<u16>>,
     /// Services without tasks for which requests wait, for the leader.
@@ -60,14 +64,29 @@ fn is_scaled(store: &Store, task: TaskId) -> bool {
     store.task(task).and_then(|task| store.service(task.service)).is_some_and(|service| service.scale.is_some())
 }
 
+/// Returns the tasks of a node whose services follow their load. Reads these services or the reported tasks, whichever are fewer.
+fn scaled_tasks(store: &Store, node: NodeId, report: &LoadReport) -> BTreeSet<TaskId> {
+    let services = || store.services_with(ServiceTag::Scaled);
+    if services().nth(report.tasks.len()).is_none() {
+        return services().flat_map(|service| store.tasks_of_service_on(service.id, node)).map(|task| task.id).collect();
+    }
+    report
+        .tasks
+        .iter()
+        .map(|(task, _)| *task)
+        .filter(|task| runs(store, *task, Some(node)) && is_scaled(store, *task))
+        .collect()
+}
+
 impl Loads {
     /// Adds the readings of an agent. Those of tasks on other nodes are ignored.
     pub(crate) fn receive(&self, store: &Store, node: NodeId, report: LoadReport, now: Time) {
         lock(&self.waiting_ports).extend(report.ports.iter().take(MAX_REPORTED));
         let services = report.services.iter().take(MAX_REPORTED).filter(|id| store.service(**id).is_some());
         lock(&self.waiting_services).extend(services);
-        let own = report.received(now).filter(|(task, _)| runs(store, *task, Some(node)));
-        let (scaled, others): (Vec<_>, Vec<_>) = own.partition(|(task, _)| is_scaled(store, *task));
+        let scaled = scaled_tasks(store, node, &report);
+        let readings = report.received(now).map(|(task, load)| (node, task, load));
+        let (scaled, others): (Vec<_>, Vec<_>) = readings.partition(|(_, task, _)| scaled.contains(task));
         for (queue, readings) in [(&self.waiting_scaled, scaled), (&self.waiting, others)] {
             let mut waiting = lock(queue);
             waiting.extend(readings);
@@ -77,12 +96,14 @@ impl Loads {
     }
 
     /// Returns the next readings for the leader. They are not repeated if they do not arrive: new ones follow within seconds.
-    pub(crate) fn next_report(&self, now: Time) -> LoadReport {
+    pub(crate) fn next_report(&self, store: &Store, now: Time) -> LoadReport {
         let mut tasks = Vec::new();
         for queue in [&self.waiting_scaled, &self.waiting] {
             let mut waiting = lock(queue);
             let count = waiting.len().min(MAX_REPORTED - tasks.len());
-            tasks.extend(waiting.drain(..count));
+            // Checked only now, because a large swarm drops most readings before.
+            let own = waiting.drain(..count).filter(|(node, task, _)| runs(store, *task, Some(*node)));
+            tasks.extend(own.map(|(_, task, load)| (task, load)));
         }
         let ports = std::mem::take(&mut *lock(&self.waiting_ports)).into_iter().collect();
         let services = std::mem::take(&mut *lock(&self.waiting_services)).into_iter().collect();
@@ -111,7 +132,11 @@ impl Loads {
             }
         }
         if is_due {
-            all.retain(|task| runs(store, task, None));
+            let parts = (all.task_count() / TIDIED_AT_ONCE + 1) as u128;
+            let part = (leader.part + 1) % parts;
+            // The first half of a task's id is random.
+            all.retain(|task| (task.0 >> 64) % parts != part || runs(store, task, None));
+            leader.part = part;
             all.retain_requested(|id| store.service(id).is_some());
             leader.tidied = now;
         }
@@ -187,9 +212,9 @@ mod tests {
     fn agents_report_only_their_own_tasks() {
         let (store, loads) = (tables(2), Loads::default());
         loads.receive(&store, NodeId(2), report(1..=2, 5), Time(5));
-        assert_eq!(loads.next_report(Time(5)).tasks, []);
+        assert_eq!(loads.next_report(&store, Time(5)).tasks, []);
         loads.receive(&store, NODE, report(1..=3, 5), Time(5));
-        loads.take(&store, loads.next_report(Time(5)), Time(5));
+        loads.take(&store, loads.next_report(&store, Time(5)), Time(5));
         assert_eq!(ids(&loads.readings()), [1, 2]);
     }
 
@@ -205,7 +230,7 @@ mod tests {
         for first in (0..count).step_by(100) {
             loads.receive(&store, NODE, report(first..first + 100, 5), Time(5));
         }
-        let sent = loads.next_report(Time(5)).tasks;
+        let sent = loads.next_report(&store, Time(5)).tasks;
         assert_eq!((sent[0].0, sent.len()), (TaskId(0), MAX_REPORTED));
     }
 
@@ -221,12 +246,12 @@ mod tests {
         store.apply(1, &Transaction::new(Time(1), vec![], vec![service(1), service(2)])).unwrap();
         let services = vec![ServiceId(1), ServiceId(2), ServiceId(3)];
         loads.receive(&store, NODE, LoadReport { services, ..LoadReport::default() }, Time(5));
-        let report = loads.next_report(Time(5));
+        let report = loads.next_report(&store, Time(5));
         assert_eq!(report.services, [ServiceId(1), ServiceId(2)], "there is no third service");
         assert_eq!(loads.take(&store, report, Time(6)), [ServiceId(1)].into());
         let requested = [1, 2, 3].map(|id| loads.readings().requested(ServiceId(id)));
         assert_eq!(requested, [Some(Time(6)), Some(Time(6)), None]);
-        assert_eq!(loads.next_report(Time(7)).services, []);
+        assert_eq!(loads.next_report(&store, Time(7)).services, []);
     }
 
     #[test]
@@ -249,7 +274,7 @@ mod tests {
         }
         let (mut sent, mut first) = (0, None);
         loop {
-            let tasks = loads.next_report(Time(60)).tasks;
+            let tasks = loads.next_report(&store, Time(60)).tasks;
             assert!(tasks.len() <= MAX_REPORTED);
             let Some((_, oldest)) = tasks.first() else { break };
             first = first.or(Some(oldest.at));

@@ -163,7 +163,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             if take(&shared, shared.config.node, &nodes, &busy, steady.as_ref()) {
                 list = sent;
             }
-            shared.take_loads(shared.loads.next_report(shared.clock.now()));
+            shared.take_loads(shared.loads.next_report(&shared.store(), shared.clock.now()));
             let store = shared.store();
             shared.images.reported(term, &images);
             shared.images.take(&store, images);
@@ -173,7 +173,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             shared.attached.send_if_modified(|a| !std::mem::replace(a, true));
         } else if let Some(leader) = shared.target() {
             let follows = shared.progress.local_minimum();
-            let loads = shared.loads.next_report(shared.clock.now());
+            let loads = shared.loads.next_report(&shared.store(), shared.clock.now());
             let manager = shared.config.node;
             let call = ControlCall::Presence { manager, nodes, steady, busy, follows, loads, images: images.clone() };
             tokio::select! {

@@ -160,7 +160,7 @@ impl Swarm {
     /// Gives each agent a session with the final period of heartbeats. Otherwise they would open them during the next measurement.
     pub(crate) async fn renew_sessions(&self) -> Result {
         // Agents receive the period with their next heartbeat.
-tokio::time::sleep(Pace::for_nodes(self.agents.len()).period()).await;
+        tokio::time::sleep(Pace::for_nodes(self.agents.len()).period()).await;
         let opened = || self.network.sessions.load(Relaxed) as usize;
         for agents in self.agents.values().collect::<Vec<_>>().chunks(RENEWING) {
             let before = opened();
