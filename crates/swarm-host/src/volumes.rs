@@ -66,6 +66,35 @@ fn is_fixed(volume: &VolumeInfo) -> bool {
     volume.anonymous || volume.options.get("type").is_some_and(is_local)
 }
 
+/// Lets a container start although the holders of its volumes were removed from the swarm: on the host with the files if it has joined
+/// again, or else with empty volumes. Waiting would block the names for good.
+fn leave_removed_holders(store: &Store, job: &mut NewJob) -> Result<()> {
+    let records: Vec<_> = job.volumes.iter().filter_map(|volume| store.volume(&volume.name)).collect();
+    if records.is_empty() || records.iter().any(|record| store.node(record.holder).is_some()) {
+        return Ok(());
+    }
+    job.spec.labels.insert(skep_options::VOLUME_WAIT.to_owned(), "0s".to_owned());
+    for claim in records.into_iter().map(|record| &record.claim) {
+        let mut reported =
+            store.nodes_with_volume(&claim.name).filter_map(|(node, volume)| Some((node.id, volume.files?.stamp.origin)));
+        if let Some((node, _)) = reported.find(|(_, origin)| Some(*origin) == claim.files.origin()) {
+            job.tie(node, format!("volume {}", claim.name))?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the files of a volume are on a node that may return.
+fn require_holder(store: &Store, name: &str) -> Result<()> {
+    let is_down = |node: &NodeId| store.node(*node).is_some() && !is_ready(store, *node);
+    let Some(node) = store.volume(name).map(|record| record.holder).filter(is_down) else { return Ok(()) };
+    let text = format!(
+        "volume {name} is on {}, which is down: wait for the node, or remove it with skep node rm",
+        store.node_name(node)
+    );
+    Err(ControlError::new(Code::Unavailable, text))
+}
+
 fn no_volume(name: &str) -> ControlError {
     ControlError::new(Code::NotFound, format!("get {name}: no such volume"))
 }
@@ -131,6 +160,7 @@ impl SwarmHost {
             }
             job.volumes.push(volume);
         }
+        leave_removed_holders(&*self.store()?, job)?;
         self.choose_among_holders(job).await
     }
 
@@ -222,6 +252,7 @@ impl Volumes for SwarmHost {
 
     async fn remove(&self, name: &str, force: bool) -> Result<()> {
         let copies = self.copies(name).await?;
+        require_holder(&*self.store()?, name)?;
         let Some((_, first)) = copies.first() else { return if force { Ok(()) } else { Err(no_volume(name)) } };
         // The holder comes first, and refuses if a container uses the volume.
         for (node, _) in &copies {

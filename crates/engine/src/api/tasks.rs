@@ -17,6 +17,7 @@ use skep_types::host::{LogOptions, LogRecord};
 use skep_types::load::TaskLoad;
 use skep_types::object::NodeDescription;
 use skep_types::stamp::{NodeVolumes, VolumeClaim};
+use skep_types::swarm_host::is_swarm_container;
 use skep_types::wireguard::PublicKey;
 use skep_types::{NodeId, TaskId};
 use tokio::sync::{mpsc, watch};
@@ -146,7 +147,10 @@ impl TaskEngine for LocalObjects {
     }
 
     async fn remove(&self, container: &str) -> Result<()> {
-        self.0.remove(container, true, true).await
+        // The client of the swarm socket has not requested this removal, so it must not lose the data of anonymous volumes.
+        let info = self.0.find(container)?.info();
+        let with_volumes = info.host.auto_remove || !is_swarm_container(&info.id, &info.config.labels);
+        self.0.remove(container, true, with_volumes).await
     }
 
     fn watch(&self, container: &str) -> Result<watch::Receiver<Phase>> {
