@@ -97,7 +97,8 @@ impl TaskEngine for Host {
         tokio::time::sleep(WORK).await;
         self.creating.fetch_sub(1, Ordering::Relaxed);
         self.error()?;
-        let id = format!("id of {}", request.name);
+        // An ID that ends with that of its task would be one of the swarm socket.
+        let id = format!("{}-id", request.name);
         let info = ContainerInfo { id: id.clone(), config: request.config, ..ContainerInfo::default() };
         self.containers.lock().unwrap().insert(id.clone(), (info, watch::Sender::default()));
         Ok(id)
