@@ -218,7 +218,10 @@ impl SwarmHost {
 #[async_trait]
 impl Volumes for SwarmHost {
     async fn list(&self) -> (Vec<VolumeInfo>, Vec<String>) {
-        let answers = self.call_all::<Vec<VolumeInfo>>("", VolumeCall::List).await.unwrap_or_default();
+        let answers = match self.call_all::<Vec<VolumeInfo>>("", VolumeCall::List).await {
+            Ok(answers) => answers,
+            Err(error) => return (Vec::new(), vec![error.message]),
+        };
         let store = self.store().unwrap_or_default();
         let (mut all, mut warnings) = (BTreeMap::new(), Vec::new());
         for (node, answer) in answers {

@@ -64,6 +64,28 @@ fn builds_fill_the_nodes_and_fail_with_their_node() {
     socket.await_no_containers();
 }
 
+#[test]
+fn volumes_outlive_the_membership_of_their_node() {
+    let Some(bed) = Testbed::swarm_host(2, 1, |_| Vec::new()) else { return };
+    let socket = Socket { bed: &bed, manager: "manager" };
+    bed.d("manager", &format!("node update --availability pause {}", bed.node_id("manager"))).ok();
+    socket.ok("run -d --name store -v data:/data -v /anonymous busybox sleep 1000");
+    socket.ok("exec store touch /data/kept");
+    // As for a lost node, the job ends without a request of the socket's client.
+    bed.d("manager", "service rm container.store").ok();
+    wait("the removal of the container", || that(bed.d("worker1", "ps -aq").ok().is_empty(), "it exists"));
+    assert_eq!(socket.ok("volume ls -q").lines().count(), 2);
+
+    let old = bed.node_id("worker1");
+    bed.d("worker1", "swarm leave").ok();
+    bed.await_node("manager", &old, "Down Active");
+    socket.run("volume rm -f data").fails("volume data is on worker1, which is down");
+    bed.d("manager", &format!("node rm -f {old}")).ok();
+    let token = bed.d("manager", "swarm join-token -q worker").ok();
+    bed.d("worker1", &format!("swarm join --token {token} {}:2377", bed.address("manager"))).ok();
+    assert_eq!(socket.ok("run --rm -v data:/data busybox ls /data"), "kept");
+}
+
 /// Switches a host off, and returns the time. Without the cut, the kernel would still close the connections of the host's processes.
 fn lose_power(bed: &Testbed, host: &str) -> Instant {
     bed.cut(host);
