@@ -29,6 +29,8 @@ const MAX: u64 = 4;
 fn spec(name: &str, target: u64) -> Box<ServiceSpec> {
     let mut task = TaskSpec::default();
     task.container.image = "sim:1".into();
+    // Targets reach twice the highest demand. Without such a limit, managers take them for mistyped percentages.
+    task.resources.limit_nano_cpus = 16_000_000_000;
     let cpu = format!("{}.{:03}", target / 1000, target % 1000);
     let labels = [
         (SCALE_MIN, "1".to_owned()),
