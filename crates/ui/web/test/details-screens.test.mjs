@@ -101,10 +101,12 @@ test("rolling back lists what changes, and removing needs the name", async () =>
   const remove = page.getByRole("button", { name: "Remove", exact: true });
   assert.equal(await remove.isDisabled(), true);
   await page.getByLabel(/^Type/).fill("shop_api");
+  quiet();
   await remove.click();
   await sees(page, "shop_api is removed.");
   assert.equal(mock.world.find("Services", "shop_api"), undefined);
-  quiet();
+  // A periodic request about the service can cross its removal.
+  quiet(/status of 404/);
   await close();
 });
 
