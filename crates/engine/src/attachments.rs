@@ -102,7 +102,8 @@ impl Engine {
         let record = container.record();
         for place in &record.places {
             // The network of `--network` may have no settings of its own.
-            let settings = record.networks.iter().find(|join| join.network == place.asked).cloned().unwrap_or_default();
+            let spellings = [place.asked.clone(), place.held.network.to_string()];
+            let settings = record.networks.iter().find(|join| spellings.contains(&join.network)).cloned().unwrap_or_default();
             self.request_address(container, &record, &NetworkJoin { network: place.asked.clone(), ..settings }).await?;
         }
         Ok(())

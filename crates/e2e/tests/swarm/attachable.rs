@@ -142,6 +142,12 @@ fn attachable_network_addresses_are_released_with_their_container() {
     for name in ["live", "lively"] {
         reaches(&bed, "manager", "base", name, true);
     }
+    // Aliases outlast a new name.
+    let _ = w("rename live renamed").ok();
+    for name in ["renamed", "lively"] {
+        reaches(&bed, "manager", "base", name, true);
+    }
+    let _ = w("rename renamed live").ok();
     reaches(&bed, "worker1", "live", "base", true);
     let _ = w("network disconnect net live").ok();
     reaches(&bed, "manager", "base", "lively", false);

@@ -147,11 +147,18 @@ impl Engine {
         check_driver(OVERLAY, restriction(&record), "connect")?;
         let mut networks = all(&record);
         let join = NetworkJoin { network: network.to_owned(), ..join.clone() };
+        let refuse_twice = |target: &str| {
+            let is_joined = record.places.iter().any(|p| p.asked == target || p.held.network.to_string() == target);
+            if container.is_running() && is_joined {
+                return Err(crate::net::NetError::Connected { container: record.info.name.clone(), network: network.to_owned() });
+            }
+            Ok(())
+        };
+        // A request would replace the aliases of the existing connection. Only its answer reveals another spelling of the network.
+        refuse_twice(network)?;
         let held = self.request_address(container, &record, &join).await?;
         let id = held.network.to_string();
-        if container.is_running() && record.places.iter().any(|p| p.held.network == held.network) {
-            return Err(crate::net::NetError::Connected { container: record.info.name, network: network.to_owned() }.into());
-        }
+        refuse_twice(&id)?;
         put(container, &mut networks, NetworkJoin { network: id.clone(), ..join.clone() }, network)?;
         let joined = match &record.sandbox {
             Some(_) if container.is_running() => match self.admitted(&held, request_of(&join)).await {
