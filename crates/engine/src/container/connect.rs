@@ -150,7 +150,10 @@ impl Engine {
         let refuse_twice = |target: &str| {
             let is_joined = record.places.iter().any(|p| p.asked == target || p.held.network.to_string() == target);
             if container.is_running() && is_joined {
-                return Err(crate::net::NetError::Connected { container: record.info.name.clone(), network: network.to_owned() });
+                return Err(crate::net::NetError::Connected {
+                    container: record.info.name.clone(),
+                    network: network.to_owned(),
+                });
             }
             Ok(())
         };
