@@ -49,7 +49,7 @@ impl Attachments {
     }
 
     /// Requests an address for a container. An existing attachment is returned immediately, even without managers.
-    /// They get its new names later. Dropping the future withdraws the request.
+    /// Changed names are sent to the managers later. Dropping the future withdraws the request.
     ///
     /// # Errors
     /// Returns the managers' error, or 404 if this host is not in a swarm.

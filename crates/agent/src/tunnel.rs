@@ -34,7 +34,7 @@ pub(crate) fn serve(inner: &Arc<AgentState>, ask: TunnelRequest) {
                 let served = match ask.network {
                     true => inner.config.executor.network(io).await,
                     false if ask.containers => inner.config.executor.containers(io).await,
-false => inner.config.executor.tunnel(ask.task, io).await,
+                    false => inner.config.executor.tunnel(ask.task, io).await,
                 };
                 if let Err(e) = served {
                     tracing::debug!(task = %ask.task, error = %e.message, "agent: tunnel failed");

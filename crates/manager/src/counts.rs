@@ -40,7 +40,7 @@ impl Measurements {
         result
     }
 
-    /// Records that tasks with these times of creation run now.
+    /// Records the time from creation to start for tasks that have just started.
     pub(crate) fn started(&self, created: &[Time], now: Time) {
         self.with(|all| created.iter().for_each(|created| all.scheduling.add(now.since(*created))));
     }

@@ -65,7 +65,7 @@ pub(crate) async fn answer(shared: &Shared, request: &ControlRequest) -> Result<
     Ok(is_current.then(|| lists::nodes(shared, &store, store.nodes(), &health)))
 }
 
-/// Answers from the own tables. Returns `None` if they do not catch up in time.
+/// Answers from this manager's tables. Returns `None` if they do not catch up in time.
 async fn from_tables(
     shared: &Shared,
     request: &ControlRequest,

@@ -15,7 +15,7 @@ use crate::Store;
 /// A property by which nodes are found.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NodeTag {
-    /// The node is a manager, is about to become one, or has not completely ceased to be one.
+    /// The node is a manager, or is being promoted or demoted.
     Manager,
     /// Its address.
     Address(Ipv4Addr),

@@ -39,7 +39,7 @@ pub(super) async fn change(shared: &Shared, id: ServiceId, change: &JobChange) -
     Ok(ControlResponse::Done)
 }
 
-/// Returns the name of the job for a container, unless another job than `own` has it.
+/// Returns the name of the job for a container, unless a job other than `own` has it.
 fn free_name(store: &Store, name: &str, own: Option<ServiceId>) -> Result<String, ControlError> {
     if !names::is_valid(name) {
         return Err(ControlError::new(Code::InvalidArgument, names::invalid_text(name)));

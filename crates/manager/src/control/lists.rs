@@ -90,7 +90,7 @@ pub(super) fn counts(store: &Store) -> ControlResponse {
     ControlResponse::TaskCounts(store.services().map(of_service).collect())
 }
 
-/// Returns a page of tasks. The work follows from the tasks of the selected nodes or services, or from the size of the page.
+/// Returns a page of tasks. The cost depends on the tasks of the selected nodes or services, or on the page size.
 pub(super) fn tasks(store: &Store, selection: &TaskSelection) -> ControlResponse {
     let limit = selection.limit.unwrap_or(usize::MAX);
     let is_selected = |task: &&Arc<Task>| selection.contains(task);

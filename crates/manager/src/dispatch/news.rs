@@ -62,7 +62,7 @@ fn ports(store: &Store, id: ServiceId) -> impl PartialEq + '_ {
 }
 
 impl Dispatched {
-    /// Moves on to newer tables.
+    /// Advances to newer tables, and returns the changes for each node.
     pub(super) fn update(&mut self, update: &TableUpdate, store: &Arc<Store>) -> SortedNews {
         let mut sorted = SortedNews::default();
         let managers: Arc<[_]> = store.managers().filter_map(|n| Some((n.id, n.manager.as_ref()?.addr.clone()))).collect();

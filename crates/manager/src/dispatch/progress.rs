@@ -132,9 +132,8 @@ impl NetworkProgress {
         let mut inner = self.lock();
         inner.managers.retain(|_, (_, at)| now.saturating_duration_since(*at) < STALE);
         inner.managers.insert(manager, (applied, now));
-        let local = [inner.minimum()];
         // Without any agents, the result is the index that the leader has applied.
-        let all = inner.managers.values().map(|(f, _)| *f).chain(local).min().unwrap_or(leader_applied).min(leader_applied);
+        let all = inner.managers.values().map(|(index, _)| *index).fold(inner.minimum(), u64::min).min(leader_applied);
         drop(inner);
         self.update_minimum(all);
         *self.minimum.borrow()

@@ -41,7 +41,7 @@ impl SteadyList {
     }
 
     /// Replaces the list by the nodes whose last message is more recent than `quiet`, and returns the changes. `ages` is in milliseconds and
-    /// sorted by node. It loses the nodes that stay on the list.
+    /// sorted by node. Nodes that stay on the list are removed from `ages`.
     pub(super) fn update(&mut self, ages: &mut Vec<(NodeId, u32)>, quiet: Duration) -> SteadyChanges {
         let is_steady = |age: u32| Duration::from_millis(age.into()) < quiet;
         let steady: BTreeSet<NodeId> = ages.iter().filter(|(_, age)| is_steady(*age)).map(|(node, _)| *node).collect();
