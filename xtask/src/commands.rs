@@ -1,9 +1,9 @@
 //! `cargo xtask commands`: writes the table of commands in `docs/reference.md`. Only the binary has the whole grammar, so its test that
 //! checks the table also writes it.
 
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, cargo};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str =
@@ -15,7 +15,7 @@ pub(crate) const USAGE: &str =
 /// If Cargo cannot be started.
 pub(crate) fn run() -> Result<ExitCode, String> {
     let root = Workspace::read()?.root;
-    let status = Command::new("cargo")
+    let status = cargo()
         .args(["test", "--package", "skep", "--lib", "reference_lists_all_commands"])
         .env("SKEP_WRITE_REFERENCE", root.join("docs/reference.md"))
         .current_dir(&root)
