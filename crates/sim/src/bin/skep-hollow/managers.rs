@@ -138,7 +138,7 @@ impl Drop for LeaderProcess {
     }
 }
 
-/// Is the [`LeaderProcess`].
+/// Runs the leader in a [`LeaderProcess`], until standard input is closed.
 pub(crate) async fn lead(listen: Ipv4Addr) -> Result {
     let (leader, invitation) = LocalManager::first(listen).await?;
     let network = Arc::new(Network::default());
