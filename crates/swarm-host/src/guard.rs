@@ -9,6 +9,7 @@ use skep_engine_api::{NewVolume, Result};
 use skep_state::{ServiceTag, Store};
 use skep_types::container::{CreateContainer, ExecConfig, ExecInfo, HostConfig, VolumeInfo};
 use skep_types::control::ControlError;
+use skep_types::history::STACK_LABEL;
 use skep_types::object::{Network, Service};
 use skep_types::program::{Program, reaches_host};
 use skep_types::resources::Limits;
@@ -46,8 +47,6 @@ const OWN_SYSCTLS: [&str; 6] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg"
 /// Log options that name no file or socket of the host.
 const LOG_OPTIONS: [&str; 10] =
     ["max-size", "max-file", "compress", "mode", "max-buffer-size", "labels", "labels-regex", "env", "env-regex", "tag"];
-/// `stack deploy` would connect services to an existing network with this label.
-const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// A value of `--swarm-host-allow`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -268,6 +267,7 @@ pub(crate) fn new_network(spec: &NetworkSpec) -> Result<()> {
     if spec.ingress || spec.each_host.is_some() {
         return Err(other_driver());
     }
+    // `stack deploy` would connect services to an existing network with this label.
     if spec.labels.contains_key(STACK_LABEL) {
         return Err(denied(format!("the swarm socket cannot create networks of stacks: remove the label {STACK_LABEL}")));
     }
