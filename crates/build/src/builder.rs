@@ -202,7 +202,7 @@ impl Builder {
         self.shared.scratches.make()
     }
 
-    /// Lets all builds follow rules. Must be called before the first build.
+    /// Applies `rules` to all builds. Must be called before the first build.
     pub fn restrict(&self, rules: Arc<dyn ImageRules>) {
         self.rules.get_or_init(|| rules);
     }

@@ -1,4 +1,4 @@
-//! Plans the namespaces of a host again and again, at a cost that follows from the size of each change.
+//! Plans the namespaces of a host incrementally, at a cost proportional to the size of each change.
 //!
 //! Every plan is a complete desired state. Its small parts are computed each time. The planner keeps the maps that grow with the swarm,
 //! and updates the entries whose inputs differ from last time. Successive states share the rest of these maps, which

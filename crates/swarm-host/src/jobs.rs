@@ -82,7 +82,7 @@ pub(crate) fn find(store: &Store, target: &str) -> Result<Job> {
     }
 }
 
-/// Lets a node's error for a missing container or file name the container as the client did.
+/// Replaces the container ID in a node's not-found error with the name that the client used.
 pub(crate) fn as_named(error: ControlError, job: &Job, target: &str) -> ControlError {
     if error.code == Code::NotFound {
         ControlError::new(error.code, error.message.replace(&job.container(), target))

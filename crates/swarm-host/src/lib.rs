@@ -50,7 +50,7 @@ pub struct SwarmHost {
     sockets: Arc<[PathBuf]>,
     links: Arc<links::Links>,
     events: Arc<events::EventLog>,
-    /// Held while a container with fixed ports starts, so that no other one takes it for stopped.
+    /// Held while a container with fixed ports starts, so that a concurrent start does not treat it as stopped.
     publishing: Arc<tokio::sync::Mutex<()>>,
 }
 

@@ -53,7 +53,7 @@ fn removed_network(store: &Store, joins: &[NetworkJoin], target: &str, force: bo
     all().find(|text| *text == target).or_else(|| all().find(|text| force && is_removed(text))).cloned()
 }
 
-/// Lets the error of a node name a network as the client did.
+/// Replaces the network ID in a node's error with the name that the client used.
 fn as_named(error: &ControlError, id: &str, name: &str) -> ControlError {
     ControlError::new(error.code, error.message.replace(id, name))
 }
