@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
@@ -14,6 +14,7 @@ use skep_types::object::{DaemonStop, TaskState};
 use skep_types::pace::Pace;
 use skep_types::session::SessionAdvice;
 use skep_types::spec::{Availability, Role};
+use skep_types::sync::lock;
 use skep_wire::{GossipHandler, Identity};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -104,7 +105,7 @@ pub(crate) struct AgentState {
 
 impl AgentState {
     pub(crate) fn managers(&self) -> Vec<(NodeId, String)> {
-        self.managers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.managers).clone()
     }
 
     /// Returns the managers in the order in which this node contacts them.
@@ -123,13 +124,13 @@ impl AgentState {
             return;
         }
         self.managers_to_save.send_replace(m.clone());
-        self.managers.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&m);
+        lock(&self.managers).clone_from(&m);
         self.emit(AgentEvent::Managers(m));
     }
 
     /// Adds a manager until the leader sends the complete list.
     pub(crate) fn add_manager(&self, addr: String) {
-        let mut known = self.managers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.managers);
         if known.iter().all(|(_, a)| *a != addr) {
             known.push((NodeId::default(), addr));
         }

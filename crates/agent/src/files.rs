@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use skep_types::TaskId;
 use skep_types::control::Assignment;
 use skep_types::object::{TaskState, TaskStatus};
+use skep_types::sync::lock;
 
 /// Small named files that survive a crash, as a trait that simulations implement. Names are relative and have at most
 /// one folder.
@@ -117,7 +118,7 @@ impl AgentFiles {
 
     fn statuses(&self) -> MutexGuard<'_, BTreeMap<TaskId, TaskStatus>> {
         // Entries are inserted and removed whole.
-        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.statuses)
     }
 
     pub(crate) fn put_task(&self, a: &Assignment) {

@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_types::dataplane::DataPlane;
 use skep_types::edits::PlaneEdits;
 use skep_types::gossip::Gossip;
+use skep_types::sync::lock;
 use skep_types::{NetworkId, NodeId, TaskId};
 use tokio::sync::{Notify, watch};
 
@@ -199,7 +200,7 @@ impl Plane {
 
     fn requests(&self) -> std::sync::MutexGuard<'_, VecDeque<(u64, u64)>> {
         // Entries are pushed and popped whole.
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.requests)
     }
 
     /// Records that a session begins or ends.

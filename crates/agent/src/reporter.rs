@@ -2,11 +2,12 @@
 //! A status is kept until it is committed.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use skep_types::TaskId;
 use skep_types::control::StatusReport;
 use skep_types::object::TaskStatus;
+use skep_types::sync::lock;
 use tokio::sync::Notify;
 
 /// Max reports in one message that the managers accept.
@@ -21,7 +22,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     fn pending(&self) -> std::sync::MutexGuard<'_, BTreeMap<TaskId, TaskStatus>> {
         // Entries are inserted and removed whole.
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     pub(crate) fn put(&self, task: TaskId, status: &TaskStatus) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use async_trait::async_trait;
 use skep_pki::Identity;
@@ -10,6 +10,7 @@ use skep_raft::{MemberAddress, MessageKind, Raft, Transport, TransportError};
 use skep_types::Time;
 use skep_types::control::{CertificateRequest, Code, ControlError, IssuedCertificate};
 use skep_types::session::ManagerMessage;
+use skep_types::sync::lock;
 use skep_wire::{
     AgentStream, ControlAnswer, ControlCall, Handler, LogStream, ManagerClient, Payload, RaftMessage, RootAnswer, Tls,
     WireError,
@@ -25,7 +26,7 @@ pub(crate) struct Links {
 
 impl Links {
     fn get(&self, peer: &MemberAddress) -> Result<ManagerClient, WireError> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         if let Some(c) = open.get(&peer.addr) {
             return Ok(c.clone());
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures_util::future::try_join_all;
@@ -16,6 +16,7 @@ use skep_host_api::reach::FileSelection;
 use skep_image::ImageStore;
 use skep_types::Time;
 use skep_types::container::HostConfig;
+use skep_types::sync::lock;
 
 use crate::client::BuildClient;
 use crate::collect::PruneRule;
@@ -285,7 +286,7 @@ impl Builder {
 
     fn plans(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Weak<BuildPlan>>> {
         // The map is consistent even after a panic.
-        self.plans.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.plans)
     }
 
     /// Returns the other builds to which a request refers.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,7 @@ use skep_archive::remove_tree;
 use skep_dockerfile::{CacheMount, CacheSharing};
 use skep_engine_api::{CacheKind, CacheRecord};
 use skep_types::Time;
+use skep_types::sync::lock;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
 use crate::order::BuildFailure;
@@ -100,7 +101,7 @@ impl Caches {
 
     fn lock(&self, name: &str) -> Arc<Lock> {
         // The map is consistent even after a panic.
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = lock(&self.locks);
         locks.retain(|_, lock| Arc::strong_count(lock) > 1 || Arc::strong_count(&lock.users) > 1);
         Arc::clone(locks.entry(name.to_owned()).or_default())
     }
@@ -191,7 +192,7 @@ impl Caches {
         let mut records = Vec::new();
         let listed = self.list();
         // The map is consistent even after a panic.
-        let sizes = || self.sizes.lock().unwrap_or_else(PoisonError::into_inner);
+        let sizes = || lock(&self.sizes);
         sizes().retain(|name, _| listed.iter().any(|(other, _)| other == name));
         for (name, about) in listed {
             // A use that begins after this check has a later time than `about.used`, so its changes are noticed next time.

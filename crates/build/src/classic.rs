@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use async_trait::async_trait;
 use rustix::fs::{AtFlags, OFlags, unlinkat};
@@ -12,6 +12,7 @@ use skep_dockerfile::Ignore;
 use skep_engine_api::{AgentConnection, BuildEvent, Upload};
 use skep_image::Chunks;
 use skep_types::host::RegistryAuth;
+use skep_types::sync::lock;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, watch};
 
@@ -97,7 +98,7 @@ impl UploadClient {
     /// Returns the directory with the files of a context.
     fn files(&self, context: &str) -> Result<PathBuf, BuildFailure> {
         let missing = || BuildFailure::invalid(format!("the client has no build context {context:?}"));
-        let files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = lock(&self.files);
         let root = files.as_ref().map(|files| files.path().to_owned()).ok_or_else(missing)?;
         if !self.has_folders {
             return if context.is_empty() { Ok(root) } else { Err(missing()) };

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_dockerfile::{Graph, Ignore};
+use skep_types::sync::lock;
 use tokio::sync::{OnceCell, watch};
 
 use crate::address::truth;
@@ -117,7 +118,7 @@ impl Contexts {
     ) -> Result<Fetched, BuildFailure> {
         let cell = {
             // The map is consistent even after a panic.
-            let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut fetched = lock(&self.fetched);
             Arc::clone(fetched.entry(context.to_owned()).or_default())
         };
         let fetch = async {
@@ -148,7 +149,7 @@ impl Contexts {
     async fn permit(&self, context: &str) -> Result<(), BuildFailure> {
         let cell = {
             // The map is consistent even after a panic.
-            let mut permitted = self.permitted.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut permitted = lock(&self.permitted);
             Arc::clone(permitted.entry(context.to_owned()).or_default())
         };
         let ask = async {

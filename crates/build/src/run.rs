@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures_util::future::{BoxFuture, try_join_all};
 use skep_dockerfile::{BuildStep, FileSource, RunStep, StepWork};
 use skep_engine_api::StepEnd;
 use skep_host_api::reach::FileSelection;
 use skep_image::ImageLayer;
+use skep_types::sync::lock;
 use tokio::sync::{OnceCell, mpsc, oneshot, watch};
 
 use crate::builder::BuildPlan;
@@ -169,7 +170,7 @@ impl<'a> Runner<'a> {
         };
         let cell = {
             // The map is consistent even after a panic.
-            let mut digests = self.digests.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut digests = lock(&self.digests);
             Arc::clone(digests.entry(name.clone()).or_default())
         };
         let compute = async {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use skep_dockerfile::{BuildRequest, Fresh, ListedInstruction, NamedContext};
@@ -12,6 +12,7 @@ use skep_engine_api::{
 };
 use skep_image::{ImageStore, host_platform, parse_platform};
 use skep_types::control::{Code, ControlError};
+use skep_types::sync::lock;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::builder::{Builder, PlannedBuild, random_id};
@@ -223,7 +224,7 @@ impl Builds for BuildService {
         let running = Arc::clone(&self.running);
         {
             // The map is consistent even after a panic.
-            let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut running = lock(&running);
             if running.contains_key(&id) {
                 return Err(ControlError::new(Code::Conflict, format!("a build with the ID {id} is running")));
             }
@@ -231,7 +232,7 @@ impl Builds for BuildService {
         }
         tokio::spawn(async move {
             build.run(cancelled).await;
-            running.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+            lock(&running).remove(&id);
         });
         if errors_as_events {
             return Ok(receiver);
@@ -244,7 +245,7 @@ impl Builds for BuildService {
 
     async fn cancel(&self, id: &str) {
         // Dropping the sender cancels the build.
-        drop(self.running.lock().unwrap_or_else(PoisonError::into_inner).remove(id));
+        drop(lock(&self.running).remove(id));
     }
 
     async fn cache(&self) -> Result<Vec<CacheRecord>> {

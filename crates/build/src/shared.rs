@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_dockerfile::Graph;
 use skep_host_api::reach::FileSelection;
 use skep_image::ImageLayer;
 use skep_types::Time;
+use skep_types::sync::lock;
 use tokio::sync::{OwnedMutexGuard, Semaphore, watch};
 
 use crate::caches::Caches;
@@ -39,7 +40,7 @@ impl Turns {
     async fn wait(&self, name: &str) -> OwnedMutexGuard<()> {
         let turn = {
             // The map is consistent even after a panic.
-            let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut turns = lock(&self.0);
             turns.retain(|_, turn| Arc::strong_count(turn) > 1);
             Arc::clone(turns.entry(name.to_owned()).or_default())
         };
@@ -122,7 +123,7 @@ impl BuilderState {
         key.layers(&layers);
         let name = key.hex();
         // The map is consistent even after a panic.
-        let known = || self.fingerprints.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || lock(&self.fingerprints);
         if let Some(found) = known().get(&name) {
             return Ok(found.clone());
         }
@@ -147,7 +148,7 @@ impl BuilderState {
         }
         let key = key.hex();
         // The map is consistent even after a panic.
-        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = lock(&self.times);
         if times.len() >= MAX_TIMES && !times.contains_key(&key) {
             times.clear();
         }

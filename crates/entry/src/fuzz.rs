@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::net::{Ipv4Addr, TcpListener as StdListener};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use hyper::body::{Body, Incoming};
@@ -18,6 +18,7 @@ use hyper_util::rt::TokioIo;
 use skep_types::NodeId;
 use skep_types::dataplane::IngressBackend;
 use skep_types::entry::{BackendProtocol, EntryView, Route, Rules};
+use skep_types::sync::lock;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
@@ -98,7 +99,7 @@ fn run<T>(work: impl Future<Output = T>) -> T {
 /// Runs a check with a new entry and the listener of its task.
 fn with_entry(check: impl AsyncFnOnce(Arc<Server>, TcpListener)) {
     // The listener has no state that a panic could damage.
-    let listener = LISTENER.lock().unwrap_or_else(PoisonError::into_inner);
+    let listener = lock(&LISTENER);
     // Connections of earlier inputs.
     while listener.accept().is_ok() {}
     run(async {

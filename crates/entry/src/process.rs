@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixListener as StdListener;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::process::{DumpableBehavior, Gid, Resource, Rlimit, Uid, getrlimit, set_dumpable_behavior, setrlimit, setsid};
@@ -21,6 +21,7 @@ use rustix::thread::{
 };
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::metrics::ResponseCounts;
+use skep_types::sync::lock;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -150,7 +151,7 @@ async fn session(
                 Ok((Command::Apply(update), _)) => {
                     let Update { number, view, files } = *update;
                     let files: BTreeMap<_, _> = files.into_iter().collect();
-                    *rejected.lock().unwrap_or_else(PoisonError::into_inner) = server.serving.apply(view, &files);
+                    *lock(rejected) = server.serving.apply(view, &files);
                     applied.send_replace(number);
                 }
                 Ok((Command::Listen(numbers), sockets)) => ports.send_modify(|ports| ports.receive(numbers, sockets)),
@@ -192,7 +193,7 @@ async fn report(
             applied: *applied.borrow_and_update(),
             files: server.serving.current().file_ids(),
             // The list is replaced as a whole.
-            rejected: rejected.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            rejected: lock(rejected).clone(),
             ports: errors,
             sockets: if is_new { numbers.clone() } else { Vec::new() },
             hands_over: true,

@@ -18,13 +18,14 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::sync::{Arc, Mutex as StdMutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex as StdMutex, MutexGuard};
 use std::time::Duration;
 
 use skep_types::entry::EntryView;
 use skep_types::file::Bytes;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::ResponseCounts;
+use skep_types::sync::lock;
 use skep_types::{FileId, ServiceId};
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -382,7 +383,7 @@ impl HeldFiles {
 
     fn get(&self) -> MutexGuard<'_, BTreeSet<FileId>> {
         // The set is replaced as a whole.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn replace(&self, files: &[FileId]) {

@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use hyper::{Request, Response};
 use skep_types::TaskId;
 use skep_types::entry::BackendProtocol;
+use skep_types::sync::lock;
 use tokio::time::Instant;
 
 use crate::body::Download;
@@ -88,7 +89,7 @@ impl Task {
 
     fn links(&self) -> MutexGuard<'_, Links> {
         // All changes are complete before a possible panic.
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.links)
     }
 
     /// Returns the number of current requests.

@@ -13,12 +13,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use rustix::fs::FileType;
 use rustix::process::{getegid, geteuid};
 use skep_archive::pass::{Entry, FileList, Frame, FrameOutput, HOLE, Kind, NOTHING, TreeReceiver, hash};
 use skep_backup::{BackupWriter, Counters, Part, Repository, Source, Storage, VerifiedBackup, Writer};
+use skep_types::sync::lock;
 
 use crate::trees::Place;
 
@@ -103,7 +104,7 @@ struct Objects(Mutex<BTreeMap<String, Vec<u8>>>);
 
 impl Objects {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -34,23 +34,25 @@ pub(crate) fn take_out(from: &Path, to: PathBuf) -> Option<PathBuf> {
 pub(crate) mod crash {
     use std::path::{Path, PathBuf};
     use std::process::Command;
-    use std::sync::{Mutex, PoisonError};
+    use std::sync::Mutex;
+
+    use skep_types::sync::lock;
 
     /// Watched stores, each with the directory for the copies and their number.
     static WATCHED: Mutex<Vec<(PathBuf, PathBuf, usize)>> = Mutex::new(Vec::new());
 
     /// Copies a data root to a new directory below `copies` before each rename in it.
     pub(crate) fn watch(root: &Path, copies: &Path) {
-        WATCHED.lock().unwrap_or_else(PoisonError::into_inner).push((root.to_owned(), copies.to_owned(), 0));
+        lock(&WATCHED).push((root.to_owned(), copies.to_owned(), 0));
     }
 
     /// Ends the copies. The last one is complete when this returns.
     pub(crate) fn stop(root: &Path) {
-        WATCHED.lock().unwrap_or_else(PoisonError::into_inner).retain(|(watched, ..)| watched != root);
+        lock(&WATCHED).retain(|(watched, ..)| watched != root);
     }
 
     pub(super) fn look(changed: &Path) {
-        let mut all = WATCHED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&WATCHED);
         for (root, copies, count) in all.iter_mut().filter(|(root, ..)| changed.starts_with(root)) {
             *count += 1;
             // Other threads may delete temporary files meanwhile, so the copy may fail for some of them.

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use skep_types::sync::lock;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -33,7 +34,7 @@ impl UploadLimit {
     fn reserve(&self, bytes: usize) -> Instant {
         let cost = Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / self.bytes_per_second);
         // The value is only replaced as a whole.
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = lock(&self.free);
         let now = Instant::now();
         let start = if *free + SLACK < now { now } else { *free };
         *free = start + cost;

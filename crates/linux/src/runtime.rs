@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +14,7 @@ use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::Launch;
 use skep_types::file::Bytes;
 use skep_types::metrics::ResourceCounters;
+use skep_types::sync::lock;
 use skep_types::usage::{LoadCounters, Process, TcpCounters, Usage};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::ChildStdin;
@@ -141,7 +142,7 @@ impl Runtime for LinuxRuntime {
             return self.keep_filter(&seccomp::compile(profile, &set).map_err(malformed)?);
         }
         // The map is consistent even after a panic.
-        let mut filters = self.filters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut filters = lock(&self.filters);
         // The file may have been deleted.
         if let Some(path) = filters.get(&set).filter(|path| path.exists()) {
             return Ok(path.clone());

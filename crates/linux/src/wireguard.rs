@@ -17,9 +17,10 @@ use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use gotatun::x25519::{PublicKey as Public, StaticSecret};
+use skep_types::sync::lock;
 use skep_types::wireguard::PublicKey;
 
 pub use user::main;
@@ -54,7 +55,7 @@ impl WireGuard {
 
     /// Returns this host's private key. The first call creates it.
     fn private(&self) -> io::Result<[u8; 32]> {
-        let mut known = self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.key);
         if let Some(key) = *known {
             return Ok(key);
         }

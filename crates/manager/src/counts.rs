@@ -1,7 +1,7 @@
 //! Numbers for monitoring systems: objects of the swarm, the state of its services, and durations on this manager.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use skep_state::Store;
@@ -11,6 +11,7 @@ use skep_types::metrics::{JobRuns, ManagerDurations, ServiceCounts, SwarmCounts}
 use skep_types::object::{Service, TaskState};
 use skep_types::schedule::{JobSchedule, RunOutcome};
 use skep_types::spec::ServiceMode;
+use skep_types::sync::lock;
 use skep_types::{ServiceId, Time};
 use tokio::time::Instant;
 
@@ -23,7 +24,7 @@ pub(crate) struct Measurements(Mutex<ManagerDurations>);
 impl Measurements {
     fn with(&self, change: impl FnOnce(&mut ManagerDurations)) {
         // Durations remain usable after a panic.
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.0));
     }
 
     /// Records the duration of a transaction.
@@ -113,7 +114,7 @@ impl Manager {
     /// Returns the number of objects in the swarm, and measurements of this manager.
     #[must_use]
     pub fn counts(&self) -> SwarmCounts {
-        let durations = self.shared.measurements.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let durations = lock(&self.shared.measurements.0).clone();
         SwarmCounts { durations, ..counts(&self.shared.store(), self.is_leader()) }
     }
 }

@@ -14,6 +14,7 @@ use skep_types::control::{CertificateRequest, Code, ControlError, ControlRequest
 use skep_types::object::{ManagerStatus, Node};
 use skep_types::session::ManagerMessage;
 use skep_types::spec::Role;
+use skep_types::sync::lock;
 use skep_types::tunnel::TunnelMessage;
 use skep_wire::{
     AgentStream, ControlAnswer, ControlCall, Handler, LogStream, Payload, RaftMessage, RootAnswer, TunnelStream, WireError,
@@ -120,7 +121,7 @@ impl Shared {
     /// Returns the manager to send a leader's call to: the leader known by raft, or the one reported by another
     /// manager, or a random manager that may know it.
     pub(crate) fn target(&self) -> Option<String> {
-        let hint = || self.hint.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone();
+        let hint = || lock(&self.hint).clone();
         self.leader_addr().or_else(hint).or_else(|| {
             let members = self.raft.members();
             let others: Vec<_> = members.into_iter().filter(|m| m.peer.id != self.config.raft_id).collect();
@@ -152,7 +153,7 @@ impl Shared {
             Ok(_) => Some(addr.to_owned()),
             Err(_) => None,
         };
-        *self.hint.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = hint;
+        *lock(&self.hint) = hint;
         answer
     }
 

@@ -18,6 +18,7 @@ use skep_types::object::{DaemonStop, Node, NodeState, Task};
 pub(crate) use skep_types::pace::HEARTBEAT;
 use skep_types::pace::Pace;
 use skep_types::spec::ClusterSpec;
+use skep_types::sync::lock;
 use skep_types::volume::on_node;
 use skep_types::{NodeId, Time};
 use tokio::time::Instant;
@@ -95,7 +96,7 @@ pub(crate) fn begin(shared: &Shared) {
     shared.data.replace(BTreeMap::new());
     shared.steady.clear();
     shared.loads.clear();
-    *shared.began.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(now);
+    *lock(&shared.began) = Some(now);
 }
 
 /// Returns the initial time of the last message for all nodes that are not down, so that each has the full time to reach a

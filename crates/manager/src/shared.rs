@@ -1,6 +1,6 @@
 //! State that all parts of a manager share. Locks are never held across an await point.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_raft::{MAX_PROPOSAL_BYTES, ProposeError, Raft};
@@ -8,6 +8,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::clock::Clock;
 use skep_types::object::{Node, Service};
 use skep_types::session::SessionAdvice;
+use skep_types::sync::lock;
 use skep_types::watch::ManagerGroup;
 use skep_types::{NodeId, ServiceId, Time};
 use tokio::sync::{mpsc, watch};
@@ -129,7 +130,7 @@ impl Shared {
 
     /// Start time of this manager's leadership.
     pub(crate) fn leading_since(&self) -> Option<Instant> {
-        *self.began.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.began)
     }
 
     /// Whether any manager has received a message from the node since this manager became the leader.

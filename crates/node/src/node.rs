@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
-use std::sync::{Arc, Mutex as StdMutex, PoisonError};
+use std::sync::{Arc, Mutex as StdMutex};
 
 use async_recursion::async_recursion as boxed;
 use skep_agent::Executor;
@@ -17,6 +17,7 @@ use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::SwarmCounts;
 use skep_types::spec::Role;
+use skep_types::sync::lock;
 use skep_types::{NodeId, hostport};
 use skep_wire::Tls;
 use tokio::sync::{Mutex, broadcast, mpsc, watch};
@@ -80,11 +81,11 @@ pub(crate) struct NodeContext {
 
 impl NodeContext {
     pub(crate) fn view(&self) -> MembershipView {
-        self.view.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.view).clone()
     }
 
     pub(crate) fn set_view(&self, f: impl FnOnce(&mut MembershipView)) {
-        f(&mut self.view.lock().unwrap_or_else(PoisonError::into_inner));
+        f(&mut lock(&self.view));
         self.membership.send_modify(|changes| *changes += 1);
     }
 

@@ -1,10 +1,11 @@
 //! Sessions of one process, for `skep ui`: links that work once within a minute, and sessions that end with the process.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use skep_types::sync::lock;
 use tokio::time::Instant;
 
 use crate::{BrowserSession, BrowserSessions, Digest, LinkError, SessionCredentials, SessionKey, SessionRole};
@@ -36,7 +37,7 @@ pub struct LocalSessions(Mutex<LinkState>);
 
 impl LocalSessions {
     fn state(&self) -> MutexGuard<'_, LinkState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Creates the key of a link.

@@ -3,7 +3,7 @@
 //! If the browser disconnects, the request or stream is dropped, which closes the connection to the API. So calls that wait for
 //! or follow something also end there.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hyper::body::Incoming;
@@ -12,6 +12,7 @@ use hyper::header::{CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue
 use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
+use skep_types::sync::lock;
 use tokio::io::{AsyncWriteExt, copy, copy_bidirectional, split};
 use tokio::time::Instant;
 
@@ -83,7 +84,7 @@ impl Proxy {
     }
 
     fn take_idle(&self, session: &BrowserSession) -> Option<SendRequest<Incoming>> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.idle);
         idle.retain(|one| !one.sender.is_closed() && one.since.elapsed() < IDLE_TIME);
         let found = idle.iter().position(|one| one.session == *session && one.sender.is_ready())?;
         Some(idle.swap_remove(found).sender)
@@ -91,7 +92,7 @@ impl Proxy {
 
     /// Keeps a connection, which becomes ready when the browser has received the complete response.
     fn keep(&self, session: BrowserSession, sender: SendRequest<Incoming>) {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = lock(&self.idle);
         if idle.len() >= MAX_IDLE {
             idle.remove(0);
         }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use hyper::server::conn::http1;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::{Value, json};
+use skep_types::sync::lock;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -131,7 +132,7 @@ impl Site {
         let credentials = self.credentials(request.headers_mut());
         let Some(credentials) = credentials else { return no_session() };
         let Some(session) = self.sessions.find(&credentials).await else { return no_session() };
-        *client.credentials.lock().unwrap_or_else(PoisonError::into_inner) = Some(credentials);
+        *lock(&client.credentials) = Some(credentials);
         self.proxy.forward(&session, request, Arc::clone(self).session_end(client)).await
     }
 
@@ -139,7 +140,7 @@ impl Site {
     async fn session_end(self: Arc<Self>, client: BrowserConnection) {
         loop {
             tokio::time::sleep(SESSION_CHECK).await;
-            let latest = client.credentials.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let latest = lock(&client.credentials).clone();
             if let Some(credentials) = latest
                 && self.sessions.find(&credentials).await.is_none()
             {
@@ -182,7 +183,7 @@ impl Site {
 
     /// Exchanges the key of a link for a session.
     async fn open(&self, client: &BrowserConnection, request: Request<Incoming>) -> Response<Content> {
-        let attempts = || self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let attempts = || lock(&self.attempts);
         if !attempts().allows(client.address, Instant::now()) {
             return message(StatusCode::TOO_MANY_REQUESTS, "too many attempts with invalid links: wait a minute");
         }

@@ -60,7 +60,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("migrate", &["archive", "cli"]),
     ("install", &["own-api", "cli", "units"]),
     ("own-api", &["types"]),
-    ("ui", &["units"]),
+    ("ui", &["types", "units"]),
     ("rust-criu", &[]),
     ("libcgroups", &[]),
     ("base2histogram", &[]),

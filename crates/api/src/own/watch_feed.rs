@@ -9,7 +9,7 @@
 //! one page is open.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -70,7 +70,7 @@ impl Pages {
     /// Returns the changes from now on. Starts their collection for the first page.
     /// `measure` starts the task that sends the load.
     pub(crate) fn feed(&self, source: &Arc<dyn ObjectSource>, measure: impl FnOnce(LoadSender) -> JoinHandle<()>) -> Arc<Feed> {
-        let mut feed = self.feed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut feed = lock(&self.feed);
         feed.upgrade().unwrap_or_else(|| {
             let started = Arc::new(Feed::start(Arc::clone(source), measure));
             *feed = Arc::downgrade(&started);

@@ -1,13 +1,14 @@
 //! New connections to published ports of services that may have no task. The managers start such a service again when a client connects.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skep_netplan::host::counted_port;
 use skep_netplan::nft::Family;
 use skep_netplan::version::IpVersion;
 use skep_types::dataplane::DataPlane;
+use skep_types::sync::lock;
 
 use super::manager::blocking;
 use super::{NetError, NetworkManager};
@@ -22,7 +23,7 @@ pub(super) struct ConnectionCounts(Mutex<Option<BTreeMap<(Family, u16), u64>>>);
 impl ConnectionCounts {
     /// Replaces the counts. Returns the ports with new connections since the last call.
     fn update(&self, counts: BTreeMap<(Family, u16), u64>) -> Vec<u16> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         let mut ports: Vec<u16> = match &*known {
             // Connections from before the start of this daemon.
             None => Vec::new(),

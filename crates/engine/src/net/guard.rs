@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,7 @@ use skep_netplan::drift::{Difference, ObservedNetwork, SeenLink, differences, un
 use skep_netplan::instance::needs_bridge_filter;
 use skep_netplan::state::LinkKind;
 use skep_netplan::version::IpVersion;
+use skep_types::sync::lock;
 
 use super::NetError;
 use super::core::Core;
@@ -45,9 +46,9 @@ pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>) {
         while core.strong_count() > 0 {
             let changed = turn(&mut watch);
             let Some(core) = core.upgrade() else { return };
-            let look = |ns: &Ns, sysctls| core.lock().unwrap_or_else(PoisonError::into_inner).check(ns, sysctls);
+            let look = |ns: &Ns, sysctls| lock(&core).check(ns, sysctls);
             if changed || turns == 0 {
-                let done = core.lock().unwrap_or_else(PoisonError::into_inner).connect_docker_user();
+                let done = lock(&core).connect_docker_user();
                 if let (Err(error), false) = (&done, is_disconnected) {
                     tracing::warn!(
                         error = error as &dyn std::error::Error,
@@ -57,11 +58,11 @@ pub(super) fn start(core: Weak<Mutex<Core>>, host: &Arc<dyn NetHost>) {
                 is_disconnected = done.is_err();
             }
             if changed {
-                core.lock().unwrap_or_else(PoisonError::into_inner).repair(&Ns::Host);
+                lock(&core).repair(&Ns::Host);
                 thread::sleep(REST);
                 continue;
             }
-            let all: Vec<Ns> = core.lock().unwrap_or_else(PoisonError::into_inner).applied.keys().cloned().collect();
+            let all: Vec<Ns> = lock(&core).applied.keys().cloned().collect();
             turns = (turns + 1) % SYSCTLS;
             if turns == 0 {
                 look(&Ns::Host, true);

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use skep_host_api::net::NetHost;
 use skep_types::NodeId;
 use skep_types::dataplane::DataPlane;
+use skep_types::sync::lock;
 use skep_types::wireguard::PublicKey;
 use tokio::sync::{Notify, watch};
 
@@ -79,7 +80,7 @@ impl NetworkManager {
         let core = Arc::new(Mutex::new(blocking(open).await?));
         let shown = Arc::<Shown>::default();
         let (warnings, host_gateways, failed, blocked_port, repairs) = {
-            let core = core.lock().unwrap_or_else(PoisonError::into_inner);
+            let core = lock(&core);
             shown.follow(&core);
             (
                 core.bridge_warnings(),
@@ -454,7 +455,7 @@ async fn with<T: Send + 'static>(
 ) -> Result<T, NetError> {
     blocking(move || {
         // A panic in another thread cannot leave the maps inconsistent: every change is one insertion or removal.
-        let mut core = core.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut core = lock(&core);
         work(&mut core)
     })
     .await

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, RequestBuilder};
 use skep_node::AuthorityError;
 use skep_types::site::Issuer;
+use skep_types::sync::lock;
 
 use super::{explain, rejected};
 
@@ -80,7 +81,7 @@ impl Http {
 
     /// Returns the time that the latest response asks to wait.
     pub(super) fn retry_after(&self) -> Option<Duration> {
-        *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.retry_after)
     }
 
     /// Sends a request that needs no account.
@@ -103,7 +104,7 @@ impl Http {
             body.extend_from_slice(&chunk);
         }
         let (status, demanded) = (head.status, retry_after(&head.headers));
-        *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner) = demanded;
+        *lock(&self.retry_after) = demanded;
         let wait = match status {
             StatusCode::TOO_MANY_REQUESTS => demanded.or(Some(DEFAULT_WAIT)),
             _ if status.is_server_error() => demanded,

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use hyper::header::LINK;
@@ -13,6 +13,7 @@ use hyper::{HeaderMap, Request};
 use instant_acme::{Account, BodyWrapper, BytesResponse, Error, HttpClient, Order};
 use serde_json::Value;
 use skep_types::site::Issuer;
+use skep_types::sync::lock;
 
 use super::{Http, Result, account_with, failed, rejected};
 
@@ -40,7 +41,7 @@ impl HttpClient for RecordingHttp {
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = std::result::Result<BytesResponse, Error>> + Send>> {
         let latest = Arc::clone(&self.1);
-        let keep = move |document| *latest.lock().unwrap_or_else(PoisonError::into_inner) = document;
+        let keep = move |document| *lock(&latest) = document;
         keep(None);
         let sent = self.0.request(request);
         Box::pin(async move {
@@ -71,7 +72,7 @@ fn is_open(order: &Value, name: &str) -> bool {
 async fn read(account: &Account, latest: &Latest, url: &str) -> Result<Document> {
     // The call fails for all documents that are not orders.
     let error = account.order(url.to_owned()).await.err();
-    let document = latest.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let document = lock(latest).take();
     document.ok_or_else(|| error.map_or_else(|| rejected(format!("{url} is not a JSON document")), failed))
 }
 

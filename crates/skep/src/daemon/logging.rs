@@ -154,7 +154,9 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
-    use std::sync::{Arc, Mutex, PoisonError};
+    use std::sync::{Arc, Mutex};
+
+    use skep_types::sync::lock;
 
     use super::*;
 
@@ -163,7 +165,7 @@ mod tests {
 
     impl Write for Output {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+            lock(&self.0).write(bytes)
         }
 
         fn flush(&mut self) -> std::io::Result<()> {
@@ -177,7 +179,7 @@ mod tests {
         let writer = output.clone();
         let builder = tracing_subscriber::fmt().with_ansi(false).event_format(lines).with_env_filter(filter(level));
         tracing::subscriber::with_default(builder.with_writer(move || writer.clone()).finish(), events);
-        let bytes = output.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let bytes = lock(&output.0).clone();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -10,6 +10,7 @@ use skep_api::{ApiResult, ApiState, ObjectSource, PageApi, PageLink, PageUser, S
 use skep_pki::{certificates, dns_names, fingerprint, self_signed, validity};
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::page::{PageAccess, PageRequest, PageRole};
+use skep_types::sync::lock;
 use skep_ui::{
     Backend, BrowserSession, BrowserSessions, Hosts, LinkError, ProxyStream, SessionCredentials, SessionKey, SessionRole, Site,
 };
@@ -45,7 +46,7 @@ impl Certificate {
 
     /// Returns the current certificate. If a new one cannot be read, the old one stays in use.
     fn current(&self) -> ServerTls {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = lock(&self.loaded);
         let found = modified(&self.cert);
         if found != loaded.0 {
             match ServerTls::load(&self.cert, &self.key, None) {
