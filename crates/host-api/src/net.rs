@@ -51,7 +51,7 @@ pub struct FoundObjects {
     pub addresses: BTreeSet<LinkAddress>,
     /// MTU of the links with these addresses.
     pub mtus: BTreeMap<Ipv4Addr, u32>,
-    /// Routes to containers for requests through other entry nodes, and routes back to these nodes.
+    /// Routes to containers for requests through other arrival nodes, and routes back to these nodes.
     pub ways: BTreeSet<Route>,
     /// Routing rules for Skep's own tables.
     pub rules: BTreeSet<RoutingRule>,

@@ -33,7 +33,7 @@ pub struct SwarmMember {
     pub mtu: u32,
     /// Latest data plane from the managers.
     pub plane: DataPlane,
-    /// Tasks on the ingress network that receive requests, or did so earlier: open connections still need a route to them. An entry
+    /// Tasks on the ingress network that receive requests, or did so earlier: open connections still need a route to them. An arrival
     /// is removed when its address is reused or the ingress network is gone, so the list is limited by the size of that network.
     pub routed: List<IngressBackend>,
 }
@@ -345,7 +345,7 @@ pub struct Facts {
     pub containers: Vec<ContainerNetworks>,
     /// True if the kernel supports IPv6. Otherwise IPv6 addresses of networks are ignored.
     pub ipv6: bool,
-    /// True if the kernel supports nftables egress hooks. Otherwise each entry node needs its own routing rule.
+    /// True if the kernel supports nftables egress hooks. Otherwise each arrival node needs its own routing rule.
     pub egress: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Plans the host's namespace: bridges, the routing mesh, and the nftables tables for both.
 //!
-//! An entry node forwards client packets through the link [`Instance::mesh`], a VXLAN device without a bridge. It changes only
-//! the destination. The task's node marks the connection with the entry node, and sends the responses back to it.
+//! An arrival node forwards client packets through the link [`Instance::mesh`], a VXLAN device without a bridge. It changes only
+//! the destination. The task's node marks the connection with the arrival node, and sends the responses back to it.
 //! Published ports and tasks are map elements, so the number of rules depends only on the number of bridges.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use skep_types::net::Pairing;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};
 
-use crate::entry;
+use crate::arrival;
 use crate::facts::{Bridge, ContainerNetworks, Endpoint, EndpointNetwork, Facts, IPV6_MTU, Parent, SwarmMember};
 use crate::instance::Instance;
 use crate::state::{Link, LinkAddress, LinkKind, Mac, NetnsState, PortMode, Route};
@@ -25,7 +25,7 @@ pub mod tunnel;
 pub use ports::counted_port;
 pub use tables::USER_TABLE;
 
-/// Gateway that stands for the entry node of a connection. It is never sent, so any link-local address is suitable.
+/// Gateway that stands for the arrival node of a connection. It is never sent, so any link-local address is suitable.
 const PLACEHOLDER: Ipv4Addr = Ipv4Addr::new(169, 254, 89, 254);
 /// The same for IPv6.
 const PLACEHOLDER6: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0x89, 0x254);
@@ -198,7 +198,7 @@ fn add_mesh(facts: &Facts, member: &SwarmMember, kept: &mut Kept, state: &mut Ne
         mesh::add(&inputs, kept.ports.entry(version).or_default(), state);
     }
     for way in facts.containers.iter().flat_map(|c| facts.ways_in(c)) {
-        let (dest, dev) = (entry::range(facts.instance, way.own), way.bridge.link.clone());
+        let (dest, dev) = (arrival::range(facts.instance, way.own), way.bridge.link.clone());
         state.routes.insert(Route { table: MAIN_TABLE, dest, gateway: Some(way.own), dev, onlink: false });
     }
     // Clients' addresses may be routed through other links, so the source check must be loose.

@@ -13,7 +13,7 @@ pub struct Instance(u8);
 const GROUP: u32 = u32::from_be_bytes(*b"skep");
 /// Upper bits of the first instance's marks. Each instance has its own value in these bits.
 const MARK: u32 = 0x5ce0_0000;
-/// Mask for the upper bits of marks. The lower 20 bits identify the entry node.
+/// Mask for the upper bits of marks. The lower 20 bits identify the arrival node.
 pub(crate) const MARK_MASK: u32 = 0xfff0_0000;
 /// Routing table for responses of the routing mesh.
 const MESH_TABLE: u32 = 4789;

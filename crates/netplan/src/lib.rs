@@ -16,10 +16,10 @@
 
 #![forbid(unsafe_code)]
 
+pub mod arrival;
 pub mod diff;
 pub mod doctor;
 pub mod drift;
-pub mod entry;
 #[cfg(test)]
 mod example;
 pub mod facts;

@@ -16,7 +16,7 @@ use crate::nft::rule::{base, dnat, dport, is, join, l4proto};
 use crate::nft::{ChainKind, Expr, HookPoint, LoadedProperty, Table};
 use crate::state::{ChildKind, Link, LinkAddress, LinkKind, MacvlanMode, NetnsState, Ns, PortMode, Route};
 use crate::version::IpVersion;
-use crate::{entry, overlay};
+use crate::{arrival, overlay};
 
 /// Address of the DNS resolver in each container, as in Docker.
 pub const DNS_ADDR: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
@@ -78,7 +78,7 @@ pub(crate) fn plan(facts: &Facts, container: &ContainerNetworks, kept: &mut Kept
         state.sysctls.extend(endpoint.sysctls.iter().cloned());
     }
     for way in facts.ways_in(container) {
-        let dest = entry::range(facts.instance, way.own);
+        let dest = arrival::range(facts.instance, way.own);
         state.routes.insert(Route { table: LOCAL_TABLE, dest, gateway: None, dev: "lo".to_owned(), onlink: false });
         // Add the gateway as a permanent neighbour: the interface may have no IPv6 address yet that it could use to
         // look for it.

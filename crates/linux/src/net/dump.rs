@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use skep_host_api::net::FoundObjects;
 use skep_netplan::state::{ChildKind, FdbEntry, IpvlanFlag, IpvlanMode, LinkAddress, LinkKind, MacvlanMode, Route};
-use skep_netplan::{Instance, Mac, Ns, entry, overlay};
+use skep_netplan::{Instance, Mac, Ns, arrival, overlay};
 use skep_types::{IpNet, Ipv4Net};
 
 use super::msg::{DUMP, Msg, Socket, attrs, find, word};
@@ -87,7 +87,7 @@ fn routes(socket: &mut Socket, instance: Instance, names: &BTreeMap<u32, String>
                 out.uplink = dev.cloned();
             }
             let way = |route: &Route| {
-                instance.owns_routing_table(route.table) || route.table == 254 && entry::is_range(instance, route.dest)
+                instance.owns_routing_table(route.table) || route.table == 254 && arrival::is_range(instance, route.dest)
             };
             out.ways.extend(seen::route(&body, names).filter(way));
         }

@@ -277,7 +277,7 @@ impl Views {
     fn common(&self, touched: &Touched) -> Common {
         let store = &*self.store;
         let parts = self.ingress.and_then(|id| self.networks.get(&id));
-        // Each node is an entry node, and needs those that run the tasks.
+        // Each node is an arrival node, and needs those that run the tasks.
         let with_tasks = || parts.map(|parts| parts.peers.clone()).unwrap_or_default();
         let (entry, entry_files) = if touched.entry {
             let view = entry::view(store, &self.backends);

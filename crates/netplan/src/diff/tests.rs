@@ -409,7 +409,7 @@ fn addr_of<const N: usize>(bytes: &[u8]) -> [u8; N] {
 }
 
 #[test]
-fn each_container_has_a_route_for_every_entry_node() {
+fn each_container_has_a_route_for_every_arrival_node() {
     let mut g = Gen(17);
     let (mut four, mut six) = (0, 0);
     for _ in 0..1_000 {

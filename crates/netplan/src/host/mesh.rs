@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::ports::{PortInputs, PortMaps};
 use super::remote::RemoteEntries;
 use super::{PLACEHOLDER, PLACEHOLDER6};
-use crate::entry;
+use crate::arrival;
 use crate::facts::{Facts, SwarmMember};
 use crate::instance::{Instance, MARK_MASK};
 use crate::nft::rule::{
@@ -19,12 +19,12 @@ use crate::nft::{
 use crate::state::{Mac, NetnsState, Route, RoutingRule, Selector};
 use crate::version::IpVersion;
 
-/// Mark of an entry node. It is derived from the address, so it never changes during a connection.
+/// Mark of an arrival node. It is derived from the address, so it never changes during a connection.
 pub(super) fn mark_of(instance: Instance, ingress: Ipv4Addr) -> u32 {
     instance.mark() | (u32::from(ingress) & !MARK_MASK)
 }
 
-/// Conntrack zone of an entry node. Nodes whose addresses have the same lower half share a zone. This matters only if a
+/// Conntrack zone of an arrival node. Nodes whose addresses have the same lower half share a zone. This matters only if a
 /// client uses the same source port for both nodes.
 pub(super) fn zone_of(ingress: Ipv4Addr) -> u32 {
     u32::from(ingress) & 0xffff
@@ -42,8 +42,8 @@ pub(super) fn add(inputs: &PortInputs<'_>, ports: &mut PortMaps, state: &mut Net
     ports.add(inputs, table);
 }
 
-/// Adds the routes for responses to the entry nodes. With egress hooks, one route with a placeholder as its gateway is
-/// sufficient. Otherwise each entry node needs its own route.
+/// Adds the routes for responses to the arrival nodes. With egress hooks, one route with a placeholder as its gateway is
+/// sufficient. Otherwise each arrival node needs its own route.
 pub(super) fn answers(
     facts: &Facts,
     member: &SwarmMember,
@@ -81,7 +81,7 @@ pub(super) fn answers(
     }
 }
 
-/// Table that sends each outgoing packet to the entry node of its mark.
+/// Table that sends each outgoing packet to the arrival node of its mark.
 fn egress(instance: Instance, remote: &RemoteEntries) -> Table {
     let mac_of = Set::new(&[Field::Mark], SetData::Value(vec![Field::Ether])).with(&remote.macs);
     let hook = Hook { kind: ChainKind::Filter, point: HookPoint::Egress, priority: 0, device: Some(instance.mesh()) };
@@ -96,7 +96,7 @@ pub(super) fn unmark(link: &str) -> Chain {
     base(ChainKind::Filter, HookPoint::Postrouting, 0, vec![rule])
 }
 
-/// Replaces the placeholder with the entry node's Ethernet address. Clears the mark, because VXLAN would route its
+/// Replaces the placeholder with the arrival node's Ethernet address. Clears the mark, because VXLAN would route its
 /// outer packet by it.
 fn leave() -> Rule {
     join(vec![
@@ -109,14 +109,14 @@ fn leave() -> Rule {
     ])
 }
 
-/// Chain `raw`: assigns connections from different entry nodes to separate conntrack zones.
+/// Chain `raw`: assigns connections from different arrival nodes to separate conntrack zones.
 pub(super) fn raw(link: &str) -> Rule {
     let mut rule = join(vec![iif(link), key(&[(LoadedProperty::EtherSaddr, Field::Ether)]), map("peerz")]);
     rule.push(Expr::Store(StoredProperty::CtZoneOriginal, 8));
     rule
 }
 
-/// Chain `mangle`: stores the entry node in the connection mark, and routes the responses by it.
+/// Chain `mangle`: stores the arrival node in the connection mark, and routes the responses by it.
 pub(super) fn mangle(instance: Instance, gwbridge: Option<&str>) -> Chain {
     let remember = join(vec![
         iif(&instance.mesh()),
@@ -138,12 +138,12 @@ pub(super) fn mangle(instance: Instance, gwbridge: Option<&str>) -> Chain {
     base(ChainKind::Filter, HookPoint::Prerouting, -150, rules)
 }
 
-/// Chain `pre`: forwards packets from other entry nodes to the container. TCP uses the address for the entry node.
+/// Chain `pre`: forwards packets from other arrival nodes to the container. TCP uses the address for the arrival node.
 pub(super) fn pre_from_mesh(link: &str, version: IpVersion) -> [Rule; 2] {
     let (address, port) = ((version.destination(), version.field()), (LoadedProperty::ThDport, Field::Port));
     let from = (LoadedProperty::EtherSaddr, Field::Ether);
     let reg = registers(&[address.1, port.1]);
-    let group = vec![Expr::And { reg, mask: vec![0, 0, 0, 0, 0, entry::MASK] }];
+    let group = vec![Expr::And { reg, mask: vec![0, 0, 0, 0, 0, arrival::MASK] }];
     [
         join(vec![iif(link), l4proto(TCP), key(&[address, port, from]), group, map("entries"), dnat(version, true)]),
         join(vec![
@@ -186,7 +186,7 @@ pub(super) fn forward(link: &str) -> Rule {
 }
 
 /// Chain `post`: masquerades requests that another node sends back to a task on this node. Otherwise, they would arrive with
-/// one of this node's own addresses as the source, which IPv4 drops, and IPv6 answers directly instead of through the entry
+/// one of this node's own addresses as the source, which IPv4 drops, and IPv6 answers directly instead of through the arrival
 /// node.
 pub(super) fn masquerade(link: &str, version: IpVersion) -> Rule {
     let field = version.field();

@@ -8,7 +8,7 @@ use skep_types::list::List;
 use skep_types::spec::Protocol;
 
 use super::remote::RemoteEntries;
-use crate::entry;
+use crate::arrival;
 use crate::facts::{ContainerNetworks, Facts, SwarmMember, proto_number};
 use crate::nft::rule::{dnat, join, key, map};
 use crate::nft::{Chain, Datum, Elements, Expr, Field, LoadedProperty, Set, SetData, Table, Verdict, bytes};
@@ -44,7 +44,7 @@ type LocalPorts = BTreeSet<(Ipv4Addr, Protocol, u16)>;
 pub(super) struct PortMaps {
     ports: BTreeMap<(Protocol, u16), Targets>,
     backends: Elements,
-    /// Inputs of `local` and `entries`. The last part has the groups of entry nodes.
+    /// Inputs of `local` and `entries`. The last part has the groups of arrival nodes.
     local_inputs: (LocalPorts, BridgeAddresses, Vec<u8>),
     local: Elements,
     entries: Elements,
@@ -99,7 +99,7 @@ impl PortMaps {
             if *protocol == Protocol::Tcp {
                 for group in groups {
                     let key = bytes(&[&addr, &port, &[0, 0, 0, 0, 0, *group]]);
-                    self.entries.insert(key, to(entry::at(inputs.facts.instance, *inner, *group)));
+                    self.entries.insert(key, to(arrival::at(inputs.facts.instance, *inner, *group)));
                 }
             }
         }

@@ -10,7 +10,7 @@ use skep_types::list::List;
 use skep_types::wireguard::PublicKey;
 
 use super::mesh::{mark_of, zone_of};
-use crate::entry;
+use crate::arrival;
 use crate::facts::{Facts, SwarmMember};
 use crate::nft::{Datum, Elements, bytes};
 use crate::planner::{Locations, set};
@@ -24,7 +24,7 @@ pub(super) struct RemoteEntries {
     tasks: Locations<IngressBackend>,
     /// Peers by underlay address. A host that has left and joined again is several of them.
     hosts: BTreeSet<(Ipv4Addr, NodeId)>,
-    /// Number of peers in each group of entry nodes.
+    /// Number of peers in each group of arrival nodes.
     groups: BTreeMap<u8, usize>,
     /// Ingress addresses of the tasks whose peer has changed in the last update.
     pub(super) moved: Vec<Ipv4Addr>,
@@ -52,7 +52,7 @@ impl RemoteEntries {
         // All removals come first, because an address can pass from any node or task to any other.
         for is_present in [false, true] {
             for peer in peers.iter().filter_map(|(old, new)| if is_present { *new } else { *old }) {
-                self.set_entry_node(facts, peer, is_present);
+                self.set_arrival_node(facts, peer, is_present);
                 self.set_host(facts, peer, is_present);
             }
             for task in &tasks {
@@ -64,12 +64,12 @@ impl RemoteEntries {
         self.moved = tasks.iter().map(|task| task.addr).collect();
     }
 
-    /// Returns the groups that have an entry node.
+    /// Returns the groups that have an arrival node.
     pub(super) fn groups(&self) -> Vec<u8> {
         self.groups.iter().filter(|(_, count)| **count > 0).map(|(group, _)| *group).collect()
     }
 
-    fn set_entry_node(&mut self, facts: &Facts, peer: &Peer, is_present: bool) {
+    fn set_arrival_node(&mut self, facts: &Facts, peer: &Peer, is_present: bool) {
         let (addr, mac) = (peer.ingress_addr, Mac::of(peer.ingress_addr));
         let mark = mark_of(facts.instance, addr).to_ne_bytes();
         let value = |bytes: &[u8]| is_present.then(|| Datum::Value(bytes.to_vec()));
@@ -78,7 +78,7 @@ impl RemoteEntries {
         set(&mut self.macs, mark.to_vec(), value(&mac.0));
         set(&mut self.fdb, (facts.instance.mesh(), mac), is_present.then_some(FdbEntry { dst: peer.addr, bridged: false }));
         self.set_neighbours(facts, addr, is_present.then_some(mac));
-        let count = self.groups.entry(entry::group(addr)).or_default();
+        let count = self.groups.entry(arrival::group(addr)).or_default();
         *count = if is_present { *count + 1 } else { count.saturating_sub(1) };
     }
 

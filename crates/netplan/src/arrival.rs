@@ -1,10 +1,10 @@
-//! Container addresses for connections that arrive through another entry node of the routing mesh.
+//! Container addresses for connections that arrive through another arrival node of the routing mesh.
 //!
 //! The routing mesh preserves the client's address and port. A client may use the same source port for connections to
 //! several nodes. If they all lead to one task, the kernel must change the source port of one of them, and may choose
 //! another port when the connection is opened again. The task would then reject new connections for a minute
 //! (`TIME_WAIT`), because the TCP timestamps (RFC 7323) of both connections are unrelated. For this reason, TCP
-//! connections reach a container at a separate address for each group of entry nodes. These addresses form a range that
+//! connections reach a container at a separate address for each group of arrival nodes. These addresses form a range that
 //! is derived from the container's address on `docker_gwbridge`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -13,7 +13,7 @@ use skep_types::IpNet;
 
 use crate::Instance;
 
-/// Number of address bits that distinguish entry nodes. Nodes with the same bits share an address in each container.
+/// Number of address bits that distinguish arrival nodes. Nodes with the same bits share an address in each container.
 /// More bits would need more map elements in large swarms.
 const BITS: u8 = 5;
 /// IPv4 ranges are in the reserved block (RFC 1112, 4), which no network uses.
@@ -22,10 +22,10 @@ const BLOCK: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
 /// because the lower halves of the containers' addresses are equal.
 const BLOCK6: Ipv6Addr = Ipv6Addr::new(0xfdb1, 0x7e4c, 0x93d6, 0x5ce0, 0, 0, 0, 0);
 
-/// Mask for the bits that distinguish entry nodes, in the last byte of their ingress and Ethernet addresses.
+/// Mask for the bits that distinguish arrival nodes, in the last byte of their ingress and Ethernet addresses.
 pub(crate) const MASK: u8 = (1 << BITS) - 1;
 
-/// Returns the group of an entry node.
+/// Returns the group of an arrival node.
 #[must_use]
 pub(crate) fn group(ingress: Ipv4Addr) -> u8 {
     let [.., last] = ingress.octets();
@@ -56,7 +56,7 @@ pub(crate) fn range(instance: Instance, own: IpAddr) -> IpNet {
     }
 }
 
-/// The container's address for a group of entry nodes.
+/// The container's address for a group of arrival nodes.
 #[must_use]
 pub(crate) fn at(instance: Instance, own: IpAddr, group: u8) -> IpAddr {
     let group = group & MASK;
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn entry_node_group_uses_the_last_address_bits() {
+    fn arrival_node_group_uses_the_last_address_bits() {
         let groups: BTreeSet<u8> = (2..34).map(|n| group(Ipv4Addr::new(10, 0, 0, n))).collect();
         assert_eq!(groups.len(), 32);
         assert_eq!(group(Ipv4Addr::new(10, 0, 0, 5)), group(Ipv4Addr::new(10, 0, 1, 37)));
