@@ -21,13 +21,10 @@ pub fn write_json(path: &Path, value: &impl Serialize, durable: bool) -> std::io
 }
 
 fn write(path: &Path, value: &impl Serialize, durable: bool) -> std::io::Result<()> {
-    replace(path, &serde_json::to_vec(value)?, durable)
-}
-
-fn replace(path: &Path, bytes: &[u8], durable: bool) -> std::io::Result<()> {
+    let bytes = serde_json::to_vec(value)?;
     let temporary = path.with_extension("tmp");
     let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(bytes)?;
+    file.write_all(&bytes)?;
     if durable {
         file.sync_all()?;
     }
@@ -36,6 +33,13 @@ fn replace(path: &Path, bytes: &[u8], durable: bool) -> std::io::Result<()> {
         std::fs::File::open(parent)?.sync_all()?;
     }
     Ok(())
+}
+
+/// Writes a file that need not survive a crash. It is neither emptied nor replaced, because ext4 would then write it to the disk at once.
+pub(crate) fn overwrite(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    let mut file = std::fs::File::options().write(true).create(true).truncate(false).open(path)?;
+    file.write_all(bytes)?;
+    file.set_len(bytes.len() as u64)
 }
 
 /// Reads a JSON file.
@@ -58,7 +62,7 @@ fn copy_of(path: &Path) -> PathBuf {
 pub fn write_with_copy(path: &Path, value: &impl Serialize, durable: bool) -> std::io::Result<()> {
     write_json(path, value, durable)?;
     // Never synced: the file itself is on disk by then, or need not be. An outdated copy would be worse than none.
-    let copied = serde_json::to_vec(value).map_err(Into::into).and_then(|bytes| replace(&copy_of(path), &bytes, false));
+    let copied = serde_json::to_vec(value).map_err(Into::into).and_then(|bytes| overwrite(&copy_of(path), &bytes));
     if copied.is_err() {
         let _ = std::fs::remove_file(copy_of(path));
     }
@@ -91,7 +95,7 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("skep-files-{}", std::process::id()));
         std::fs::create_dir_all(&dir).expect("temporary directory");
         let path = dir.join("record.json");
-        write_with_copy(&path, &"first", false).expect("written");
+        write_with_copy(&path, &"first, which is longer", false).expect("written");
         write_with_copy(&path, &"second", true).expect("written");
         for damage in ["\"sec", "", "\0\0\0"] {
             std::fs::write(&path, damage).expect("damaged");

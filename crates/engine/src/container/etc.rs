@@ -6,6 +6,8 @@ use std::path::Path;
 
 use skep_types::container::{ContainerInfo, MountPoint};
 
+use crate::files::overwrite;
+
 /// Returns the container's names for `/etc/hosts`: the full name and, if it has a domain, the short one. The host name may contain the
 /// domain.
 pub(super) fn own_names(info: &ContainerInfo, hostname: &str) -> String {
@@ -90,9 +92,9 @@ pub(super) fn write(
         Some(own) => hosts_of_host(&own, info, gateways),
         None => hosts(info, hostname, addresses, gateways, links),
     };
-    std::fs::write(dir.join("hosts"), hosts)?;
-    std::fs::write(dir.join("hostname"), format!("{hostname}\n"))?;
-    std::fs::write(dir.join("resolv.conf"), resolv_conf)
+    overwrite(&dir.join("hosts"), hosts.as_bytes())?;
+    overwrite(&dir.join("hostname"), format!("{hostname}\n").as_bytes())?;
+    overwrite(&dir.join("resolv.conf"), resolv_conf.as_bytes())
 }
 
 #[cfg(test)]
