@@ -31,10 +31,11 @@ use std::process::ExitCode;
 use self::api::Daemon;
 use self::contest::{Contestant, run as run_program};
 use self::script::RunSettings;
-use crate::packages;
+use crate::architecture::Architecture;
 use crate::test::{BuildProfile, build};
 use crate::turn::Turn;
 use crate::workspace::Workspace;
+use crate::{cross, packages};
 
 /// Usage text of all benchmarks.
 pub(crate) const USAGE: &str = "\
@@ -57,7 +58,7 @@ pub(crate) const USAGE: &str = "\
                          of five hosts: how soon each applies a change, and requests that updates cost
                          --smoke     a debug build, one short round
                          --live-only     the swarm alone
-                         --requests N    requests during ten updates (the target: 1000000)
+                         --requests N    requests during ten updates
   bench overload [--runs N] [--loops N] [--services N] [--binary FILE] [--smoke]
                          a stack of 110 services on three hosts, while 16 busy loops use the processors: the longest gap between
                          heartbeats, and hosts that are declared down although they live; needs root
@@ -176,7 +177,7 @@ pub(crate) fn run(script: Script, words: &[&str]) -> Result<ExitCode, String> {
     let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Release };
     let binary = match options.binary {
         Some(given) => std::path::absolute(&given).map_err(|e| format!("find {}: {e}", given.display()))?,
-        None => build(&workspace, "skep", profile)?,
+        None => program(&workspace, profile)?,
     };
     let machine = table::machine();
     let skep = binary.clone();
@@ -212,6 +213,14 @@ pub(crate) fn run(script: Script, words: &[&str]) -> Result<ExitCode, String> {
     let race_of = Race { script, plan: &plan, skep: &skep };
     let rounds = options.rounds.unwrap_or(if options.smoke { 1 } else { script.rounds() });
     race(&mut contestants, &archive, &race_of, rounds, &machine)
+}
+
+/// Builds the program to measure. A release is that of the packages, because static linking changes the cost of each shim.
+fn program(workspace: &Workspace, profile: BuildProfile) -> Result<PathBuf, String> {
+    match profile {
+        BuildProfile::Debug => build(workspace, "skep", profile),
+        BuildProfile::Release => cross::build(workspace, Architecture::HOST, profile),
+    }
 }
 
 /// Returns the hosts of a program of Skep. `suffix` distinguishes it from another one with the same version.

@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 
 use super::table;
 use crate::packages;
-use crate::test::{BuildProfile, build, build_binary, run_with};
+use crate::test::{BuildProfile, build_binary, run_with};
 use crate::turn::Turn;
 use crate::workspace::Workspace;
 
@@ -40,7 +40,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let skep = match binary {
         Some(given) => given.canonicalize().map_err(|e| format!("find {}: {e}", given.display()))?,
-        None => build(&workspace, "skep", BuildProfile::Release)?,
+        None => super::program(&workspace, BuildProfile::Release)?,
     };
     // The program only measures, so a debug build is sufficient.
     let entry = build_binary(&workspace, "skep-e2e", "entry", BuildProfile::Debug)?;

@@ -49,8 +49,9 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Release };
     let binary = build(&workspace, "skep-bench", profile)?;
-    let skep = build(&workspace, "skep", profile)?;
-    let live = build_binary(&workspace, "skep-e2e", "live", profile)?;
+    let skep = super::program(&workspace, profile)?;
+    // The program only measures, so a debug build is sufficient.
+    let live = build_binary(&workspace, "skep-e2e", "live", BuildProfile::Debug)?;
     // Tests that create hosts would compete for the cores.
     let _turn = Turn::take()?;
     println!("{}\n", table::machine());

@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 
 use super::table;
 use crate::packages;
-use crate::test::{BuildProfile, build, build_binary};
+use crate::test::{BuildProfile, build_binary};
 use crate::turn::Turn;
 use crate::workspace::Workspace;
 
@@ -50,7 +50,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Release };
     let skep = match options.binary {
         Some(given) => std::path::absolute(&given).map_err(|e| format!("find {}: {e}", given.display()))?,
-        None => build(&workspace, "skep", profile)?,
+        None => super::program(&workspace, profile)?,
     };
     // The program only measures, so a debug build is sufficient.
     let overload = build_binary(&workspace, "skep-e2e", "overload", BuildProfile::Debug)?;

@@ -3,7 +3,7 @@
 use std::process::{Command, ExitCode};
 
 use super::table;
-use crate::test::{BuildProfile, build, build_binary};
+use crate::test::{BuildProfile, build_binary};
 use crate::turn::Turn;
 use crate::workspace::Workspace;
 
@@ -15,8 +15,9 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         other => return Err(format!("bench page: unknown words {}: the only option is --smoke", other.join(" "))),
     };
     let workspace = Workspace::read()?;
-    let skep = build(&workspace, "skep", profile)?;
-    let page = build_binary(&workspace, "skep-e2e", "page", profile)?;
+    let skep = super::program(&workspace, profile)?;
+    // The program only measures, so a debug build is sufficient.
+    let page = build_binary(&workspace, "skep-e2e", "page", BuildProfile::Debug)?;
     // Tests that create hosts would compete for the cores.
     let _turn = Turn::take()?;
     println!("{}\n", table::machine());

@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 
 use super::table;
 use crate::packages;
-use crate::test::{BuildProfile, build, build_binary};
+use crate::test::{BuildProfile, build_binary};
 use crate::turn::Turn;
 use crate::workspace::Workspace;
 
@@ -12,8 +12,8 @@ use crate::workspace::Workspace;
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let (skep, smoke) = match words {
-        [] => (build(&workspace, "skep", BuildProfile::Release)?, None),
-        ["--smoke"] => (build(&workspace, "skep", BuildProfile::Debug)?, Some("--smoke")),
+        [] => (super::program(&workspace, BuildProfile::Release)?, None),
+        ["--smoke"] => (super::program(&workspace, BuildProfile::Debug)?, Some("--smoke")),
         ["--binary", file] => (std::fs::canonicalize(file).map_err(|e| format!("find {file}: {e}"))?, None),
         other => return Err(format!("bench swarm-host: unknown words {}: expected --smoke or --binary FILE", other.join(" "))),
     };

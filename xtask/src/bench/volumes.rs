@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 
 use super::table;
 use crate::packages;
-use crate::test::{BuildProfile, build, build_binary, stripped};
+use crate::test::{BuildProfile, build_binary, stripped};
 use crate::turn::Turn;
 use crate::workspace::Workspace;
 
@@ -21,7 +21,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     };
     packages::for_tests()?;
     let workspace = Workspace::read()?;
-    let skep = stripped(build(&workspace, "skep", profile)?);
+    let skep = stripped(super::program(&workspace, profile)?);
     // The program only measures, so a debug build is sufficient.
     let volumes = build_binary(&workspace, "skep-e2e", "volumes", BuildProfile::Debug)?;
     let _turn = Turn::take()?;
