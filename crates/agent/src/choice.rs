@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 
 use skep_types::NodeId;
+use skep_types::digest::mix;
 
 /// Observers that are contacted before the managers with a vote. A search tries six managers in time, and must reach voters even if all
 /// observers are lost.
@@ -24,11 +25,6 @@ pub(crate) fn order(node: NodeId, mut managers: Vec<(NodeId, String)>, observers
 
 /// Computes a pseudo-random number from both IDs (SplitMix64 over their halves).
 fn score(node: NodeId, manager: NodeId) -> u64 {
-    let mix = |z: u64| {
-        let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    };
     // Each cast keeps 64 bits of an ID.
     let parts = [node.0 as u64, (node.0 >> 64) as u64, manager.0 as u64, (manager.0 >> 64) as u64];
     parts.into_iter().fold(0x9e37_79b9_7f4a_7c15, |h: u64, p| mix(h.wrapping_add(p)))

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use skep_plan::{Baseline, Dirty, Due, plan};
 use skep_state::{Op, Store, Transaction};
 use skep_types::control::StatusReport;
+use skep_types::digest::mix;
 use skep_types::load::LoadReadings;
 use skep_types::object::{Node, NodeDescription, NodeState, Service, Task, TaskState, TaskStatus};
 use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec, UpdateConfig};
@@ -69,10 +70,7 @@ impl Cluster {
         // A fixed sequence with the distribution of random IDs (splitmix64).
         let mut half = || {
             self.dice = self.dice.wrapping_add(0x9E37_79B9_7F4A_7C15);
-            let mut z = self.dice as u64;
-            z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-            z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-            u128::from(z ^ (z >> 31))
+            u128::from(mix(self.dice as u64))
         };
         (half() << 64) | half()
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skep_testkit::linear::{Call, Operation, check};
+use skep_types::digest::mix;
 use skep_types::sync::lock;
 
 use crate::disks::Disks;
@@ -92,10 +93,7 @@ struct ChaosRun<'a> {
 
 impl ChaosRun<'_> {
     fn roll(&self, below: u64) -> u64 {
-        let mut z = self.dice.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below
+        mix(self.dice.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed)) % below
     }
 
     fn host(&self) -> &'static str {

@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use hyper::StatusCode;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use skep_types::digest::mix;
 use skep_types::entry::{BackendProtocol, EntryView, LoggedRequests, Route, Rules};
 use skep_types::file::Bytes;
 use skep_types::metrics::ResponseCounts;
@@ -154,10 +155,7 @@ impl Serving {
     /// Returns a random number (SplitMix64). It only distributes requests, so clients may be able to predict it.
     pub(crate) fn random(&self) -> u64 {
         let step = 0x9e37_79b9_7f4a_7c15;
-        let mut bits = self.random.fetch_add(step, Ordering::Relaxed).wrapping_add(step);
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        bits ^ (bits >> 31)
+        mix(self.random.fetch_add(step, Ordering::Relaxed).wrapping_add(step))
     }
 
     /// Replaces the configuration. Tasks that remain keep their connections. Those that are missing get no new requests from now

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 
 use skep_state::Store;
-use skep_types::digest::Fnv;
+use skep_types::digest::{Fnv, mix};
 use skep_types::image::ImagePin;
 use skep_types::object::{Node, NodeState};
 use skep_types::reference::Reference;
@@ -21,10 +21,7 @@ fn score(node: NodeId, image: &str) -> u64 {
     hash.write(image.as_bytes());
     hash.write(&node.0.to_le_bytes());
     // The last bytes hardly change the upper half of this hash, which decides the order. So its bits are mixed (SplitMix64).
-    let z = hash.finish();
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
+    mix(hash.finish())
 }
 
 /// Returns the managers that keep a copy of an image.

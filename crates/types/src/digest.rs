@@ -3,6 +3,14 @@
 
 use std::hash::Hasher;
 
+/// Lets each bit of a number affect all bits of the result. This is the output function of SplitMix64.
+#[must_use]
+pub fn mix(bits: u64) -> u64 {
+    let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
+}
+
 /// 64-bit FNV-1a hash.
 #[derive(Debug, Clone)]
 pub struct Fnv(u64);

@@ -11,7 +11,7 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::digest::Fnv;
+use crate::digest::{Fnv, mix};
 
 /// An item of a sorted list.
 pub trait Keyed: Clone + Eq + Hash {
@@ -56,10 +56,7 @@ fn digest_of(item: &impl Hash) -> u64 {
     let mut hasher = Fnv::default();
     item.hash(&mut hasher);
     // FNV is almost linear in the last bytes: without mixing (SplitMix64), the sums for 1 and 4 and for 2 and 3 could be equal.
-    let mut hash = hasher.finish();
-    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    hash ^ (hash >> 31)
+    mix(hasher.finish())
 }
 
 impl<T: Keyed> List<T> {

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use skep_types::dataplane::{
     DataPlane, IngressBackend, IngressPort, IngressView, OverlayEndpoint, OverlayView, Peer, ServiceView, SharedPart,
 };
+use skep_types::digest::mix;
 use skep_types::entry::{BackendProtocol, EntryView, Route as HostRoute, Rules};
 use skep_types::net::{Pairing, V6Range};
 use skep_types::spec::Protocol;
@@ -29,10 +30,7 @@ pub(crate) struct Gen(pub(crate) u64);
 impl Gen {
     pub(crate) fn below(&mut self, n: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % n
+        mix(self.0) % n
     }
 
     pub(crate) fn byte(&mut self, n: u8) -> u8 {
