@@ -8,14 +8,13 @@ mod text;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use skep_types::Time;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
@@ -35,8 +34,7 @@ async fn page(app: &ApiState, format: MetricsFormat) -> String {
     page.engine(&app.host.measurements());
     match app.containers.counters().await {
         Ok(counters) => {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            page.resources(&counters, Time::default().after(now));
+            page.resources(&counters, skep_types::clock::now());
         }
         // Without them, the other metrics are still useful.
         Err(e) => tracing::warn!(error = %e, "metrics: the counters of the containers are missing"),
@@ -112,7 +110,7 @@ mod tests {
         page.host(&skep_engine_api::HostInfo::default());
         page.container_states(ContainerCount::default());
         page.engine(&EngineMeasurements::default());
-        page.resources(&HostCounters::default(), Time(0));
+        page.resources(&HostCounters::default(), skep_types::Time(0));
         let job = ServiceCounts { runs: Some(JobRuns::default()), ..ServiceCounts::default() };
         page.swarm(&SwarmCounts { by_service: vec![job], ..SwarmCounts::default() });
         let page = page.finish();

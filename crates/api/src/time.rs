@@ -1,18 +1,14 @@
 //! Times in query parameters and filters.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use skep_types::Time;
+use skep_types::clock::now;
 use skep_units::date;
 
 use crate::error::{ApiError, Handled};
-
-/// Returns the current time.
-pub(crate) fn now() -> Time {
-    Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
-}
 
 /// Converts a time on a local clock to UTC. Both are nanoseconds since 1970.
 fn local_to_utc(clock: i128, zone: &TimeZone) -> Option<i128> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures_util::future::try_join_all;
 use serde_json::Value;
@@ -14,7 +13,7 @@ use skep_dockerfile::{
 use skep_engine_api::{BuildEngine, BuildProgress, CacheFilter, CacheRecord, EventPublisher, ImageRules};
 use skep_host_api::reach::FileSelection;
 use skep_image::ImageStore;
-use skep_types::Time;
+use skep_types::clock::now;
 use skep_types::container::HostConfig;
 use skep_types::sync::lock;
 
@@ -110,10 +109,6 @@ impl BuildPlan {
             _ => None,
         }
     }
-}
-
-fn now() -> Time {
-    Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 impl PlannedBuild {

@@ -8,7 +8,6 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -16,6 +15,7 @@ use skep_archive::remove_tree;
 use skep_dockerfile::{CacheMount, CacheSharing};
 use skep_engine_api::{CacheKind, CacheRecord};
 use skep_types::Time;
+use skep_types::clock::now;
 use skep_types::sync::lock;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
@@ -68,10 +68,6 @@ pub(crate) struct Held {
 struct Use {
     _shared: Option<OwnedRwLockReadGuard<()>>,
     _alone: Option<OwnedRwLockWriteGuard<()>>,
-}
-
-fn now() -> Time {
-    Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 fn read_about(dir: &Path) -> io::Result<CacheDescription> {

@@ -38,12 +38,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use skep_engine_api::{ContainerImages, OverlayAttachments};
 use skep_host_api::runtime::{HostFacts, Runtime};
 use skep_host_api::shim::OciRuntime;
-use skep_types::Time;
+use skep_types::clock::now;
 use skep_types::container::ContainerInfo;
 use skep_types::sync::lock;
 
@@ -211,11 +210,6 @@ pub fn check_log_driver(driver: &str, options: &BTreeMap<String, String>) -> Res
 /// Runs an operation to its end, even if the caller is cancelled, for example because its client disconnects.
 pub(crate) async fn uninterrupted<T: Send + 'static>(operation: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     tokio::spawn(operation).await.unwrap_or_else(|panic| Err(internal("complete the operation", panic)))
-}
-
-/// Returns the current time.
-pub(crate) fn now() -> Time {
-    Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 /// Returns random bytes from the kernel.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use hyper::header::{HOST, HeaderValue};
 use hyper::{Method, StatusCode, Uri};
@@ -218,9 +218,8 @@ impl<'a> CurrentLine<'a> {
         if site.rules.log == LoggedRequests::Off || site.rules.log == LoggedRequests::Errors && !is_error {
             return;
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.serving.requests.extend([RequestRecord {
-            time: Time(i64::try_from(now.as_nanos()).unwrap_or(i64::MAX)),
+            time: skep_types::clock::now(),
             client: self.client,
             method: self.method.as_str().chars().take(20).collect(),
             host: host.into_owned(),

@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use skep_types::Time;
+use skep_types::clock;
 use skep_types::sync::lock;
 
-use crate::config::clock;
 use crate::error::{ImageError, Result};
 use crate::files::rename;
 use crate::keep::ImageLayer;
@@ -141,7 +141,7 @@ impl Cache {
     /// Counts the use of a result. [`ImageStore::cache_save`] writes it to the file.
     fn count(&self, key: &str) {
         if let Some(entry) = lock(&self.entries).get_mut(key) {
-            entry.last_used = clock();
+            entry.last_used = clock::now();
             entry.uses += 1;
             self.has_news.store(true, Ordering::Relaxed);
         }

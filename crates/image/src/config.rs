@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use skep_dockerfile::{Platform, RunConfig, or_default};
 use skep_types::Time;
+use skep_types::clock;
 use skep_types::health::HealthConfig;
 use skep_types::host::ImageInfo;
 use skep_units::date;
@@ -140,15 +141,9 @@ pub(crate) fn parse_time(text: &str) -> Option<Time> {
     Some(Time(i64::try_from(date::parse(text)?).ok()?))
 }
 
-/// Returns the current time.
-pub(crate) fn clock() -> Time {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    Time(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))
-}
-
 /// Returns the current time in the format of image configurations.
 pub(crate) fn now() -> String {
-    clock().rfc3339()
+    clock::now().rfc3339()
 }
 
 #[cfg(test)]

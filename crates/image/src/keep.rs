@@ -13,11 +13,12 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use skep_archive::{Compression, Trimmed, decompress, seal_layer};
 use skep_types::Time;
+use skep_types::clock;
 use skep_types::reference::Reference;
 
 use crate::archive::descriptor;
 use crate::collect::Lease;
-use crate::config::{DOCKER_CONFIG, ImageConfig, ImageManifest, clock};
+use crate::config::{DOCKER_CONFIG, ImageConfig, ImageManifest};
 use crate::digest::Meter;
 use crate::error::{ImageError, Result};
 use crate::files::remove;
@@ -74,7 +75,7 @@ impl ImageStore {
         }
         match kept {
             Ok((digest, size)) => {
-                Ok(ImageLayer { diff_id: digest.clone(), blob: digest, size, created: clock(), lease: Arc::new(lease) })
+                Ok(ImageLayer { diff_id: digest.clone(), blob: digest, size, created: clock::now(), lease: Arc::new(lease) })
             }
             Err(error) => {
                 lease.end();
@@ -103,7 +104,9 @@ impl ImageStore {
     pub fn keep_archive(self: &Arc<Self>, archive: impl Read + Send) -> Result<ImageLayer> {
         let lease = Arc::new(self.lease());
         match self.take_archive(archive, &lease) {
-            Ok((blob, diff_id)) => Ok(ImageLayer { size: self.layers.size(&diff_id), diff_id, blob, created: clock(), lease }),
+            Ok((blob, diff_id)) => {
+                Ok(ImageLayer { size: self.layers.size(&diff_id), diff_id, blob, created: clock::now(), lease })
+            }
             Err(error) => {
                 Lease::end_shared(lease);
                 Err(error)

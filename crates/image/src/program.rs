@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use skep_dockerfile::RunConfig;
 use skep_engine_api::ImportParameters;
+use skep_types::clock;
 use skep_types::host::ImageInfo;
 use skep_types::program::{ARCHIVES, Program};
 
 use crate::archive::Blocking;
 use crate::clean::REQUESTED;
-use crate::config::clock;
 use crate::digest::Meter;
 use crate::error::{ImageError, Result};
 use crate::platform::host_platform;
@@ -49,7 +49,7 @@ impl ImageStore {
         let Some(Program::Archive { url, digest }) = Program::of(text) else { return known };
         if let Ok(id) = known {
             return self.change(|index| {
-                index.needed(&id, clock(), REQUESTED);
+                index.needed(&id, clock::now(), REQUESTED);
                 Ok(id)
             });
         }
@@ -68,7 +68,7 @@ impl ImageStore {
         let id = self.import_from(file, &import, RunConfig::default(), host_platform())?;
         self.change(|index| {
             index.publish(stored_name(digest), id.clone());
-            index.fetched.insert(id.clone(), clock());
+            index.fetched.insert(id.clone(), clock::now());
             Ok(id)
         })
     }

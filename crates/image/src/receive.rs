@@ -14,12 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_engine_api::SwarmImages;
+use skep_types::clock;
 use skep_types::control::{Code, ControlError};
 use skep_types::image::{ImageDocuments, ImageHolder, ImagePin};
 use skep_types::reference::Reference;
 
 use crate::collect::Lease;
-use crate::config::{DOCKER_MANIFEST, Descriptor, Document, ImageConfig, ImageManifest, OCI_MANIFEST, clock};
+use crate::config::{DOCKER_MANIFEST, Descriptor, Document, ImageConfig, ImageManifest, OCI_MANIFEST};
 use crate::digest::digest_of;
 use crate::error::ImageError;
 use crate::index::full_tag;
@@ -199,7 +200,7 @@ impl Fetch<'_> {
             self.layer(layer, diff_id).await?;
         }
         let id = self.store.adopt(manifest, &digest, &documents.media_type, &[], None).map_err(classify)?;
-        let fetched = self.store.change(|index| Ok(index.fetched.insert(id, clock())));
+        let fetched = self.store.change(|index| Ok(index.fetched.insert(id, clock::now())));
         fetched.map(drop).map_err(classify)
     }
 

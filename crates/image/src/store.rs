@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use skep_dockerfile::Platform;
 use skep_engine_api::SwarmImages;
+use skep_types::clock;
 use skep_types::host::{ImageInfo, ManifestInfo};
 use skep_types::image::HeldImage;
 use skep_types::program::is_program;
@@ -17,7 +18,7 @@ use tokio::sync::watch;
 use crate::blobs::Blobs;
 use crate::cache::Cache;
 use crate::collect::Leases;
-use crate::config::{ImageConfig, ImageManifest, clock};
+use crate::config::{ImageConfig, ImageManifest};
 use crate::durable::boot;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, LayerDigests, StoredImage, familiar_full, full_tag};
@@ -333,7 +334,7 @@ impl ImageStore {
             let source = Reference::parse(source).map(|source| full_tag(&source.with_default_tag())).unwrap_or_default();
             let variants = index.variants.get(&source).filter(|_| index.tags.get(&source) == Some(&id)).cloned();
             index.tag(&target, &id, None);
-            index.tagged_at.insert(id, clock());
+            index.tagged_at.insert(id, clock::now());
             index.variants.extend(variants.map(|variants| (full_tag(&target), variants)));
             Ok(())
         })
@@ -362,7 +363,7 @@ impl ImageStore {
             for name in names {
                 if name.tag.is_some() {
                     index.tag(name, &id, pulled);
-                    index.tagged_at.insert(id.clone(), clock());
+                    index.tagged_at.insert(id.clone(), clock::now());
                 }
                 if let Some(digest) = pulled {
                     index.publish(format!("{}@{digest}", name.name()), id.clone());

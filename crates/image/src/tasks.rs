@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use skep_engine_api::{Archive, ContainerImages, Result, SwarmImages, TaskImages};
+use skep_types::clock;
 use skep_types::control::{Code, ControlError};
 use skep_types::host::{ImageInfo, RegistryAuth};
 use skep_types::image::{ImageDocuments, ImagePin, LayerRequest};
@@ -15,7 +16,6 @@ use skep_types::reference::Reference;
 use skep_types::sync::lock;
 use tokio::sync::mpsc;
 
-use crate::config::clock;
 use crate::error::ImageError;
 use crate::registry::RegistryOptions;
 use crate::store::ImageStore;
@@ -99,7 +99,7 @@ impl HostImages {
     /// The disk does not accept writes.
     pub async fn clean(&self, used: BTreeSet<String>) -> Result<Vec<String>> {
         let store = Arc::clone(&self.store);
-        let cleaned = tokio::task::spawn_blocking(move || store.clean(&used, clock())).await;
+        let cleaned = tokio::task::spawn_blocking(move || store.clean(&used, clock::now())).await;
         Ok(cleaned.unwrap_or_else(|e| Err(ImageError::io("remove", "unused images", std::io::Error::other(e))))?)
     }
 

@@ -9,13 +9,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use skep_types::clock;
 use skep_types::image::{HeldImage, MAX_REPORTED};
 use skep_types::reference::Reference;
 use skep_types::sync::lock;
 
 use crate::clean::REQUESTED;
 use crate::collect::Lease;
-use crate::config::{Document, clock};
+use crate::config::Document;
 use crate::digest::digest_of;
 use crate::error::{ImageError, Result};
 use crate::index::{Index, StoredImage};
@@ -131,7 +132,7 @@ impl ImageStore {
             let image = index.images.get(id).ok_or_else(|| ImageError::NoSuchImage(id.to_owned()))?;
             let digest = name.digest.clone().unwrap_or_else(|| image.manifest.clone());
             index.refer(&name.name(), &digest, id);
-            index.needed(id, clock(), REQUESTED);
+            index.needed(id, clock::now(), REQUESTED);
             Ok(())
         })
     }

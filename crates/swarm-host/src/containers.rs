@@ -11,6 +11,7 @@ use skep_engine_api::{
 };
 use skep_state::Store;
 use skep_types::NodeId;
+use skep_types::clock::now;
 use skep_types::container::{ContainerInfo, CreateContainer, PathStat, TASK_LABEL};
 use skep_types::control::{Code, ControlError};
 use skep_types::host::{LogOptions, LogRecord};
@@ -21,7 +22,7 @@ use skep_types::usage::{FilesystemChange, HostLoad, LoadFilter, LoadHistory, New
 use tokio::sync::mpsc;
 
 use crate::create::{NODE_LABELS, reservations};
-use crate::events::{KILLED, now};
+use crate::events::KILLED;
 use crate::jobs::{self, Job};
 use crate::links::is_ready;
 use crate::protocol::{Call, ContainerCall};

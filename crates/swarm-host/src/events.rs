@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use skep_api::ApiState;
 use skep_engine_api::{Events, Result};
 use skep_state::Store;
+use skep_types::clock::now;
 use skep_types::container::{Event, TASK_LABEL};
 use skep_types::swarm_host::is_swarm_container;
 use skep_types::sync::lock;
@@ -22,10 +22,6 @@ use crate::{execs, jobs};
 const KEPT: usize = 1024;
 /// Exit code of containers whose node is lost, as after SIGKILL.
 pub(crate) const KILLED: i32 = 137;
-
-pub(crate) fn now() -> Time {
-    Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
-}
 
 /// Returns the next event. Those that were missed are skipped, as for any slow client.
 async fn next(live: &mut broadcast::Receiver<Event>) -> Option<Event> {

@@ -1,7 +1,15 @@
 //! Source of the current time and of random numbers. It is a trait so that simulations can derive both from one seed.
 //! The pure crates must not use it; they get times and ids as arguments.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use crate::Time;
+
+/// Reads the clock of the system. Code that receives a [`Clock`] must use that one.
+#[must_use]
+pub fn now() -> Time {
+    Time::default().after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
 
 /// Clock and random number generator of a host.
 pub trait Clock: Send + Sync + std::fmt::Debug + 'static {

@@ -2,8 +2,8 @@
 //!
 //! These types are used in memory, in the raft log and on the wire. Docker's JSON is converted at the edge (`api` and
 //! `cli`). The previous and the next release must be able to read every value that is stored or sent: new fields carry
-//! `#[serde(default)]`, and fields are never renamed. This crate does no I/O, reads no clock and draws no random
-//! numbers.
+//! `#[serde(default)]`, and fields are never renamed. Except for [`clock::now`], this crate does no I/O, reads no clock and
+//! draws no random numbers.
 
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,5 @@
 //! The clock and random numbers of a real host. Code that receives a [`Clock`] must use that one.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use skep_types::Time;
 use skep_types::clock::Clock;
 
@@ -11,8 +9,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> Time {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Time(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))
+        skep_types::clock::now()
     }
 
     /// IDs and tokens require randomness, so this blocks until the kernel provides it.

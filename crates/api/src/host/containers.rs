@@ -13,6 +13,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_engine_api::{AttachOptions, WaitCondition};
+use skep_types::clock;
 use skep_types::container::ContainerInfo;
 use skep_types::control::Code;
 use skep_types::host::{ImageInfo, LogOptions};
@@ -325,7 +326,7 @@ async fn open_streams(app: &ApiState, id: &str, query: &AttachQuery) -> Handled<
     let history = match truth(query.logs.as_ref()) {
         true => {
             // Later output arrives through the attached streams.
-            let until = Some(time::now().rfc3339());
+            let until = Some(clock::now().rfc3339());
             Some(app.containers.logs(&info.id, LogOptions { stdout, stderr, until, ..LogOptions::default() }).await?)
         }
         false => None,

@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_types::Time;
+use skep_types::clock::now;
 use skep_types::container::Event;
 use tokio::sync::{broadcast, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,7 +16,7 @@ use crate::body::json_lines;
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
 use crate::query::QueryFields;
-use crate::time::{bound, now};
+use crate::time::bound;
 use crate::version::ApiVersion;
 
 /// Max events buffered for one client.

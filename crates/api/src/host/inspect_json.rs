@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use skep_types::Time;
+use skep_types::clock::now;
 use skep_types::container::{ContainerInfo, ContainerState, DeviceMap, EndpointInfo, MountPoint, NetworkJoin, PortMap};
 use skep_types::health::HealthStatus;
 use skep_types::host::ImageInfo;
@@ -11,7 +12,6 @@ use skep_types::runtime::DeviceRequest;
 use skep_types::sharing::other_container;
 
 use super::{limits_json, mount_json, security_json};
-use crate::time::now;
 use crate::version::ApiVersion;
 
 /// Formats a duration in words, as Docker's clients do.

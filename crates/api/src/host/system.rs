@@ -164,8 +164,7 @@ pub(crate) async fn info(State(app): State<ApiState>, Extension(version): Extens
         "MemoryLimit": has(LimitKind::Memory), "SwapLimit": has(LimitKind::Swap), "CpuCfsPeriod": has(LimitKind::CpuQuota),
         "CpuCfsQuota": has(LimitKind::CpuQuota), "CPUShares": has(LimitKind::CpuShares), "CPUSet": has(LimitKind::Cpuset),
         "PidsLimit": has(LimitKind::Pids), "IPv4Forwarding": true, "Debug": d.debug, "NFd": open_files, "OomKillDisable": has(LimitKind::OomKillDisable), "NGoroutines": 0,
-        "SystemTime": skep_types::Time::default()
-            .after(std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default())
+        "SystemTime": skep_types::clock::now()
             .rfc3339(),
         "LoggingDriver": d.log_driver, "CgroupDriver": "cgroupfs", "CgroupVersion": d.cgroup_version.to_string(),
         "NEventsListener": 0, "KernelVersion": d.kernel, "OperatingSystem": d.os, "OSVersion": "", "OSType": "linux",

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use futures_util::StreamExt;
+use skep_types::clock::now;
 use skep_types::container::Event;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,7 +15,6 @@ use crate::body::json_lines;
 use crate::error::Handled;
 use crate::host::events::{EventsQuery, QUEUE, Selection, shown};
 use crate::query::QueryFields;
-use crate::time::now;
 use crate::version::ApiVersion;
 
 /// Changes of the tables are collected for this long.

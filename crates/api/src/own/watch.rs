@@ -14,6 +14,7 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use skep_engine_api::AgentConnection;
+use skep_types::clock::now;
 use skep_types::control::Code;
 use skep_types::watch::{ManagerGroup, SwarmMoment, SwarmObjects};
 use tokio::io::{AsyncWriteExt, WriteHalf};
@@ -25,7 +26,6 @@ use crate::ApiState;
 use crate::error::{ApiError, Handled};
 use crate::query::QueryFields;
 use crate::server::websocket::{self, HEARTBEAT, STALLED, closed};
-use crate::time::now;
 
 /// The response to `GET /skep/v1/watch/all`.
 struct WatchSnapshot {

@@ -18,6 +18,7 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 use skep_types::Time;
+use skep_types::clock::now;
 use skep_types::control::SwarmInfo;
 use skep_types::sync::lock;
 use skep_types::watch::{ManagerGroup, SwarmMoment, SwarmObjects};
@@ -25,7 +26,6 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
 use super::watch_rows::{ObjectRows, gone};
-use crate::time::now;
 
 /// Changes are collected for this long. Users do not notice such a delay, and an update of many tasks takes only a few lines.
 const GATHER: Duration = Duration::from_millis(50);

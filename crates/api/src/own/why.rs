@@ -8,6 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use skep_explain::{Names, Swarm, needs_all_tasks};
+use skep_types::clock;
 use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
 use skep_types::object::Service;
 
@@ -58,7 +59,7 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
     let names = Names::new(known, &nodes);
     let swarm = Swarm { nodes: &nodes, tasks: &others };
     let service = service.map_or_else(|| json!({}), |s| services::shown(&s, &[], true));
-    let now = crate::time::now().0.into();
+    let now = clock::now().0.into();
     let explanation = match own.as_slice() {
         [task_json] if task.is_some() => skep_explain::task(task_json, &service, swarm, &names, now),
         _ => skep_explain::service(&service, &own, swarm, &names, now),

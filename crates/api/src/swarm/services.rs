@@ -10,6 +10,7 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_options::{SCALE, SCHEDULE};
+use skep_types::clock;
 use skep_types::control::{Code, ControlRequest, ControlResponse, ServiceTaskCounts, TaskView};
 use skep_types::moving::MoveStep;
 use skep_types::object::{Network, Service, VirtualIp};
@@ -272,7 +273,7 @@ pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl T
         true => fetch(app, ControlRequest::GetService { target: service.to_string() }).await.unwrap_or_default(),
         false => Vec::new(),
     };
-    let schedule = stored.first().and_then(|stored| schedule_json::notice(&shown(stored, &[], false), crate::time::now()));
+    let schedule = stored.first().and_then(|stored| schedule_json::notice(&shown(stored, &[], false), clock::now()));
     let scale = stored.first().and_then(|stored| scale_json::notice(spec, stored));
     let volumes = volume_warnings(app, spec).await.unwrap_or_default();
     let all = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).chain(volumes);

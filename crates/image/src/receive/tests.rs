@@ -273,8 +273,8 @@ async fn only_the_images_in_use_remain_a_day_after_fifty_deploys() {
     }
     // Those of the current spec and of the previous one.
     let used = ids.split_off(48).into_iter().collect();
-    assert_eq!(here.store.clean(&used, clock()).expect("cleaned").len(), 0);
-    let tomorrow = clock().after(Duration::from_secs(24 * 3600));
+    assert_eq!(here.store.clean(&used, clock::now()).expect("cleaned").len(), 0);
+    let tomorrow = clock::now().after(Duration::from_secs(24 * 3600));
     assert_eq!(here.store.clean(&used, tomorrow).expect("cleaned").len(), 48);
     // Each has a manifest, a configuration and a layer.
     assert_eq!((here.store.count(), here.blobs()), (2, 6));

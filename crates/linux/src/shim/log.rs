@@ -3,11 +3,10 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use skep_host_api::logfiles;
 use skep_host_api::shim::LogConfig;
-use skep_types::Time;
+use skep_types::clock::now;
 use skep_types::host::MAX_LOG_RECORD;
 
 /// Log of one container. A log that cannot be written (disk full) never stops the container. The lost lines are
@@ -20,11 +19,6 @@ pub(crate) struct ContainerLog {
     /// Unfinished lines of standard output and standard error.
     partial: [Vec<u8>; 2],
     lost: u64,
-}
-
-fn now() -> Time {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Time::default().after(since)
 }
 
 impl ContainerLog {

@@ -4,7 +4,6 @@ use std::fmt::{self, Debug};
 use std::os::unix::fs::MetadataExt;
 
 use serde_json::{Map, Value};
-use skep_types::Time;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
@@ -85,8 +84,7 @@ where
             Level::TRACE => "trace",
         };
         fields.0.insert("level".to_owned(), level.into());
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        fields.0.insert("time".to_owned(), Time::default().after(now).rfc3339().into());
+        fields.0.insert("time".to_owned(), skep_types::clock::now().rfc3339().into());
         writeln!(writer, "{}", Value::Object(fields.0))
     }
 }
