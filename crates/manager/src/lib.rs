@@ -56,7 +56,7 @@ mod topics;
 mod tunnel;
 mod zones;
 
-pub use scale_sources::NumberSources;
+pub use scale_sources::ScaleSources;
 
 pub use alerts::AlertSender;
 pub use certificates::{AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice};

@@ -28,7 +28,7 @@ use crate::events::EventPublisher;
 use crate::handler::ManagerHandler;
 use crate::links::{Contacts, Links, RaftLinks};
 use crate::presence::{self, LastHeard};
-use crate::scale_sources::NumberSources;
+use crate::scale_sources::ScaleSources;
 use crate::shared::Shared;
 use crate::tables::Tables;
 use crate::topics::Topic;
@@ -66,7 +66,7 @@ pub struct ManagerConfig {
     /// Drivers for secrets that are stored outside of the cluster.
     pub secrets: Option<Arc<dyn SecretDrivers>>,
     /// Reads the numbers that services follow. `None` if they cannot be read.
-    pub numbers: Option<Arc<dyn NumberSources>>,
+    pub scale_sources: Option<Arc<dyn ScaleSources>>,
     /// Time zones of scheduled jobs.
     pub zones: Arc<dyn TimeZones>,
     /// Sends alerts.

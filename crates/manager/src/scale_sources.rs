@@ -36,7 +36,7 @@ const MAX_FAILURES: u32 = 3;
 
 /// Reads the sources of numbers. The responses may be confidential, so errors must not contain any part of them.
 #[async_trait]
-pub trait NumberSources: Send + Sync + 'static {
+pub trait ScaleSources: Send + Sync + 'static {
     /// Returns the document at a URL.
     ///
     /// # Errors
@@ -116,7 +116,7 @@ fn until_next(until_evaluation: Duration) -> Duration {
 
 /// Reads a source once. After a failure, a command runs in another task.
 async fn read(shared: &Arc<Shared>, service: ServiceId, source: &Source, failures: u32) -> Result<f64, String> {
-    let Some(sources) = &shared.config.numbers else { return Err("the leader cannot read it".to_owned()) };
+    let Some(sources) = &shared.config.scale_sources else { return Err("the leader cannot read it".to_owned()) };
     let response = match source {
         Source::Url(url) => sources.get(url, MAX_BYTES).await?,
         Source::Command(command) => {

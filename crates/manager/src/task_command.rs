@@ -12,7 +12,7 @@ use crate::tunnel;
 /// # Errors
 /// Returns the reason.
 pub(crate) async fn run(shared: &Arc<Shared>, task: TaskId, command: &str, max_bytes: usize) -> Result<Vec<u8>, String> {
-    let Some(runner) = &shared.config.numbers else { return Err("the leader cannot run it".to_owned()) };
+    let Some(runner) = &shared.config.scale_sources else { return Err("the leader cannot run it".to_owned()) };
     let task = task.to_string();
     let connections = tokio::try_join!(tunnel::open(shared, &task), tunnel::open(shared, &task));
     let (control, output) = connections.map_err(|error| plain(&error.message).to_owned())?;

@@ -31,6 +31,6 @@ mod watch;
 pub use node::{ManagerExtensions, SwarmNode};
 /// Functions of the daemon that managers use.
 pub use skep_manager::{
-    AlertSender, AuthorityError, CertificateAuthority, Misdirected, NumberSources, PlacedOrder, RenewalAdvice, SecretDrivers,
+    AlertSender, AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice, ScaleSources, SecretDrivers,
 };
 pub use volumes::NodeVolumeLink;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex as StdMutex};
 
 use async_recursion::async_recursion as boxed;
 use skep_agent::Executor;
-use skep_manager::{AlertSender, CertificateAuthority, Manager, NumberSources, SecretDrivers};
+use skep_manager::{AlertSender, CertificateAuthority, Manager, ScaleSources, SecretDrivers};
 use skep_types::container::Event;
 use skep_types::control::{
     ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, LocalState, RestoreRequest, SwarmInfo, SwarmStatus,
@@ -69,7 +69,7 @@ pub(crate) struct NodeContext {
     /// Requests certificates for host names while this host is the leader.
     pub(crate) authority: Option<Arc<dyn CertificateAuthority>>,
     /// Reads the numbers that services follow.
-    pub(crate) numbers: Option<Arc<dyn NumberSources>>,
+    pub(crate) scale_sources: Option<Arc<dyn ScaleSources>>,
     /// This host's manager, for the session of its agent.
     pub(crate) local: Arc<LocalSlot>,
     /// Locked only during membership changes.
@@ -142,7 +142,7 @@ pub struct ManagerExtensions {
     /// Provides secrets with a driver.
     pub secrets: Option<Arc<dyn SecretDrivers>>,
     /// Reads the numbers that services follow.
-    pub numbers: Option<Arc<dyn NumberSources>>,
+    pub scale_sources: Option<Arc<dyn ScaleSources>>,
     /// Sends alerts.
     pub alerts: Option<Arc<dyn AlertSender>>,
     /// Requests certificates for host names.
@@ -186,7 +186,7 @@ impl SwarmNode {
             executor,
             events,
             secrets: extensions.secrets,
-            numbers: extensions.numbers,
+            scale_sources: extensions.scale_sources,
             alerts: extensions.alerts,
             authority: extensions.authority,
             local: Arc::default(),

@@ -104,7 +104,7 @@ impl ManagerPart {
             observer: None,
             events: Some(shared.events.clone()),
             secrets: shared.secrets.clone(),
-            numbers: shared.numbers.clone(),
+            scale_sources: shared.scale_sources.clone(),
             zones: Arc::new(HostTimeZones),
             alerts: shared.alerts.clone(),
             authority: shared.authority.clone(),

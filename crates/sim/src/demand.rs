@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_manager::NumberSources;
+use skep_manager::ScaleSources;
 use skep_types::load::TaskLoad;
 use skep_types::sync::lock;
 use skep_types::{ServiceId, TaskId};
@@ -94,7 +94,7 @@ impl Demand {
 }
 
 #[async_trait]
-impl NumberSources for Demand {
+impl ScaleSources for Demand {
     async fn get(&self, url: &str, _: usize) -> Result<Vec<u8>, String> {
         let mut inner = self.lock();
         let now = Instant::now();

@@ -239,7 +239,7 @@ impl Host {
             snapshot_every: 300,
             events: None,
             secrets: None,
-            numbers: Some(world.demand.clone()),
+            scale_sources: Some(world.demand.clone()),
             zones: Arc::new(SimTimeZones),
             alerts: Some(Arc::new(SimAlerts { world: world.clone(), host: self.index, incarnation: outlet.incarnation })),
             authority: Some(Arc::new(SimAuthority { world: world.clone(), host: self.index, incarnation: outlet.incarnation })),

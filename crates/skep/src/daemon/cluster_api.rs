@@ -30,8 +30,8 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
 
 use super::entry::NodeEntry;
-use super::numbers::Numbers;
 use super::reload::Live;
+use super::scale_sources::SourceReader;
 use super::{AnyError, page};
 
 /// dockerd's error for a host that is in a swarm, or is to join one. Without the setting, Skep also keeps containers running in
@@ -59,7 +59,7 @@ impl ClusterApi {
         let interfaces = skep_linux::runtime::interface_addresses();
         let extensions = ManagerExtensions {
             secrets: Some(Arc::new(SecretPlugins(Arc::clone(&engine.plugins)))),
-            numbers: Some(Arc::new(Numbers)),
+            scale_sources: Some(Arc::new(SourceReader)),
             alerts: Some(Arc::new(HttpAlerts)),
             authority: Some(Arc::new(Acme)),
         };

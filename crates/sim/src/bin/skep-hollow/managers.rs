@@ -60,7 +60,7 @@ impl LocalManager {
                 observer: None,
                 events: Some(events.clone()),
                 secrets: None,
-                numbers: None,
+                scale_sources: None,
                 zones: Arc::new(HostTimeZones),
                 alerts: None,
                 authority: None,

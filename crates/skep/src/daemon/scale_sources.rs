@@ -1,14 +1,14 @@
 //! Reads the numbers that autoscaled services follow, while this host's manager is the leader.
 
 use async_trait::async_trait;
-use skep_node::NumberSources;
+use skep_node::ScaleSources;
 use tokio::io::DuplexStream;
 
 /// The network and the containers of this host.
-pub(super) struct Numbers;
+pub(super) struct SourceReader;
 
 #[async_trait]
-impl NumberSources for Numbers {
+impl ScaleSources for SourceReader {
     async fn get(&self, url: &str, max_bytes: usize) -> Result<Vec<u8>, String> {
         skep_http::fetch(url, max_bytes).await.map(Vec::from)
     }
