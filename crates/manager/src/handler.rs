@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use crate::error::{WriteError, another_leads, answer_lost, not_a_manager, rpc};
 use crate::shared::{CALL_TIMEOUT, Shared};
-use crate::{ca, callers, client, control, dispatch, logs, presence, statuses};
+use crate::{ca, callers, client, control, dispatch, presence, reads, statuses};
 
 /// Maximum time for reaching a new manager at its advertised address, as in Docker.
 const REACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -351,7 +351,7 @@ impl Handler for ManagerHandler {
             if !is_answered_here {
                 return ControlAnswer::NotLeader { leader: self.0.leader_addr() };
             }
-            match logs::caught_up(&self.0).await {
+            match reads::current_store(&self.0).await {
                 Ok(store) if callers::is_manager(&store, who.node) => {}
                 _ => return refused(),
             }

@@ -26,7 +26,7 @@ use crate::control::require_managers;
 use crate::dispatch::keep_within;
 use crate::error::rpc;
 use crate::shared::Shared;
-use crate::{Manager, ca, callers, logs};
+use crate::{Manager, ca, callers, reads};
 
 /// A presence report takes no further list after this many bytes. The others follow with the next one.
 const REPORT_BYTES: usize = 4 << 20;
@@ -258,7 +258,7 @@ impl Manager {
         let may_read =
             |store: &Store| callers::is_manager(store, node) || (!ca::is_removed(store, node) && needs(store, node, image));
         // These tables may lack the newest tasks.
-        if may_read(&self.shared.store()) || may_read(&*logs::caught_up(&self.shared).await?) {
+        if may_read(&self.shared.store()) || may_read(&*reads::current_store(&self.shared).await?) {
             return Ok(());
         }
         tracing::warn!(%node, image, "images: refused to send an image to a node that has no task with it");

@@ -17,7 +17,7 @@ use skep_wire::{ControlCall, LogStream};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 
-pub(crate) use stream::{caught_up, open};
+pub(crate) use stream::open;
 
 use crate::shared::Shared;
 

@@ -34,8 +34,8 @@ use crate::tables::Tables;
 use crate::topics::Topic;
 use crate::zones::TimeZones;
 use crate::{
-    AlertSender, CertificateAuthority, ManagerError, Observer, SecretDrivers, ca, leader, logs, reachability, statuses, tokens,
-    tunnel,
+    AlertSender, CertificateAuthority, ManagerError, Observer, SecretDrivers, ca, leader, logs, reachability, reads, statuses,
+    tokens, tunnel,
 };
 
 /// Everything that a manager needs to start.
@@ -348,16 +348,16 @@ impl Manager {
     pub async fn call_for(&self, client: &str, request: ControlRequest) -> Result<ControlResponse, ControlError> {
         if matches!(request, ControlRequest::CreateJoinToken { .. }) {
             // A leader of an earlier release could not read the request.
-            let store = logs::caught_up(&self.shared).await?;
+            let store = reads::current_store(&self.shared).await?;
             tokens::require_support(&store)?;
         }
         if let ControlRequest::PageAccess(request) = &request {
-            let store = logs::caught_up(&self.shared).await?;
+            let store = reads::current_store(&self.shared).await?;
             crate::page_access::require_support(&store, request)?;
         }
         if let ControlRequest::GetNetworkAddresses { network } = &request {
             // Each manager has the tables, and a leader of an earlier release could not read the request.
-            let store = logs::caught_up(&self.shared).await?;
+            let store = reads::current_store(&self.shared).await?;
             return Ok(crate::control::addresses(&store, *network));
         }
         if matches!(request, ControlRequest::GetStackHistory { .. }) {
@@ -374,7 +374,7 @@ impl Manager {
             crate::certificates::require_support(&self.shared.store(), request)?;
         }
         crate::control::require_options(&self.shared.store(), &request)?;
-        if let Some(response) = crate::reads::answer(&self.shared, &request).await? {
+        if let Some(response) = reads::answer(&self.shared, &request).await? {
             return Ok(response);
         }
         let call = crate::client::call(&self.shared.store(), request, client, &self.shared.hostname());

@@ -1,6 +1,7 @@
 //! Answers reads from the tables of a manager that does not lead. The leader only names the index that these tables must have reached,
 //! so the answer is as current as its own. Lists can be larger than any message, and observers exist to relieve the leader.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
@@ -50,8 +51,7 @@ pub(crate) async fn answer(shared: &Shared, request: &ControlRequest) -> Result<
     let is_mixed = may_be_mixed(&shared.store());
     if is_mixed && matches!(request, ControlRequest::SelectTasks(_) | ControlRequest::CountTasks) {
         // A leader of an earlier release could not read these requests.
-        let behind = || rpc(Code::Unavailable, "list tasks: this manager is too far behind the leader: use another one");
-        return from_tables(shared, request, CALL_TIMEOUT).await?.ok_or_else(behind).map(Some);
+        return from_tables(shared, request, CALL_TIMEOUT).await?.ok_or_else(|| behind("list tasks")).map(Some);
     }
     if is_mixed || shared.is_leading() || shared.disk_trouble().is_some() {
         return Ok(None);
@@ -71,13 +71,33 @@ async fn from_tables(
     request: &ControlRequest,
     within: Duration,
 ) -> Result<Option<ControlResponse>, ControlError> {
-    let answer = call(shared, ControlCall::Request(Box::new(ControlRequest::GetApplied))).await?;
-    let ControlAnswer::Response(response) = answer else { return Err(unexpected()) };
-    let ControlResponse::Applied(index) = *response else { return Err(unexpected()) };
-    if timeout(within, shared.tables.reached(index)).await.is_err() {
+    if !catch_up(shared, within).await? {
         return Ok(None);
     }
     Box::pin(control::answer(shared, request.clone())).await.map(Some)
+}
+
+/// Waits until this manager's tables have all writes that were acknowledged before this call. False if that takes too long.
+async fn catch_up(shared: &Shared, within: Duration) -> Result<bool, ControlError> {
+    let answer = call(shared, ControlCall::Request(Box::new(ControlRequest::GetApplied))).await?;
+    let ControlAnswer::Response(response) = answer else { return Err(unexpected()) };
+    let ControlResponse::Applied(index) = *response else { return Err(unexpected()) };
+    Ok(timeout(within, shared.tables.reached(index)).await.is_ok())
+}
+
+/// Returns tables with all writes that were acknowledged before this call.
+pub(crate) async fn current_store(shared: &Shared) -> Result<Arc<Store>, ControlError> {
+    if catch_up(shared, CALL_TIMEOUT).await? { Ok(shared.store()) } else { Err(behind("read the state of the swarm")) }
+}
+
+/// Like [`current_store`], but accepts tables that do not catch up: logs and shells are needed most when a manager's disk is full.
+pub(crate) async fn best_store(shared: &Shared) -> Result<Arc<Store>, ControlError> {
+    catch_up(shared, CALL_TIMEOUT).await?;
+    Ok(shared.store())
+}
+
+fn behind(operation: &str) -> ControlError {
+    rpc(Code::Unavailable, format!("{operation}: this manager is too far behind the leader: use another one"))
 }
 
 async fn call(shared: &Shared, call: ControlCall) -> Result<ControlAnswer, ControlError> {

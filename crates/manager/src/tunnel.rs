@@ -18,7 +18,7 @@ use tokio_stream::StreamExt;
 
 use crate::error::rpc;
 use crate::shared::Shared;
-use crate::{control, logs};
+use crate::{control, reads};
 
 /// Maximum number of tunnels that are being opened. Each one is connected or fails within seconds.
 const MAX_OPENING: usize = 256;
@@ -64,7 +64,7 @@ impl Tunnels {
 /// [`ControlError`] if the task does not exist or is not running, if its node does not respond, or if there is no
 /// quorum.
 pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStream, ControlError> {
-    let store = logs::caught_up(shared).await?;
+    let store = reads::best_store(shared).await?;
     let task = control::find_task(&store, target)?;
     let state = task.status.state;
     if state != TaskState::Running {
@@ -89,7 +89,7 @@ pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStr
 /// # Errors
 /// [`ControlError`] if the node does not exist, is not ready or does not respond, or if there is no quorum.
 pub(crate) async fn network(shared: &Arc<Shared>, target: &str) -> Result<DuplexStream, ControlError> {
-    let store = logs::caught_up(shared).await?;
+    let store = reads::best_store(shared).await?;
     let node = control::find_node(&store, target)?;
     if node.state != NodeState::Ready {
         return Err(rpc(Code::Unavailable, format!("node {} is not ready", node.id)));
@@ -114,9 +114,9 @@ impl crate::Manager {
     /// Returns tables with all writes that were acknowledged before this call.
     ///
     /// # Errors
-    /// [`ControlError`] if there is no quorum.
+    /// [`ControlError`] if there is no quorum, or if this manager is too far behind the leader.
     pub async fn current_store(&self) -> Result<Arc<skep_state::Store>, ControlError> {
-        logs::caught_up(&self.shared).await
+        reads::current_store(&self.shared).await
     }
 }
 

@@ -6,19 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::control::{ControlError, ControlRequest, ControlResponse};
+use skep_types::control::ControlError;
 use skep_types::host::LogOptions;
 use skep_types::logs::{LogItem, LogRequest, LogTarget, requests_of};
 use skep_types::object::{NodeState, Task, TaskState, TaskStatus};
 use skep_types::task::SlotKey;
 use skep_types::{Feature, NodeId, ServiceId, StreamId, TaskId, Time};
-use skep_wire::ControlCall;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{OpenRequest, QUEUE, StreamEvent, ask};
-use crate::control;
-use crate::shared::{CALL_TIMEOUT, Shared};
+use crate::shared::Shared;
+use crate::{control, reads};
 
 /// Maximum time until a connected agent opens its stream.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -91,25 +90,12 @@ pub(crate) async fn open(
     target: &LogTarget,
     options: LogOptions,
 ) -> Result<mpsc::Receiver<LogItem>, ControlError> {
-    let store = caught_up(shared).await?;
+    let store = reads::best_store(shared).await?;
     let sources = LogSource::find(&store, target)?;
     let (out, items) = mpsc::channel(QUEUE);
     let requests = if let LogTarget::Requests(host) = target { Some(host.clone()) } else { None };
     tokio::spawn(run(shared.clone(), sources, options, requests, out));
     Ok(items)
-}
-
-/// Returns the tables after they have caught up with the leader, so that they contain the objects that the client
-/// refers to.
-pub(crate) async fn caught_up(shared: &Arc<Shared>) -> Result<Arc<Store>, ControlError> {
-    let answer = shared.call(ControlCall::Request(Box::new(ControlRequest::GetApplied))).await?;
-    if let skep_wire::ControlAnswer::Response(r) = answer
-        && let ControlResponse::Applied(index) = *r
-    {
-        // A timeout is not an error: serve the tables as they are.
-        let _ = tokio::time::timeout(CALL_TIMEOUT, shared.tables.reached(index)).await;
-    }
-    Ok(shared.store())
 }
 
 /// The progress of one task's log.
