@@ -81,7 +81,7 @@ pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStr
     };
     let timeout_text =
         || format!("node {node} did not open a tunnel to task {}: it may be busy, or run an older release of Skep", task.id);
-    open_stream(shared, node, request, timeout_text).await
+    open_stream(shared, node, request, timeout_text).await.map_err(|why| rpc(Code::Unavailable, why))
 }
 
 /// Opens a tunnel for inspecting the network of a node. `target` is an id, a name or a unique prefix.
@@ -96,7 +96,9 @@ pub(crate) async fn network(shared: &Arc<Shared>, target: &str) -> Result<Duplex
     }
     let (id, manager) = (StreamId(shared.clock.new_id()), shared.config.addr.clone());
     let request = TunnelRequest { id, manager, task: TaskId(0), network: true, containers: false };
-    open_stream(shared, node.id, request, || format!("node {} did not answer", node.id)).await
+    open_stream(shared, node.id, request, || format!("node {} did not answer", node.id))
+        .await
+        .map_err(|why| rpc(Code::Unavailable, why))
 }
 
 impl crate::Manager {
@@ -108,7 +110,20 @@ impl crate::Manager {
         let shared = &self.shared;
         let (id, manager) = (StreamId(shared.clock.new_id()), shared.config.addr.clone());
         let request = TunnelRequest { id, manager, task: TaskId(0), network: false, containers: true };
-        open_stream(shared, node, request, || format!("node {node} did not answer")).await
+        open_stream(shared, node, request, || "it did not answer".to_owned()).await.map_err(|why| self.unreachable(node, &why))
+    }
+
+    /// Returns the error for a node whose containers cannot be reached.
+    #[must_use]
+    pub fn unreachable(&self, node: NodeId, why: &str) -> ControlError {
+        let store = self.shared.store();
+        let name = store.node_name(node);
+        let advice = if self.shared.quorum().is_met() {
+            format!("See skep why {name}")
+        } else {
+            "The swarm has no leader that could declare it down: see skep swarm status".to_owned()
+        };
+        ControlError::new(Code::Unavailable, format!("connect to node {name}: {why}. {advice}"))
     }
 
     /// Returns tables with all writes that were acknowledged before this call.
@@ -126,12 +141,12 @@ async fn open_stream(
     node: NodeId,
     request: TunnelRequest,
     timeout_text: impl Fn() -> String,
-) -> Result<DuplexStream, ControlError> {
+) -> Result<DuplexStream, String> {
     let (waiting, arrived) = oneshot::channel();
     {
         let mut open = shared.tunnels.lock();
         if open.len() >= MAX_OPENING {
-            return Err(rpc(Code::Unavailable, "too many tunnels are being opened: try again"));
+            return Err("too many tunnels are being opened: try again".to_owned());
         }
         open.insert(request.id, (node, waiting));
     }
@@ -159,7 +174,7 @@ async fn open_stream(
         () = gone.as_mut() => format!("node {node} has stopped responding"),
     };
     shared.tunnels.lock().remove(&id);
-    Err(rpc(Code::Unavailable, why))
+    Err(why)
 }
 
 /// Waits until the node is down or deleted. The tables show that earlier than the connection, which has a long timeout.

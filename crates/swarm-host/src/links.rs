@@ -87,8 +87,10 @@ impl SwarmHost {
             tokio::spawn(Arc::clone(&self.events).follow_node(node, Arc::clone(&link)));
             Ok(Arc::clone(slot.insert(link)))
         };
-        let late = |_| ControlError::new(Code::Unavailable, format!("node {node} does not answer: see skep why {node}"));
-        tokio::time::timeout(CONNECT, open).await.map_err(late)?
+        match tokio::time::timeout(CONNECT, open).await {
+            Ok(opened) => opened,
+            Err(_) => Err(self.node.manager()?.unreachable(node, "it did not answer")),
+        }
     }
 
     async fn tunnel(&self, node: NodeId) -> Result<tokio::io::DuplexStream> {

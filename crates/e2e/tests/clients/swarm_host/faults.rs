@@ -154,4 +154,10 @@ fn streams_of_other_managers_survive_the_leader() {
     other.await_output("ps -a --format {{.Names}}", &format!("{}\n{}", names[1], names[0]));
     surviving.iter_mut().for_each(|streams| streams.pass("with the next leader\n"));
     returns_without_containers(&bed, &leader);
+
+    HOSTS.into_iter().filter(|host| *host != other.manager).for_each(|host| bed.power_off(host));
+    wait("ps to name the missing leader", || {
+        let error = other.run("ps").err;
+        that(error.contains("it did not answer. The swarm has no leader") && !error.contains("rpc error"), error)
+    });
 }
