@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use serde::de::DeserializeOwned;
 use skep_engine_api::Result;
 use skep_state::Store;
@@ -14,6 +15,7 @@ use skep_types::swarm_host::{JOB_PREFIX, JobChange, container_id};
 use skep_types::{NodeId, ServiceId};
 
 use crate::channel::{Receiver, Sender};
+use crate::links::{Link, is_ready};
 use crate::mounts::DOCKER_SOCKET;
 use crate::protocol::{Call, ContainerCall};
 use crate::{SwarmHost, invalid};
@@ -140,8 +142,24 @@ impl SwarmHost {
         find(&*self.store()?, &link.container).ok().filter(|job| job.node == parent.node).ok_or_else(|| no_container(target))
     }
 
+    /// Runs a call on the node of a job. The planner deletes the jobs of a node just after it is down, but clients whose streams have ended
+    /// can be faster. They get the same answer as later ones.
+    async fn on_node<T, F>(&self, job: &Job, call: impl FnOnce(Arc<Link>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let error = match self.link(job.node).and_then(call).await {
+            Err(error) if error.code == Code::Unavailable => error,
+            answer => return answer,
+        };
+        let is_deleted = |store: &Store| store.service(job.service.id).is_none();
+        self.settle(|store| is_ready(store, job.node) || is_deleted(store)).await;
+        Err(if is_deleted(&*self.store()?) { no_container(&job.container()) } else { error })
+    }
+
     pub(crate) async fn call_job<T: DeserializeOwned>(&self, job: &Job, call: ContainerCall) -> Result<T> {
-        self.link(job.node).await?.call(Call::Container(job.container(), call)).await
+        let call = Call::Container(job.container(), call);
+        self.on_node(job, |link| async move { link.call(call).await }).await
     }
 
     pub(crate) async fn call_container<T: DeserializeOwned>(&self, target: &str, call: ContainerCall) -> Result<T> {
@@ -151,7 +169,8 @@ impl SwarmHost {
 
     pub(crate) async fn stream(&self, target: &str, call: ContainerCall) -> Result<(Sender, Receiver)> {
         let job = self.job(target).await?;
-        let opened = self.link(job.node).await?.stream(Call::Container(job.container(), call)).await;
+        let call = Call::Container(job.container(), call);
+        let opened = self.on_node(&job, |link| async move { link.stream(call).await }).await;
         opened.map_err(|error| as_named(error, &job, target))
     }
 
