@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use skep_engine_api::{NewVolume, Result};
@@ -10,7 +11,7 @@ use skep_state::{ServiceTag, Store};
 use skep_types::container::{CreateContainer, ExecConfig, ExecInfo, HostConfig, VolumeInfo};
 use skep_types::control::ControlError;
 use skep_types::history::STACK_LABEL;
-use skep_types::object::{Network, Service};
+use skep_types::object::Network;
 use skep_types::program::{Program, reaches_host};
 use skep_types::resources::Limits;
 use skep_types::runtime::DEFAULT_CAPABILITIES;
@@ -220,25 +221,37 @@ pub(crate) fn own_volume(mut volume: VolumeInfo) -> Result<VolumeInfo> {
     Ok(volume)
 }
 
-/// Checks that no service mounts a volume, also one that no task has created yet.
-pub(crate) fn volume_name(store: &Store, name: &str) -> Result<()> {
-    let mounts = |service: &Service| {
-        let id = service.id.to_string();
-        let is_meant = |mounted: &str, slot| {
-            // The parts that depend on the node or the task can have any value.
-            let pattern = slot_name(&service.spec, &id, mounted, slot, "*").unwrap_or_default();
-            match pattern.split_once('*').zip(pattern.rsplit_once('*')) {
-                Some(((start, _), (_, end))) => (start, end) != ("", "") && name.starts_with(start) && name.ends_with(end),
-                None => pattern == name,
+/// The names of the volumes that services mount, also those that no task has created yet.
+pub(crate) struct ServiceVolumes<'a> {
+    names: BTreeSet<&'a str>,
+    /// Names with placeholders, for each slot. `*` stands for the parts that depend on the node or the task.
+    patterns: BTreeSet<String>,
+}
+
+impl<'a> ServiceVolumes<'a> {
+    pub(crate) fn of(store: &'a Store) -> Self {
+        let (mut names, mut patterns) = (BTreeSet::new(), BTreeSet::new());
+        for service in store.visible_services() {
+            let container = &service.spec.task.container;
+            names.extend(container.mounts.iter().map(|mount| mount.source.as_str()));
+            for template in on_node(container).filter(|name| name.contains("{{")) {
+                let id = service.id.to_string();
+                patterns.extend((0..=MAX_SLOT).filter_map(|slot| slot_name(&service.spec, &id, template, slot, "*")));
             }
+        }
+        Self { names, patterns }
+    }
+
+    /// Checks that a volume is none of them.
+    pub(crate) fn check(&self, name: &str) -> Result<()> {
+        let fits = |pattern: &String| match pattern.split_once('*').zip(pattern.rsplit_once('*')) {
+            Some(((start, _), (_, end))) => (start, end) != ("", "") && name.starts_with(start) && name.ends_with(end),
+            None => pattern == name,
         };
-        on_node(&service.spec.task.container).any(|mounted| (0..=MAX_SLOT).any(|slot| is_meant(mounted, slot)))
-    };
-    let has_name = |service: &Service| service.spec.task.container.mounts.iter().any(|mount| mount.source == name);
-    let is_used = store.visible_services().any(|service| has_name(service))
-        || store.services_near_volume("").any(|service| !service.is_container() && mounts(service));
-    // The planner would expand a placeholder to the name of another volume.
-    if is_used || name.contains("{{") { Err(foreign_volume(name)) } else { Ok(()) }
+        let is_used = self.names.contains(name) || self.patterns.iter().any(fits);
+        // The planner would expand a placeholder to the name of another volume.
+        if is_used || name.contains("{{") { Err(foreign_volume(name)) } else { Ok(()) }
+    }
 }
 
 /// Checks that containers may join a network.

@@ -6,7 +6,7 @@ use skep_state::Op;
 use skep_types::container::{DeviceMap, Event, PortMap, TASK_LABEL};
 use skep_types::control::Code;
 use skep_types::image::ImagePin;
-use skep_types::object::Task;
+use skep_types::object::{Service, Task};
 use skep_types::resources::DeviceLimit;
 use skep_types::spec::{Mount, MountKind, NetworkAttachmentSpec, NodeLocalDriver, Protocol, Seccomp, ServiceSpec};
 use skep_types::swarm_host::container_id;
@@ -202,9 +202,9 @@ fn volumes_of_services_and_nodes_are_refused() {
     add(&mut store, 1, "db", |spec| spec.task.container.mounts = names.map(|name| mount(MountKind::Volume, name)).into());
     add(&mut store, 5, "container.build", |spec| spec.task.container.mounts.push(mount(MountKind::Volume, "cache")));
     for name in ["data", "slot-3", "on-host1", "{{.Task.Slot}}"] {
-        assert!(volume_name(&store, name).is_err(), "{name}");
+        assert!(ServiceVolumes::of(&store).check(name).is_err(), "{name}");
     }
-    assert_eq!(volume_name(&store, "cache"), Ok(()));
+    assert_eq!(ServiceVolumes::of(&store).check("cache"), Ok(()));
     assert!(own_volume(VolumeInfo::default()).is_err());
     assert_eq!(
         own_volume(VolumeInfo { labels: map(&[(OWNER_LABEL, "")]), ..VolumeInfo::default() }),
