@@ -214,11 +214,12 @@ fn results<'a>(
     }
     let result = |(step, service, readiness): (&'a mut DeployStep, &Arc<Service>, Readiness)| {
         let limit = progressed.after(PATIENCE.max(readiness::monitor(service)));
+        let is_last_attempt =
+            matches!(readiness, Readiness::Troubled(Trouble { outlook: Outlook::Retrying(created), .. }) if created < limit);
         let result = match readiness {
             Readiness::Complete | Readiness::Stable => Ok(()),
             Readiness::Troubled(trouble) => match trouble.outlook {
-                Outlook::Retrying(created) if created < limit => return None,
-                Outlook::Waiting if now < limit => return None,
+                Outlook::Retrying(_) | Outlook::Waiting if now < limit => return None,
                 _ => Err(trouble),
             },
             Readiness::Up => return None,
@@ -232,9 +233,17 @@ fn results<'a>(
                 Err(Trouble { outlook: Outlook::Final, reason: format!("no progress within {deadline:?}"), task: None })
             }
         };
-        Some((step, result))
+        Some((step, result, is_last_attempt))
     };
-    open.into_iter().filter_map(result).collect()
+    let due: Vec<_> = open.into_iter().filter_map(result).collect();
+    // An attempt that began in time may finish, unless another step ends the deploy. Then the user needs the errors of both.
+    let ends_deploy = due.iter().any(|(step, result, is_last_attempt)| {
+        result.is_err() && !is_last_attempt && step.state == StepState::Applied && step.change != StepChange::Keep
+    });
+    due.into_iter()
+        .filter(|(.., is_last_attempt)| ends_deploy || !is_last_attempt)
+        .map(|(step, result, _)| (step, result))
+        .collect()
 }
 
 /// True if a step no longer has to wait for an earlier one.

@@ -151,6 +151,23 @@ fn service_without_progress_ends_the_deploy_with_its_reason() {
 }
 
 #[test]
+fn service_in_the_middle_of_an_attempt_is_named_when_another_ends_the_deploy() {
+    let mut bed = Testbed::new(2);
+    bed.now = Time(100 * SECOND);
+    let mut deploy = bed.begin_deploy(&["db one nowhere", "web crash"], &[]);
+    let is_retrying = (0..20).any(|_| {
+        bed.deploy_for_a_second(&mut deploy);
+        deploy.steps.iter().all(|step| step.troubled.is_some()) && bed.images() == "web:crash"
+    });
+    assert!(is_retrying, "{deploy:#?}");
+    // The time for failures ends now, before the new task counts as stable.
+    let begin = Time(bed.now.0 - 30 * SECOND);
+    deploy.steps.iter_mut().for_each(|step| (step.since, step.troubled) = (begin, Some(begin)));
+    let errors = bed.finish_deploy(&mut deploy).1;
+    assert!(errors.contains("db does not start") && errors.contains("web does not start"), "{errors}");
+}
+
+#[test]
 fn slow_start_and_planned_end_are_no_failures() {
     for service in ["web slow", "web exit once", "web exit job", "web one global"] {
         assert_eq!(Testbed::new(2).deploy(&[service]).1, "", "{service}");
