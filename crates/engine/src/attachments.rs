@@ -97,16 +97,18 @@ impl Engine {
         Ok(held)
     }
 
-    /// Sends the current names of a container to the other nodes of its overlay networks.
+    /// Sends the current names of a container to the other nodes of all its overlay networks. Returns the first error.
     pub(crate) async fn renew_names(&self, container: &Container) -> Result<()> {
         let record = container.record();
+        let mut result = Ok(());
         for place in &record.places {
             // The network of `--network` may have no settings of its own.
             let spellings = [place.asked.clone(), place.held.network.to_string()];
             let settings = record.networks.iter().find(|join| spellings.contains(&join.network)).cloned().unwrap_or_default();
-            self.request_address(container, &record, &NetworkJoin { network: place.asked.clone(), ..settings }).await?;
+            let join = NetworkJoin { network: place.asked.clone(), ..settings };
+            result = result.and(self.request_address(container, &record, &join).await.map(drop));
         }
-        Ok(())
+        result
     }
 
     /// Releases all addresses that a container holds on overlay networks.

@@ -148,6 +148,7 @@ fn attachable_network_addresses_are_released_with_their_container() {
         reaches(&bed, "manager", "base", name, true);
     }
     let _ = w("rename renamed live").ok();
+    failed_rename_changes_nothing(&bed);
     reaches(&bed, "worker1", "live", "base", true);
     let _ = w("network disconnect net live").ok();
     reaches(&bed, "manager", "base", "lively", false);
@@ -210,4 +211,17 @@ fn attachable_network_addresses_are_released_with_their_container() {
     let _ = w("rm -f stays keeps shut live falls").ok();
     remove(&bed, "net");
     remove(&bed, "inside");
+}
+
+fn failed_rename_changes_nothing(bed: &Testbed) {
+    let w = |args: &str| bed.d("worker1", args);
+    let id = w("inspect -f {{.Id}} live").ok();
+    // A directory in place of the temporary file lets each write of the record fail.
+    let obstacle = bed.host("worker1").data_root(&bed.playground.place).join(format!("containers/{id}/container.tmp"));
+    std::fs::create_dir(&obstacle).expect("created");
+    w("rename live refused").fails("write the record");
+    std::fs::remove_dir(obstacle).expect("removed");
+    assert_eq!(w("inspect -f {{.Name}} live").ok(), "/live");
+    reaches(bed, "manager", "base", "refused", false);
+    reaches(bed, "manager", "base", "live", true);
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use skep_types::names;
 
+use super::Container;
 use crate::error::{Result, conflict, invalid};
 use crate::{Engine, uninterrupted};
 
@@ -34,22 +35,30 @@ impl Engine {
             return Err(invalid("Renaming a container with the same name as its current name"));
         }
         self.take_name(name, &container.id).map_err(|holder| conflict(names::conflict_text(name, &holder)))?;
+        if let Err(e) = self.apply_name(&container, name).await {
+            if let Err(error) = self.apply_name(&container, &old).await {
+                tracing::warn!(container = %container.id, %error, "rename failed, and the old name was not restored everywhere");
+            }
+            self.release_name(name, &container.id);
+            return Err(e);
+        }
+        self.release_name(&old, &container.id);
+        self.container_event(&container, "rename", [("oldName".to_owned(), format!("/{old}"))]);
+        Ok(())
+    }
+
+    /// Sets the name in the record and on all networks. Continues after an error, so that a full disk does not stop a rollback.
+    async fn apply_name(&self, container: &Container, name: &str) -> Result<()> {
         let stored = container.update(true, |r| {
             name.clone_into(&mut r.info.name);
             if let Some(sandbox) = &mut r.sandbox {
                 name.clone_into(&mut sandbox.request.name);
             }
         });
-        if let Err(e) = stored {
-            // Restore the old name, which is still on disk.
-            let _ = container.note(|r| r.info.name.clone_from(&old));
-            self.release_name(name, &container.id);
-            return Err(e);
-        }
-        self.release_name(&old, &container.id);
-        self.net.rename(&container.id, name).await?;
-        self.renew_names(&container).await?;
-        self.container_event(&container, "rename", [("oldName".to_owned(), format!("/{old}"))]);
-        Ok(())
+        let here = self.net.rename(&container.id, name).await;
+        let elsewhere = self.renew_names(container).await;
+        stored?;
+        here?;
+        elsewhere
     }
 }
