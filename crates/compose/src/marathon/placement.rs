@@ -73,10 +73,11 @@ pub(super) fn updates(service: &mut Service, strategy: &Field<'_>) {
         let share = strategy
             .get(key)
             .parsed("a number from 0 to 1", |text| text.parse::<f64>().ok().filter(|n| (0.0..=1.0).contains(n)));
-        (share.unwrap_or(1.0) * replicas as f64).ceil() as u64
+        share.unwrap_or(1.0) * replicas as f64
     };
-    let additional = tasks("maximumOverCapacity");
-    let spare = replicas.saturating_sub(tasks("minimumHealthCapacity"));
+    // As in Marathon, rounding never exceeds a limit. If neither leaves room, there is one additional task.
+    let additional = tasks("maximumOverCapacity").floor() as u64;
+    let spare = replicas.saturating_sub(tasks("minimumHealthCapacity").ceil() as u64);
     let stops_first = service.is_exclusive || additional == 0 && spare > 0;
     if stops_first && spare == 0 && replicas > 0 {
         strategy

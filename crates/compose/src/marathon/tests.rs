@@ -193,3 +193,16 @@ proptest! {
         check(&specs["a_a"], &json!({"~/Args": ["run", text], "~/Env": [format!("A={text}")]}));
     }
 }
+
+#[test]
+fn capacities_are_rounded_within_their_limits() {
+    for (healthy, over, order, parallelism) in
+        [(1.0, 0.5, "start-first", 2), (0.5, 0.1, "stop-first", 2), (1.0, 0.1, "start-first", 1)]
+    {
+        let strategy = json!({"minimumHealthCapacity": healthy, "maximumOverCapacity": over});
+        let container = json!({"docker": {"image": "web", "network": "BRIDGE"}});
+        let app = json!({"id": "web", "instances": 5, "container": container, "upgradeStrategy": strategy});
+        let (specs, _) = converted(&app.to_string());
+        check(&specs["web_web"], &json!({"UpdateConfig": {"Order": order, "Parallelism": parallelism}}));
+    }
+}
