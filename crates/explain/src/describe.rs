@@ -158,7 +158,7 @@ pub fn is_busy(task: &Value) -> bool {
 fn busy_tasks(running: &[&Value], names: &Names) -> Option<String> {
     let mut busy: Vec<String> = running.iter().filter(|task| is_busy(task)).map(|task| name(task, names)).collect();
     busy.sort();
-    (!busy.is_empty()).then(|| format!("  {}: busy; scaling in stops other tasks first", busy.join(", ")))
+    (!busy.is_empty()).then(|| format!("  {}: busy; scaling in stops other tasks first", listed(&busy)))
 }
 
 fn describe_update(update: &Value) -> Option<String> {
