@@ -54,7 +54,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("swarm-host", &["api", "engine-api", "manager", "msgpack", "node", "options", "runner", "state", "types"]),
     ("compose", &["options", "types", "units"]),
     ("api", &["own-api", "options", "types", "engine-api", "units", "explain", "tls"]),
-    ("cli", &["own-api", "options", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
+    ("cli", &["own-api", "options", "types", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
     ("http", &["tls", "types"]),
     ("logdriver", &["host-api", "http", "types", "units"]),
     ("migrate", &["archive", "cli"]),

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use skep_compose::{FILE_LABELS, Object, Stack};
+use skep_types::NetworkId;
 
 use super::compare::{SpecDifference, changes};
 use super::scale;
@@ -287,10 +288,8 @@ pub fn update(existing: &Value, desired: &Value) -> (Vec<SpecDifference>, Value)
 /// Names the networks `host` and `bridge` in a spec. Managers store them under fixed IDs, which no list of networks contains.
 fn with_predefined_names(mut spec: Value) -> Value {
     for network in spec.pointer_mut("/TaskTemplate/Networks").and_then(Value::as_array_mut).into_iter().flatten() {
-        match text(&network["Target"]) {
-            "0000000000000000000sz6bn8" => network["Target"] = json!("host"),
-            "00000000000000012dae5d84l" => network["Target"] = json!("bridge"),
-            _ => {}
+        if let Some(name) = text(&network["Target"]).parse().ok().and_then(NetworkId::predefined_name) {
+            network["Target"] = json!(name);
         }
     }
     spec
