@@ -1,10 +1,12 @@
 //! Network of the playground: a bridge with the machine's own address, and a namespace with a veth pair for each host.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::mount::{MountPropagationFlags, mount_bind_recursive, mount_change};
+use skep_engine::dns::host_dns;
 use skep_host_api::net::NetHost;
 use skep_linux::net::LinuxNet;
 use skep_netplan::nft::{
@@ -22,6 +24,8 @@ use crate::{PlaygroundConfig, PlaygroundError};
 const NETNS_DIR: &str = "/run/netns";
 /// The main routing table.
 const MAIN: u32 = 254;
+/// The routing table with a host's own addresses.
+const LOCAL: u32 = 255;
 /// Name of a host's interface on the LAN.
 const INTERFACE: &str = "eth0";
 /// Address families of the traffic that [`Lan::cut`] drops.
@@ -148,7 +152,21 @@ impl Lan {
         )?;
         let net = Ipv6Net::new(PlaygroundConfig::address6(host.address), 64).into();
         self.add_ipv6(&ns, LinkAddress { dev: INTERFACE.to_owned(), net });
-        Ok(())
+        if config.outside { Ok(()) } else { self.hide_name_servers(&ns) }
+    }
+
+    /// Makes the addresses of the machine's name servers local to a host, where nothing listens. No query leaves the host, so its daemon
+    /// finds no public registry, and fails at once instead of after a timeout.
+    fn hide_name_servers(&self, ns: &Ns) -> Result<(), PlaygroundError> {
+        let route = |server| match server {
+            IpAddr::V4(address) if !address.is_loopback() => {
+                let dest = Ipv4Net::new(address, 32).into();
+                Some(NetworkStep::AddRoute(Route { table: LOCAL, dest, gateway: None, dev: "lo".to_owned(), onlink: false }))
+            }
+            // Hosts have no default route for IPv6.
+            _ => None,
+        };
+        self.apply(ns, &host_dns().servers.into_iter().filter_map(route).collect::<Vec<_>>())
     }
 
     /// Removes a link of the machine, but only if Skep created it. Continues past errors; a missing link is fine.

@@ -115,7 +115,7 @@ fn invalid_services_are_rejected() {
     wait("the reason why the image is missing", || {
         let ps =
             bed.docker("manager", &["service", "ps", "--no-trunc", "--format", "{{.CurrentState}}|{{.Error}}", "lost"]).ok();
-        that(ps.contains("no/such") && !ps.contains("No such image"), ps)
+        that(ps.contains("no/such") && ps.contains("no such host") && !ps.contains("No such image"), ps)
     });
     let ps = m("service ps lost").ok();
     assert!(ps.contains("Rejected"), "{ps}");
