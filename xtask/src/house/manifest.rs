@@ -28,7 +28,9 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>, String> {
     for name in PURE {
         let path = workspace.root.join("crates").join(name).join("clippy.toml");
         let text = std::fs::read_to_string(&path).unwrap_or_default();
-        for banned in ["std::collections::HashMap", "std::time::SystemTime::now", "std::time::Instant::now", "skep_types::clock::now"] {
+        for banned in
+            ["std::collections::HashMap", "std::time::SystemTime::now", "std::time::Instant::now", "skep_types::clock::now"]
+        {
             if !text.contains(banned) {
                 findings.push(format!("crates/{name}/clippy.toml: does not ban {banned}, but the crate is pure"));
             }

@@ -114,6 +114,10 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let manager = text(&info["Swarm"]["NodeID"]);
     let (uploads, mut notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
     let outdated = build::all(app, matches, &builds).await?;
+    // A dry run has not built these images, and a registry could only have others with the same name.
+    for service in stack.services.iter_mut().filter(|service| outdated.contains(&service.image)) {
+        service.pull = PullPolicy::Never;
+    }
     image_volumes::add(app, &mut stack, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
     plan::prefer_rollback(&mut stack);
     plan::protect_volumes(&mut stack);

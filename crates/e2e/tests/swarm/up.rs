@@ -60,6 +60,7 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     let dry = up(&bed, &shop, &["--dry-run"]);
     assert!(dry.code == 2 && dry.out.contains("+ service shop_web") && dry.out.contains("+ network shop_default"), "{dry:?}");
     assert_eq!(bed.api("manager", "GET", "/services", None), Ok(Value::Array(Vec::new())));
+    assert!(!bed.log("manager").contains("fetch manifest"), "the image that up builds was looked up in a registry");
 
     // Only files that the Dockerfile copies are worth a warning.
     write("web/.env", "PASSWORD=1");
