@@ -52,6 +52,8 @@ pub struct AgentConfig {
     pub managers: Vec<(NodeId, String)>,
     /// Address of this host's data path, as advertised to other nodes.
     pub addr: Option<Ipv4Addr>,
+    /// Expected pace of the swarm. If a manager names another one, the agent replaces its connection.
+    pub pace: Pace,
     /// Requested availability.
     pub availability: Availability,
     /// Runs the containers.
@@ -193,13 +195,14 @@ impl Agent {
         let description = Arc::new(Description::new(config.uplink.clone()));
         let attachments = config.executor.attachments().unwrap_or_default();
         attachments.open(true);
+        let advice = SessionAdvice { pace: config.pace, ..SessionAdvice::default() };
         let inner = Arc::new(AgentState {
             config,
             runtime: Handle::current(),
             attachments,
             managers: Mutex::new(distinct(managers)),
             managers_to_save,
-            advice: watch::channel(Arc::default()).0,
+            advice: watch::channel(Arc::new(advice)).0,
             files: files.clone(),
             events,
             connected: watch::channel(false).0,

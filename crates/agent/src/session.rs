@@ -348,7 +348,7 @@ impl<'a> ManagerSession<'a> {
                         silence.set(tokio::time::sleep(self.max_silence()));
                         self.send_heartbeat()?;
                     }
-                    if matches!(&message, ManagerMessage::Advice(advice) if *advice != *inner.advice.borrow()) {
+                    if matches!(&message, ManagerMessage::Advice(advice) if advice.pace != self.pace || *advice != *inner.advice.borrow()) {
                         let pause = Pace::from(self.heartbeat).stretch(MOVING).mul_f64(inner.config.clock.fraction());
                         return_timer.as_mut().reset(Instant::now() + pause);
                     }

@@ -53,7 +53,7 @@ mod tests {
             availability: Availability::Active,
             raft_id: 1,
             raft_joined: true,
-            managers: vec![],
+            managers: vec![], pace: Default::default(),
         }
     }
 

@@ -9,6 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use skep_types::pace::Pace;
 use skep_types::control::AdvertiseFrom;
 use skep_types::spec::{Availability, Role};
 use skep_types::{ClusterId, NodeId};
@@ -39,6 +40,9 @@ pub(crate) struct NodeRecord {
     /// Known managers with node ID and `ip:port`.
     #[serde(default)]
     pub(crate) managers: Vec<(NodeId, String)>,
+    /// Pace of the swarm when this node joined.
+    #[serde(default)]
+    pub(crate) pace: Pace,
 }
 
 #[derive(Debug, Clone)]

@@ -5,6 +5,7 @@ use std::net::Ipv6Addr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use skep_types::pace::Pace;
 use skep_manager::{Bootstrap, ManagerError};
 use skep_pki::{Identity, JoinToken, RootCa, UnlockKey};
 use skep_types::clock::Clock;
@@ -138,7 +139,7 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         issued_at: skep_types::Time::default(),
         unlock_key: unlock_key.clone(),
         // Lower than any version that the replicated state assigns.
-        unlock_version: Version(1),
+        unlock_version: Version(1), pace: Pace::FASTEST,
     };
     let keys = Keys::new(root.cert_pem().to_owned(), &cert, key)?;
     let mut disk = NodeRecord {
@@ -152,7 +153,7 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         availability: r.availability,
         raft_id: raft_id()?,
         raft_joined: true,
-        managers: vec![],
+        managers: vec![], pace: cert.pace,
     };
     let tls = enter(shared, &keys)?;
     let part = ManagerPart::start(shared, &disk, &keys, &tls).await?;
@@ -267,7 +268,7 @@ async fn enter_by_token(
         raft_id: raft_id()?,
         raft_joined: false,
         // Their IDs are learned in the first session.
-        managers: remotes.iter().map(|a| (NodeId::default(), a.clone())).collect(),
+        managers: remotes.iter().map(|a| (NodeId::default(), a.clone())).collect(), pace: cert.pace,
     };
     let keys = Keys::new(root, &cert, key)?;
     let tls = Tls::new(&keys.credentials()).map_err(|e| internal("use certificates", e))?;

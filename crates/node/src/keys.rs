@@ -193,7 +193,7 @@ mod tests {
             chain: "CHAIN".into(),
             issued_at: Time(1),
             unlock_key: Secret(unlock.into()),
-            unlock_version: Version(version),
+            unlock_version: Version(version), pace: Default::default(),
         }
     }
 

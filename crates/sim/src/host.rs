@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use skep_types::pace::Pace;
 use skep_agent::{Agent, AgentConfig, AgentEvent};
 use skep_manager::{Bootstrap, Manager, ManagerConfig};
 use skep_pki::Identity;
@@ -288,7 +289,7 @@ impl Host {
             managers,
             addr: Some([10, 0, 0, u8::try_from(self.index + 1).unwrap_or(255)].into()),
             availability: Availability::Active,
-            executor: Arc::new(self.executor.clone()),
+            executor: Arc::new(self.executor.clone()), pace: Pace::FASTEST,
         };
         let (agent, events) = Agent::start(config).await;
         {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::object::Version;
+use crate::pace::Pace;
 use crate::spec::{Availability, Role};
 use crate::{ClusterId, NodeId, Secret, Time};
 
@@ -40,4 +41,7 @@ pub struct IssuedCertificate {
     /// Version of the cluster object that contained this unlock key.
     #[serde(default)]
     pub unlock_version: Version,
+    /// Pace of the swarm, for the first connection of a new node.
+    #[serde(default)]
+    pub pace: Pace,
 }

@@ -6,6 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use skep_types::pace::Pace;
 use skep_manager::{Bootstrap, DirStorage, HostTimeZones, KeyRing, LogKey, Manager, ManagerConfig, TlsLinks, Turns};
 use skep_pki::{JoinToken, RootCa};
 use skep_types::clock::Clock;
@@ -14,7 +15,7 @@ use skep_types::spec::{Availability, ClusterSpec, Role};
 use skep_types::{ClusterId, Ipv4Net, NodeId, Secret};
 use skep_wire::{Credentials, Identity, Server, SystemClock, Tls, fetch_root, request_certificate};
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use tokio::sync::broadcast;
 
 use crate::Result;
@@ -23,6 +24,8 @@ use crate::usage::{FOLLOWER, LEADER, Threads};
 
 /// Number of a manager's threads, as in the daemon on a host with up to 11 cores.
 const THREADS: usize = 2;
+/// Max connections that wait to be accepted, as in the daemon.
+const BACKLOG: u32 = 4096;
 /// Events that wait for the benchmark. A transaction has at most a few thousand.
 const EVENTS: usize = 1 << 16;
 
@@ -43,7 +46,9 @@ impl LocalManager {
         let threads = Threads::start(name, THREADS)?;
         let runtime = tokio::runtime::Handle::clone(&threads);
         let start = async move {
-            let listener = TcpListener::bind((listen, 0)).await?;
+            let socket = TcpSocket::new_v4()?;
+socket.bind((listen, 0).into())?;
+let listener = socket.listen(BACKLOG)?;
             let addr = listener.local_addr()?.to_string();
             let (tls, log, events) =
                 (Tls::new(&credentials)?, TempDir::with_prefix("skep-hollow-")?, broadcast::Sender::new(EVENTS));
@@ -143,7 +148,7 @@ pub(crate) async fn lead(listen: Ipv4Addr) -> Result {
     let (leader, invitation) = LocalManager::first(listen).await?;
     let network = Arc::new(Network::default());
     network.add(&leader);
-    let _agent = node::start(network, 0, leader.identity, Some(leader.tls.clone())).await?;
+    let _agent = node::start(network, 0, leader.identity, Some(leader.tls.clone()), Pace::FASTEST).await?;
     println!("{} {}", invitation.token, invitation.addr);
     tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await?;
     Ok(())

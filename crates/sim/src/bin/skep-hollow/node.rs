@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
+use skep_types::pace::Pace;
 use skep_agent::{
     Agent, AgentConfig, ContainerEvent, ExecError, Executor, FileStore, ObservedTask, Started, TaskExit, TlsUplink, Uplink,
 };
@@ -47,6 +48,8 @@ pub(crate) struct Network {
     /// Threads for the agents' ends of sessions.
     pub(crate) threads: Vec<Handle>,
     pub(crate) managers: Mutex<BTreeMap<String, (NodeId, Arc<Manager>)>>,
+    /// The pace for which each agent has opened its latest connection.
+    pub(crate) paces: Mutex<BTreeMap<NodeId, Pace>>,
     pub(crate) sessions: AtomicU64,
     pub(crate) messages: AtomicU64,
     /// Encoded size of the messages while `counts_bytes` is set.
@@ -73,7 +76,7 @@ impl Network {
 }
 
 /// Starts the agent of a node, and waits for its session. Without `tls`, sessions use channels.
-pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity, tls: Option<Tls>) -> Result<Agent> {
+pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity, tls: Option<Tls>, pace: Pace) -> Result<Agent> {
     let addr = Ipv4Addr::from(u32::from(FIRST_ADDRESS) + number);
     let managers = lock(&network.managers).iter().map(|(addr, (node, _))| (*node, addr.clone())).collect();
     let session = (number as usize).checked_rem(network.threads.len()).map(|index| network.threads[index].clone());
@@ -83,7 +86,7 @@ pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity
         uplink: Arc::new(CountedUplink { network, identity, addr, tls: tls.map(TlsUplink) }),
         clock: Arc::new(SystemClock),
         managers,
-        addr: Some(addr),
+        addr: Some(addr), pace,
         availability: Availability::Active,
         executor: Arc::new(HollowHost { number, session, running: watch::Sender::default() }),
     };
@@ -133,6 +136,7 @@ impl Uplink for CountedUplink {
             Some(tls) => tls.session(addr, outgoing, period).await?,
             None => self.open_channels(addr, outgoing).ok_or_else(|| unreachable(addr))?,
         };
+        lock(&self.network.paces).insert(self.identity.node, period.into());
         let network = self.network.clone();
         Ok(Box::pin(incoming.inspect(move |message| message.iter().for_each(|message| network.count(message)))))
     }

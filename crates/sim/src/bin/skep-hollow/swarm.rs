@@ -96,7 +96,7 @@ impl Swarm {
         self.number += 1;
         tokio::spawn(note_down(local.events.subscribe(), self.down.clone()));
         let node = local.identity.node;
-        let agent = node::start(self.network.clone(), self.number, local.identity, Some(local.tls.clone()));
+        let agent = node::start(self.network.clone(), self.number, local.identity, Some(local.tls.clone()), Pace::FASTEST);
         self.agents.insert(node, self.threads[0].spawn(agent).await??);
         self.managers.push(local);
         Ok(node)
@@ -159,14 +159,14 @@ impl Swarm {
 
     /// Gives each agent a session with the final period of heartbeats. Otherwise they would open them during the next measurement.
     pub(crate) async fn renew_sessions(&self) -> Result {
+        let pace = Pace::for_nodes(self.store().node_counts().1);
         // Agents receive the period with their next heartbeat.
-        tokio::time::sleep(Pace::for_nodes(self.agents.len()).period()).await;
-        let opened = || self.network.sessions.load(Relaxed) as usize;
-        for agents in self.agents.values().collect::<Vec<_>>().chunks(RENEWING) {
-            let before = opened();
-            let count = agents.iter().filter(|agent| *agent.connected().borrow()).count();
-            agents.iter().for_each(|agent| agent.reconnect());
-            self.wait("new sessions", |_| (before + count).saturating_sub(opened())).await?;
+        tokio::time::sleep(2 * pace.period()).await;
+        let is_outdated = |node: &NodeId| lock(&self.network.paces).get(node) != Some(&pace);
+        for agents in self.agents.iter().collect::<Vec<_>>().chunks(RENEWING) {
+            let outdated = || agents.iter().filter(|(node, _)| is_outdated(node));
+            outdated().for_each(|(_, agent)| agent.reconnect());
+            self.wait("new sessions", |_| outdated().count()).await?;
         }
         self.settle().await
     }
@@ -269,7 +269,7 @@ async fn join(manager: Arc<Manager>, network: Arc<Network>, number: u32, has_tls
     let identity = Identity { node: issued.node, role: issued.role, cluster: issued.cluster };
     let credentials = Credentials { root: cluster.root_ca_cert.clone(), chain: issued.chain, key };
     let tls = has_tls.then(|| Tls::new(&credentials)).transpose()?;
-    Ok((identity.node, node::start(network, number, identity, tls).await?))
+    Ok((identity.node, node::start(network, number, identity, tls, issued.pace).await?))
 }
 
 /// Follows the events of a manager. Polling the tables would miss a node that returns at once.
