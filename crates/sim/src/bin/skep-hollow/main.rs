@@ -12,6 +12,7 @@ mod options;
 mod parts;
 mod report;
 mod swarm;
+mod turns;
 mod usage;
 mod workload;
 

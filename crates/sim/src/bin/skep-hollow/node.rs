@@ -32,6 +32,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::Result;
 use crate::managers::LocalManager;
+use crate::turns::take_turns;
 
 /// The engine label that distinguishes hollow nodes from real hosts. Its value is `true`.
 pub(crate) const LABEL: &str = "hollow";
@@ -138,7 +139,7 @@ impl Uplink for CountedUplink {
         };
         lock(&self.network.paces).insert(self.identity.node, period.into());
         let network = self.network.clone();
-        Ok(Box::pin(incoming.inspect(move |message| message.iter().for_each(|message| network.count(message)))))
+        Ok(Box::pin(take_turns(incoming).inspect(move |message| message.iter().for_each(|message| network.count(message)))))
     }
 
     async fn logs(&self, addr: &str, _: mpsc::Receiver<LogMessage>) -> Result<(), WireError> {
