@@ -149,7 +149,7 @@ impl Manager {
             started: Instant::now(),
             began: std::sync::Mutex::default(),
             attached: watch::channel(false).0,
-            sessions: LastHeard::default(),
+            sessions: LastHeard::default(), timers: Default::default(),
             received: LastHeard::default(),
             heard: LastHeard::default(),
             data: LastHeard::default(),

@@ -5,6 +5,7 @@
 //! Time limits are those of a small swarm, and grow with its [`Pace`].
 
 mod steady;
+mod timers;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 
 use self::steady::SteadyList;
 pub(crate) use self::steady::SteadyNodes;
+pub(crate) use self::timers::{SessionTimer, SessionTimers};
 use crate::liveness::SILENCE;
 use crate::shared::Shared;
 
@@ -96,12 +98,18 @@ impl LastHeard {
     }
 
     /// Returns the nodes that sent a message within [`SILENCE`], with its age in milliseconds, and forgets the others.
-    fn heard_recently(&self, pace: Pace) -> Vec<(NodeId, u32)> {
-        let now = Instant::now();
-        let mut all = self.lock();
-        all.retain(|_, at| now.saturating_duration_since(*at) < pace.stretch(SILENCE));
-        // The value is below a minute, so the cast is safe.
-        all.iter().map(|(id, at)| (*id, now.saturating_duration_since(*at).as_millis() as u32)).collect()
+    /// The age of a late message excludes the time for which its session is overdue.
+    fn heard_recently(&self, pace: Pace, timers: &SessionTimers) -> Vec<(NodeId, u32)> {
+        let (now, mut ages) = (Instant::now(), Vec::new());
+        let (quiet, silence) = (pace.stretch(QUIET), pace.stretch(SILENCE));
+        self.lock().retain(|node, at| {
+            let until = if now < *at + quiet { now } else { timers.listened_until(*node, now) };
+            let age = until.saturating_duration_since(*at);
+            // The value is below a minute, so the cast is safe.
+            ages.extend((age < silence).then_some((*node, age.as_millis() as u32)));
+            age < silence
+        });
+        ages
     }
 }
 
@@ -126,7 +134,7 @@ pub(crate) fn take(
 
 /// Returns the nodes that have delivered data after their last message, if that message is not recent.
 fn busy(shared: &Shared, nodes: &[(NodeId, u32)], pace: Pace) -> Vec<(NodeId, u32)> {
-    let mut all = shared.received.heard_recently(pace);
+    let mut all = shared.received.heard_recently(pace, &shared.timers);
     // Both lists are sorted by node.
     let is_recent = |id: &NodeId| {
         let found = nodes.binary_search_by_key(id, |(node, _)| *node);
@@ -147,7 +155,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     loop {
         shared.update_advice();
         let pace = shared.pace();
-        let mut nodes = shared.sessions.heard_recently(pace);
+        let mut nodes = shared.sessions.heard_recently(pace, &shared.timers);
         let busy = busy(&shared, &nodes, pace);
         let term = leadership.borrow().term;
         let images = shared.images.next_lists(term, &nodes);

@@ -25,7 +25,7 @@ use crate::loads::Loads;
 use crate::logs::Broker;
 use crate::manager::ManagerConfig;
 use crate::moving::Moves;
-use crate::presence::{LastHeard, SteadyNodes};
+use crate::presence::{LastHeard, SessionTimers, SteadyNodes};
 use crate::records::LoadRecords;
 use crate::standby::ReportedStandbys;
 use crate::statuses::Batch;
@@ -60,6 +60,8 @@ pub(crate) struct Shared {
     pub(crate) attached: watch::Sender<bool>,
     /// Time of the last message from each agent with a session on this manager.
     pub(crate) sessions: LastHeard,
+    /// The times at which these sessions are due to run.
+    pub(crate) timers: SessionTimers,
     /// Time of the last data from each node that has a connection to this manager. Data also arrives from an agent that is too
     /// busy to send messages.
     pub(crate) received: LastHeard,

@@ -22,6 +22,14 @@ fn host_without_power_is_down_within_three_seconds() {
 }
 
 #[test]
+fn no_manager_takes_unread_heartbeats_for_silence() {
+    for manager in 0..3 {
+        let took = skep_sim::down_after_unread_heartbeats(0, manager).unwrap_or_else(|e| panic!("manager {manager}: {e}"));
+        assert!(took <= Duration::from_millis(3100), "manager {manager}: {took:?}");
+    }
+}
+
+#[test]
 fn large_swarm_with_observers_loses_only_hosts_without_power() {
     for seed in 0..2 {
         let [slow, mixed] = skep_sim::large_swarm_with_observers(seed).unwrap_or_else(|e| panic!("seed {seed}: {e}"));

@@ -38,6 +38,7 @@ use super::mailboxes::Mailbox;
 use super::secrets::{self, SecretAnswer};
 use crate::liveness::HEARTBEAT;
 use crate::pace::Heartbeats;
+use crate::presence::SessionTimer;
 use crate::shared::Shared;
 use crate::statuses::Batch;
 
@@ -62,16 +63,21 @@ const MAX_QUEUED: usize = 8;
 struct Ended;
 
 /// Sends messages to the agent.
-struct Outbox(mpsc::Sender<ManagerMessage>);
+struct Outbox<'a> {
+    sender: mpsc::Sender<ManagerMessage>,
+    /// Time of the next heartbeat.
+    timer: SessionTimer<'a>,
+}
 
-impl Outbox {
+impl Outbox<'_> {
     async fn send(&self, message: ManagerMessage) -> Result<(), Ended> {
-        match self.0.try_send(message) {
+        match self.sender.try_send(message) {
             Ok(()) => Ok(()),
-            Err(TrySendError::Full(message)) => match tokio::time::timeout(SEND_TIMEOUT, self.0.send(message)).await {
-                Ok(Ok(())) => Ok(()),
-                _ => Err(Ended),
-            },
+            Err(TrySendError::Full(message)) => {
+                // The agent causes this delay, so it does not excuse its silence.
+                self.timer.clear();
+                self.sender.send_timeout(message, SEND_TIMEOUT).await.map_err(|_| Ended)
+            }
             Err(TrySendError::Closed(_)) => Err(Ended),
         }
     }
@@ -93,7 +99,8 @@ pub(crate) async fn session(
     out: mpsc::Sender<ManagerMessage>,
 ) {
     let node = identity.node;
-    if let Ok((session, committed)) = AgentSession::open(shared, identity, peer, &mut incoming, Outbox(out)).await {
+    let outbox = Outbox { sender: out, timer: shared.timers.add(node) };
+    if let Ok((session, committed)) = AgentSession::open(shared, identity, peer, &mut incoming, outbox).await {
         // Every session ends with `Ended`.
         let _ = session.run(incoming, committed).await;
         tracing::debug!(%node, "session ended");
@@ -104,7 +111,7 @@ pub(crate) async fn session(
 struct AgentSession<'a> {
     shared: &'a Arc<Shared>,
     node: NodeId,
-    outbox: Outbox,
+    outbox: Outbox<'a>,
     agent: AgentView,
     mailbox: Mailbox<'a>,
     /// The agent can open tunnels. Agents of older releases cannot.
@@ -136,7 +143,7 @@ impl<'a> AgentSession<'a> {
         identity: Identity,
         peer: SocketAddr,
         incoming: &mut AgentStream,
-        outbox: Outbox,
+        outbox: Outbox<'a>,
     ) -> Result<(Self, mpsc::Receiver<u64>), Ended> {
         let node = identity.node;
         let redirect = || ManagerMessage::Redirect { leader: shared.leader_addr() };
@@ -227,6 +234,7 @@ impl<'a> AgentSession<'a> {
         let wake = self.mailbox.wake.clone();
         let mut changed = std::pin::pin!(wake.notified());
         let mut closed = false;
+        self.outbox.timer.set(heartbeat.deadline());
         loop {
             self.handle_next();
             if closed && self.handling.is_none() {
@@ -266,19 +274,24 @@ impl<'a> AgentSession<'a> {
                     let end = self.heard + self.heartbeats.pace.stretch(MAX_SILENCE);
                     silence.as_mut().reset(Some(shared.last_turn(end, HEARTBEAT)).filter(|at| *at > Instant::now()).unwrap_or(end));
                 }
-                () = heartbeat.as_mut() => {
-                    if let Some(advice) = self.heartbeats.advice(shared) {
-                        self.outbox.send(advice).await?;
-                    }
-                    heartbeat.as_mut().reset(self.heartbeats.next(shared));
-                    self.outbox.send(ManagerMessage::Heartbeat).await?;
-                }
+                () = heartbeat.as_mut() => heartbeat.as_mut().reset(self.send_heartbeat().await?),
                 () = changed.as_mut() => {
                     changed.set(wake.notified());
                     self.send_changes().await?;
                 }
             }
         }
+    }
+
+    /// Sends a heartbeat, and returns the time of the next one.
+    async fn send_heartbeat(&mut self) -> Result<Instant, Ended> {
+        if let Some(advice) = self.heartbeats.advice(self.shared) {
+            self.outbox.send(advice).await?;
+        }
+        self.outbox.send(ManagerMessage::Heartbeat).await?;
+        let next = self.heartbeats.next(self.shared);
+        self.outbox.timer.set(next);
+        Ok(next)
     }
 
     /// Processes a message, or queues it if the leader must handle it.
