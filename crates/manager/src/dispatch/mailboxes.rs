@@ -2,6 +2,7 @@
 //! wakes only these sessions. A slow session finds several updates merged into one.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ struct Unread {
     news: News,
     requests: Vec<ManagerMessage>,
     wake: Arc<Notify>,
+    has_news: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
@@ -66,23 +68,29 @@ impl Mailboxes {
     /// Returns the number of times that a session was woken.
     fn deliver(&self, update: &TableUpdate, store: &Arc<Store>, progress: &NetworkProgress) -> u32 {
         let mut state = lock(&self.state);
+        let previous = state.dispatched.views.store.clone();
         let sorted = state.dispatched.update(update, store);
         let (mut woken, mut confirming) = (0, Vec::new());
-        let mut leave = |(key, unread): (&(NodeId, u64), &mut Unread), news: &News| {
+        let mut leave = |(key, unread): (&(NodeId, u64), &mut Unread), news: &News, can_wait: bool| {
             unread.news.add(news);
-            unread.wake.notify_one();
+            unread.has_news.store(true, Ordering::Relaxed);
             confirming.extend(news.confirms.then_some(key.1));
-            woken += 1;
+            if !can_wait {
+                unread.wake.notify_one();
+                woken += 1;
+            }
         };
         if let Some(news) = &sorted.for_all {
-            state.sessions.iter_mut().for_each(|session| leave(session, news));
+            state.sessions.iter_mut().for_each(|session| leave(session, news, false));
         }
         for (node, news) in &sorted.by_node {
-            state.sessions.range_mut((*node, 0)..=(*node, u64::MAX)).for_each(|session| leave(session, news));
+            state.sessions.range_mut((*node, 0)..=(*node, u64::MAX)).for_each(|session| leave(session, news, sorted.can_wait(*node)));
         }
         // Still under the lock, so that no confirmation arrives before it is expected.
         progress.dispatched(store.applied(), sorted.is_awaited.then_some(&confirming[..]));
         self.index.send_replace(store.applied());
+        // Freeing old tables can take milliseconds, for which no session should wait.
+        drop((state, previous));
         woken
     }
 
@@ -97,7 +105,8 @@ impl Mailboxes {
         let mut state = lock(&self.state);
         let progress = progress.session();
         let key = (node, progress.number);
-        Mailbox { all: self, key, wake: state.sessions.entry(key).or_default().wake.clone(), progress }
+        let unread = state.sessions.entry(key).or_default();
+Mailbox { all: self, key, wake: unread.wake.clone(), has_news: unread.has_news.clone(), progress }
     }
 
     /// Passes a request to the sessions of a node, if this manager has any.
@@ -144,15 +153,22 @@ async fn gather(watcher: &mut Watcher, tables: &Tables, earliest: Instant) -> (T
 pub(super) struct Mailbox<'a> {
     all: &'a Mailboxes,
     key: (NodeId, u64),
-    /// Notified when there is something to take.
+    /// Notified when there is something to take before the next heartbeat.
     pub(super) wake: Arc<Notify>,
+    has_news: Arc<AtomicBool>,
     pub(super) progress: SessionProgress<'a>,
 }
 
 impl Mailbox<'_> {
+    /// True if news are waiting. Needs no lock, because it is called for each heartbeat.
+    pub(super) fn has_news(&self) -> bool {
+        self.has_news.load(Ordering::Relaxed)
+    }
+
     /// Empties the mailbox. Returns the state that includes its news, the news, and the requests.
     pub(super) fn take(&self, agent: &mut AgentView) -> (Current, News, Vec<ManagerMessage>) {
         let mut state = lock(&self.all.state);
+        self.has_news.store(false, Ordering::Relaxed);
         let current = agent.read(&mut state.dispatched);
         let unread = state.sessions.entry(self.key).or_default();
         (current, std::mem::take(&mut unread.news), std::mem::take(&mut unread.requests))
@@ -170,11 +186,31 @@ mod tests {
     use futures_util::FutureExt;
     use skep_raft::StateMachine;
     use skep_state::{Op, Transaction};
-    use skep_types::Time;
-    use skep_types::object::Node;
+    use skep_types::{ServiceId, TaskId, Time};
+    use skep_types::object::{Node, Task};
     use skep_types::spec::{Availability, Role};
 
     use super::*;
+
+    #[test]
+    fn only_new_tasks_for_many_nodes_wait_for_a_heartbeat() {
+        let (mailboxes, progress, mut store) = (Mailboxes::default(), NetworkProgress::default(), Store::default());
+        let session = mailboxes.open(NodeId(1), &progress);
+        let steps = [(1, 250, TaskState::Running, true), (2, 251, TaskState::Running, false), (2, 251, TaskState::Shutdown, true)];
+        for (service, nodes, desired, is_woken) in steps {
+            let put = |node| {
+                let mut task = Task::new(TaskId(1000 * service + node), ServiceId(service), "web");
+                (task.node, task.desired, task.status.state) = (Some(NodeId(node)), desired, TaskState::Assigned);
+                Op::PutTask(Box::new(task))
+            };
+            let transaction = Transaction::new(Time(1), vec![], (1..=nodes).map(put).collect());
+            let changes = store.apply(store.applied() + 1, &transaction).unwrap();
+            mailboxes.deliver(&TableUpdate::Changes(vec![Arc::new(changes)]), &Arc::new(store.clone()), &progress);
+            assert_eq!((session.wake.notified().now_or_never().is_some(), session.has_news()), (is_woken, true));
+            let (_, news, _) = session.take(&mut AgentView::new(NodeId(1), Role::Worker, vec![], 0, vec![]));
+            assert_eq!((news.tasks, session.has_news()), ([TaskId(1000 * service + 1)].into(), false));
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn gathered_changes_wake_only_the_sessions_concerned_and_only_once() {

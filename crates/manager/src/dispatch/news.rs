@@ -5,12 +5,16 @@ use std::sync::Arc;
 
 use skep_options::hosts;
 use skep_state::{Change, Store};
-use skep_types::object::Task;
+use skep_types::object::{Task, TaskState};
 use skep_types::{NodeId, ServiceId, TaskId};
 
 use super::views::{Concerned, Views};
 use super::{assignments, entry, progress};
 use crate::tables::TableUpdate;
+
+/// If an update has news for more nodes than this, new tasks wait for the next heartbeats. That spreads the work, and a node gets several
+/// tasks in one message. Wake-ups would otherwise cost more than the tasks themselves.
+const MANY_NODES: usize = 250;
 
 /// The changes for one node since its session last read them. The data plane, the role, the certificates and the list of managers are
 /// compared each time, so they are not listed.
@@ -40,6 +44,8 @@ impl News {
 pub(super) struct SortedNews {
     pub(super) for_all: Option<News>,
     pub(super) by_node: BTreeMap<NodeId, News>,
+    /// The nodes with other news than new tasks of services.
+    prompt: BTreeSet<NodeId>,
     /// A task or an order of a certificate waits for confirmations.
     pub(super) is_awaited: bool,
 }
@@ -54,6 +60,13 @@ pub(super) struct Dispatched {
 /// The fields of a task on which its assignment and its files depend. Most status reports change none of them.
 fn assigned(t: &Task) -> impl PartialEq + '_ {
     (t.node, t.desired, t.revision, &t.host_ports, assignments::is_assigned(t), t.status.state.is_terminal())
+}
+
+/// Returns the node and the task if the change assigns a task of a service.
+fn new_task(change: &Change) -> Option<(NodeId, TaskId)> {
+    let Change::Task { old, new: Some(task), .. } = change else { return None };
+    let is_new = task.status.state == TaskState::Assigned && !old.as_deref().is_some_and(assignments::is_assigned);
+    (is_new && !task.is_container()).then_some((task.node?, task.id))
 }
 
 /// The ports of a service, which are part of its tasks' assignments.
@@ -88,7 +101,13 @@ impl Dispatched {
 }
 
 impl SortedNews {
+    /// True if the news in `by_node` can wait for the next heartbeat of this node.
+    pub(super) fn can_wait(&self, node: NodeId) -> bool {
+        self.by_node.len() > MANY_NODES && !self.prompt.contains(&node)
+    }
+
     fn of(&mut self, node: NodeId) -> &mut News {
+        self.prompt.insert(node);
         self.by_node.entry(node).or_default()
     }
 
@@ -98,6 +117,10 @@ impl SortedNews {
             self.is_awaited = true;
         }
         self.is_awaited |= entry::is_awaited(change);
+        if let Some((node, task)) = new_task(change) {
+            self.by_node.entry(node).or_default().tasks.insert(task);
+            return;
+        }
         match change {
             Change::Task { old, new, .. } if old.as_deref().map(assigned) != new.as_deref().map(assigned) => {
                 old.iter().chain(new).for_each(|task| self.add_task(task));

@@ -283,12 +283,15 @@ impl<'a> AgentSession<'a> {
         }
     }
 
-    /// Sends a heartbeat, and returns the time of the next one.
+    /// Sends a heartbeat and the news that have waited for it. Returns the time of the next one.
     async fn send_heartbeat(&mut self) -> Result<Instant, Ended> {
         if let Some(advice) = self.heartbeats.advice(self.shared) {
             self.outbox.send(advice).await?;
         }
         self.outbox.send(ManagerMessage::Heartbeat).await?;
+        if self.mailbox.has_news() {
+ self.send_changes().await?;
+}
         let next = self.heartbeats.next(self.shared);
         self.outbox.timer.set(next);
         Ok(next)
