@@ -20,6 +20,8 @@ use crate::topics::Topics;
 const MAX_DIRTY: usize = 10_000;
 /// The limit grows by this number for each node, because planning everything then costs more, too.
 const DIRTY_PER_NODE: usize = 20;
+/// A larger transaction is applied to a copy of the tables. Otherwise, all their readers would block for milliseconds.
+const MAX_OPS_IN_PLACE: usize = 64;
 
 /// The result of applying a log entry.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -233,11 +235,16 @@ impl StateMachine for Tables {
         let applied = match transaction {
             Err(e) => AppliedEntry::Unreadable(e.to_string()),
             Ok(t) => {
-                let mut current = lock(&self.store);
-                let store = Arc::make_mut(&mut current);
-                let outcome = store.apply(index, &t);
+                // Declared before the lock, so that the previous tables are freed after its release.
+                let mut copy = (t.ops.len() > MAX_OPS_IN_PLACE).then(|| Tables::snapshot(self));
+                let outcome = copy.as_mut().map(|copy| Arc::make_mut(copy).apply(index, &t));
+                let mut store = lock(&self.store);
+                if let Some(copy) = &mut copy {
+                    std::mem::swap(&mut *store, copy);
+                }
+                let outcome = outcome.unwrap_or_else(|| Arc::make_mut(&mut store).apply(index, &t));
                 if let Some(o) = &self.observer {
-                    o.applied(index, bytes, &t, outcome.as_deref(), store);
+                    o.applied(index, bytes, &t, outcome.as_deref(), &store);
                 }
                 match outcome {
                     Err(e) => AppliedEntry::Refused(e),
