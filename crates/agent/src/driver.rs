@@ -60,6 +60,11 @@ pub(crate) fn is_out_of_service(status: &TaskStatus) -> bool {
     status.state.is_terminal() || status.draining
 }
 
+/// True if the next state follows without any work. The current one is then neither stored nor reported.
+fn is_passing(machine: &Machine) -> bool {
+    machine.next() == Step::Advance
+}
+
 /// Starts a task's container with its secrets and configs.
 async fn start(executor: &dyn Executor, assignment: &Assignment, stored: &TaskFiles) -> Result<Started, ExecError> {
     let files = stored.wait(assignment.task.id, &assignment.spec.container.files).await?;
@@ -76,11 +81,11 @@ fn ended(turn: ContainerEvent) -> Outcome {
 
 impl Driver {
     pub(crate) async fn run(mut self) {
+        let mut m = Machine::new(&self.assignment.task);
         // A new task is stored here and not in the session, because heartbeats must not wait for the disk.
-        if self.files.tasks_status(self.assignment.task.id).as_ref() != Some(&self.assignment.task.status) {
+        if !is_passing(&m) && self.files.tasks_status(self.assignment.task.id).as_ref() != Some(&self.assignment.task.status) {
             self.files.put_task(&self.assignment);
         }
-        let mut m = Machine::new(&self.assignment.task);
         loop {
             let target = *self.target.borrow_and_update();
             match target {
@@ -99,14 +104,14 @@ impl Driver {
                 }
                 Step::Advance => {
                     m.advance(self.clock.now());
-                    self.note(m.status());
+                    self.note(&m);
                 }
                 _ => {
                     let Some(outcome) = self.act(step, &mut m).await else { continue };
                     let before = m.status().clone();
                     let again = m.outcome(step, outcome, self.clock.now());
                     if *m.status() != before {
-                        self.note(m.status());
+                        self.note(&m);
                     }
                     if again {
                         tokio::select! {
@@ -197,7 +202,7 @@ impl Driver {
                 event = &mut end => return event.map_or_else(failed, ended),
                 () = executor.wait_until_busy_is(id, next), if self.assignment.spec.can_be_busy => machine.set_busy(next),
             }
-            self.note(machine.status());
+            self.note(machine);
         }
     }
 
@@ -207,7 +212,11 @@ impl Driver {
         self.executor.shutdown(self.assignment.task.id, grace).await
     }
 
-    fn note(&mut self, status: &TaskStatus) {
+    fn note(&mut self, machine: &Machine) {
+        if is_passing(machine) {
+            return;
+        }
+        let status = machine.status();
         self.assignment.task.status = status.clone();
         if let DesiredTask::Desired(d) = *self.target.borrow() {
             self.assignment.task.desired = d;

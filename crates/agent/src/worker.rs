@@ -142,7 +142,10 @@ impl Worker {
                 _ => self.spawn(a),
             }
         }
-        self.tasks.retain(|_, r| !r.join.is_finished());
+        // Only the drivers of removed tasks end.
+        if self.tasks.len() > self.sent.len() {
+            self.tasks.retain(|_, r| !r.join.is_finished());
+        }
     }
 
     /// Removes tasks that no longer exist in the swarm.

@@ -29,7 +29,16 @@ fn sign(shared: &Shared, store: &Store, csr: &str, node: NodeId, role: Role) -> 
     let issued_at = shared.clock.now();
     let chain = root.issue(csr, &who, system(issued_at), c.spec.node_cert_expiry).map_err(invalid)?;
     let unlock_key = if role == Role::Manager { c.unlock_key.clone() } else { Secret::default() };
-    Ok(IssuedCertificate { node, cluster: c.id, role, chain, issued_at, unlock_key, unlock_version: c.meta.version, pace: shared.pace() })
+    Ok(IssuedCertificate {
+        node,
+        cluster: c.id,
+        role,
+        chain,
+        issued_at,
+        unlock_key,
+        unlock_version: c.meta.version,
+        pace: shared.pace(),
+    })
 }
 
 /// Converts a time for the certificate library.

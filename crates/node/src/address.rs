@@ -53,7 +53,8 @@ mod tests {
             availability: Availability::Active,
             raft_id: 1,
             raft_joined: true,
-            managers: vec![], pace: Default::default(),
+            managers: vec![],
+            pace: Default::default(),
         }
     }
 

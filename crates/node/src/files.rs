@@ -9,8 +9,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use skep_types::pace::Pace;
 use skep_types::control::AdvertiseFrom;
+use skep_types::pace::Pace;
 use skep_types::spec::{Availability, Role};
 use skep_types::{ClusterId, NodeId};
 

@@ -5,12 +5,12 @@ use std::net::Ipv6Addr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use skep_types::pace::Pace;
 use skep_manager::{Bootstrap, ManagerError};
 use skep_pki::{Identity, JoinToken, RootCa, UnlockKey};
 use skep_types::clock::Clock;
 use skep_types::control::{CertificateRequest, Code, ControlError, InitRequest, IssuedCertificate, JoinRequest, LocalState};
 use skep_types::object::Version;
+use skep_types::pace::Pace;
 use skep_types::session::AgentMessage;
 use skep_types::spec::Role;
 use skep_types::{ClusterId, NodeId, Secret, Time, hostport};
@@ -139,7 +139,8 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         issued_at: skep_types::Time::default(),
         unlock_key: unlock_key.clone(),
         // Lower than any version that the replicated state assigns.
-        unlock_version: Version(1), pace: Pace::FASTEST,
+        unlock_version: Version(1),
+        pace: Pace::FASTEST,
     };
     let keys = Keys::new(root.cert_pem().to_owned(), &cert, key)?;
     let mut disk = NodeRecord {
@@ -153,7 +154,8 @@ async fn found(shared: &Arc<NodeContext>, r: InitRequest) -> Result<RunningNode,
         availability: r.availability,
         raft_id: raft_id()?,
         raft_joined: true,
-        managers: vec![], pace: cert.pace,
+        managers: vec![],
+        pace: cert.pace,
     };
     let tls = enter(shared, &keys)?;
     let part = ManagerPart::start(shared, &disk, &keys, &tls).await?;
@@ -268,7 +270,8 @@ async fn enter_by_token(
         raft_id: raft_id()?,
         raft_joined: false,
         // Their IDs are learned in the first session.
-        managers: remotes.iter().map(|a| (NodeId::default(), a.clone())).collect(), pace: cert.pace,
+        managers: remotes.iter().map(|a| (NodeId::default(), a.clone())).collect(),
+        pace: cert.pace,
     };
     let keys = Keys::new(root, &cert, key)?;
     let tls = Tls::new(&keys.credentials()).map_err(|e| internal("use certificates", e))?;

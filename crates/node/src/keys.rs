@@ -193,7 +193,8 @@ mod tests {
             chain: "CHAIN".into(),
             issued_at: Time(1),
             unlock_key: Secret(unlock.into()),
-            unlock_version: Version(version), pace: Default::default(),
+            unlock_version: Version(version),
+            pace: Default::default(),
         }
     }
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use skep_types::pace::Pace;
 use skep_manager::{Restored, force_single};
 use skep_pki::{Identity, RootCa, UnlockKey, read_backup};
 use skep_types::NodeId;
 use skep_types::control::{ControlError, InitRequest, IssuedCertificate, LocalState, RestoreRequest};
+use skep_types::pace::Pace;
 use skep_types::spec::{Availability, Role};
 use skep_wire::Tls;
 
@@ -126,7 +126,8 @@ async fn from_backup(shared: &Arc<NodeContext>, r: RestoreRequest) -> Result<Run
         chain: root.issue(&csr, &who, SystemTime::now(), c.spec.node_cert_expiry).map_err(pki)?,
         issued_at: skep_types::Time::default(),
         unlock_key: c.unlock_key.clone(),
-        unlock_version: c.meta.version, pace: Pace::FASTEST,
+        unlock_version: c.meta.version,
+        pace: Pace::FASTEST,
     };
     let keys = Keys::new(c.root_ca_cert.clone(), &cert, key)?;
     let disk = NodeRecord {
@@ -141,7 +142,8 @@ async fn from_backup(shared: &Arc<NodeContext>, r: RestoreRequest) -> Result<Run
         availability: Availability::Active,
         raft_id: raft_id()?,
         raft_joined: true,
- pace: cert.pace,    };
+        pace: cert.pace,
+    };
     let tls = enter(shared, &keys)?;
     let config = ManagerPart::config(shared, &disk, &keys, &tls)?;
     restored.found(&config, disk.availability).map_err(|e| internal("restore", e))?;

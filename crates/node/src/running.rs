@@ -183,7 +183,8 @@ pub(crate) async fn start_agent(
         uplink: Arc::new(HostUplink { remote: TlsUplink(tls.clone()), local: Arc::clone(&shared.local) }),
         clock: Arc::new(SystemClock),
         managers,
-        addr: disk.data_path, pace: disk.pace,
+        addr: disk.data_path,
+        pace: disk.pace,
         availability: disk.availability,
         executor: shared.executor.clone(),
     };

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use skep_types::pace::Pace;
 use skep_agent::{Agent, AgentConfig, AgentEvent};
 use skep_manager::{Bootstrap, Manager, ManagerConfig};
 use skep_pki::Identity;
@@ -16,6 +15,7 @@ use skep_raft::{KeyRing, LogKey, Turns};
 use skep_types::clock::Clock;
 use skep_types::control::{CertificateRequest, ControlError};
 use skep_types::object::DaemonStop;
+use skep_types::pace::Pace;
 use skep_types::spec::{Availability, ClusterSpec, Role};
 use skep_types::sync::lock;
 use skep_types::{ClusterId, Ipv4Net, NodeId};
@@ -289,7 +289,8 @@ impl Host {
             managers,
             addr: Some([10, 0, 0, u8::try_from(self.index + 1).unwrap_or(255)].into()),
             availability: Availability::Active,
-            executor: Arc::new(self.executor.clone()), pace: Pace::FASTEST,
+            executor: Arc::new(self.executor.clone()),
+            pace: Pace::FASTEST,
         };
         let (agent, events) = Agent::start(config).await;
         {

@@ -40,7 +40,8 @@ impl Handler for Echo {
             chain,
             issued_at: Time(1),
             unlock_key: Default::default(),
-            unlock_version: Default::default(), pace: Default::default(),
+            unlock_version: Default::default(),
+            pace: Default::default(),
         })
     }
     async fn renew(&self, who: Identity, _: String) -> Result<IssuedCertificate, ControlError> {

@@ -207,7 +207,8 @@ async fn start(manager: &Arc<Manager>, host: &Arc<SlowHost>, written: &watch::Se
         managers: vec![(NodeId(1), "m".to_owned())],
         addr: None,
         availability: Availability::Active,
-        executor: host.clone(), pace: Pace::FASTEST,
+        executor: host.clone(),
+        pace: Pace::FASTEST,
     };
     Agent::start(config).await.0
 }

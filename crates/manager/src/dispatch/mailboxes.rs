@@ -84,7 +84,10 @@ impl Mailboxes {
             state.sessions.iter_mut().for_each(|session| leave(session, news, false));
         }
         for (node, news) in &sorted.by_node {
-            state.sessions.range_mut((*node, 0)..=(*node, u64::MAX)).for_each(|session| leave(session, news, sorted.can_wait(*node)));
+            state
+                .sessions
+                .range_mut((*node, 0)..=(*node, u64::MAX))
+                .for_each(|session| leave(session, news, sorted.can_wait(*node)));
         }
         // Still under the lock, so that no confirmation arrives before it is expected.
         progress.dispatched(store.applied(), sorted.is_awaited.then_some(&confirming[..]));
@@ -106,7 +109,7 @@ impl Mailboxes {
         let progress = progress.session();
         let key = (node, progress.number);
         let unread = state.sessions.entry(key).or_default();
-Mailbox { all: self, key, wake: unread.wake.clone(), has_news: unread.has_news.clone(), progress }
+        Mailbox { all: self, key, wake: unread.wake.clone(), has_news: unread.has_news.clone(), progress }
     }
 
     /// Passes a request to the sessions of a node, if this manager has any.
@@ -186,9 +189,9 @@ mod tests {
     use futures_util::FutureExt;
     use skep_raft::StateMachine;
     use skep_state::{Op, Transaction};
-    use skep_types::{ServiceId, TaskId, Time};
     use skep_types::object::{Node, Task};
     use skep_types::spec::{Availability, Role};
+    use skep_types::{ServiceId, TaskId, Time};
 
     use super::*;
 
@@ -196,7 +199,8 @@ mod tests {
     fn only_new_tasks_for_many_nodes_wait_for_a_heartbeat() {
         let (mailboxes, progress, mut store) = (Mailboxes::default(), NetworkProgress::default(), Store::default());
         let session = mailboxes.open(NodeId(1), &progress);
-        let steps = [(1, 250, TaskState::Running, true), (2, 251, TaskState::Running, false), (2, 251, TaskState::Shutdown, true)];
+        let steps =
+            [(1, 250, TaskState::Running, true), (2, 251, TaskState::Running, false), (2, 251, TaskState::Shutdown, true)];
         for (service, nodes, desired, is_woken) in steps {
             let put = |node| {
                 let mut task = Task::new(TaskId(1000 * service + node), ServiceId(service), "web");

@@ -290,8 +290,8 @@ impl<'a> AgentSession<'a> {
         }
         self.outbox.send(ManagerMessage::Heartbeat).await?;
         if self.mailbox.has_news() {
- self.send_changes().await?;
-}
+            self.send_changes().await?;
+        }
         let next = self.heartbeats.next(self.shared);
         self.outbox.timer.set(next);
         Ok(next)

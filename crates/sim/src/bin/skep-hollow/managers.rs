@@ -6,11 +6,11 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use skep_types::pace::Pace;
 use skep_manager::{Bootstrap, DirStorage, HostTimeZones, KeyRing, LogKey, Manager, ManagerConfig, TlsLinks, Turns};
 use skep_pki::{JoinToken, RootCa};
 use skep_types::clock::Clock;
 use skep_types::control::CertificateRequest;
+use skep_types::pace::Pace;
 use skep_types::spec::{Availability, ClusterSpec, Role};
 use skep_types::{ClusterId, Ipv4Net, NodeId, Secret};
 use skep_wire::{Credentials, Identity, Server, SystemClock, Tls, fetch_root, request_certificate};
@@ -47,8 +47,8 @@ impl LocalManager {
         let runtime = tokio::runtime::Handle::clone(&threads);
         let start = async move {
             let socket = TcpSocket::new_v4()?;
-socket.bind((listen, 0).into())?;
-let listener = socket.listen(BACKLOG)?;
+            socket.bind((listen, 0).into())?;
+            let listener = socket.listen(BACKLOG)?;
             let addr = listener.local_addr()?.to_string();
             let (tls, log, events) =
                 (Tls::new(&credentials)?, TempDir::with_prefix("skep-hollow-")?, broadcast::Sender::new(EVENTS));

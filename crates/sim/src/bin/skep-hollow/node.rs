@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::StreamExt;
-use skep_types::pace::Pace;
 use skep_agent::{
     Agent, AgentConfig, ContainerEvent, ExecError, Executor, FileStore, ObservedTask, Started, TaskExit, TlsUplink, Uplink,
 };
@@ -21,6 +20,7 @@ use skep_types::host::{LogOptions, LogRecord};
 use skep_types::load::TaskLoad;
 use skep_types::logs::LogMessage;
 use skep_types::object::{ContainerStatus, NodeDescription, OBJECT_FORMAT};
+use skep_types::pace::Pace;
 use skep_types::session::{AgentMessage, ManagerMessage};
 use skep_types::spec::Availability;
 use skep_types::sync::lock;
@@ -77,7 +77,13 @@ impl Network {
 }
 
 /// Starts the agent of a node, and waits for its session. Without `tls`, sessions use channels.
-pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity, tls: Option<Tls>, pace: Pace) -> Result<Agent> {
+pub(crate) async fn start(
+    network: Arc<Network>,
+    number: u32,
+    identity: Identity,
+    tls: Option<Tls>,
+    pace: Pace,
+) -> Result<Agent> {
     let addr = Ipv4Addr::from(u32::from(FIRST_ADDRESS) + number);
     let managers = lock(&network.managers).iter().map(|(addr, (node, _))| (*node, addr.clone())).collect();
     let session = (number as usize).checked_rem(network.threads.len()).map(|index| network.threads[index].clone());
@@ -87,7 +93,8 @@ pub(crate) async fn start(network: Arc<Network>, number: u32, identity: Identity
         uplink: Arc::new(CountedUplink { network, identity, addr, tls: tls.map(TlsUplink) }),
         clock: Arc::new(SystemClock),
         managers,
-        addr: Some(addr), pace,
+        addr: Some(addr),
+        pace,
         availability: Availability::Active,
         executor: Arc::new(HollowHost { number, session, running: watch::Sender::default() }),
     };
