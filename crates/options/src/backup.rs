@@ -37,7 +37,13 @@ pub fn first_label(labels: &Labels) -> Option<&str> {
 /// True if the backups of a service need this secret.
 #[must_use]
 pub fn uses_file(labels: &Labels, kind: FileKind, name: &str) -> bool {
-    kind == FileKind::Secret && labels.get(SECRET).is_some_and(|used| used.trim() == name)
+    kind == FileKind::Secret && used_secret(labels) == Some(name)
+}
+
+/// Returns the name of the secret that the backups of a service need.
+#[must_use]
+pub fn used_secret(labels: &Labels) -> Option<&str> {
+    labels.get(SECRET).map(|name| name.trim())
 }
 
 /// When and how a service is backed up.

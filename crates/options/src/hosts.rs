@@ -192,12 +192,14 @@ pub fn has_host(spec: &ServiceSpec) -> bool {
 /// True if the host names of a service need this secret or config.
 #[must_use]
 pub fn uses_file(spec: &ServiceSpec, kind: FileKind, name: &str) -> bool {
-    let keys = match kind {
-        FileKind::Secret => &[CERTIFICATE, AUTH][..],
-        FileKind::Config => &[PAUSE],
-    };
-    keys.iter().any(|key| spec.labels.get(*key).is_some_and(|used| used == name))
-        || kind == FileKind::Secret && spec.traefik.iter().any(|options| options.rules.auth.as_deref() == Some(name))
+    used_files(spec).any(|used| used == (kind, name))
+}
+
+/// Returns the secrets and configs that the host names of a service need.
+pub fn used_files(spec: &ServiceSpec) -> impl Iterator<Item = (FileKind, &str)> {
+    let keys = [(FileKind::Secret, CERTIFICATE), (FileKind::Secret, AUTH), (FileKind::Config, PAUSE)];
+    let users = spec.traefik.iter().filter_map(|options| Some((FileKind::Secret, options.rules.auth.as_deref()?)));
+    keys.into_iter().filter_map(|(kind, key)| Some((kind, spec.labels.get(key)?.as_str()))).chain(users)
 }
 
 /// Returns the host names of a requested spec, in groups with the same options. Only Traefik's labels can result in several groups. For a

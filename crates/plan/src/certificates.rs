@@ -165,7 +165,7 @@ pub fn unused_users(store: &Store) -> Vec<Op> {
         specs.any(|spec| hosts::uses_file(spec, FileKind::Secret, name))
     };
     let lists = store.files(FileKind::Secret).filter(|file| file.is_managed() && file.spec.name.starts_with(USERS));
-    let unused = lists.filter(|file| !store.services().any(|service| uses(service, &file.spec.name)));
+    let unused = lists.filter(|file| !store.services_naming(file).any(|service| uses(service, &file.spec.name)));
     unused.take(MAX_CHANGES).map(|file| Op::DeleteFile(file.id)).collect()
 }
 

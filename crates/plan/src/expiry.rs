@@ -130,7 +130,7 @@ fn is_network_used(store: &Store, id: NetworkId) -> bool {
 }
 
 fn is_file_used(store: &Store, file: &StoredFile) -> bool {
-    store.services().any(|service| {
+    store.services_naming(file).any(|service| {
         uses_file(&service.spec, file.spec.kind, &file.spec.name)
             || service.spec.task.container.files.iter().any(|used| used.id == file.id)
     })

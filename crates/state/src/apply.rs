@@ -14,7 +14,7 @@ use skep_types::site::Issuer;
 use skep_types::spec::TaskSpec;
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
-use crate::{Change, Op, Rejection, Store, Transaction};
+use crate::{ServiceTag, Change, Op, Rejection, Store, Transaction};
 
 /// Data that is needed to undo an operation, in addition to its [`Change`].
 enum UndoData {
@@ -239,7 +239,7 @@ impl Store {
     }
 
     fn delete_network(&mut self, id: NetworkId) -> Result<Option<Change>, Rejection> {
-        self.check_unused(|s| s.spec.task.networks.iter().any(|n| n.target == id))?;
+        self.check_unused(ServiceTag::Network(id), |s| s.spec.task.networks.iter().any(|n| n.target == id))?;
         if let Some((node, held)) = self.attached(id).next() {
             return Err(Rejection::Attached { node, container: held.container.chars().take(12).collect() });
         }
@@ -262,9 +262,10 @@ impl Store {
     }
 
     fn delete_file(&mut self, id: FileId) -> Result<Option<Change>, Rejection> {
-        self.check_unused(|s| s.spec.task.container.files.iter().any(|f| f.id == id))?;
+        self.check_unused(ServiceTag::File(id), |_| true)?;
         if let Some(file) = self.files.get(&id).cloned() {
-            self.check_unused(|s| hosts::uses_file(&s.spec, file.spec.kind, &file.spec.name))?;
+            let tag = ServiceTag::FileName(file.spec.name.clone());
+self.check_unused(tag, |s| hosts::uses_file(&s.spec, file.spec.kind, &file.spec.name))?;
         }
         let Some(old) = self.files.remove(&id) else { return Ok(None) };
         self.index.remove_file(&old);
@@ -336,8 +337,8 @@ impl Store {
 
     /// Rejects the removal of an object that a service uses. The service may have been created after the removal was
     /// requested.
-    fn check_unused(&self, by: impl Fn(&Service) -> bool) -> Result<(), Rejection> {
-        match self.services.values().find(|s| by(s)) {
+    fn check_unused(&self, tag: ServiceTag, by: impl Fn(&Service) -> bool) -> Result<(), Rejection> {
+        match self.services_with(tag).find(|s| by(s)) {
             Some(s) => Err(Rejection::InUse { by: s.id }),
             None => Ok(()),
         }

@@ -1,14 +1,16 @@
 //! Finds nodes and services by their properties, and counts tasks, without a loop over a table.
 
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use skep_options::hosts::traefik;
+use skep_options::hosts::{self, traefik};
+use skep_types::file::StoredFile;
 use skep_types::history::STACK_LABEL;
-use skep_types::object::{Node, Service, Task, TaskState};
+use skep_types::object::{Network, Node, Service, Task, TaskState};
 use skep_types::spec::{Availability, Protocol, Role};
 use skep_types::wireguard::PublicKey;
-use skep_types::{NetworkId, NodeId, ServiceId};
+use skep_types::{FileId, NetworkId, NodeId, ServiceId};
 
 use crate::Store;
 
@@ -81,12 +83,16 @@ pub enum ServiceTag {
     Port(Protocol, u16),
     /// A network that its spec names, or on which it has a virtual address.
     Network(NetworkId),
+    /// A secret or config that its containers get.
+    File(FileId),
+    /// The name of a secret or config in its labels, or in those of its previous spec.
+    FileName(String),
 }
 
 impl ServiceTag {
     pub(crate) fn of(service: &Service) -> impl Iterator<Item = Self> {
         let (spec, labels) = (&service.spec, &service.spec.labels);
-        let mut specs = std::iter::once(spec).chain(service.previous_spec.as_deref());
+        let specs = std::iter::once(spec).chain(service.previous_spec.as_deref());
         let tags = [
             spec.mode.is_global().then_some(Self::Global),
             skep_options::follows_jobs(labels).then_some(Self::Follower),
@@ -96,14 +102,17 @@ impl ServiceTag {
             service.backup.is_some().then_some(Self::Backups),
             service.scale.is_some().then_some(Self::Scaled),
             labels.contains_key(skep_options::EXPIRES).then_some(Self::Expiring),
-            specs.any(|spec| traefik::has_labels(&spec.labels)).then_some(Self::Traefik),
+            specs.clone().any(|spec| traefik::has_labels(&spec.labels)).then_some(Self::Traefik),
             labels.get(STACK_LABEL).filter(|name| !name.is_empty()).cloned().map(Self::Stack),
             spec.task.container.image.split_once('@').map(|(_, digest)| Self::Digest(digest.to_owned())),
         ];
         let ports = service.ports.iter().map(|port| Self::Port(port.protocol, port.published));
         let networks =
             spec.task.networks.iter().map(|network| network.target).chain(service.vips.iter().map(|vip| vip.network));
-        tags.into_iter().flatten().chain(ports).chain(networks.map(Self::Network))
+        let files = spec.task.container.files.iter().map(|file| Self::File(file.id));
+        let names = specs.flat_map(hosts::used_files).map(|(_, name)| name).chain(skep_options::backup::used_secret(labels));
+        let files = files.chain(names.map(|name| Self::FileName(name.to_owned())));
+        tags.into_iter().flatten().chain(ports).chain(networks.map(Self::Network)).chain(files)
     }
 }
 
@@ -148,6 +157,42 @@ impl Store {
     pub fn services_with(&self, tag: ServiceTag) -> impl Iterator<Item = &Arc<Service>> {
         let range = (tag.clone(), ServiceId(0))..=(tag, ServiceId(u128::MAX));
         self.index.service_tags.range(range).filter_map(|(_, id)| self.services.get(id))
+    }
+
+    /// The services that may need a secret or config. A service can appear twice.
+    pub fn services_naming(&self, file: &StoredFile) -> impl Iterator<Item = &Arc<Service>> {
+        self.services_with(ServiceTag::File(file.id)).chain(self.services_with(ServiceTag::FileName(file.spec.name.clone())))
+    }
+
+    /// The nodes with ids in a range.
+    pub fn nodes_in(&self, ids: RangeInclusive<u128>) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes.range(NodeId(*ids.start())..=NodeId(*ids.end())).map(|(_, node)| node)
+    }
+
+    /// The services with ids in a range.
+    pub fn services_in(&self, ids: RangeInclusive<u128>) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.range(ServiceId(*ids.start())..=ServiceId(*ids.end())).map(|(_, service)| service)
+    }
+
+    /// The networks with ids in a range.
+    pub fn networks_in(&self, ids: RangeInclusive<u128>) -> impl Iterator<Item = &Arc<Network>> {
+        self.networks.range(NetworkId(*ids.start())..=NetworkId(*ids.end())).map(|(_, network)| network)
+    }
+
+    /// The secrets and configs with ids in a range.
+    pub fn files_in(&self, ids: RangeInclusive<u128>) -> impl Iterator<Item = &Arc<StoredFile>> {
+        self.files.range(FileId(*ids.start())..=FileId(*ids.end())).map(|(_, file)| file)
+    }
+
+    /// The tasks with ids in a range. Compares all ids, because tasks have another order, and a further index would slow down each start.
+    pub fn tasks_in(&self, ids: RangeInclusive<u128>) -> impl Iterator<Item = &Arc<Task>> {
+        // The braces copy the field, which is not aligned.
+        self.tasks.iter().filter(move |(id, _)| ids.contains(&{ id.0 })).map(|(_, task)| task)
+    }
+
+    /// The removed services that still have tasks.
+    pub fn removed_services(&self) -> impl Iterator<Item = ServiceId> {
+        self.services_with_tasks(ServiceId(0), usize::MAX).into_iter().filter(|id| self.service(*id).is_none())
     }
 
     /// The number of tasks in each class that has any, ordered by service.

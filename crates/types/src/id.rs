@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -54,6 +55,16 @@ fn decode(text: &str) -> Result<u128, InvalidId> {
     let part = |bytes: &[u8]| bytes.iter().try_fold(0, digit).map(u128::from).ok_or_else(bad);
     let value = part(first)? * GROUP + part(&rest[..GROUP_LEN])?;
     value.checked_mul(GROUP).and_then(|v| v.checked_add(part(&rest[GROUP_LEN..]).ok()?)).ok_or_else(bad)
+}
+
+/// Returns the values of all ids that begin with a text. `None` if the text is empty, or if no id begins with it.
+#[must_use]
+pub fn with_prefix(prefix: &str) -> Option<RangeInclusive<u128>> {
+    if prefix.is_empty() {
+        return None;
+    }
+    let first = decode(&format!("{prefix:0<LEN$}")).ok()?;
+    Some(first..=decode(&format!("{prefix:z<LEN$}")).unwrap_or(u128::MAX))
 }
 
 /// Converts the digits, which are always ASCII, to text.

@@ -132,9 +132,10 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
                 hosts::uses_file(&x.spec, kind, name) || skep_options::backup::uses_file(&x.spec.labels, kind, name)
             };
             let names = |x: &&Arc<Service>| is_of_label(x) || x.spec.task.container.files.iter().any(|f| f.id == old.id);
-            let mut users: Vec<&str> = store.services().filter(names).map(|x| x.spec.name.as_str()).collect();
+            let mut users: Vec<&str> = store.services_naming(&old).filter(names).map(|x| x.spec.name.as_str()).collect();
             if !users.is_empty() {
                 users.sort_unstable();
+users.dedup();
                 let services = if users.len() == 1 { "service" } else { "services" };
                 let (kind, name, users) = (kind.as_str(), &old.spec.name, users.join(", "));
                 return Err(invalid(format!("{kind} '{name}' is in use by the following {services}: {users}")).into());

@@ -1,40 +1,33 @@
 //! Finds an object by its full id, its exact name or a unique id prefix. Ambiguous references are rejected.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use skep_state::{NodeTag, Store};
 use skep_types::control::{Code, ControlError};
 use skep_types::file::{FileKind, StoredFile};
-use skep_types::object::{Network, Node, Service, Task};
-
-/// The object with a full id, and the one with a unique name, found through the indexes of the store.
-struct Exact<'a, T> {
-    by_id: Option<&'a Arc<T>>,
-    by_name: Option<&'a Arc<T>>,
-}
+use skep_types::object::{Network, Node, Service, SlotKey, Task};
+use skep_types::{ServiceId, id};
 
 /// Finds the object that `target` refers to. A full id takes precedence over a name, and a name over an id prefix: names can
 /// look like ids, and must not hide the objects with these ids.
-fn find<'a, T: 'a>(
+fn find<'a, T: 'a, I: Iterator<Item = &'a Arc<T>>>(
     kind: &str,
     target: &str,
-    exact: Exact<'a, T>,
-    all: impl Iterator<Item = &'a Arc<T>>,
-    id: impl Fn(&T) -> String,
-    names: impl Fn(&T) -> Vec<String>,
+    by_id: Option<&'a Arc<T>>,
+    by_name: impl IntoIterator<Item = &'a Arc<T>>,
+    with_ids: impl FnOnce(RangeInclusive<u128>) -> I,
 ) -> Result<Arc<T>, ControlError> {
-    if let Some(found) = exact.by_id.or(exact.by_name) {
+    if let Some(found) = by_id {
         return Ok(found.clone());
     }
-    let (mut by_name, mut by_prefix) = (Vec::new(), Vec::new());
-    for object in all {
-        if names(object).iter().any(|n| n == target) {
-            by_name.push(object);
-        } else if !target.is_empty() && id(object).starts_with(target) {
-            by_prefix.push(object);
-        }
+    let mut found: Vec<_> = by_name.into_iter().collect();
+    // A range of one id is a full id.
+    if found.is_empty()
+        && let Some(ids) = id::with_prefix(target).filter(|ids| ids.start() < ids.end())
+    {
+        found.extend(with_ids(ids));
     }
-    let found = if by_name.is_empty() { by_prefix } else { by_name };
     match found.as_slice() {
         [] => Err(ControlError::new(Code::NotFound, format!("{kind} {target} not found"))),
         [object] => Ok((*object).clone()),
@@ -48,48 +41,63 @@ fn find<'a, T: 'a>(
 /// Finds a node. Names of nodes are not unique.
 pub(crate) fn node(store: &Store, target: &str) -> Result<Arc<Node>, ControlError> {
     let is_named = |n: &&Arc<Node>| n.description.hostname == target || n.spec.name.as_deref() == Some(target);
-    let named: Vec<_> = store.nodes_with(NodeTag::Name(target.to_lowercase())).filter(is_named).collect();
-    let by_name = if let [only] = named[..] { Some(only) } else { None };
-    let exact = Exact { by_id: target.parse().ok().and_then(|id| store.node(id)), by_name };
-    let names = |n: &Node| n.spec.name.iter().cloned().chain([n.description.hostname.clone()]).collect();
-    find("node", target, exact, store.nodes(), |n| n.id.to_string(), names)
+    let named = store.nodes_with(NodeTag::Name(target.to_lowercase())).filter(is_named);
+    find("node", target, target.parse().ok().and_then(|id| store.node(id)), named, |ids| store.nodes_in(ids))
 }
 
 pub(crate) fn service(store: &Store, target: &str) -> Result<Arc<Service>, ControlError> {
     let by_id = target.parse().ok().and_then(|id| store.service(id));
-    let exact = Exact { by_id, by_name: store.service_by_name(target) };
-    find("service", target, exact, store.services(), |s| s.id.to_string(), |_| vec![])
+    find("service", target, by_id, store.service_by_name(target), |ids| store.services_in(ids))
 }
 
 /// Finds a task. Several tasks of a slot share its name.
 pub(crate) fn task(store: &Store, target: &str) -> Result<Arc<Task>, ControlError> {
-    let exact = Exact { by_id: target.parse().ok().and_then(|id| store.task(id)), by_name: None };
-    let names = |t: &Task| vec![t.container_name(), t.name()];
-    find("task", target, exact, store.tasks(), |t| t.id.to_string(), names)
+    let by_id = target.parse().ok().and_then(|id| store.task(id));
+    find("task", target, by_id, named_tasks(store, target), |ids| store.tasks_in(ids))
+}
+
+/// Returns the tasks with a name, or the task whose container has it. Tasks of removed services count only if there is no other one.
+fn named_tasks<'a>(store: &'a Store, name: &str) -> Vec<&'a Arc<Task>> {
+    let Some((service, last)) = name.rsplit_once('.') else { return Vec::new() };
+    if let Some(task) = last.parse().ok().and_then(|id| store.task(id)).filter(|task| task.container_name() == name) {
+        return vec![task];
+    }
+    let of_service = |id: ServiceId| {
+        let mut tasks: Vec<_> = match (last.parse(), last.parse()) {
+            (Ok(node), _) => store.tasks_of_service_on(id, node).collect(),
+            (_, Ok(slot)) => store.tasks_of_slot(id, SlotKey::number(slot)).collect(),
+            _ => Vec::new(),
+        };
+        tasks.retain(|task| task.name() == name);
+        tasks
+    };
+    let found = store.service_by_name(service).map(|service| of_service(service.id)).unwrap_or_default();
+    if found.is_empty() { store.removed_services().flat_map(of_service).collect() } else { found }
 }
 
 pub(crate) fn network(store: &Store, target: &str) -> Result<Arc<Network>, ControlError> {
     let by_id = target.parse().ok().and_then(|id| store.network(id));
-    let exact = Exact { by_id, by_name: store.network_by_name(target) };
-    find("network", target, exact, store.networks(), |n| n.id.to_string(), |_| vec![])
+    find("network", target, by_id, store.network_by_name(target), |ids| store.networks_in(ids))
 }
 
 pub(crate) fn file(store: &Store, kind: FileKind, target: &str) -> Result<Arc<StoredFile>, ControlError> {
-    let by_id = target.parse().ok().and_then(|id| store.file(id)).filter(|f| f.spec.kind == kind && !f.is_managed());
-    let exact = Exact { by_id, by_name: store.file_by_name(kind, target).filter(|f| !f.is_managed()) };
-    let all = store.files(kind).filter(|f| !f.is_managed());
-    find(kind.as_str(), target, exact, all, |f| f.id.to_string(), |_| vec![])
+    let is_visible = |file: &&Arc<StoredFile>| file.spec.kind == kind && !file.is_managed();
+    let by_id = target.parse().ok().and_then(|id| store.file(id)).filter(is_visible);
+    let by_name = store.file_by_name(kind, target).filter(is_visible);
+    find(kind.as_str(), target, by_id, by_name, |ids| store.files_in(ids).filter(is_visible))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
     use skep_state::{Op, Transaction};
     use skep_types::file::FileSpec;
     use skep_types::object::Meta;
     use skep_types::spec::{Availability, Labels, NetworkSpec, Role, ServiceMode, ServiceSpec};
-    use skep_types::{FileId, NetworkId, NodeId, ServiceId, Time};
+    use skep_types::{FileId, NetworkId, NodeId, TaskId, Time};
 
     /// Two objects of each kind. The name of the second is the id of the first.
     fn store() -> Store {
@@ -126,6 +134,32 @@ mod tests {
         let mut store = Store::default();
         store.apply(1, &Transaction::new(Time(0), vec![], ops)).unwrap();
         store
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::with_cases(64) })]
+        #[test]
+        fn tasks_are_found_as_by_comparing_all_texts(
+            tasks in prop::collection::vec((any::<u128>(), 0..3_u64, 0..3_u128, any::<[bool; 2]>()), 1..16),
+        ) {
+            let put = |(id, slot, node, [is_removed, is_global]): (u128, u64, u128, [bool; 2])| {
+                let (service, name) = if is_removed { (9, "old.web") } else { (1, "web") };
+                let (node, new) = ((node > 0).then_some(NodeId(node)), Task::new(TaskId(id), ServiceId(service), name));
+                Op::PutTask(Box::new(Task { slot, node, pinned: is_global && node.is_some(), ..new }))
+            };
+            let mut store = store();
+            store.apply(2, &Transaction::new(Time(0), vec![], tasks.into_iter().map(put).collect())).unwrap();
+            let texts = |t: &Arc<Task>| [t.name(), t.container_name(), t.id.short(), t.id.short()[..1].to_owned()];
+            for target in store.tasks().flat_map(texts).chain(["", "f", "z", "é", "web.01", "web."].map(str::to_owned)) {
+                let all: Vec<_> = store.tasks().filter(|t| texts(t).contains(&target)).collect();
+                let expected = match all[..] {
+                    [] => Err(format!("task {target} not found")),
+                    [only] => Ok(only.id),
+                    _ => Err(format!("task {target} is ambiguous ({} matches found)", all.len())),
+                };
+                prop_assert_eq!(task(&store, &target).map(|t| t.id).map_err(|e| e.message), expected);
+            }
+        }
     }
 
     #[test]
