@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
+use skep_state::{NodeTag, Store};
 use skep_types::Ipv4Net;
 use skep_types::object::Node;
 use skep_types::spec::TaskSpec;
@@ -11,6 +13,8 @@ use skep_units::architecture;
 /// The fields that a constraint can refer to, as shown in error messages.
 const FIELDS: &str = "node.id, node.hostname, node.role, node.ip, node.platform.os, node.platform.arch, node.labels.KEY and \
                       engine.labels.KEY";
+
+type Nodes<'a> = Box<dyn Iterator<Item = &'a Arc<Node>> + 'a>;
 
 /// A field of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,6 +128,23 @@ impl Constraint {
         }
     }
 
+    /// Returns at least the nodes that satisfy the constraint. `None` if the tables have no index for it.
+    fn indexed<'a>(&self, store: &'a Store) -> Option<Nodes<'a>> {
+        if !self.equal {
+            return None;
+        }
+        let value = self.value.to_lowercase();
+        let tag = match self.field.as_ref()? {
+            NodeField::Id => return Some(Box::new(value.parse().ok().and_then(|id| store.node(id)).into_iter())),
+            NodeField::Hostname => NodeTag::Name(value),
+            NodeField::Role if value == "manager" => NodeTag::Manager,
+            NodeField::Ip => NodeTag::Address(value.parse().ok()?),
+            NodeField::NodeLabel(key) | NodeField::EngineLabel(key) => NodeTag::Label(key.clone(), value),
+            NodeField::Role | NodeField::Os | NodeField::Architecture => return None,
+        };
+        Some(Box::new(store.nodes_with(tag)))
+    }
+
     /// Returns the constraint that binds tasks to the node `to`, if this one binds them to `from`.
     fn moved(&self, from: &Node, to: &Node) -> Option<String> {
         let field = self.field.as_ref().filter(|field| matches!(field, NodeField::Id | NodeField::Hostname))?;
@@ -157,6 +178,18 @@ pub fn repinned(constraints: &[String], from: &Node, to: &Node) -> Vec<String> {
 #[must_use]
 pub fn fits_all(constraints: &[String], n: &Node) -> bool {
     constraints.iter().all(|c| Constraint::parse(c).is_ok_and(|c| c.fits(n)))
+}
+
+/// Returns at least the nodes that meet the constraints of a task, ordered by id: those of its most selective constraint.
+pub(crate) fn preselect<'a>(store: &'a Store, spec: &TaskSpec) -> Nodes<'a> {
+    let lists = || spec.placement.constraints.iter().filter_map(|text| Constraint::parse(text).ok()?.indexed(store));
+    let mut racing: Vec<_> = lists().collect();
+    // The lists advance together, so that a long one costs no more than the shortest.
+    let shortest = match racing.len() {
+        0 | 1 => Some(0),
+        count => (0..count).cycle().find(|list| racing[*list].next().is_none()),
+    };
+    shortest.and_then(|list| lists().nth(list)).unwrap_or_else(|| Box::new(store.nodes()))
 }
 
 /// True if a node meets the constraints of a task, and allows its program.

@@ -28,8 +28,10 @@ pub struct Dirty {
     pub scans_nodes: bool,
     /// Services whose number of tasks must be compared with their load.
     pub loads: BTreeSet<ServiceId>,
-    /// Resources, ports or addresses may have become free, so tasks without a node should be scheduled again.
+    /// Resources, ports or addresses may have become free anywhere, so tasks without a node should be scheduled again.
     pub capacity_freed: bool,
+    /// Nodes on which a task has ended or must stop, so that waiting tasks may fit there.
+    pub relieved: BTreeSet<NodeId>,
 }
 
 impl Dirty {
@@ -85,6 +87,7 @@ impl Dirty {
         self.services.extend(other.services);
         self.slots.extend(other.slots);
         self.nodes.extend(other.nodes);
+        self.relieved.extend(other.relieved);
         self.loads.extend(other.loads);
     }
 
@@ -153,7 +156,10 @@ impl Dirty {
                 self.nodes.extend(new.as_deref().filter(has_freed).and_then(|t| t.node));
                 let holds = |t: &Task| (!t.status.state.is_terminal(), t.is_desired());
                 // A task that ended or must stop frees resources and addresses.
-                self.capacity_freed |= old.as_deref().is_some_and(|o| new.as_deref().is_none_or(|n| holds(n) < holds(o)));
+                if let Some(old) = old.as_deref().filter(|o| new.as_deref().is_none_or(|n| holds(n) < holds(o))) {
+self.relieved.extend(old.node);
+self.capacity_freed |= old.node.is_none();
+}
             }
         }
     }

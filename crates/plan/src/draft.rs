@@ -93,6 +93,15 @@ impl<'a> Draft<'a> {
         self.written.contains(&ObjectKey::Task(t))
     }
 
+    /// True if the plan has room for a change of this task. Otherwise, the next plan continues with its service.
+    pub(crate) fn takes(&mut self, task: &Task) -> bool {
+        let has_room = !self.is_full() || self.writes_task(task.id);
+        if !has_room {
+            self.rest.services.insert(task.service);
+        }
+        has_room
+    }
+
     /// Allocates the lowest free address of a network.
     pub(crate) fn address(&mut self, n: &Network) -> Option<Ipv4Net> {
         let found = self.tables.free_address(n, self.cursors.get(&n.id).copied())?;

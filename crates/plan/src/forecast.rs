@@ -248,10 +248,19 @@ impl Simulation {
     /// Returns the differences to the tables at the start, with the reasons of the tasks that wait.
     fn effects(&self, start: &Store) -> BTreeMap<Slot, SlotEffect> {
         let mut places = Places::of(&self.tables, &self.changed);
+        // A reason examines all nodes, and most tasks of a service have the same one.
+        let mut reasons = BTreeMap::new();
         for ((service, slot), place) in places.0.iter_mut().filter(|(_, place)| place.waits.is_some()) {
             let task =
                 self.tables.tasks_of_slot(*service, *slot).find(|task| task.is_desired() && !task.status.state.is_terminal());
-            place.waits = task.map(|task| placement::missing(&self.tables, task));
+            place.waits = task.map(|task| {
+let missing = || placement::missing(&self.tables, task);
+if !task.remedies().is_empty() {
+return missing();
+}
+let key = (task.service, task.revision, task.node, task.status.state, &task.status.err);
+reasons.entry(key).or_insert_with(missing).clone()
+});
         }
         Places::of(start, &self.changed).compare(&places)
     }

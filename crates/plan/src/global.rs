@@ -7,15 +7,15 @@ use skep_types::NodeId;
 use skep_types::object::{NodeState, Service, SlotKey, TaskState};
 use skep_types::spec::Availability;
 
-use crate::constraint::admits;
+use crate::constraint::{admits, preselect};
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
 use crate::slot::{Slot, ended_on_its_own, read_slot};
 use crate::{job, reaper, restart, rolling_update, schedule};
 
-/// Reconciles every node.
+/// Reconciles every node that has a task, or may need one.
 pub(crate) fn run(draft: &mut Draft<'_>, service: &Service) {
-    let mut nodes: BTreeSet<NodeId> = draft.tables.nodes().map(|n| n.id).collect();
+    let mut nodes: BTreeSet<NodeId> = preselect(&draft.tables, &service.spec.task).map(|n| n.id).collect();
     nodes.extend(draft.tables.tasks_of_service(service.id).map(|t| NodeId(t.slot_key().0)));
     for n in nodes {
         if draft.is_full() {

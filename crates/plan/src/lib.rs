@@ -162,8 +162,7 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
     for s in others.iter().filter(|s| !services.contains(s)).chain(&services) {
         rebalance::run(&mut draft, *s);
     }
-    let capacity_freed = dirty.all || dirty.capacity_freed || !dirty.nodes.is_empty();
-    placement::run(&mut draft, if capacity_freed { None } else { Some(&services) });
+    placement::run(&mut draft, dirty, &services);
     draft.finish()
 }
 

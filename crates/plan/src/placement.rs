@@ -19,10 +19,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::hosts;
-use skep_state::ObjectKey;
+use skep_state::{ObjectKey, Store};
 use skep_types::object::{Node, Service, Task, TaskState};
 use skep_types::{NodeId, ServiceId, TaskId};
 
+use crate::Dirty;
 use crate::draft::Draft;
 pub(crate) use beside::must_make_room;
 use filter::Group;
@@ -41,15 +42,23 @@ const FAILURE_WINDOW: Duration = Duration::from_secs(5 * 60);
 const MIN_FAILURES: u32 = 5;
 /// Max nodes among which a container of the swarm socket chooses. Each of them is examined.
 const EQUAL_NODES: usize = 16;
+/// Up to this many nodes, each event examines all of them for the waiting tasks, which keeps the numbers in their messages current.
+pub(crate) const FEW_NODES: usize = 64;
+
+/// The only nodes that can have more room than in the previous plan. `None` if any node can.
+type Changed<'a> = Option<&'a BTreeSet<NodeId>>;
 
 /// Ranks a node for a group: recent failures of this revision, tasks of the same service, all tasks. Lower is better.
 type Rank = (u32, u32, u32, NodeId);
 
-/// Schedules the waiting tasks of the given services, or of all services if resources may have become free.
-pub(crate) fn run(draft: &mut Draft<'_>, services: Option<&BTreeSet<ServiceId>>) {
-    let mut groups: Vec<(ServiceId, u64)> = match services {
-        None => draft.tables.unplaced_groups(None),
-        Some(services) => services.iter().flat_map(|s| draft.tables.unplaced_groups(Some(*s))).collect(),
+/// Schedules the waiting tasks of the planned services, or of all services if resources may have become free.
+pub(crate) fn run(draft: &mut Draft<'_>, dirty: &Dirty, services: &BTreeSet<ServiceId>) {
+    let changed: BTreeSet<NodeId> = &dirty.nodes | &dirty.relieved;
+    let is_anywhere = dirty.all || dirty.capacity_freed;
+    let mut groups: Vec<(ServiceId, u64)> = if is_anywhere || !changed.is_empty() {
+        draft.tables.unplaced_groups(None)
+    } else {
+        services.iter().flat_map(|s| draft.tables.unplaced_groups(Some(*s))).collect()
     };
     if draft.tables.has_groups() {
         // Members come right after their main service, so that no other task takes their room.
@@ -60,41 +69,47 @@ pub(crate) fn run(draft: &mut Draft<'_>, services: Option<&BTreeSet<ServiceId>>)
     }
     let mut pools = Pools::default();
     for (service, revision) in groups {
-        let mut tasks: Vec<Arc<Task>> = draft.tables.unplaced_of(service, revision).cloned().collect();
-        tasks.sort_by_key(|t| (t.slot_key(), t.id));
-        if draft.is_full() {
-            // Tasks that this plan already writes do not need additional space.
-            let all = tasks.len();
-            tasks.retain(|t| draft.writes_task(t.id));
-            if tasks.len() < all {
-                draft.rest.services.insert(service);
-            }
-        }
-        address(draft, &mut tasks);
-        let Some(group) = Group::of(&draft.tables, service, revision) else { continue };
-        let service = draft.tables.service(service).cloned();
-        if let Some(member) = service.as_ref().filter(|service| skep_options::main_service(&service.spec).is_some()) {
-            tasks.into_iter().for_each(|task| beside::place(draft, &group, member, task, &mut pools));
-            continue;
-        }
-        let (pinned, mut free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| t.pinned);
-        for t in pinned {
-            confirm(draft, &group, &t, &mut pools);
-        }
-        if service.is_some_and(|service| skep_options::shares_volumes(&service.spec.labels)) {
-            // The first task that gets a node makes it the holder, and the others follow.
-            free.drain(..).for_each(|task| place_free(draft, &group, vec![task], &mut pools));
-        }
-        place_free(draft, &group, free, &mut pools);
+        let examines_all = is_anywhere || dirty.services.contains(&service) || draft.tables.node_counts().1 <= FEW_NODES;
+        place_revision(draft, service, revision, (!examines_all).then_some(&changed), &mut pools);
     }
 }
 
+/// Schedules the waiting tasks of one revision.
+fn place_revision(draft: &mut Draft<'_>, service: ServiceId, revision: u64, changed: Changed<'_>, pools: &mut Pools) {
+    let mut tasks: Vec<Arc<Task>> = draft.tables.unplaced_of(service, revision).cloned().collect();
+    tasks.sort_by_key(|t| (t.slot_key(), t.id));
+    address(draft, &mut tasks);
+    let Some(group) = Group::of(&draft.tables, service, revision) else { return };
+    let service = draft.tables.service(service).cloned();
+    let member = service.as_ref().filter(|service| skep_options::main_service(&service.spec).is_some());
+    let shares_volumes = service.as_ref().is_some_and(|service| skep_options::shares_volumes(&service.spec.labels));
+    let mut free = Vec::new();
+    for task in tasks {
+        if !draft.takes(&task) {
+            continue;
+        }
+        match member {
+            Some(member) => beside::place(draft, &group, member, task, pools),
+            None if task.pinned => confirm(draft, &group, &task, pools),
+            // The first task that gets a node makes it the holder, and the others follow.
+            None if shares_volumes => place_free(draft, &group, vec![task], changed, pools),
+            None => free.push(task),
+        }
+    }
+    place_free(draft, &group, free, changed, pools);
+}
+
 /// Places tasks with their files, or else with the members of their group, or else on the best nodes.
-fn place_free(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mut Pools) {
+fn place_free(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, changed: Changed<'_>, pools: &mut Pools) {
     let tasks = home::place(draft, group, tasks, pools);
     let tasks = beside::rejoin(draft, group, tasks, pools);
-    if !tasks.is_empty() {
-        place(draft, group, tasks, pools);
+    if tasks.is_empty() {
+        return;
+    }
+    let was_rejected = |task: &Arc<Task>| task.status.err.as_ref().is_some_and(|err| err.starts_with(filter::NO_NODE));
+    match changed {
+        Some(nodes) if group.members.is_empty() && tasks.iter().all(was_rejected) => retry(draft, group, &tasks, nodes, pools),
+        _ => place(draft, group, &tasks, pools),
     }
 }
 
@@ -112,7 +127,7 @@ fn address(draft: &mut Draft<'_>, tasks: &mut Vec<Arc<Task>>) {
         let Some(spec) = draft.tables.revision(t.service, t.revision).cloned() else { continue };
         let ingress = hosts::joins_ingress(&service.spec, &service.ports);
         let mut next = (**t).clone();
-        if crate::allocate::task(draft, ingress, &spec, &mut next).is_ok() {
+        if draft.takes(t) && crate::allocate::task(draft, ingress, &spec, &mut next).is_ok() {
             next.status.state = TaskState::Pending;
             next.status.message = "pending task scheduling".into();
             next.status.err = None;
@@ -178,7 +193,7 @@ fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, messag
 }
 
 /// True if a node has everything that the next task of a service needs. The caller checks that it accepts tasks.
-pub(crate) fn can_run(store: &skep_state::Store, service: &Service, node: &Node) -> bool {
+pub(crate) fn can_run(store: &Store, service: &Service, node: &Node) -> bool {
     let group = Group::with_ports(store, service.id, service.revision, &service.ports);
     group.is_some_and(|group| group.first_failing(store, node).is_none())
 }
@@ -240,11 +255,13 @@ const MAX_SKIPPED: usize = 64;
 impl Pools {
     /// Iterates over the nodes that the group can use, those with the fewest tasks first.
     fn of<'a>(&'a mut self, draft: &'a Draft<'_>, group: &Group) -> Box<dyn Iterator<Item = (u32, NodeId)> + 'a> {
-        let Some(key) = group.needs.of_nodes().filter(|k| self.0.contains_key(k) || self.0.len() < MAX_POOLS) else {
-            return Box::new(draft.tables.ranked());
-        };
-        let usable = |n: &(u32, NodeId)| draft.tables.node(n.1).is_some_and(|n| group.needs.can_use(n));
-        Box::new(self.0.entry(key).or_insert_with(|| draft.tables.ranked().filter(usable).collect()).iter().copied())
+        let store = &draft.tables;
+        let Some(key) = group.needs.of_nodes() else { return Box::new(store.ranked()) };
+        if self.0.len() == MAX_POOLS && !self.0.contains_key(&key) {
+            self.0.pop_last();
+        }
+        let usable = || by_load(store, group.preselect(store).filter(|node| group.needs.can_use(node)));
+        Box::new(self.0.entry(key).or_insert_with(usable).iter().copied())
     }
 
     /// Moves a node to its new position after its number of tasks changed from `before` to `now`.
@@ -257,28 +274,62 @@ impl Pools {
     }
 }
 
-fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, pools: &mut Pools) {
+/// Returns the nodes that accept tasks, each with its number of tasks.
+fn by_load<'a>(store: &Store, nodes: impl Iterator<Item = &'a Arc<Node>>) -> BTreeSet<(u32, NodeId)> {
+    nodes.filter(|node| node.accepts_tasks()).map(|node| (store.load(node.id).tasks, node.id)).collect()
+}
+
+fn place(draft: &mut Draft<'_>, group: &Group, tasks: &[Arc<Task>], pools: &mut Pools) {
     let ranking = Ranking::of(draft, group);
-    // The first task of a service can use any branch.
-    let first = tasks.len() == 1 && draft.tables.spread_of(group.service).next().is_none();
-    let mut choice = if group.has_preferences() && !first {
-        NodeChoice::Tree(tree(draft, group, &ranking, pools))
+    let choice = if follows_preferences(draft, group, tasks) {
+        NodeChoice::Tree(tree(draft, group, &ranking, pools.of(draft, group)))
     } else if group.needs.spec.is_container {
         NodeChoice::Heap(any_best(heap(draft, group, &ranking, EQUAL_NODES, pools), group.service))
     } else {
         NodeChoice::Heap(heap(draft, group, &ranking, tasks.len(), pools))
     };
-    let mut remaining = tasks.into_iter();
-    for t in remaining.by_ref() {
-        let Some(rank) = choice.best() else {
-            explain_all(draft, group, std::iter::once(t).chain(remaining));
-            return;
-        };
-        let Some(node) = draft.tables.node(rank.3).cloned() else { continue };
-        assign_counted(draft, group, &t, &node, pools);
-        let again = group.first_failing(&draft.tables, &node).is_none().then(|| after(rank));
-        choice.used(rank, again);
+    let rejected = fill(draft, group, tasks, choice, pools);
+    if !rejected.is_empty() {
+        explain_all(draft, group, rejected);
     }
+}
+
+/// Places tasks that all nodes have rejected before, so that only a changed node can take them. The others keep their message until the
+/// next scan, because it counts all nodes.
+fn retry(draft: &mut Draft<'_>, group: &Group, tasks: &[Arc<Task>], changed: &BTreeSet<NodeId>, pools: &mut Pools) {
+    let store = &draft.tables;
+    let nodes = changed.iter().filter_map(|id| store.node(*id));
+    let nodes = by_load(store, nodes.filter(|node| group.first_failing(store, node).is_none()));
+    if nodes.is_empty() {
+        return;
+    }
+    let ranking = Ranking::of(draft, group);
+    let choice = if follows_preferences(draft, group, tasks) {
+        NodeChoice::Tree(tree(draft, group, &ranking, nodes.into_iter()))
+    } else {
+        NodeChoice::Heap(nodes.into_iter().map(|(active, node)| Reverse(ranking.rank(draft, active, node))).collect())
+    };
+    fill(draft, group, tasks, choice, pools);
+}
+
+/// True if labels decide where these tasks run. The first task of a service can use any branch.
+fn follows_preferences(draft: &Draft<'_>, group: &Group, tasks: &[Arc<Task>]) -> bool {
+    group.has_preferences() && (tasks.len() > 1 || draft.tables.spread_of(group.service).next().is_some())
+}
+
+/// Assigns tasks to the best nodes. Returns the tasks for which no node is left.
+fn fill<'a>(draft: &mut Draft<'_>, group: &Group, tasks: &'a [Arc<Task>], mut choice: NodeChoice, pools: &mut Pools) -> &'a [Arc<Task>] {
+    for (done, task) in tasks.iter().enumerate() {
+        let Some(rank) = choice.best() else { return &tasks[done..] };
+        if draft.takes(task)
+            && let Some(node) = draft.tables.node(rank.3).cloned()
+        {
+            assign_counted(draft, group, task, &node, pools);
+            let again = group.first_failing(&draft.tables, &node).is_none().then(|| after(rank));
+            choice.used(rank, again);
+        }
+    }
+    &[]
 }
 
 /// The candidate nodes, best first.
@@ -310,7 +361,7 @@ impl NodeChoice {
 /// Returns the best nodes, as many as there are tasks. If enough nodes have the minimum number of the service's tasks,
 /// only those are examined; otherwise all suitable nodes are returned.
 fn heap(draft: &Draft<'_>, group: &Group, ranking: &Ranking, count: usize, pools: &mut Pools) -> BinaryHeap<Reverse<Rank>> {
-    // A new pool examines all nodes. Most constraints exclude so few that this is not needed.
+    // A new pool can examine all nodes. Most constraints exclude so few that this is not needed.
     if group.needs.of_nodes().is_some_and(|needs| !pools.0.contains_key(&needs))
         && let Ok(best) = candidates(draft, group, ranking, count, draft.tables.ranked().take(2 * count + MAX_SKIPPED))
     {
@@ -361,7 +412,7 @@ fn any_best(nodes: BinaryHeap<Reverse<Rank>>, job: ServiceId) -> BinaryHeap<Reve
 }
 
 /// Groups all suitable nodes by the values of their labels.
-fn tree(draft: &Draft<'_>, group: &Group, ranking: &Ranking, pools: &mut Pools) -> SpreadTree {
+fn tree(draft: &Draft<'_>, group: &Group, ranking: &Ranking, nodes: impl Iterator<Item = (u32, NodeId)>) -> SpreadTree {
     let mut tree = SpreadTree::default();
     // Running tasks count for their branch even if their node accepts no more tasks.
     for (n, own) in draft.tables.spread_of(group.service) {
@@ -369,7 +420,7 @@ fn tree(draft: &Draft<'_>, group: &Group, ranking: &Ranking, pools: &mut Pools) 
             tree.count(&group.branch(node), u64::from(own));
         }
     }
-    for (active, n) in pools.of(draft, group) {
+    for (active, n) in nodes {
         let Some(node) = draft.tables.node(n) else { continue };
         if group.first_failing(&draft.tables, node).is_none() {
             tree.add(&group.branch(node), ranking.rank(draft, active, n));
@@ -379,7 +430,7 @@ fn tree(draft: &Draft<'_>, group: &Group, ranking: &Ranking, pools: &mut Pools) 
 }
 
 /// Records in each waiting task why no node was found.
-fn explain_all(draft: &mut Draft<'_>, group: &Group, tasks: impl Iterator<Item = Arc<Task>>) {
+fn explain_all(draft: &mut Draft<'_>, group: &Group, tasks: &[Arc<Task>]) {
     let mut refused: BTreeMap<filter::Filter, usize> = BTreeMap::new();
     let (ready, all) = draft.tables.node_counts();
     if all > ready {
@@ -392,6 +443,6 @@ fn explain_all(draft: &mut Draft<'_>, group: &Group, tasks: impl Iterator<Item =
     }
     let text = filter::explanation(&refused);
     for t in tasks {
-        explain(draft, &t, text.clone());
+        explain(draft, t, text.clone());
     }
 }

@@ -23,6 +23,8 @@ pub enum NodeTag {
     Address(Ipv4Addr),
     /// Its host name or the name in its spec, in lower case.
     Name(String),
+    /// The key of a label of the node or of its engine, and the value in lower case.
+    Label(String, String),
     /// Its key for encrypted networks.
     Key(PublicKey),
     /// The object format of its release. A node that is still joining has none.
@@ -50,7 +52,8 @@ impl NodeTag {
             (node.spec.availability == Availability::Drain).then_some(Self::Drained),
             host.has_standbys.then_some(Self::Standbys),
         ];
-        tags.into_iter().flatten()
+        let labels = node.spec.labels.iter().chain(&host.engine_labels);
+        tags.into_iter().flatten().chain(labels.map(|(key, value)| Self::Label(key.clone(), value.to_lowercase())))
     }
 }
 

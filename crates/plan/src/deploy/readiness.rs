@@ -8,7 +8,7 @@ use skep_types::object::{Service, SlotKey, Task, TaskState};
 use skep_types::spec::ServiceMode;
 use skep_types::{TaskId, Time};
 
-use crate::constraint::admits;
+use crate::constraint::{admits, preselect};
 use crate::slot::{Slot, ended_on_its_own, read_slots};
 use crate::{needs_no_update, restart};
 
@@ -81,7 +81,7 @@ pub(super) fn of_service(store: &Store, service: &Service, now: Time) -> Readine
         ServiceMode::Replicated { replicas } => best(replicas),
         ServiceMode::ReplicatedJob { total_completions, .. } => best(total_completions),
         ServiceMode::Global | ServiceMode::GlobalJob => {
-            let nodes = store.nodes().filter(|node| node.accepts_tasks() && admits(&service.spec.task, node));
+            let nodes = preselect(store, &service.spec.task).filter(|node| node.accepts_tasks() && admits(&service.spec.task, node));
             let worst = nodes.map(|node| of(slots.get(&SlotKey::node(node.id)))).max();
             worst.unwrap_or_else(|| waiting("it has no task: no node meets its constraints"))
         }

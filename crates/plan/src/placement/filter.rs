@@ -10,7 +10,10 @@ use skep_types::{NodeId, ServiceId};
 
 use super::beside;
 use super::needs::{Needs, Occupants};
-use crate::constraint::admits;
+use crate::constraint::{admits, preselect};
+
+/// Beginning of the message of a task that all nodes have rejected.
+pub(super) const NO_NODE: &str = "no suitable node";
 
 /// The scheduler's filters, in Docker's order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,12 +55,12 @@ impl Filter {
 /// Builds the message for a task that found no node from the number of nodes that each filter rejected.
 pub(super) fn explanation(refused: &BTreeMap<Filter, usize>) -> String {
     if refused.is_empty() {
-        return "no suitable node".into();
+        return NO_NODE.into();
     }
     let mut all: Vec<_> = refused.iter().collect();
     all.sort_by_key(|(f, n)| (std::cmp::Reverse(**n), **f));
     let texts: Vec<_> = all.into_iter().map(|(f, n)| f.explain(*n)).collect();
-    format!("no suitable node ({})", texts.join("; "))
+    format!("{NO_NODE} ({})", texts.join("; "))
 }
 
 /// The tasks of one service revision, with their common requirements.
@@ -113,6 +116,11 @@ impl Group {
 
     pub(super) fn meets_constraints(&self, node: &Node) -> bool {
         self.with_members().all(|one| admits(&one.needs.spec, node))
+    }
+
+    /// Returns at least the nodes that meet the constraints.
+    pub(super) fn preselect<'a>(&self, store: &'a Store) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
+        preselect(store, &self.needs.spec)
     }
 
     pub(super) fn has_preferences(&self) -> bool {

@@ -113,7 +113,7 @@ impl Destination {
             return forever(id, cause);
         }
         // A task that is bound to its node needs no other reason to wait.
-        let is_only = || !store.nodes().any(|other| other.id != id && meets_constraints(other));
+        let is_only = || !group.preselect(store).any(|other| other.id != id && meets_constraints(other));
         // A task that gives up some files keeps the others.
         let without_files = || {
             let mut intact = names.iter().filter(|name| volume::has_intact(store, name)).filter_map(|name| store.volume(name));
@@ -181,6 +181,9 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
     }
     let mut others = Vec::with_capacity(tasks.len());
     for task in tasks {
+if !draft.takes(&task) {
+continue;
+}
         let task = follow_files(draft, task);
         let mut advice = None;
         match Destination::of(&draft.tables, draft.now, group, &task) {

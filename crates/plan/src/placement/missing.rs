@@ -7,7 +7,7 @@ use skep_types::object::{Node, NodeState, Task, TaskState};
 use skep_types::spec::Availability;
 use skep_types::volume_record::Remedy;
 
-use super::filter::Group;
+use super::filter::{Group, NO_NODE};
 use super::waits_for_volumes;
 
 /// Max lines for a task. More do not help an operator, and a swarm may have thousands of nodes.
@@ -42,7 +42,7 @@ fn list(nodes: &[&str]) -> String {
 
 /// Returns a text such as `w3: drained; w1, w2: does not meet node.labels.disk==ssd: not set`.
 pub(crate) fn missing(store: &Store, task: &Task) -> String {
-    let known = || task.status.err.clone().unwrap_or_else(|| "no suitable node".to_owned());
+    let known = || task.status.err.clone().unwrap_or_else(|| NO_NODE.to_owned());
     if task.status.err.as_deref().is_some_and(waits_for_volumes) {
         return match task.remedies() {
             [Remedy::Follow { node, .. }] => format!("{}: the files move to {} first", known(), store.node_name(*node)),
@@ -53,8 +53,8 @@ pub(crate) fn missing(store: &Store, task: &Task) -> String {
     let Some(group) = Group::of(store, task.service, task.revision).filter(|_| task.status.state >= TaskState::Pending) else {
         return known();
     };
-    let nodes = store.nodes().filter(|node| !task.pinned || task.node == Some(node.id));
-    let lines = by_reason(nodes.map(|node| {
+    let nodes: Vec<_> = if task.pinned { task.node.and_then(|id| store.node(id)).into_iter().collect() } else { store.nodes().collect() };
+    let lines = by_reason(nodes.into_iter().map(|node| {
         let reasons = refusal(node).map_or_else(|| group.lacks(store, node), |reason| vec![reason.to_owned()]);
         (node.spec.name.as_deref().unwrap_or(&node.description.hostname), reasons)
     }));

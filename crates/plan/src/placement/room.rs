@@ -31,7 +31,7 @@ pub(crate) fn is_taken_by_others(store: &Store, now: Time, task: &Task) -> bool 
         let own = OwnTasks { store, node: n.id, service: task.service };
         group.needs.first_failing(n, &own).is_none()
     };
-    store.nodes().filter(may_run).any(is_free)
+    group.preselect(store).filter(may_run).any(is_free)
 }
 
 /// The tasks of one service on a node.

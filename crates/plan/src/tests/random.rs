@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 /// Builds a random spec that covers every mode and the placement, update and restart options.
-fn spec(dice: &[u8; 8]) -> impl Fn(&mut ServiceSpec) {
+pub(super) fn spec(dice: &[u8; 8]) -> impl Fn(&mut ServiceSpec) {
     let dice = *dice;
     move |s| {
         s.mode = match dice[0] % 8 {
@@ -61,7 +61,7 @@ fn spec(dice: &[u8; 8]) -> impl Fn(&mut ServiceSpec) {
     }
 }
 
-fn happen(w: &mut Testbed, (kind, i, node): (u8, u8, u128)) {
+pub(super) fn happen(w: &mut Testbed, (kind, i, node): (u8, u8, u128)) {
     match kind % 12 {
         0 => w.node(node, |n| n.state = NodeState::Down),
         1 | 2 => w.node(node, |n| n.state = NodeState::Ready),
@@ -97,7 +97,7 @@ fn happen(w: &mut Testbed, (kind, i, node): (u8, u8, u128)) {
     }
 }
 
-fn events() -> impl Strategy<Value = Vec<(u8, u8, u128)>> {
+pub(super) fn events() -> impl Strategy<Value = Vec<(u8, u8, u128)>> {
     prop::collection::vec((any::<u8>(), any::<u8>(), 1u128..5), 1..20)
 }
 
@@ -121,7 +121,7 @@ fn anything(dice: &[u8; 8], events: Vec<(u8, u8, u128)>) {
 }
 
 /// Ten thousand cases with fixed seeds, split into parts that run in parallel.
-fn part(seed: u64) -> ProptestConfig {
+pub(super) fn part(seed: u64) -> ProptestConfig {
     let rng_seed = proptest::test_runner::RngSeed::Fixed(seed);
     ProptestConfig { rng_seed, failure_persistence: None, ..ProptestConfig::with_cases(2_500) }
 }
