@@ -26,7 +26,7 @@ use crate::{ingress, leader};
 pub(crate) const NAME: &str = "alerts";
 /// Shortest and longest interval between two looks for problems. Longer delays of the alerts need fewer.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
-/// Share of the time that looking for problems may take, as a divisor. With a million tasks, one look takes a second.
+/// Share of the time that looking for problems may take, as a divisor. A look takes a second while a million tasks start.
 const SHARE: u32 = 50;
 
 /// Sends messages to the users' webhook.

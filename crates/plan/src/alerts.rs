@@ -13,7 +13,7 @@
 
 mod certificates;
 mod incidents;
-mod problems;
+pub(crate) mod problems;
 #[cfg(test)]
 mod tests;
 

@@ -155,6 +155,35 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
     {
         return Some((None, format!("the update is paused: {}", update.message)));
     }
+    if !needs_tasks(store, service) {
+        return run_problem(service);
+    }
+    let of_tasks = if is_calm(store, service, now) { None } else { task_problem(store, service, now) };
+    of_tasks.or_else(|| run_problem(service)).or_else(|| standby::problem(store, service)).or_else(|| backups::problem(store, service))
+}
+
+/// False for a service without replicas or nodes, and for a job without a run.
+fn needs_tasks(store: &Store, service: &Service) -> bool {
+    let mut classes = store.task_counts_of(service.id).map(|(class, _)| class);
+    match service.spec.mode {
+        ServiceMode::Replicated { replicas } => replicas > 0,
+        ServiceMode::Global => classes.any(|class| class.is_desired && !class.state.is_terminal()),
+        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => classes.any(|class| class.iteration == service.iteration()),
+    }
+}
+
+/// True if no task waits, and all failed ones were replaced a while ago. Reads only the slots with failures.
+pub(crate) fn is_calm(store: &Store, service: &Service, now: Time) -> bool {
+    let is_replaced = |failed: &Task| {
+        store.tasks_of_slot(service.id, failed.slot_key()).any(|task| task.is_desired() && !task.status.state.is_terminal())
+    };
+    let mut failed = store.ended(service.id, service.revision).filter(|task| matches!(task.status.state, TaskState::Failed | TaskState::Rejected));
+    !store.task_counts_of(service.id).any(|(class, _)| class.is_desired && class.state < TaskState::Running)
+        && failed.all(|task| now.since(task.meta.updated_at) >= PROBATION && is_replaced(task))
+}
+
+/// Returns what is wrong with the tasks of a service. Reads all of them.
+pub(crate) fn task_problem(store: &Store, service: &Service, now: Time) -> Option<(Option<Time>, String)> {
     let mut slots: BTreeMap<SlotKey, Slot<'_>> = BTreeMap::new();
     for task in store.tasks_of_service(service.id).filter(|task| task.iteration == service.iteration()) {
         slots.entry(task.slot_key()).or_default().add(task, service.revision);
@@ -169,9 +198,6 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
     if live >= total {
         // The others are history, for example of a larger number of replicas.
         slots.retain(|_, slot| slot.waiting.is_some());
-    }
-    if total == 0 {
-        return run_problem(service);
     }
     let of = |found: usize| match (found, total) {
         (_, 1) => "its task".to_owned(),
@@ -191,8 +217,7 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
         return Some((Some(task.meta.updated_at), text));
     }
     let waiting: Vec<_> = slots.values().filter(|slot| slot.waits(now)).collect();
-    let oldest = waiting.iter().filter_map(|slot| slot.waiting).min_by_key(|task| task.meta.created_at);
-    if let Some(task) = oldest {
+    let task = waiting.iter().filter_map(|slot| slot.waiting).min_by_key(|task| task.meta.created_at)?;
         // After a failure, its reason is more useful than the state of the next task.
         let reason = match latest_failure(&waiting) {
             Some(failed) if task.status.err.is_none() => error(failed),
@@ -202,9 +227,7 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
             _ if task.status.err.is_none() => task.status.state.as_str().to_owned(),
             _ => error(task),
         };
-        return Some((Some(task.meta.created_at), format!("{} cannot start: {reason}", of(waiting.len()))));
-    }
-    run_problem(service).or_else(|| standby::problem(store, service)).or_else(|| backups::problem(store, service))
+        Some((Some(task.meta.created_at), format!("{} cannot start: {reason}", of(waiting.len()))))
 }
 
 /// Returns the problem of a job whose run hangs, or whose last run did not succeed.

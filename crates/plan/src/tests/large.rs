@@ -62,7 +62,7 @@ fn failed_task_is_replaced_while_large_services_fill_the_plans() {
 }
 
 #[test]
-fn forecast_begins_without_services_that_simply_run() {
+fn forecasts_and_alerts_skip_services_that_simply_run() {
     let mut bed = Testbed::new(2);
     bed.service(2, |_| {});
     bed.add_services(2, 2);
@@ -71,6 +71,7 @@ fn forecast_begins_without_services_that_simply_run() {
     bed.report_all_as(TaskState::Running);
     bed.plan();
     assert!(Dirty::unsettled(&bed.store).services.is_empty());
+    assert!(bed.store.services().all(|service| alerts::problems::is_calm(&bed.store, service, bed.now)));
     bed.update(|spec| spec.task.force_update += 1);
     assert_eq!(Dirty::unsettled(&bed.store).services, [S].into());
 }

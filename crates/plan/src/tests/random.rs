@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::alerts::problems::{is_calm, task_problem};
 
 /// Builds a random spec that covers every mode and the placement, update and restart options.
 pub(super) fn spec(dice: &[u8; 8]) -> impl Fn(&mut ServiceSpec) {
@@ -92,8 +93,19 @@ pub(super) fn happen(w: &mut Testbed, (kind, i, node): (u8, u8, u128)) {
         _ => w.pass(i64::from(i % 20)),
     }
     w.plan();
+    check_calm(w);
     if !i.is_multiple_of(3) {
         w.run_nodes();
+    }
+}
+
+/// Alerts skip the tasks of a calm service, so reading them must find no problem, now or later.
+fn check_calm(w: &Testbed) {
+    let service = w.store.service(S).unwrap();
+    for now in [0, 60, 600].map(|seconds| Time(w.now.0 + seconds * SECOND)) {
+        if is_calm(&w.store, service, now) {
+            assert_eq!(task_problem(&w.store, service, now), None);
+        }
     }
 }
 
