@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 use skep_engine_api::Upload;
+use skep_types::control::Code;
 use skep_types::host::Progress;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -124,6 +125,40 @@ pub(crate) fn rows(rows: impl Iterator<Item = Value>) -> Response {
     let mut text = ArrayText::default();
     rows.for_each(|row| text.push(row));
     array(text)
+}
+
+/// Like [`rows`], for lists that grow with the swarm. A long one is converted while the client reads it, so it neither exists as a whole nor
+/// holds up other requests.
+pub(crate) fn many_rows<T: Send + 'static>(items: Vec<T>, row: impl Fn(&T) -> Value + Send + 'static) -> Response {
+    /// Rows that are converted in a few milliseconds.
+    const PART: usize = 250;
+    /// Size up to which the length of a response is known, so that authorization plugins get its body.
+    const WHOLE: usize = 1 << 20;
+    let (mut items, mut text) = (items.into_iter(), ArrayText::default());
+    while text.size() <= WHOLE
+        && let Some(item) = items.next()
+    {
+        text.push(row(&item));
+    }
+    if items.as_slice().is_empty() {
+        return array(text);
+    }
+    let parts = futures_util::stream::iter(items).chunks(PART).then(move |part| {
+        part.iter().for_each(|item| text.push(row(item)));
+        let bytes = text.take();
+        async move {
+            tokio::task::yield_now().await;
+            bytes
+        }
+    });
+    let parts = parts.chain(futures_util::stream::iter([b"]".to_vec()])).map(Ok::<_, std::convert::Infallible>);
+    ([(header::CONTENT_TYPE, "application/json")], Body::from_stream(parts)).into_response()
+}
+
+/// Returns a JSON response whose computation reads all nodes, which takes longer than other requests should wait for this thread.
+pub(crate) async fn computed<T: serde::Serialize>(work: impl FnOnce() -> T + Send + 'static) -> Handled {
+    let response = tokio::task::spawn_blocking(move || axum::Json(work()).into_response()).await;
+    response.map_err(|e| ApiError::new(Code::Internal, format!("compute the response: {e}")))
 }
 
 /// Returns the response for a JSON array.

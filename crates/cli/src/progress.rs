@@ -130,14 +130,14 @@ impl FollowState {
     }
 }
 
-/// Fetches the service, its current tasks and the nodes. Returns `None` if the daemon is temporarily unable to respond.
+/// Fetches the service, its current tasks and at least the nodes that are down. Returns `None` if the daemon is temporarily unable to respond.
 async fn fetch(client: &Client, id: &str) -> Result<Option<(Value, Vec<Value>, Vec<Value>)>, Failure> {
     let path = query(&format!("/services/{}", escape(id)), &[("insertDefaults", "true")]);
     let filters = format!("{{\"_up-to-date\":{{\"true\":true}},\"service\":{{{}:true}}}}", Value::from(id));
     let asked = async {
         let service = client.call("GET", &path, None).await?;
         let tasks = client.call("GET", &query("/tasks", &[("filters", &filters)]), None).await?;
-        let nodes = client.call("GET", "/nodes", None).await?;
+        let nodes = client.call("GET", "/nodes?down=1", None).await?;
         Ok::<_, ClientError>((service, tasks, nodes))
     };
     let list = |v: Value| v.as_array().cloned().unwrap_or_default();

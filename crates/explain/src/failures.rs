@@ -15,6 +15,8 @@ const MAX_REASONS: usize = 3;
 /// Directories that belong to the running system of a node. A bind mount of them, such as the daemon's socket, holds no data.
 const SYSTEM_PATHS: [&str; 7] = ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
 
+type ById<'a> = BTreeMap<&'a str, &'a Value>;
+
 fn without_advice(kind: &str, service: &str, text: String) -> LossProblem {
     LossProblem { kind: kind.to_owned(), service: service.to_owned(), text, advice: String::new() }
 }
@@ -38,6 +40,7 @@ pub fn failures(
     sole: &SoleNodes,
 ) -> Vec<NodeLoss> {
     let names = Names::new(services.iter().map(|s| (text(s, "/ID").to_owned(), text(s, "/Spec/Name").to_owned())), nodes);
+    let by_id: ById<'_> = services.iter().map(|service| (text(service, "/ID"), service)).collect();
     let loss = |node: &Value| {
         let id = text(node, "/ID");
         let forecast = forecasts.get(id)?;
@@ -51,9 +54,9 @@ pub fn failures(
             problems.push(LossProblem { advice: "skep entry ls".to_owned(), ..without_advice("entry", "", text) });
         }
         problems.extend(lost_data(forecast, hostname, &names));
-        problems.extend(lost_bind_mounts(forecast, hostname, services));
+        problems.extend(lost_bind_mounts(forecast, hostname, &by_id));
         problems.extend(lost_images(forecast, hostname, sole, &names));
-        problems.extend(waiting(forecast, (id, hostname), services, &names));
+        problems.extend(waiting(forecast, (id, hostname), &by_id, &names));
         Some(NodeLoss { node_id: id.to_owned(), hostname: hostname.to_owned(), problems })
     };
     nodes.iter().filter_map(loss).collect()
@@ -122,10 +125,10 @@ fn written_paths(service: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the services that start on other nodes without the directories of this node to which they write.
-fn lost_bind_mounts(forecast: &Forecast, hostname: &str, services: &[Value]) -> Vec<LossProblem> {
+fn lost_bind_mounts(forecast: &Forecast, hostname: &str, services: &ById<'_>) -> Vec<LossProblem> {
     let moved: BTreeSet<&str> = forecast.moves.iter().map(TaskEffect::service_id).collect();
     let mut problems = Vec::new();
-    for service in services.iter().filter(|service| moved.contains(text(service, "/ID"))) {
+    for service in moved.iter().filter_map(|id| services.get(*id)) {
         let name = text(service, "/Spec/Name");
         for source in written_paths(service) {
             let text = format!(
@@ -163,19 +166,19 @@ fn lost_images(forecast: &Forecast, hostname: &str, sole: &SoleNodes, names: &Na
 }
 
 /// Returns the services of which tasks would wait for a node.
-fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &[Value], names: &Names) -> Vec<LossProblem> {
+fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<'_>, names: &Names) -> Vec<LossProblem> {
     let mut waiting: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
     for row in &forecast.waits {
         waiting.entry(row.service_id()).or_insert((0, row.reason.as_deref().unwrap_or_default())).0 += 1;
     }
     // A standby takes over a few seconds later.
     waiting.retain(|id, (count, _)| {
-        let service = services.iter().find(|service| text(service, "/ID") == *id);
+        let service = services.get(*id).copied();
         *count = count.saturating_sub(service.map_or(0, |service| standby::protected(service, node)));
         *count > 0
     });
     let problem = |(id, (count, reason)): (&&str, &(usize, &str))| {
-        let service = services.iter().find(|service| text(service, "/ID") == *id);
+        let service = services.get(*id).copied();
         let replicas = service.and_then(|service| service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64());
         let tasks = match replicas {
             Some(1) => String::new(),

@@ -27,8 +27,9 @@ pub use backups::not_backed_up;
 pub use describe::{is_busy, service, task};
 pub use failures::{SoleNodes, failures};
 pub use fit::permitted_nodes;
+pub use many::listed;
 pub use names::{Names, name};
-pub use problems::problems;
+pub use problems::{problems, troubled};
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use volume_warnings::volume_warnings;
@@ -43,6 +44,7 @@ pub struct Swarm<'a> {
     /// All nodes.
     pub nodes: &'a [Value],
     /// All tasks, which occupy resources and ports of nodes. Needed only if [`needs_all_tasks`] is true; otherwise it may be empty.
+    /// If the nodes have the sums `Reserved`, tasks of other services matter only if they hold ports or generic resources.
     pub tasks: &'a [Value],
 }
 

@@ -8,7 +8,8 @@ use serde_json::Value;
 pub(crate) const MAX_SHOWN: usize = 10;
 
 /// Joins the first names, and counts the others.
-pub(crate) fn listed(names: &[String]) -> String {
+#[must_use]
+pub fn listed(names: &[String]) -> String {
     match names.len().saturating_sub(MAX_SHOWN) {
         0 => names.join(", "),
         more => format!("{} and {more} more", names[..MAX_SHOWN].join(", ")),

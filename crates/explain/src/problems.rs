@@ -18,17 +18,18 @@ fn age(task: &Value, now: Moment) -> Moment {
 }
 
 /// True if the service does not run as it should.
-fn has_problem(service: &Value, tasks: &[Value], now: Moment) -> bool {
-    let active: Vec<&Value> = tasks.iter().filter(|task| is_active(task)).collect();
+fn has_problem(service: &Value, tasks: &[&Value], now: Moment) -> bool {
+    let active: Vec<&Value> = tasks.iter().copied().filter(|task| is_active(task)).collect();
     let (running, starting): (Vec<&Value>, Vec<&Value>) =
         active.into_iter().partition(|task| text(task, "/Status/State") == "running");
     let failed = |task: &&Value| matches!(text(task, "/Status/State"), "failed" | "rejected") && age(task, now) < PROBATION;
     let replicas = service.pointer("/Spec/Mode/Replicated").map_or(0, |mode| mode["Replicas"].as_u64().unwrap_or(1));
+    let running = service["ServiceStatus"]["RunningTasks"].as_u64().unwrap_or(0).max(running.len() as u64);
     let is_starting = starting.iter().any(|task| age(task, now) < PATIENCE);
     text(service, "/UpdateStatus/State").ends_with("paused")
         || starting.iter().any(|task| age(task, now) >= PATIENCE)
-        || (running.len() as u64) < replicas && !is_starting
-        || tasks.iter().filter(failed).count() > 1
+        || running < replicas && !is_starting
+        || tasks.iter().copied().filter(failed).count() > 1
         || schedule::has_failed(service)
         || schedule::is_stuck(service)
         || !labels::lines(service).is_empty()
@@ -36,7 +37,15 @@ fn has_problem(service: &Value, tasks: &[Value], now: Moment) -> bool {
         || standby::has_failed(service)
 }
 
-/// Explains all problems of a swarm, each with its latest error only. `swarm` needs all tasks.
+/// Returns the services that do not run as they should. For those with a `ServiceStatus`, `tasks` may lack the running and stopped ones.
+#[must_use]
+pub fn troubled(mut services: Vec<Value>, tasks: &[Value], now: Moment) -> Vec<Value> {
+    let by_service = grouped(tasks, "ServiceID");
+    services.retain(|service| has_problem(service, by_service.get(text(service, "/ID")).map_or(&[], Vec::as_slice), now));
+    services
+}
+
+/// Explains the problems of the nodes and of some services, each with its latest error only. `swarm` needs the tasks of these services.
 #[must_use]
 pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment) -> Vec<Explanation> {
     let mut nodes: Vec<String> = unavailable_nodes(swarm.nodes).into_iter().map(|line| format!("{line}.")).collect();
@@ -48,8 +57,9 @@ pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment
     let mut found = Vec::new();
     let by_service = grouped(swarm.tasks, "ServiceID");
     for object in services {
-        let own: Vec<Value> = by_service.get(text(object, "/ID")).into_iter().flatten().copied().cloned().collect();
-        if has_problem(object, &own, now) {
+        let own = by_service.get(text(object, "/ID")).map_or(&[][..], Vec::as_slice);
+        if has_problem(object, own, now) {
+let own: Vec<Value> = own.iter().copied().cloned().collect();
             let mut explanation = service(object, &own, swarm, names, now);
             // They are the same for all services.
             explanation.lines.retain(|line| !nodes.contains(line));
@@ -105,6 +115,12 @@ mod tests {
                 "Nodes that are not ready: w2."
             ]
         );
+        let mut counted = services.to_vec();
+        for running in [0, 2] {
+            counted[running]["ServiceStatus"] = json!({"RunningTasks": 1});
+        }
+        let few: Vec<Value> = tasks.iter().filter(|task| task["Status"]["State"] != "running").cloned().collect();
+        assert!(troubled(counted, &few, NOW).iter().map(|service| text(service, "/ID")).eq(["waits", "crashes", "missing"]));
         assert_eq!(found[1].errors[0].count, 2);
         assert_eq!(problems(&services[..1], Swarm { nodes: &[], tasks: &tasks }, &names, NOW), []);
     }

@@ -122,7 +122,7 @@ pub(crate) fn moving(service: &Value, runs: bool, names: &Names, now: Moment) ->
 /// Names the running tasks whose volumes also have files on another node, because an earlier task ran there.
 pub(crate) fn other_files(tasks: &[&Value], nodes: &[Value], names: &Names, now: Moment) -> Vec<String> {
     let of = |task: &&Value| {
-        let left = &task["LeftVolumes"];
+        let left = task.get("LeftVolumes")?;
         let node = names.node(nodes.iter().map(|node| text(node, "/ID")).find(|id| left["NodeID"] == *id)?);
         let volumes = task_volumes(task, names.service(text(task, "/ServiceID")));
         let since = clock(text(left, "/Since"), now);

@@ -223,6 +223,10 @@ impl Testbed {
                 *live.entry((t.service, t.slot_key())).or_default() += 1;
             }
         }
+        for node in self.store.nodes() {
+            let runs = |t: &&Arc<Task>| (t.desired, t.status.state) == (TaskState::Running, TaskState::Running);
+            assert_eq!(self.store.running_on(node.id), self.store.tasks_of_node(node.id).filter(runs).count() as u64);
+        }
         let start_first =
             self.store.service(S).and_then(|s| s.spec.update.clone()).is_some_and(|u| u.order == UpdateOrder::StartFirst);
         assert!(live.values().all(|n| *n == 1 || (start_first && *n == 2)), "{live:?}");

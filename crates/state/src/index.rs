@@ -56,6 +56,8 @@ pub(crate) struct Indexes {
     pub(crate) node_tags: OrdSet<(NodeTag, NodeId)>,
     pub(crate) service_tags: OrdSet<(ServiceTag, ServiceId)>,
     pub(crate) task_counts: OrdMap<TaskClass, u64>,
+    /// Number of tasks on each node that run, and should do so.
+    pub(crate) running: OrdMap<NodeId, u64>,
     /// Members of groups, by the name of their main service.
     pub(crate) members: OrdSet<(String, ServiceId)>,
     /// The nodes with records of volumes. While a transaction changes the holder, a name has two.
@@ -131,8 +133,8 @@ fn swap<K: Ord + Clone>(set: &mut KeyTable<K>, old: Option<&Task>, new: Option<&
 }
 
 /// Moves a task from one counter to another. Counters at zero are removed.
-fn count<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, old: Option<&Task>, new: Option<&Task>, key: impl Fn(&Task) -> K) {
-    let (old, new) = (old.map(&key), new.map(&key));
+fn count<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, old: Option<&Task>, new: Option<&Task>, key: impl Fn(&Task) -> Option<K>) {
+    let (old, new) = (old.and_then(&key), new.and_then(&key));
     if old == new {
         return;
     }
@@ -315,8 +317,12 @@ impl Indexes {
         });
         swap(&mut self.stopping, old, new, |t| (!t.is_desired() && is_assigned(t)).then_some((t.service, t.id)));
         swap(&mut self.by_node, old, new, |t| t.node.map(|n| (n, t.service, t.id)));
-        count(&mut self.of_revision, old, new, |t| (t.service, t.revision));
-        count(&mut self.task_counts, old, new, TaskClass::of);
+        count(&mut self.of_revision, old, new, |t| Some((t.service, t.revision)));
+        count(&mut self.task_counts, old, new, |t| Some(TaskClass::of(t)));
+count(&mut self.running, old, new, |t| match (t.desired, t.status.state) {
+(TaskState::Running, TaskState::Running) => t.node,
+_ => None,
+});
         self.change_ports(old, new);
         self.change_addresses(old, new);
         let taken =

@@ -198,6 +198,12 @@ impl Store {
         self.services_with_tasks(ServiceId(0), usize::MAX).into_iter().filter(|id| self.service(*id).is_none())
     }
 
+    /// The number of tasks on a node that run, and should do so. Tasks of jobs do not count.
+    #[must_use]
+    pub fn running_on(&self, node: NodeId) -> u64 {
+        self.index.running.get(&node).copied().unwrap_or(0)
+    }
+
     /// The number of tasks in each class that has any, ordered by service.
     pub fn task_counts(&self) -> impl Iterator<Item = (TaskClass, u64)> {
         self.index.task_counts.iter().map(|(class, count)| (*class, *count))

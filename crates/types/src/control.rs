@@ -26,7 +26,7 @@ use crate::site::{EntryRequest, EntryStatus};
 use crate::spec::{Availability, ClusterSpec, Labels, NetworkSpec, NodeSpec, Role, ServiceSpec, TaskSpec};
 use crate::{FileId, NetworkId, NodeId, Secret, ServiceId, TaskId, Time};
 
-pub use lists::{ManagerHealth, NodeView, ServiceTaskCounts, TaskSelection, TaskView};
+pub use lists::{ManagerHealth, NodeTasks, NodeView, ServiceTaskCounts, TaskSelection, TaskSubset, TaskView};
 pub use status::{ManagerPosition, SwarmStatus};
 
 /// A request to the managers. A `target` is a full id, an exact name or a unique prefix of an id.

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::State;
-use axum::response::IntoResponse;
 use serde_json::Value;
 use skep_explain::SoleNodes;
 use skep_own_api::swarm::Failures;
@@ -15,7 +13,7 @@ use skep_types::object::NodeState;
 use skep_types::site::EntryRequest;
 
 use super::{entry, forecast};
-use crate::ApiState;
+use crate::{ApiState, body};
 use crate::error::Handled;
 use crate::swarm::{nodes, services};
 
@@ -24,7 +22,7 @@ const MAX_NODES: usize = 100;
 
 pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let all = nodes::fetch(&app, ControlRequest::ListNodes).await?;
-    let mut ready: Vec<&NodeView> = all.iter().filter(|view| view.node.state == NodeState::Ready).collect();
+    let mut ready: Vec<NodeView> = all.iter().filter(|view| view.node.state == NodeState::Ready).cloned().collect();
     ready.sort_by_key(|view| view.node.manager.is_none());
     let unchecked = ready.len().saturating_sub(MAX_NODES);
     ready.truncate(MAX_NODES);
@@ -33,6 +31,7 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let found = services::fetch(&app, ControlRequest::ListServices).await?;
     let pins = found.iter().filter_map(|service| Some((service.id, service.spec.task.image_pin.as_ref()?.id.as_str())));
     let sole = SoleNodes { images: sole_images(&app, &pins.collect::<Vec<_>>()).await, entry: sole_entry(&app).await };
+let describe = move || {
     let found: Vec<Value> = found.iter().map(|service| services::shown(service, &[], false)).collect();
     let templates = forecast::templates(&found);
     let mut forecasts = BTreeMap::new();
@@ -43,7 +42,9 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     }
     let nodes: Vec<Value> = all.iter().map(nodes::shown).collect();
     let losses = skep_explain::failures(&nodes, &found, &forecasts, &sole);
-    Ok(Json(Failures { nodes: losses, unchecked }).into_response())
+    Failures { nodes: losses, unchecked }
+};
+body::computed(describe).await
 }
 
 /// Returns the services whose image only one ready node has, with its host name. `pins` are the IDs of the images that no registry has.

@@ -13,12 +13,13 @@ use skep_types::NodeId;
 use skep_types::control::ControlRequest;
 use skep_types::usage::{Load, LoadFilter, LoadHistory};
 
+use super::watch_load::MAX_NODES;
 use super::why;
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
 use crate::query::QueryFields;
 use crate::swarm::remote::RemoteApi;
-use crate::swarm::{nodes, services};
+use crate::swarm::{nodes, tasks};
 
 /// Max series in a response. The others are added up, because a chart with more lines is unreadable.
 const MAX_SERIES: usize = 20;
@@ -99,8 +100,11 @@ impl LoadSelection {
             (None, Some(target), None) => {
                 let (service, _) = why::find(app, &target).await?;
                 let id = service.ok_or_else(|| ApiError::invalid(format!("{target} is not a service")))?.id;
-                let tasks = services::all_tasks(app).await?;
-                let nodes = tasks.iter().filter(|v| v.task.service == id).filter_map(|v| v.task.node).collect();
+                let nodes: BTreeSet<_> = tasks::of_service(app, id).await?.iter().filter_map(|v| v.task.node).collect();
+if nodes.len() > MAX_NODES {
+let text = format!("load of service {target}: it has tasks on more than {MAX_NODES} nodes: choose a task or a node");
+return Err(ApiError::invalid(text));
+}
                 (LoadFilter::Service(id.to_string()), nodes, String::new())
             }
             (None, None, Some(target)) => {

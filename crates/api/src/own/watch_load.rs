@@ -25,7 +25,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Max simultaneous requests to nodes, so that a large swarm causes no burst of connections.
 const PARALLEL: usize = 8;
 /// Max nodes whose load the lists of the page show, managers first. Each one keeps a connection open.
-const MAX_NODES: usize = 250;
+pub(super) const MAX_NODES: usize = 250;
 /// Time limit for a node. A slower node is left out of this round.
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Path, State};
-use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use skep_explain::{Names, Swarm, needs_all_tasks};
+use skep_explain::{Names, Swarm};
 use skep_types::clock;
-use skep_types::control::{Code, ControlRequest, ControlResponse, TaskView};
-use skep_types::object::Service;
+use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView, TaskSelection, TaskSubset, TaskView};
+use skep_types::object::{Service, TaskState};
 
-use crate::ApiState;
+use crate::{ApiState, body};
 use crate::error::{ApiError, Handled};
 use crate::swarm::cluster::unexpected;
 use crate::swarm::{nodes, services, tasks};
@@ -39,30 +37,38 @@ pub(crate) async fn find(app: &ApiState, target: &str) -> Handled<(Option<Arc<Se
     Ok((service.ok().and_then(|found| found.into_iter().next()), Some(task)))
 }
 
+/// Returns the tasks of a service together with those that may occupy the nodes for which it waits.
+async fn occupants(app: &ApiState, own: &[TaskView], nodes: &[NodeView]) -> Handled<Vec<TaskView>> {
+    let waiting = own.iter().find(|view| view.task.is_desired() && view.task.status.state == TaskState::Pending);
+    let Some(service) = waiting.map(|view| view.task.service) else { return Ok(Vec::new()) };
+    let only = nodes.iter().all(|view| view.tasks.is_some()).then_some(TaskSubset::Exclusive);
+    let mut all = tasks::fetch(app, ControlRequest::SelectTasks(TaskSelection { only, ..TaskSelection::default() })).await?;
+    all.retain(|view| view.task.service != service);
+    all.extend(tasks::of_service(app, service).await?);
+    Ok(all)
+}
+
 pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {
     let (service, task) = find(&app, &target).await?;
-    let shown = |view: &TaskView| tasks::shown(view, &BTreeMap::new());
-    let mut all = match (&task, &service) {
+    let own = match (&task, &service) {
         (None, Some(service)) => tasks::of_service(&app, service.id).await?,
         _ => task.iter().cloned().collect(),
     };
-    let own: Vec<Value> = all.iter().map(shown).collect();
-    let nodes: Vec<Value> = nodes::fetch(&app, ControlRequest::ListNodes).await?.iter().map(nodes::shown).collect();
-    // Other tasks matter only if the nodes have no room for a task.
-    let mut others = Vec::new();
-    if needs_all_tasks(&own) {
-        all = services::all_tasks(&app).await?;
-        others.extend(all.iter().map(shown));
-    }
-    let known = all.iter().map(|v| (v.task.service.to_string(), v.task.service_name.to_string()));
-    let known = known.chain(service.iter().map(|s| (s.id.to_string(), s.spec.name.clone())));
-    let names = Names::new(known, &nodes);
-    let swarm = Swarm { nodes: &nodes, tasks: &others };
-    let service = service.map_or_else(|| json!({}), |s| services::shown(&s, &[], true));
-    let now = clock::now().0.into();
-    let explanation = match own.as_slice() {
-        [task_json] if task.is_some() => skep_explain::task(task_json, &service, swarm, &names, now),
-        _ => skep_explain::service(&service, &own, swarm, &names, now),
+    let nodes = nodes::fetch(&app, ControlRequest::ListNodes).await?;
+    let others = occupants(&app, &own, &nodes).await?;
+    let explain = move || {
+        let shown = |all: &[TaskView]| all.iter().map(|view| tasks::shown(view, &BTreeMap::new())).collect::<Vec<_>>();
+        let nodes: Vec<Value> = nodes.iter().map(nodes::with_status).collect();
+        let known = own.iter().chain(&others).map(|v| (v.task.service.to_string(), v.task.service_name.to_string()));
+        let known = known.chain(service.iter().map(|s| (s.id.to_string(), s.spec.name.clone())));
+        let names = Names::new(known, &nodes);
+        let swarm = Swarm { nodes: &nodes, tasks: &shown(&others) };
+        let service = service.map_or_else(|| json!({}), |s| services::shown(&s, &[], true));
+        let now = crate::time::now().0.into();
+        match shown(&own).as_slice() {
+            [task_json] if task.is_some() => skep_explain::task(task_json, &service, swarm, &names, now).json(),
+            own => skep_explain::service(&service, own, swarm, &names, now).json(),
+        }
     };
-    Ok(Json(explanation.json()).into_response())
+    body::computed(explain).await
 }

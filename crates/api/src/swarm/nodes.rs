@@ -1,16 +1,13 @@
 //! `/nodes/…`.
 
-use std::collections::BTreeMap;
-
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skep_types::NodeId;
-use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView, TaskView};
-use skep_types::object::{TaskState, TlsInfo};
+use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView};
+use skep_types::object::{NodeState, TlsInfo};
 use skep_types::spec::{Availability, NodeSpec, Role};
 
 use super::cluster::{unexpected, version};
@@ -87,19 +84,20 @@ pub(crate) async fn own(app: &ApiState, target: String) -> String {
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
     filters: Option<String>,
-    /// Adds `RunningTasks` to each node. Docker has this parameter only for services.
+    /// Adds sums over the tasks to each node. Docker has this parameter only for services.
     status: Option<String>,
+    /// An extension of Skep: only nodes that are down.
+    down: Option<String>,
 }
 
-/// Counts the tasks that run on each node, and should do so.
-async fn running_tasks(app: &ApiState) -> Handled<BTreeMap<NodeId, u64>> {
-    let mut counts = BTreeMap::new();
-    for TaskView { task, .. } in super::services::all_tasks(app).await? {
-        if let (Some(node), TaskState::Running, TaskState::Running) = (task.node, task.desired, task.status.state) {
-            *counts.entry(node).or_default() += 1;
-        }
+/// Returns a node with the sums over its tasks.
+pub(crate) fn with_status(view: &NodeView) -> Value {
+    let mut out = shown(view);
+    if let Some(tasks) = view.tasks {
+        out["RunningTasks"] = tasks.running.into();
+        out["Reserved"] = json!({"NanoCPUs": tasks.nano_cpus, "MemoryBytes": tasks.memory});
     }
-    Ok(counts)
+    out
 }
 
 pub(crate) async fn list(
@@ -112,9 +110,11 @@ pub(crate) async fn list(
     filters.check("role", &["manager", "observer", "worker"])?;
     filters.check("membership", &["accepted", "pending"])?;
     let nodes = fetch(&app, ControlRequest::ListNodes).await?;
-    let matches = |v: &&NodeView| {
+let only_down = truth(query.down.as_ref());
+    let matches = |v: &NodeView| {
         let n = &v.node;
         Some(n.id) > after
+&& (!only_down || n.state == NodeState::Down)
             && filters.prefix("id", &n.id.to_string())
             && filters.prefix("name", &n.description.hostname)
             && filters.any("role", |f| n.role_name().eq_ignore_ascii_case(f))
@@ -122,15 +122,8 @@ pub(crate) async fn list(
             && filters.labels("label", &n.description.engine_labels)
             && filters.labels("node.label", &n.spec.labels)
     };
-    let running = if truth(query.status.as_ref()) { Some(running_tasks(&app).await?) } else { None };
-    let row = |view: &NodeView| {
-        let mut out = shown(view);
-        if let Some(running) = &running {
-            out["RunningTasks"] = running.get(&view.node.id).copied().unwrap_or(0).into();
-        }
-        out
-    };
-    Ok(body::rows(nodes.iter().filter(matches).take(limit).map(row)))
+    let row = if truth(query.status.as_ref()) { with_status } else { shown };
+    Ok(body::many_rows(nodes.into_iter().filter(matches).take(limit).collect(), row))
 }
 
 pub(crate) async fn inspect(State(app): State<ApiState>, Path(target): Path<String>) -> Handled {

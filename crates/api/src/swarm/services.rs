@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_options::{SCALE, SCHEDULE};
 use skep_types::clock;
-use skep_types::control::{Code, ControlRequest, ControlResponse, ServiceTaskCounts, TaskView};
+use skep_types::control::{Code, ControlRequest, ControlResponse, ServiceTaskCounts};
 use skep_types::moving::MoveStep;
 use skep_types::object::{Network, Service, VirtualIp};
 use skep_types::spec::{EndpointMode, ServiceMode, ServiceSpec};
@@ -148,11 +148,6 @@ pub(crate) async fn fetch(app: &ApiState, request: ControlRequest) -> Handled<Ve
     }
 }
 
-/// Returns all tasks of the swarm.
-pub(crate) async fn all_tasks(app: &ApiState) -> Handled<Vec<TaskView>> {
-    super::tasks::fetch(app, ControlRequest::ListTasks).await
-}
-
 #[derive(Deserialize)]
 pub(crate) struct ListQuery {
     filters: Option<String>,
@@ -177,14 +172,14 @@ pub(crate) async fn list(
             && filters.labels("label", &s.spec.labels)
     };
     let networks = networks(&app, &services).await?;
-    let row = |s: &Arc<Service>| {
+    let row = move |s: &Arc<Service>| {
         let mut out = shown(s, &networks, false);
         if let Some(counted) = &counted {
             out["ServiceStatus"] = status(s, counted.get(&s.id).copied().unwrap_or_default());
         }
         out
     };
-    Ok(body::rows(services.iter().filter(matches).take(limit).map(row)))
+    Ok(body::many_rows(services.iter().filter(matches).take(limit).cloned().collect(), row))
 }
 
 #[derive(Deserialize)]

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use skep_types::control::{Code, ControlRequest, ControlResponse, TaskSelection, TaskView};
+use skep_types::control::{Code, ControlRequest, ControlResponse, TaskSelection, TaskSubset, TaskView};
 use skep_types::object::{Network, NodeState, OverlaySubnet, Service, TaskState};
 use skep_types::{NetworkId, NodeId, ServiceId};
 
@@ -155,7 +155,18 @@ async fn services(app: &ApiState) -> Handled<BTreeMap<ServiceId, Arc<Service>>> 
 pub(crate) struct ListQuery {
     /// An extension of Skep: includes the containers of the swarm socket.
     all: Option<String>,
+    /// An extension of Skep: the name of a [`TaskSubset`].
+    only: Option<String>,
     filters: Option<String>,
+}
+
+fn subset(name: &str) -> Handled<TaskSubset> {
+    match name {
+        "troubled" => Ok(TaskSubset::Troubled),
+        "exclusive" => Ok(TaskSubset::Exclusive),
+        "removed" => Ok(TaskSubset::Removed),
+        _ => Err(ApiError::invalid(format!("invalid only {name:?}: must be troubled, exclusive or removed"))),
+    }
 }
 
 pub(crate) async fn list(
@@ -166,10 +177,19 @@ pub(crate) async fn list(
     let (after, limit) = (page.after()?, page.limit()?);
     let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
     filters.check("desired-state", &STATES.map(TaskState::as_str))?;
+    let only = query.only.as_deref().map(subset).transpose()?;
     let batch = limit.max(MIN_BATCH);
     let (services, nodes) = (named_services(&app, &filters).await?, named_nodes(&app, &filters).await?);
     let shows_hidden = crate::query::truth(query.all.as_ref()) || !services.is_empty();
-    let mut selection = TaskSelection { services, nodes, after, limit: Some(batch) };
+    let mut selection = TaskSelection { services, nodes, only, after, limit: Some(batch) };
+    if selection.services.is_empty() && filters.contains("label") {
+        // The tasks of a stack are found through its services.
+        let labelled = self::services(&app).await?.into_values().filter(|service| filters.labels("label", &service.spec.labels));
+        selection.services.extend(labelled.map(|service| service.id));
+        if selection.services.is_empty() {
+            return Ok(body::rows(std::iter::empty()));
+        }
+    }
     let mut tasks = Vec::new();
     while tasks.len() < limit {
         let mut found = fetch(&app, ControlRequest::SelectTasks(selection.clone())).await?;
@@ -184,7 +204,7 @@ pub(crate) async fn list(
     tasks.truncate(limit);
     let tasks = with_orphans(&app, tasks).await?;
     let networks = networks(&app).await?;
-    Ok(body::rows(tasks.iter().map(|v| shown(v, &networks))))
+    Ok(body::many_rows(tasks, move |view| shown(view, &networks)))
 }
 
 pub(crate) async fn fetch(app: &ApiState, request: ControlRequest) -> Handled<Vec<TaskView>> {
@@ -206,7 +226,7 @@ async fn filtered(app: &ApiState, tasks: Vec<TaskView>, filters: &Filters) -> Ha
     let up_to_date = filters.flag("_up-to-date")?;
     let matches = |v: &TaskView| {
         let t = &v.task;
-        filters.prefix("id", &t.id.to_string())
+        filters.any("id", |f| t.id.to_string().starts_with(f))
             && filters.any("name", |f| t.container_name().starts_with(f))
             && filters.any("desired-state", |f| t.desired.as_str().eq_ignore_ascii_case(f))
             && filters.any("runtime", |f| f == "container")

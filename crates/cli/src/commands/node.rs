@@ -127,13 +127,16 @@ pub(crate) async fn find(client: &Client, name: &str) -> Result<Value, Failure> 
     Ok(client.call("GET", &format!("/nodes/{}", escape(&resolve(client, name).await?)), None).await?)
 }
 
+fn host(node: &Value) -> &str {
+node["Description"]["Hostname"].as_str().unwrap_or_default()
+}
+
 /// Returns the rows of `node ls`.
 fn rows(nodes: &[Value], info: &Value, running: Option<&[Value]>) -> Vec<Value> {
     let own = info["Swarm"]["NodeID"].as_str().unwrap_or_default();
     let root = &info["Swarm"]["Cluster"]["TLSInfo"];
     let mut sorted: Vec<&Value> = nodes.iter().collect();
-    let host = |node: &Value| node["Description"]["Hostname"].as_str().unwrap_or_default().to_owned();
-    sorted.sort_by(|a, b| natural::compare(&host(a), &host(b)));
+    sorted.sort_by(|a, b| natural::compare(host(a), host(b)));
     let mut counts: BTreeMap<Option<&str>, u64> = BTreeMap::new();
     for task in running.unwrap_or_default() {
         *counts.entry(task["NodeID"].as_str()).or_default() += 1;

@@ -1,13 +1,14 @@
 //! Task lists of `service ps`, `node ps` and `stack ps`.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 pub use skep_explain::{Names, name};
 
 use crate::app::Failure;
-use crate::client::{Client, escape};
+use crate::client::{Client, escape, query};
+use crate::options::filter;
 use crate::output::human::{ago_text, ellipsis, short_id, title};
 use crate::output::list::{self, List};
 use crate::output::natural;
@@ -28,6 +29,8 @@ const COLUMNS: &[list::Column] = &[
 ];
 /// Maximum length of an error in a table.
 const MAX_ERROR: usize = 30;
+/// Max nodes that are requested by their IDs. This keeps the URL below the usual limit of proxies, 8 KiB.
+const MAX_NAMED_NODES: usize = 100;
 
 /// Output options of task lists.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +51,17 @@ pub struct Show<'a> {
 /// # Errors
 /// Fails if the daemon cannot be reached.
 pub async fn names(client: &Client, tasks: &[Value]) -> Result<Names, Failure> {
+    names_among(client, tasks, "").await
+}
+
+/// Returns a filter that selects at least the nodes of some tasks.
+fn own_nodes(tasks: &[Value]) -> String {
+    let ids: BTreeSet<&str> = tasks.iter().filter_map(|task| task["NodeID"].as_str()).collect();
+    if ids.len() > MAX_NAMED_NODES { String::new() } else { filter("id", &Vec::from_iter(ids)) }
+}
+
+/// Like [`names`], for the nodes that a filter selects.
+async fn names_among(client: &Client, tasks: &[Value], filters: &str) -> Result<Names, Failure> {
     let mut services: BTreeMap<String, String> = BTreeMap::new();
     for task in tasks {
         let id = task["ServiceID"].as_str().unwrap_or_default();
@@ -57,7 +71,7 @@ pub async fn names(client: &Client, tasks: &[Value]) -> Result<Names, Failure> {
             services.insert(id.to_owned(), name.unwrap_or_else(|| id.to_owned()));
         }
     }
-    let nodes = client.call("GET", "/nodes", None).await?;
+    let nodes = client.call("GET", &query("/nodes", &[("filters", filters)]), None).await?;
     Ok(Names::new(services, nodes.as_array().map(Vec::as_slice).unwrap_or_default()))
 }
 
@@ -125,7 +139,7 @@ pub fn rows(tasks: &[Value], names: &Names, show: Show<'_>) -> Vec<Value> {
 /// # Errors
 /// Fails if the daemon cannot be reached or the format is invalid.
 pub async fn print(client: &Client, tasks: &[Value], show: Show<'_>) -> Result<(), Failure> {
-    let names = if show.no_resolve || show.quiet { Names::default() } else { names(client, tasks).await? };
+    let names = if show.no_resolve || show.quiet { Names::default() } else { names_among(client, tasks, &own_nodes(tasks)).await? };
     let list = List { table: TABLE, quiet: "{{.ID}}", columns: COLUMNS, rows: rows(tasks, &names, show) };
     list.show(list::raw(show.format, show.quiet, "id: {{.ID}}", RAW), show.quiet)
 }

@@ -12,8 +12,9 @@ use skep_explain::{FULL_DISK, Names, Swarm, needs_all_tasks};
 
 use super::{entry, service};
 use crate::app::{App, Failure};
-use crate::client::{Client, ClientError, escape};
+use crate::client::{Client, ClientError, escape, query};
 use crate::grammar::{Arity, Command, Matches};
+use crate::options::filter;
 use crate::output::time::now;
 use crate::output::{natural, print};
 use crate::progress::tasks_of;
@@ -22,6 +23,13 @@ use crate::progress::tasks_of;
 const NODE_LIMIT: Duration = Duration::from_secs(2);
 /// Max nodes to query. One full disk explains most problems of a service.
 const MAX_NODES: usize = 10;
+/// Max services that are explained at once. Each needs its tasks, and some lines on the screen.
+const MAX_SERVICES: usize = 20;
+// These parameters spare a large swarm the list of all its tasks. A daemon that ignores them returns that list, which has the same facts.
+const NODES: &str = "/nodes?status=1";
+const SERVICES: &str = "/services?status=true";
+const TROUBLED_TASKS: &str = "/tasks?all=1&only=troubled";
+const EXCLUSIVE_TASKS: &str = "/tasks?all=1&only=exclusive";
 /// Includes the containers of the swarm socket, whose reservations take room on the nodes.
 const ALL_TASKS: &str = "/tasks?all=1";
 
@@ -40,6 +48,41 @@ async fn list(client: &Client, path: &str) -> Result<Vec<Value>, Failure> {
     Ok(client.call("GET", path, None).await?.as_array_mut().map(std::mem::take).unwrap_or_default())
 }
 
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn id_and_name(service: &Value) -> (String, String) {
+    (text(&service["ID"]).to_owned(), text(&service["Spec"]["Name"]).to_owned())
+}
+
+/// Returns the tasks of a service, or none if it has been removed meanwhile.
+async fn remaining_tasks(client: &Client, service: &Value) -> Result<Vec<Value>, Failure> {
+    match client.call("GET", &query("/tasks", &[("filters", &filter("service", &[text(&service["ID"])]))]), None).await {
+        Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
+        answer => Ok(answer?.as_array_mut().map(std::mem::take).unwrap_or_default()),
+    }
+}
+
+/// Adds the tasks of other services that take room on the nodes.
+async fn with_occupants(client: &Client, mut tasks: Vec<Value>, nodes: &[Value]) -> Result<Vec<Value>, Failure> {
+    let has_sums = nodes.iter().all(|node| node["Reserved"].is_object());
+    let mut others = list(client, if has_sums { EXCLUSIVE_TASKS } else { ALL_TASKS }).await?;
+    let known: BTreeSet<&str> = tasks.iter().map(|task| text(&task["ServiceID"])).collect();
+    others.retain(|task| !known.contains(text(&task["ServiceID"])));
+    tasks.extend(others);
+    Ok(tasks)
+}
+
+/// Keeps the first services with problems. Returns a line that names the others, if there are any.
+fn cut(troubled: &mut Vec<Value>) -> String {
+    if troubled.len() <= MAX_SERVICES {
+        return String::new();
+    }
+    let names: Vec<String> = troubled.drain(MAX_SERVICES..).map(|service| id_and_name(&service).1).collect();
+    format!("Further services with problems: {}. For details: skep why SERVICE\n", skep_explain::listed(&names))
+}
+
 /// The objects that an explanation needs besides the service and its tasks.
 struct WhyContext<'a> {
     nodes: &'a [Value],
@@ -51,11 +94,10 @@ impl<'a> WhyContext<'a> {
     async fn of(client: &Client, service: &Value, tasks: &[Value], nodes: &'a [Value]) -> Result<Self, Failure> {
         // Other tasks matter only if the nodes have no room for a task.
         let (all, services) = match needs_all_tasks(tasks) {
-            true => (list(client, ALL_TASKS).await?, list(client, "/services").await?),
+            true => (with_occupants(client, remaining_tasks(client, service).await?, nodes).await?, list(client, "/services").await?),
             false => (Vec::new(), Vec::new()),
         };
-        let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
-        let services = services.iter().chain([service]).map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"])));
+        let services = services.iter().chain([service]).map(id_and_name);
         let names = Names::new(services, nodes);
         Ok(Self { nodes, tasks: all, names })
     }
@@ -88,19 +130,27 @@ pub fn full_disk(info: &Value) -> Option<String> {
 
 /// Explains all problems of the swarm.
 async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
-    let (nodes, tasks) = (list(client, "/nodes").await?, list(client, ALL_TASKS).await?);
-    let mut services = list(client, "/services").await?;
-    let name = |service: &Value| service["Spec"]["Name"].as_str().unwrap_or_default().to_owned();
-    services.sort_by(|a, b| natural::compare(&name(a), &name(b)));
-    let names = Names::new(services.iter().map(|s| (s["ID"].as_str().unwrap_or_default().to_owned(), name(s))), &nodes);
+    let (nodes, mut services) = (list(client, NODES).await?, list(client, SERVICES).await?);
+    services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
+    let (count, names) = (services.len(), Names::new(services.iter().map(id_and_name), &nodes));
+    let troubled = list(client, TROUBLED_TASKS).await?;
+    let mut services = skep_explain::troubled(services, &troubled, now());
+    let further = cut(&mut services);
+    let mut tasks = Vec::new();
+    for service in &services {
+        tasks.extend(remaining_tasks(client, service).await?);
+    }
+    if needs_all_tasks(&tasks) {
+        tasks = with_occupants(client, tasks, &nodes).await?;
+    }
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
-    let warnings = entry::all_warnings(app).await;
+    let warnings = further + &entry::all_warnings(app).await;
     if found.is_empty() && warnings.is_empty() {
-        print(&format!("No problems: all services run ({}), and all nodes are ready ({}).\n", services.len(), nodes.len()))?;
+        print(&format!("No problems: all services run ({count}), and all nodes are ready ({}).\n", nodes.len()))?;
     }
     print(&found.iter().map(|explanation| explanation.text(now())).collect::<Vec<_>>().join("\n"))?;
     print(&warnings)?;
-    print(&full_disks(app, &tasks).await)?;
+    print(&full_disks(app, &troubled).await)?;
     Ok(0)
 }
 
@@ -132,7 +182,7 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     let argument = matches.arg(0);
     match client.call("GET", &format!("/services/{}", escape(argument)), None).await {
-        Ok(found) => return explain_service(app, client, &found, &list(client, "/nodes").await?).await.map(|()| 0),
+        Ok(found) => return explain_service(app, client, &found, &list(client, NODES).await?).await.map(|()| 0),
         Err(ClientError::Refused { status: 404, .. }) => {}
         Err(e) => return Err(e.into()),
     }
@@ -148,7 +198,7 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let id = task["ServiceID"].as_str().unwrap_or_default();
     let service = client.call("GET", &format!("/services/{}", escape(id)), None).await;
     let service = service.unwrap_or_else(|_| serde_json::json!({"ID": id, "Spec": {"Name": id}}));
-    let nodes = list(client, "/nodes").await?;
+    let nodes = list(client, NODES).await?;
     let context = WhyContext::of(client, &service, std::slice::from_ref(&task), &nodes).await?;
     print(&skep_explain::task(&task, &service, context.swarm(), &context.names, now()).text(now()))?;
     print(&full_disks(app, std::slice::from_ref(&task)).await)?;

@@ -1,7 +1,7 @@
 //! Content of the progress rows of a service. Pure functions of the service, its tasks and the nodes, as returned by
 //! the API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -93,7 +93,7 @@ pub(super) fn error_rows(error: &str, service: &str, width: usize) -> Vec<String
 /// Selects one task for each key (slot or node): the one with the lowest desired state, then the lowest state. Tasks on
 /// nodes that are down are ignored.
 fn current_tasks<'a, K: Ord>(tasks: &'a [Value], nodes: &[Value], key: impl Fn(&Value) -> K) -> BTreeMap<K, &'a Value> {
-    let dead: Vec<&str> = nodes.iter().filter(|n| text(n, "/Status/State") == "down").map(|n| text(n, "/ID")).collect();
+    let dead: BTreeSet<&str> = nodes.iter().filter(|n| text(n, "/Status/State") == "down").map(|n| text(n, "/ID")).collect();
     let mut out: BTreeMap<K, &Value> = BTreeMap::new();
     for task in tasks {
         let rank = |t: &Value| (state_order(text(t, "/DesiredState")), state_order(text(t, "/Status/State")));
@@ -205,7 +205,7 @@ fn replicated_job(job: &Value, service: &Value, tasks: &[Value], nodes: &[Value]
     let concurrent = job["MaxConcurrent"].as_u64().filter(|n| *n > 0).unwrap_or(total);
     let current: Vec<Value> = tasks.iter().filter(|t| in_current_run(service, t)).cloned().collect();
     // A complete task completes its slot, even if the slot also has failed tasks.
-    let complete: std::collections::BTreeSet<u64> =
+    let complete: BTreeSet<u64> =
         current.iter().filter(|t| text(t, "/Status/State") == "complete").map(|t| t["Slot"].as_u64().unwrap_or(0)).collect();
     let done = complete.len() as u64;
     let by_slot = current_tasks(&current, nodes, |t| t["Slot"].as_u64().unwrap_or(0));
@@ -239,7 +239,8 @@ fn global_job(service: &Value, tasks: &[Value], nodes: &[Value], width: usize) -
     if by_node.is_empty() {
         return ServiceProgress { rows: vec!["job progress: waiting for new tasks".to_owned()], converged: false, job: true };
     }
-    let complete = |node: &str| current.iter().any(|t| text(t, "/NodeID") == node && text(t, "/Status/State") == "complete");
+    let completed: BTreeSet<&str> = current.iter().filter(|t| text(t, "/Status/State") == "complete").map(|t| text(t, "/NodeID")).collect();
+let complete = |node: &str| completed.contains(node);
     let done = by_node.keys().filter(|n| complete(n)).count();
     let mut rows = vec![format!("job progress: {done} out of {} complete", by_node.len())];
     if by_node.len() as u64 <= MAX_ROWS {

@@ -36,7 +36,7 @@ fn counters(page: &str) -> BTreeMap<String, f64> {
 }
 
 #[test]
-fn each_node_counts_its_requests_for_host_names() {
+fn requests_for_host_names_and_loops_of_the_leader_are_counted() {
     needs!();
     let bed = Testbed::bare(1, &[format!("--metrics-addr=0.0.0.0:{PORT}")]);
     bed.form(1);
@@ -49,6 +49,11 @@ fn each_node_counts_its_requests_for_host_names() {
         let page = page(&bed, "manager")?;
         that(page.contains("\nskep_entry_requests_total{service=\"web\",code=\"2xx\"} 3\n"), page)
     });
+    let page = page(&bed, "manager").expect("the metrics");
+    for series in ["count{loop=\"planner\"}", "sum{loop=\"planner\"}", "count{loop=\"liveness\"}"] {
+        let value = page.lines().find_map(|line| line.strip_prefix(&format!("skep_leader_loop_seconds_{series} ")));
+        assert!(value.and_then(|value| value.parse::<f64>().ok()) > Some(0.0), "{series}: {page}");
+    }
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Nodes and tasks as clients see them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skep_raft::Member;
 use skep_state::Store;
-use skep_types::control::{ControlResponse, ManagerHealth, NodeView, ServiceTaskCounts, TaskSelection, TaskView};
+use skep_types::control::{ControlResponse, ManagerHealth, NodeTasks, NodeView, TaskSubset, ServiceTaskCounts, TaskSelection, TaskView};
 use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
-use skep_types::{TaskId, Time};
+use skep_types::{ServiceId, TaskId, Time};
 use skep_wire::NodeHealth;
 
 use crate::ingress;
@@ -53,7 +54,9 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
         Arc::make_mut(&mut node).message =
             format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
     }
-    NodeView { node, health: if n.manager.is_some() { health.managers.get(&n.id).copied() } else { None } }
+    let reserved = store.load(n.id);
+    let tasks = Some(NodeTasks { running: store.running_on(n.id), nano_cpus: reserved.nano_cpus, memory: reserved.memory });
+    NodeView { node, tasks, health: if n.manager.is_some() { health.managers.get(&n.id).copied() } else { None } }
 }
 
 /// The message of a node whose disk is full.
@@ -90,14 +93,41 @@ pub(super) fn counts(store: &Store) -> ControlResponse {
     ControlResponse::TaskCounts(store.services().map(of_service).collect())
 }
 
+fn is_troubled(state: TaskState) -> bool {
+    state < TaskState::Running || matches!(state, TaskState::Failed | TaskState::Rejected)
+}
+
+fn is_in(store: &Store, subset: TaskSubset, task: &Task) -> bool {
+    match subset {
+        TaskSubset::Troubled => is_troubled(task.status.state),
+        TaskSubset::Exclusive => {
+            let holds = !(task.host_ports.is_empty() && task.status.ports.is_empty() && task.generic.is_empty());
+            holds && (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
+        }
+        TaskSubset::Removed => store.service(task.service).is_none(),
+    }
+}
+
+/// Returns the services that can have selected tasks. `None` if all can.
+fn services_of(store: &Store, selection: &TaskSelection) -> Option<BTreeSet<ServiceId>> {
+    if !selection.services.is_empty() {
+        return Some(selection.services.clone());
+    }
+    match selection.only? {
+        TaskSubset::Troubled => Some(store.task_counts().filter(|(class, _)| is_troubled(class.state)).map(|(class, _)| class.service).collect()),
+        TaskSubset::Exclusive => None,
+        TaskSubset::Removed => Some(store.removed_services().collect()),
+    }
+}
+
 /// Returns a page of tasks. The cost depends on the tasks of the selected nodes or services, or on the page size.
 pub(super) fn tasks(store: &Store, selection: &TaskSelection) -> ControlResponse {
     let limit = selection.limit.unwrap_or(usize::MAX);
-    let is_selected = |task: &&Arc<Task>| selection.contains(task);
+    let is_selected = |task: &&Arc<Task>| selection.contains(task) && selection.only.is_none_or(|subset| is_in(store, subset, task));
     let mut tasks: Vec<&Arc<Task>> = if !selection.nodes.is_empty() {
         selection.nodes.iter().flat_map(|id| store.tasks_of_node(*id)).filter(is_selected).collect()
-    } else if !selection.services.is_empty() {
-        selection.services.iter().flat_map(|id| store.tasks_of_service(*id)).filter(is_selected).collect()
+    } else if let Some(services) = services_of(store, selection) {
+        services.iter().flat_map(|id| store.tasks_of_service(*id)).filter(is_selected).collect()
     } else {
         store.tasks_from(selection.after.unwrap_or(TaskId(0))).filter(is_selected).take(limit).collect()
     };

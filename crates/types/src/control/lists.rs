@@ -38,6 +38,31 @@ pub struct NodeView {
     pub node: Arc<Node>,
     /// State as a manager. `None` for workers.
     pub health: Option<ManagerHealth>,
+    /// Sums over its tasks. `None` from a leader of an earlier release.
+    #[serde(default)]
+    pub tasks: Option<NodeTasks>,
+}
+
+/// Sums over the tasks of a node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeTasks {
+    /// Tasks that run, and should do so.
+    pub running: u64,
+    /// Reserved CPU in nano-CPUs.
+    pub nano_cpus: u64,
+    /// Reserved memory in bytes.
+    pub memory: u64,
+}
+
+/// A part of the tasks that is small even in a large swarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TaskSubset {
+    /// Tasks that have failed, or do not run yet.
+    Troubled,
+    /// Tasks that hold ports or generic resources of a node.
+    Exclusive,
+    /// Tasks of removed services.
+    Removed,
 }
 
 /// Numbers of a service's tasks, as shown by `service ls`. For a job, only the current iteration counts.
@@ -58,6 +83,9 @@ pub struct TaskSelection {
     pub services: BTreeSet<ServiceId>,
     /// Only tasks on these nodes. Empty for all.
     pub nodes: BTreeSet<NodeId>,
+    /// Only this part. A leader of an earlier release ignores it.
+    #[serde(default)]
+    pub only: Option<TaskSubset>,
     /// Last task of the previous page.
     pub after: Option<TaskId>,
     /// Max number of tasks.
@@ -65,7 +93,7 @@ pub struct TaskSelection {
 }
 
 impl TaskSelection {
-    /// True if the task is on this page or on a later one.
+    /// True if the task is on this page or on a later one, regardless of [`TaskSelection::only`].
     #[must_use]
     pub fn contains(&self, task: &Task) -> bool {
         (self.services.is_empty() || self.services.contains(&task.service))

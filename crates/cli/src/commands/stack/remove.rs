@@ -139,9 +139,9 @@ async fn remove_network(client: &Client, id: &str, services: &[Value]) -> Result
     }
 }
 
-/// Counts the active tasks of the given services.
+/// Counts the active tasks of removed services.
 async fn count_active(client: &Client, services: &[Value]) -> Result<usize, Failure> {
-    let tasks = fetch::all(client, "/tasks", "").await?;
+    let tasks = fetch::all(client, "/tasks?only=removed", "").await?;
     Ok(tasks.iter().filter(|t| is_active(t, services)).count())
 }
 
@@ -150,7 +150,7 @@ fn is_active(task: &Value, services: &[Value]) -> bool {
     services.iter().any(|s| s["ID"] == task["ServiceID"]) && !ended.contains(&text(&task["Status"]["State"]))
 }
 
-/// Waits until all tasks of the given services have ended.
+/// Waits until all tasks of removed services have ended.
 pub(crate) async fn wait_until_stopped(client: &Client, services: &[Value]) -> Result<(), Failure> {
     while count_active(client, services).await? > 0 {
         tokio::select! {

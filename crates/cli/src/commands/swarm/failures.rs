@@ -2,11 +2,14 @@
 
 use skep_own_api::swarm::Failures;
 
+/// Max hosts whose problems are listed. In a large swarm, the others usually have the same ones.
+const MAX_HOSTS: usize = 20;
+
 /// Formats the response of `GET /skep/v1/swarm/failures`. Returns an empty text if it has no nodes.
 pub(super) fn table(failures: &Failures) -> String {
     let (harmless, critical): (Vec<_>, Vec<_>) = failures.nodes.iter().partition(|node| node.problems.is_empty());
     let mut lines: Vec<(String, String)> = Vec::new();
-    for node in &critical {
+    for node in critical.iter().take(MAX_HOSTS) {
         let mut name = node.hostname.as_str();
         for problem in &node.problems {
             lines.push((std::mem::take(&mut name).to_owned(), problem.text.to_owned()));
@@ -15,6 +18,9 @@ pub(super) fn table(failures: &Failures) -> String {
                 lines.push((String::new(), format!("  → {advice}")));
             }
         }
+    }
+    if critical.len() > MAX_HOSTS {
+        lines.push((format!("{} more", critical.len() - MAX_HOSTS), "also cause losses: the web page lists them".to_owned()));
     }
     let nothing = "nothing is lost".to_owned();
     match harmless.as_slice() {

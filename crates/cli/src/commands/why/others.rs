@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_own_api::deploy::DeployState;
 
-use super::{explain_service, list};
+use super::{MAX_SERVICES, NODES, SERVICES, TROUBLED_TASKS, cut, explain_service, list, text};
 use crate::app::{App, Failure};
 use crate::client::{Client, query};
 use crate::commands::stack::managed::{DeployAnswer, ManagedDeploy};
@@ -13,14 +13,11 @@ use crate::commands::stack::plan::NAMESPACE;
 use crate::options::filter;
 use crate::output::human::ago_text;
 use crate::output::print;
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
+use crate::output::time::now;
 
 /// Explains an object that is neither a service nor a task.
 pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<(), Failure> {
-    let (mut services, nodes) = (list(client, "/services").await?, list(client, "/nodes").await?);
+    let (mut services, nodes) = (list(client, SERVICES).await?, list(client, NODES).await?);
     let is_in_stack = |service: &Value| service["Spec"]["Labels"][NAMESPACE] == name;
     if services.iter().any(is_in_stack) {
         services.retain(is_in_stack);
@@ -44,10 +41,16 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
         }
     }
     services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
+    let count = services.len();
+    if count > MAX_SERVICES {
+        services = skep_explain::troubled(services, &list(client, TROUBLED_TASKS).await?, now());
+        print(&format!("{} of its {count} services have no problems.\n", count - services.len()))?;
+    }
+    let further = cut(&mut services);
     for service in &services {
         explain_service(app, client, service, &nodes).await?;
     }
-    Ok(())
+    print(&further)
 }
 
 async fn print_deploy(app: &App, stack: &str) -> Result<(), Failure> {
