@@ -170,6 +170,7 @@ impl Manager {
             tunnels: Default::default(),
             secret_requests: tokio::sync::Semaphore::new(dispatch::MAX_SECRET_REQUESTS),
             statuses: tx,
+            planning: Default::default(),
             forecasting: Default::default(),
             alerting: Default::default(),
             deploying: Default::default(),

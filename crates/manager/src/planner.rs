@@ -118,6 +118,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
 }
 
 async fn step(shared: &Arc<Shared>, dirty: Arc<Dirty>) -> Result<Plan, WriteError> {
+    let _turn = shared.planning.lock().await;
     let store = shared.store();
     let now = shared.clock.now();
     let clock = shared.clock.clone();

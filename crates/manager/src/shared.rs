@@ -99,6 +99,8 @@ pub(crate) struct Shared {
     /// Limits the number of concurrent requests to secret drivers.
     pub(crate) secret_requests: tokio::sync::Semaphore,
     pub(crate) statuses: mpsc::Sender<Batch>,
+    /// Held during a plan and its write, or to keep the planner waiting.
+    pub(crate) planning: tokio::sync::Mutex<()>,
     /// Held during a forecast, so that forecasts occupy at most one core.
     pub(crate) forecasting: tokio::sync::Mutex<()>,
     /// Held while the alerts change.

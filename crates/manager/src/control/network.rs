@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use skep_plan::allocate;
-use skep_state::{ObjectKey, Op, ServiceTag, Transaction};
+use skep_state::{ObjectKey, Op, ServiceTag, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Meta, Network, Node, TaskState};
 use skep_types::spec::NetworkSpec;
@@ -16,6 +16,8 @@ use super::{expiry, lookup, validate};
 use crate::error::{invalid, rpc};
 use crate::shared::Shared;
 
+/// Max nodes that lose their ingress address in one transaction, which then has 7 KiB for each.
+const MAX_NODES: usize = 200;
 /// The network option for the MTU of the underlay.
 const MTU: &str = "com.docker.network.driver.mtu";
 /// Minimum MTU for IPv6: 1280 bytes plus 50 for VXLAN.
@@ -164,44 +166,53 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
     lookup::network(&shared.store(), &id.to_string()).map(|n| ControlResponse::Networks(vec![n]))
 }
 
-pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlResponse, ControlError> {
-    shared
-        .decide(|store| -> Result<_, DecisionError> {
-            let n = lookup::network(store, target)?;
+/// Fails if a service, task or container needs the network.
+fn require_unused(store: &Store, n: &Network) -> Result<(), ControlError> {
             let used = |by: String| rpc(Code::FailedPrecondition, format!("network {} is in use by {by}", n.id));
             if let Some(x) =
                 store.services_with(ServiceTag::Network(n.id)).find(|x| x.spec.task.networks.iter().any(|a| a.target == n.id))
             {
-                return Err(used(format!("service {}", x.id)).into());
+                return Err(used(format!("service {}", x.id)));
             }
             if n.spec.ingress
                 && let Some(x) =
                     store.services_with(ServiceTag::Network(n.id)).find(|x| x.vips.iter().any(|v| v.network == n.id))
             {
                 let text = format!("ingress network cannot be removed because service {} depends on it", x.id);
-                return Err(rpc(Code::FailedPrecondition, text).into());
+                return Err(rpc(Code::FailedPrecondition, text));
             }
             // Tasks of a deleted service are about to be stopped.
             let live = |t: &skep_types::object::Task| {
                 t.is_desired() && t.status.state <= TaskState::Running && store.service(t.service).is_some()
             };
             if let Some(t) = store.tasks_of_network(n.id).find(|t| live(t)) {
-                return Err(used(format!("task {}", t.id)).into());
+                return Err(used(format!("task {}", t.id)));
             }
             if let Some((node, held)) = store.attached(n.id).next() {
                 let container: String = held.container.chars().take(12).collect();
-                return Err(used(format!("container {container} on node {node}")).into());
+                return Err(used(format!("container {container} on node {node}")));
             }
-            // The nodes lose their ingress addresses. The next ingress network allocates new ones.
-            let mut reads = Vec::new();
-            let mut ops = Vec::new();
-            for node in store.nodes().filter(|x| n.spec.ingress && x.ingress_addr.is_some()) {
+Ok(())
+}
+
+/// Removes a network. Before the ingress network, the nodes lose their addresses in several transactions, while the planner waits. If the
+/// removal does not complete, the planner of this or the next leader gives them addresses again.
+pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlResponse, ControlError> {
+    let network = lookup::network(&shared.store(), target)?;
+    let _pause = if network.spec.ingress { Some(shared.planning.lock().await) } else { None };
+    let step = |store: &Store| -> Result<_, DecisionError> {
+        require_unused(store, &*lookup::network(store, &network.id.to_string())?)?;
+        let (mut reads, mut ops) = (Vec::new(), Vec::new());
+        if network.spec.ingress {
+            for node in store.nodes().filter(|node| node.ingress_addr.is_some()).take(MAX_NODES) {
                 reads.push((ObjectKey::Node(node.id), node.meta.version));
                 ops.push(Op::PutNode(Box::new(Node { ingress_addr: None, ..(**node).clone() })));
             }
-            ops.push(Op::DeleteNetwork(n.id));
-            Ok((Transaction::new(shared.clock.now(), reads, ops), ()))
-        })
-        .await?;
+        }
+        let is_last = ops.len() < MAX_NODES;
+        ops.extend(is_last.then_some(Op::DeleteNetwork(network.id)));
+        Ok((Transaction::new(shared.clock.now(), reads, ops), is_last))
+    };
+    while !shared.decide(step).await? {}
     Ok(ControlResponse::Done)
 }
