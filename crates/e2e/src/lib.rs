@@ -10,6 +10,7 @@ pub mod database;
 pub mod disks;
 pub mod entry;
 pub mod images;
+pub mod large_swarm;
 pub mod live;
 pub mod load;
 pub mod overload;

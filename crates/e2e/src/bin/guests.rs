@@ -3,8 +3,9 @@
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, ExitCode, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use skep_e2e::large_swarm::{self, METRICS_PORT};
 use skep_e2e::load::Load;
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, wait, web};
@@ -32,7 +33,7 @@ fn run() -> Result<(), Box<dyn Error>> {
     if let Some(why) = skep_e2e::missing() {
         return Err(why.into());
     }
-    let bed = Testbed::bare(HOSTS, &[]);
+    let bed = Testbed::bare(HOSTS, &[format!("--metrics-addr=0.0.0.0:{METRICS_PORT}")]);
     command.args(words).args(["--guests", &HOSTS.to_string(), "--listen", &bed.playground.place.machine().to_string()]);
     let mut swarm = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let (mut input, output) = swarm.stdin.take().zip(swarm.stdout.take()).ok_or("the program has no pipes")?;
@@ -43,6 +44,14 @@ fn run() -> Result<(), Box<dyn Error>> {
             ["guests:", "join", image, token, manager] => join(&bed, image, token, manager),
             ["guests:", "request", port] => {
                 load = Some(request(&bed, port.parse()?));
+                writeln!(input)?;
+            }
+            ["guests:", "commands", host, nodes, replicas] => {
+                large_swarm::measure(&bed, host, nodes.parse()?, replicas.parse()?);
+                writeln!(input)?;
+            }
+            ["guests:", "stay", host, seconds] => {
+                stay(&bed, host, Duration::from_secs(seconds.parse()?));
                 writeln!(input)?;
             }
             _ => println!("{line}"),
@@ -67,6 +76,17 @@ fn join(bed: &Testbed, image: &str, token: &str, manager: &str) {
         let namespace = format!("--net={}", netns_path(&bed.playground.place, &host.name).display());
         let _ = Run::of(Command::new("nsenter").args([&namespace, "ip", "route", "add", "blackhole", HOLLOW_NODES])).ok();
         let _ = bed.skep(&host.name, &["swarm", "join", "--token", token, manager]).ok();
+    }
+}
+
+/// Leaves the swarm to the user, until the time is over or a file appears.
+fn stay(bed: &Testbed, host: &str, time: Duration) {
+    let (began, end) = (Instant::now(), bed.scratch().join("end"));
+    eprintln!("export DOCKER_HOST=unix://{}", bed.host(host).socket(&bed.playground.place).display());
+    eprintln!("Metrics: http://{}:{METRICS_PORT}/metrics", bed.address(host));
+    eprintln!("The swarm stays for {time:?}. To end it earlier: touch {}", end.display());
+    while began.elapsed() < time && !end.exists() {
+        std::thread::sleep(Duration::from_secs(1));
     }
 }
 

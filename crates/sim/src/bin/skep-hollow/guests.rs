@@ -22,8 +22,12 @@ pub(crate) async fn admit(swarm: &Swarm, count: usize) -> Result {
     println!("guests: join {} {} {}", spec.task.container.image, cluster.worker_token, swarm.managers[0].addr);
     swarm.wait("real hosts", |store| count.abs_diff(store.node_counts().0)).await?;
     swarm.wait_for_tasks(&[swarm.create(spec).await?], count).await?;
-    println!("guests: request {PORT}");
-    // The parent answers when its clients have started.
+    ask(&format!("request {PORT}")).await
+}
+
+/// Sends an order to the parent, and waits until it is carried out.
+pub(crate) async fn ask(order: &str) -> Result {
+    println!("guests: {order}");
     tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await?.ok_or("the parent process has ended")??;
     Ok(())
 }

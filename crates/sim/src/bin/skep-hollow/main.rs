@@ -5,7 +5,9 @@
 #![forbid(unsafe_code)]
 
 mod changes;
+mod commands;
 mod guests;
+mod ingress;
 mod managers;
 mod node;
 mod options;
@@ -67,6 +69,8 @@ async fn measure(options: &Options) -> Result {
             Part::Changes => changes::run(&mut swarm, report).await?,
             Part::Services => workload::services(&swarm, report).await?,
             Part::Tasks => workload::tasks(&swarm, options.tasks, report).await?,
+            Part::Ingress => ingress::replace(&swarm, report).await?,
+            Part::Commands => commands::run(&swarm, options).await?,
             Part::Failure => parts::failure(&mut swarm, report).await?,
         }
     }

@@ -14,6 +14,8 @@ pub(crate) enum Part {
     Changes,
     Services,
     Tasks,
+    Ingress,
+    Commands,
     Failure,
 }
 
@@ -34,6 +36,8 @@ pub(crate) struct Options {
     pub(crate) is_check: bool,
     /// Number of real hosts that the parent process adds.
     pub(crate) guests: usize,
+    /// Seconds for which the swarm keeps running after the commands.
+    pub(crate) stay: usize,
     /// Address of the managers.
     pub(crate) listen: Ipv4Addr,
 }
@@ -51,6 +55,7 @@ impl Options {
             is_leader_process: false,
             is_check: false,
             guests: 0,
+stay: 0,
             listen: Ipv4Addr::LOCALHOST,
         };
         while let Some(word) = words.next() {
@@ -61,11 +66,14 @@ impl Options {
                 "changes" => options.parts.push(Part::Changes),
                 "services" => options.parts.push(Part::Services),
                 "tasks" => options.parts.push(Part::Tasks),
+"ingress" => options.parts.push(Part::Ingress),
+"commands" => options.parts.push(Part::Commands),
                 "failure" => options.parts.push(Part::Failure),
                 "--nodes" => options.nodes = number()?,
                 "--tasks" => options.tasks = number()?,
                 "--managers" => options.managers = number()?,
                 "--observers" => options.observers = number()?,
+"--stay" => options.stay = number()?,
                 "--guests" => options.guests = number()?,
                 "--listen" => options.listen = words.next().ok_or("--listen needs an address")?.parse()?,
                 "--tls" => options.has_tls = true,
@@ -83,6 +91,9 @@ impl Options {
         let can_fail = self.managers >= 3 && !self.is_leader_apart;
         if self.parts.is_empty() && self.is_check {
             self.parts = vec![Part::Changes, Part::Tasks];
+if self.guests == 0 {
+self.parts.insert(0, Part::Ingress);
+}
         } else if self.parts.is_empty() {
             self.parts = vec![Part::Idle, Part::Changes, Part::Tasks, Part::Services];
             self.parts.extend(can_fail.then_some(Part::Failure));
@@ -95,6 +106,12 @@ impl Options {
         }
         if self.is_leader_apart && self.observers == 0 {
             return Err("--leader-apart needs --observers, which hold the sessions".into());
+        }
+        if self.parts.contains(&Part::Commands) && self.guests == 0 {
+            return Err("the part `commands` needs --real-hosts".into());
+        }
+        if self.stay > 0 && !self.parts.contains(&Part::Commands) {
+            return Err("--stay needs the part `commands`".into());
         }
         if self.tasks == 0 {
             self.tasks = 10 * self.nodes;

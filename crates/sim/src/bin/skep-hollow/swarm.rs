@@ -13,7 +13,7 @@ use skep_types::container::Event;
 use skep_types::control::{CertificateRequest, ControlRequest, ControlResponse};
 use skep_types::object::TaskState;
 use skep_types::pace::Pace;
-use skep_types::spec::{Availability, NodeSpec, PortConfig, Protocol, PublishMode, ServiceMode, ServiceSpec};
+use skep_types::spec::{Availability, NodeSpec, PortConfig, Protocol, PublishMode, Role, ServiceMode, ServiceSpec};
 use skep_types::sync::lock;
 use skep_types::{NodeId, ServiceId};
 use skep_wire::{Credentials, Identity, Tls};
@@ -102,10 +102,10 @@ impl Swarm {
         Ok(node)
     }
 
-    async fn make_observer(&self, id: NodeId) -> Result {
+    pub(crate) async fn make_observer(&self, id: NodeId) -> Result {
         self.wait("a new manager", |store| usize::from(store.node(id).is_none())).await?;
         let node = self.store().node(id).cloned().ok_or("a manager was removed")?;
-        let spec = NodeSpec { observer: true, ..node.spec.clone() };
+        let spec = NodeSpec { role: Role::Manager, observer: true, ..node.spec.clone() };
         self.call(ControlRequest::UpdateNode { target: id.to_string(), version: node.meta.version, spec }).await?;
         let voters = || self.manager().members().iter().filter(|member| member.voter).count();
         self.wait("an observer to lose its vote", |_| voters().abs_diff(self.options.managers)).await
