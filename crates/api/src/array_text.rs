@@ -6,23 +6,23 @@ use serde_json::Value;
 /// allocator would not return.
 #[derive(Debug, Default)]
 pub(crate) struct ArrayText {
-text: Vec<u8>,
-has_elements: bool,
+    text: Vec<u8>,
+    has_elements: bool,
 }
 
 impl ArrayText {
     /// Adds an element.
     pub(crate) fn push(&mut self, element: Value) {
         self.text.push(if self.has_elements { b',' } else { b'[' });
-self.has_elements = true;
+        self.has_elements = true;
         // Writing a value to memory cannot fail.
         let _ = serde_json::to_writer(&mut self.text, &element);
     }
 
     /// Returns the number of bytes that were not taken yet.
     pub(crate) fn size(&self) -> usize {
-self.text.len()
-}
+        self.text.len()
+    }
 
     /// Removes and returns the text so far.
     pub(crate) fn take(&mut self) -> Vec<u8> {

@@ -60,7 +60,10 @@ impl User<'_> {
     /// Runs a command whose output must contain a text, and fit on a screen.
     fn short(&self, words: &str, expected: &str) {
         let output = self.skep(words);
-        assert!(output.contains(expected) && output.lines().count() <= SCREEN && output.len() <= 200 * SCREEN, "{words}: {output}");
+        assert!(
+            output.contains(expected) && output.lines().count() <= SCREEN && output.len() <= 200 * SCREEN,
+            "{words}: {output}"
+        );
     }
 
     fn get(&self, path: &str) -> Value {
@@ -73,7 +76,8 @@ impl User<'_> {
     fn lists(&self, nodes: usize, replicas: usize) {
         let number = |text: Option<&str>| text.and_then(|text| text.parse::<usize>().ok()).expect("a number of tasks");
         let on_nodes: Vec<_> = self.skep("node ls").lines().skip(1).map(|row| number(row.split_whitespace().last())).collect();
-        let running: usize = self.skep("service ls --format {{.Replicas}}").lines().map(|row| number(row.split('/').next())).sum();
+        let running: usize =
+            self.skep("service ls --format {{.Replicas}}").lines().map(|row| number(row.split('/').next())).sum();
         assert_eq!((on_nodes.len(), on_nodes.iter().sum()), (nodes, running));
         for words in ["service ps shop_web", "stack ps shop"] {
             assert_eq!(self.skep(words).lines().filter(|row| row.contains(" hollow")).count(), replicas, "{words}");

@@ -24,12 +24,12 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
     let nodes = swarm.nodes.iter().filter(accepts).filter(|n| own.is_empty() || text(n, "/ID") == own);
     let by_node = grouped(swarm.tasks, "NodeID");
     let occupants = |n: &Value| {
-let mut tasks = Tasks::of(by_node.get(text(n, "/ID")).map_or(&[], Vec::as_slice), task, names);
-if let Some(sums) = n.get("Reserved") {
-tasks.reserved = (number(sums, "/NanoCPUs"), number(sums, "/MemoryBytes"));
-}
-tasks
-};
+        let mut tasks = Tasks::of(by_node.get(text(n, "/ID")).map_or(&[], Vec::as_slice), task, names);
+        if let Some(sums) = n.get("Reserved") {
+            tasks.reserved = (number(sums, "/NanoCPUs"), number(sums, "/MemoryBytes"));
+        }
+        tasks
+    };
     let lacks = nodes.map(|n| (names.node(text(n, "/ID")), needs.lacks(&node(n), &occupants(n))));
     by_reason(lacks).into_iter().map(|line| format!("    {line}")).collect()
 }

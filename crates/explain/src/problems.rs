@@ -59,7 +59,7 @@ pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment
     for object in services {
         let own = by_service.get(text(object, "/ID")).map_or(&[][..], Vec::as_slice);
         if has_problem(object, own, now) {
-let own: Vec<Value> = own.iter().copied().cloned().collect();
+            let own: Vec<Value> = own.iter().copied().cloned().collect();
             let mut explanation = service(object, &own, swarm, names, now);
             // They are the same for all services.
             explanation.lines.retain(|line| !nodes.contains(line));

@@ -157,9 +157,9 @@ impl Dirty {
                 let holds = |t: &Task| (!t.status.state.is_terminal(), t.is_desired());
                 // A task that ended or must stop frees resources and addresses.
                 if let Some(old) = old.as_deref().filter(|o| new.as_deref().is_none_or(|n| holds(n) < holds(o))) {
-self.relieved.extend(old.node);
-self.capacity_freed |= old.node.is_none();
-}
+                    self.relieved.extend(old.node);
+                    self.capacity_freed |= old.node.is_none();
+                }
             }
         }
     }

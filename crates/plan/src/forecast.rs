@@ -254,13 +254,13 @@ impl Simulation {
             let task =
                 self.tables.tasks_of_slot(*service, *slot).find(|task| task.is_desired() && !task.status.state.is_terminal());
             place.waits = task.map(|task| {
-let missing = || placement::missing(&self.tables, task);
-if !task.remedies().is_empty() {
-return missing();
-}
-let key = (task.service, task.revision, task.node, task.status.state, &task.status.err);
-reasons.entry(key).or_insert_with(missing).clone()
-});
+                let missing = || placement::missing(&self.tables, task);
+                if !task.remedies().is_empty() {
+                    return missing();
+                }
+                let key = (task.service, task.revision, task.node, task.status.state, &task.status.err);
+                reasons.entry(key).or_insert_with(missing).clone()
+            });
         }
         Places::of(start, &self.changed).compare(&places)
     }

@@ -318,7 +318,13 @@ fn follows_preferences(draft: &Draft<'_>, group: &Group, tasks: &[Arc<Task>]) ->
 }
 
 /// Assigns tasks to the best nodes. Returns the tasks for which no node is left.
-fn fill<'a>(draft: &mut Draft<'_>, group: &Group, tasks: &'a [Arc<Task>], mut choice: NodeChoice, pools: &mut Pools) -> &'a [Arc<Task>] {
+fn fill<'a>(
+    draft: &mut Draft<'_>,
+    group: &Group,
+    tasks: &'a [Arc<Task>],
+    mut choice: NodeChoice,
+    pools: &mut Pools,
+) -> &'a [Arc<Task>] {
     for (done, task) in tasks.iter().enumerate() {
         let Some(rank) = choice.best() else { return &tasks[done..] };
         if draft.takes(task)

@@ -14,7 +14,7 @@ use skep_types::site::Issuer;
 use skep_types::spec::TaskSpec;
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
-use crate::{ServiceTag, Change, Op, Rejection, Store, Transaction};
+use crate::{Change, Op, Rejection, ServiceTag, Store, Transaction};
 
 /// Data that is needed to undo an operation, in addition to its [`Change`].
 enum UndoData {
@@ -265,7 +265,7 @@ impl Store {
         self.check_unused(ServiceTag::File(id), |_| true)?;
         if let Some(file) = self.files.get(&id).cloned() {
             let tag = ServiceTag::FileName(file.spec.name.clone());
-self.check_unused(tag, |s| hosts::uses_file(&s.spec, file.spec.kind, &file.spec.name))?;
+            self.check_unused(tag, |s| hosts::uses_file(&s.spec, file.spec.kind, &file.spec.name))?;
         }
         let Some(old) = self.files.remove(&id) else { return Ok(None) };
         self.index.remove_file(&old);

@@ -133,7 +133,12 @@ fn swap<K: Ord + Clone>(set: &mut KeyTable<K>, old: Option<&Task>, new: Option<&
 }
 
 /// Moves a task from one counter to another. Counters at zero are removed.
-fn count<K: Ord + Clone>(counts: &mut OrdMap<K, u64>, old: Option<&Task>, new: Option<&Task>, key: impl Fn(&Task) -> Option<K>) {
+fn count<K: Ord + Clone>(
+    counts: &mut OrdMap<K, u64>,
+    old: Option<&Task>,
+    new: Option<&Task>,
+    key: impl Fn(&Task) -> Option<K>,
+) {
     let (old, new) = (old.and_then(&key), new.and_then(&key));
     if old == new {
         return;
@@ -319,10 +324,10 @@ impl Indexes {
         swap(&mut self.by_node, old, new, |t| t.node.map(|n| (n, t.service, t.id)));
         count(&mut self.of_revision, old, new, |t| Some((t.service, t.revision)));
         count(&mut self.task_counts, old, new, |t| Some(TaskClass::of(t)));
-count(&mut self.running, old, new, |t| match (t.desired, t.status.state) {
-(TaskState::Running, TaskState::Running) => t.node,
-_ => None,
-});
+        count(&mut self.running, old, new, |t| match (t.desired, t.status.state) {
+            (TaskState::Running, TaskState::Running) => t.node,
+            _ => None,
+        });
         self.change_ports(old, new);
         self.change_addresses(old, new);
         let taken =

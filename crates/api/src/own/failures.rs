@@ -13,9 +13,9 @@ use skep_types::object::NodeState;
 use skep_types::site::EntryRequest;
 
 use super::{entry, forecast};
-use crate::{ApiState, body};
 use crate::error::Handled;
 use crate::swarm::{nodes, services};
+use crate::{ApiState, body};
 
 /// Max nodes whose failure is simulated, managers first. The time of a simulation grows with the tasks of its node.
 const MAX_NODES: usize = 100;
@@ -31,20 +31,20 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let found = services::fetch(&app, ControlRequest::ListServices).await?;
     let pins = found.iter().filter_map(|service| Some((service.id, service.spec.task.image_pin.as_ref()?.id.as_str())));
     let sole = SoleNodes { images: sole_images(&app, &pins.collect::<Vec<_>>()).await, entry: sole_entry(&app).await };
-let describe = move || {
-    let found: Vec<Value> = found.iter().map(|service| services::shown(service, &[], false)).collect();
-    let templates = forecast::templates(&found);
-    let mut forecasts = BTreeMap::new();
-    for (view, effects) in ready.iter().zip(&effects) {
-        let mut shown = forecast::shown(effects);
-        forecast::add_volumes(&mut shown, &templates);
-        forecasts.insert(view.node.id.to_string(), shown);
-    }
-    let nodes: Vec<Value> = all.iter().map(nodes::shown).collect();
-    let losses = skep_explain::failures(&nodes, &found, &forecasts, &sole);
-    Failures { nodes: losses, unchecked }
-};
-body::computed(describe).await
+    let describe = move || {
+        let found: Vec<Value> = found.iter().map(|service| services::shown(service, &[], false)).collect();
+        let templates = forecast::templates(&found);
+        let mut forecasts = BTreeMap::new();
+        for (view, effects) in ready.iter().zip(&effects) {
+            let mut shown = forecast::shown(effects);
+            forecast::add_volumes(&mut shown, &templates);
+            forecasts.insert(view.node.id.to_string(), shown);
+        }
+        let nodes: Vec<Value> = all.iter().map(nodes::shown).collect();
+        let losses = skep_explain::failures(&nodes, &found, &forecasts, &sole);
+        Failures { nodes: losses, unchecked }
+    };
+    body::computed(describe).await
 }
 
 /// Returns the services whose image only one ready node has, with its host name. `pins` are the IDs of the images that no registry has.

@@ -101,10 +101,12 @@ impl LoadSelection {
                 let (service, _) = why::find(app, &target).await?;
                 let id = service.ok_or_else(|| ApiError::invalid(format!("{target} is not a service")))?.id;
                 let nodes: BTreeSet<_> = tasks::of_service(app, id).await?.iter().filter_map(|v| v.task.node).collect();
-if nodes.len() > MAX_NODES {
-let text = format!("load of service {target}: it has tasks on more than {MAX_NODES} nodes: choose a task or a node");
-return Err(ApiError::invalid(text));
-}
+                if nodes.len() > MAX_NODES {
+                    let text = format!(
+                        "load of service {target}: it has tasks on more than {MAX_NODES} nodes: choose a task or a node"
+                    );
+                    return Err(ApiError::invalid(text));
+                }
                 (LoadFilter::Service(id.to_string()), nodes, String::new())
             }
             (None, None, Some(target)) => {

@@ -10,10 +10,10 @@ use skep_types::clock;
 use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView, TaskSelection, TaskSubset, TaskView};
 use skep_types::object::{Service, TaskState};
 
-use crate::{ApiState, body};
 use crate::error::{ApiError, Handled};
 use crate::swarm::cluster::unexpected;
 use crate::swarm::{nodes, services, tasks};
+use crate::{ApiState, body};
 
 /// Returns the service or task that `target` identifies. A task comes with its service unless that has been removed.
 pub(crate) async fn find(app: &ApiState, target: &str) -> Handled<(Option<Arc<Service>>, Option<TaskView>)> {

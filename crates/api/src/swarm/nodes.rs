@@ -110,11 +110,11 @@ pub(crate) async fn list(
     filters.check("role", &["manager", "observer", "worker"])?;
     filters.check("membership", &["accepted", "pending"])?;
     let nodes = fetch(&app, ControlRequest::ListNodes).await?;
-let only_down = truth(query.down.as_ref());
+    let only_down = truth(query.down.as_ref());
     let matches = |v: &NodeView| {
         let n = &v.node;
         Some(n.id) > after
-&& (!only_down || n.state == NodeState::Down)
+            && (!only_down || n.state == NodeState::Down)
             && filters.prefix("id", &n.id.to_string())
             && filters.prefix("name", &n.description.hostname)
             && filters.any("role", |f| n.role_name().eq_ignore_ascii_case(f))

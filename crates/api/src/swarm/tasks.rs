@@ -184,7 +184,8 @@ pub(crate) async fn list(
     let mut selection = TaskSelection { services, nodes, only, after, limit: Some(batch) };
     if selection.services.is_empty() && filters.contains("label") {
         // The tasks of a stack are found through its services.
-        let labelled = self::services(&app).await?.into_values().filter(|service| filters.labels("label", &service.spec.labels));
+        let labelled =
+            self::services(&app).await?.into_values().filter(|service| filters.labels("label", &service.spec.labels));
         selection.services.extend(labelled.map(|service| service.id));
         if selection.services.is_empty() {
             return Ok(body::rows(std::iter::empty()));

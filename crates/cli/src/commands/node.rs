@@ -128,7 +128,7 @@ pub(crate) async fn find(client: &Client, name: &str) -> Result<Value, Failure> 
 }
 
 fn host(node: &Value) -> &str {
-node["Description"]["Hostname"].as_str().unwrap_or_default()
+    node["Description"]["Hostname"].as_str().unwrap_or_default()
 }
 
 /// Returns the rows of `node ls`.

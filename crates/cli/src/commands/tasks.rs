@@ -139,7 +139,8 @@ pub fn rows(tasks: &[Value], names: &Names, show: Show<'_>) -> Vec<Value> {
 /// # Errors
 /// Fails if the daemon cannot be reached or the format is invalid.
 pub async fn print(client: &Client, tasks: &[Value], show: Show<'_>) -> Result<(), Failure> {
-    let names = if show.no_resolve || show.quiet { Names::default() } else { names_among(client, tasks, &own_nodes(tasks)).await? };
+    let names =
+        if show.no_resolve || show.quiet { Names::default() } else { names_among(client, tasks, &own_nodes(tasks)).await? };
     let list = List { table: TABLE, quiet: "{{.ID}}", columns: COLUMNS, rows: rows(tasks, &names, show) };
     list.show(list::raw(show.format, show.quiet, "id: {{.ID}}", RAW), show.quiet)
 }

@@ -94,7 +94,10 @@ impl<'a> WhyContext<'a> {
     async fn of(client: &Client, service: &Value, tasks: &[Value], nodes: &'a [Value]) -> Result<Self, Failure> {
         // Other tasks matter only if the nodes have no room for a task.
         let (all, services) = match needs_all_tasks(tasks) {
-            true => (with_occupants(client, remaining_tasks(client, service).await?, nodes).await?, list(client, "/services").await?),
+            true => (
+                with_occupants(client, remaining_tasks(client, service).await?, nodes).await?,
+                list(client, "/services").await?,
+            ),
             false => (Vec::new(), Vec::new()),
         };
         let services = services.iter().chain([service]).map(id_and_name);

@@ -239,8 +239,9 @@ fn global_job(service: &Value, tasks: &[Value], nodes: &[Value], width: usize) -
     if by_node.is_empty() {
         return ServiceProgress { rows: vec!["job progress: waiting for new tasks".to_owned()], converged: false, job: true };
     }
-    let completed: BTreeSet<&str> = current.iter().filter(|t| text(t, "/Status/State") == "complete").map(|t| text(t, "/NodeID")).collect();
-let complete = |node: &str| completed.contains(node);
+    let completed: BTreeSet<&str> =
+        current.iter().filter(|t| text(t, "/Status/State") == "complete").map(|t| text(t, "/NodeID")).collect();
+    let complete = |node: &str| completed.contains(node);
     let done = by_node.keys().filter(|n| complete(n)).count();
     let mut rows = vec![format!("job progress: {done} out of {} complete", by_node.len())];
     if by_node.len() as u64 <= MAX_ROWS {

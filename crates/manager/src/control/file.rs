@@ -135,7 +135,7 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
             let mut users: Vec<&str> = store.services_naming(&old).filter(names).map(|x| x.spec.name.as_str()).collect();
             if !users.is_empty() {
                 users.sort_unstable();
-users.dedup();
+                users.dedup();
                 let services = if users.len() == 1 { "service" } else { "services" };
                 let (kind, name, users) = (kind.as_str(), &old.spec.name, users.join(", "));
                 return Err(invalid(format!("{kind} '{name}' is in use by the following {services}: {users}")).into());

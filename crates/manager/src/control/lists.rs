@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use skep_raft::Member;
 use skep_state::Store;
-use skep_types::control::{ControlResponse, ManagerHealth, NodeTasks, NodeView, TaskSubset, ServiceTaskCounts, TaskSelection, TaskView};
+use skep_types::control::{
+    ControlResponse, ManagerHealth, NodeTasks, NodeView, ServiceTaskCounts, TaskSelection, TaskSubset, TaskView,
+};
 use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
 use skep_types::{ServiceId, TaskId, Time};
 use skep_wire::NodeHealth;
@@ -114,7 +116,9 @@ fn services_of(store: &Store, selection: &TaskSelection) -> Option<BTreeSet<Serv
         return Some(selection.services.clone());
     }
     match selection.only? {
-        TaskSubset::Troubled => Some(store.task_counts().filter(|(class, _)| is_troubled(class.state)).map(|(class, _)| class.service).collect()),
+        TaskSubset::Troubled => {
+            Some(store.task_counts().filter(|(class, _)| is_troubled(class.state)).map(|(class, _)| class.service).collect())
+        }
         TaskSubset::Exclusive => None,
         TaskSubset::Removed => Some(store.removed_services().collect()),
     }
@@ -123,7 +127,8 @@ fn services_of(store: &Store, selection: &TaskSelection) -> Option<BTreeSet<Serv
 /// Returns a page of tasks. The cost depends on the tasks of the selected nodes or services, or on the page size.
 pub(super) fn tasks(store: &Store, selection: &TaskSelection) -> ControlResponse {
     let limit = selection.limit.unwrap_or(usize::MAX);
-    let is_selected = |task: &&Arc<Task>| selection.contains(task) && selection.only.is_none_or(|subset| is_in(store, subset, task));
+    let is_selected =
+        |task: &&Arc<Task>| selection.contains(task) && selection.only.is_none_or(|subset| is_in(store, subset, task));
     let mut tasks: Vec<&Arc<Task>> = if !selection.nodes.is_empty() {
         selection.nodes.iter().flat_map(|id| store.tasks_of_node(*id)).filter(is_selected).collect()
     } else if let Some(services) = services_of(store, selection) {

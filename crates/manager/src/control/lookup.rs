@@ -91,8 +91,8 @@ pub(crate) fn file(store: &Store, kind: FileKind, target: &str) -> Result<Arc<St
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
     use skep_state::{Op, Transaction};
     use skep_types::file::FileSpec;
     use skep_types::object::Meta;

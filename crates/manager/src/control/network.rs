@@ -168,31 +168,30 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
 
 /// Fails if a service, task or container needs the network.
 fn require_unused(store: &Store, n: &Network) -> Result<(), ControlError> {
-            let used = |by: String| rpc(Code::FailedPrecondition, format!("network {} is in use by {by}", n.id));
-            if let Some(x) =
-                store.services_with(ServiceTag::Network(n.id)).find(|x| x.spec.task.networks.iter().any(|a| a.target == n.id))
-            {
-                return Err(used(format!("service {}", x.id)));
-            }
-            if n.spec.ingress
-                && let Some(x) =
-                    store.services_with(ServiceTag::Network(n.id)).find(|x| x.vips.iter().any(|v| v.network == n.id))
-            {
-                let text = format!("ingress network cannot be removed because service {} depends on it", x.id);
-                return Err(rpc(Code::FailedPrecondition, text));
-            }
-            // Tasks of a deleted service are about to be stopped.
-            let live = |t: &skep_types::object::Task| {
-                t.is_desired() && t.status.state <= TaskState::Running && store.service(t.service).is_some()
-            };
-            if let Some(t) = store.tasks_of_network(n.id).find(|t| live(t)) {
-                return Err(used(format!("task {}", t.id)));
-            }
-            if let Some((node, held)) = store.attached(n.id).next() {
-                let container: String = held.container.chars().take(12).collect();
-                return Err(used(format!("container {container} on node {node}")));
-            }
-Ok(())
+    let used = |by: String| rpc(Code::FailedPrecondition, format!("network {} is in use by {by}", n.id));
+    if let Some(x) =
+        store.services_with(ServiceTag::Network(n.id)).find(|x| x.spec.task.networks.iter().any(|a| a.target == n.id))
+    {
+        return Err(used(format!("service {}", x.id)));
+    }
+    if n.spec.ingress
+        && let Some(x) = store.services_with(ServiceTag::Network(n.id)).find(|x| x.vips.iter().any(|v| v.network == n.id))
+    {
+        let text = format!("ingress network cannot be removed because service {} depends on it", x.id);
+        return Err(rpc(Code::FailedPrecondition, text));
+    }
+    // Tasks of a deleted service are about to be stopped.
+    let live = |t: &skep_types::object::Task| {
+        t.is_desired() && t.status.state <= TaskState::Running && store.service(t.service).is_some()
+    };
+    if let Some(t) = store.tasks_of_network(n.id).find(|t| live(t)) {
+        return Err(used(format!("task {}", t.id)));
+    }
+    if let Some((node, held)) = store.attached(n.id).next() {
+        let container: String = held.container.chars().take(12).collect();
+        return Err(used(format!("container {container} on node {node}")));
+    }
+    Ok(())
 }
 
 /// Removes a network. Before the ingress network, the nodes lose their addresses in several transactions, while the planner waits. If the

@@ -159,7 +159,10 @@ fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Optio
         return run_problem(service);
     }
     let of_tasks = if is_calm(store, service, now) { None } else { task_problem(store, service, now) };
-    of_tasks.or_else(|| run_problem(service)).or_else(|| standby::problem(store, service)).or_else(|| backups::problem(store, service))
+    of_tasks
+        .or_else(|| run_problem(service))
+        .or_else(|| standby::problem(store, service))
+        .or_else(|| backups::problem(store, service))
 }
 
 /// False for a service without replicas or nodes, and for a job without a run.
@@ -168,7 +171,9 @@ fn needs_tasks(store: &Store, service: &Service) -> bool {
     match service.spec.mode {
         ServiceMode::Replicated { replicas } => replicas > 0,
         ServiceMode::Global => classes.any(|class| class.is_desired && !class.state.is_terminal()),
-        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => classes.any(|class| class.iteration == service.iteration()),
+        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => {
+            classes.any(|class| class.iteration == service.iteration())
+        }
     }
 }
 
@@ -177,7 +182,9 @@ pub(crate) fn is_calm(store: &Store, service: &Service, now: Time) -> bool {
     let is_replaced = |failed: &Task| {
         store.tasks_of_slot(service.id, failed.slot_key()).any(|task| task.is_desired() && !task.status.state.is_terminal())
     };
-    let mut failed = store.ended(service.id, service.revision).filter(|task| matches!(task.status.state, TaskState::Failed | TaskState::Rejected));
+    let mut failed = store
+        .ended(service.id, service.revision)
+        .filter(|task| matches!(task.status.state, TaskState::Failed | TaskState::Rejected));
     !store.task_counts_of(service.id).any(|(class, _)| class.is_desired && class.state < TaskState::Running)
         && failed.all(|task| now.since(task.meta.updated_at) >= PROBATION && is_replaced(task))
 }
@@ -218,16 +225,16 @@ pub(crate) fn task_problem(store: &Store, service: &Service, now: Time) -> Optio
     }
     let waiting: Vec<_> = slots.values().filter(|slot| slot.waits(now)).collect();
     let task = waiting.iter().filter_map(|slot| slot.waiting).min_by_key(|task| task.meta.created_at)?;
-        // After a failure, its reason is more useful than the state of the next task.
-        let reason = match latest_failure(&waiting) {
-            Some(failed) if task.status.err.is_none() => error(failed),
-            _ if task.status.err.is_none() && task.status.state == TaskState::Starting => {
-                "the container is not healthy yet, or does not listen on its ports".to_owned()
-            }
-            _ if task.status.err.is_none() => task.status.state.as_str().to_owned(),
-            _ => error(task),
-        };
-        Some((Some(task.meta.created_at), format!("{} cannot start: {reason}", of(waiting.len()))))
+    // After a failure, its reason is more useful than the state of the next task.
+    let reason = match latest_failure(&waiting) {
+        Some(failed) if task.status.err.is_none() => error(failed),
+        _ if task.status.err.is_none() && task.status.state == TaskState::Starting => {
+            "the container is not healthy yet, or does not listen on its ports".to_owned()
+        }
+        _ if task.status.err.is_none() => task.status.state.as_str().to_owned(),
+        _ => error(task),
+    };
+    Some((Some(task.meta.created_at), format!("{} cannot start: {reason}", of(waiting.len()))))
 }
 
 /// Returns the problem of a job whose run hangs, or whose last run did not succeed.

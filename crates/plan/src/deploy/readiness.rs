@@ -81,7 +81,8 @@ pub(super) fn of_service(store: &Store, service: &Service, now: Time) -> Readine
         ServiceMode::Replicated { replicas } => best(replicas),
         ServiceMode::ReplicatedJob { total_completions, .. } => best(total_completions),
         ServiceMode::Global | ServiceMode::GlobalJob => {
-            let nodes = preselect(store, &service.spec.task).filter(|node| node.accepts_tasks() && admits(&service.spec.task, node));
+            let nodes =
+                preselect(store, &service.spec.task).filter(|node| node.accepts_tasks() && admits(&service.spec.task, node));
             let worst = nodes.map(|node| of(slots.get(&SlotKey::node(node.id)))).max();
             worst.unwrap_or_else(|| waiting("it has no task: no node meets its constraints"))
         }

@@ -80,9 +80,9 @@ pub(crate) fn must_make_room(store: &Store, now: Time, main: &Task) -> bool {
 /// Assigns main tasks to the nodes on which their members still run. Returns the other tasks.
 pub(super) fn rejoin(draft: &mut Draft<'_>, main: &Group, mut tasks: Vec<Arc<Task>>, pools: &mut Pools) -> Vec<Arc<Task>> {
     tasks.retain(|task| {
-if !draft.takes(task) {
-return false;
-}
+        if !draft.takes(task) {
+            return false;
+        }
         let store = &draft.tables;
         let members = main.members.iter().filter_map(|member| store.service(member.service));
         let mut nodes = members.flat_map(|member| group::beside(store, member, task)).filter_map(|one| store.node(one.node?));

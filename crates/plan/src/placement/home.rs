@@ -181,9 +181,9 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
     }
     let mut others = Vec::with_capacity(tasks.len());
     for task in tasks {
-if !draft.takes(&task) {
-continue;
-}
+        if !draft.takes(&task) {
+            continue;
+        }
         let task = follow_files(draft, task);
         let mut advice = None;
         match Destination::of(&draft.tables, draft.now, group, &task) {

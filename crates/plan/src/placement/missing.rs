@@ -53,7 +53,8 @@ pub(crate) fn missing(store: &Store, task: &Task) -> String {
     let Some(group) = Group::of(store, task.service, task.revision).filter(|_| task.status.state >= TaskState::Pending) else {
         return known();
     };
-    let nodes: Vec<_> = if task.pinned { task.node.and_then(|id| store.node(id)).into_iter().collect() } else { store.nodes().collect() };
+    let nodes: Vec<_> =
+        if task.pinned { task.node.and_then(|id| store.node(id)).into_iter().collect() } else { store.nodes().collect() };
     let lines = by_reason(nodes.into_iter().map(|node| {
         let reasons = refusal(node).map_or_else(|| group.lacks(store, node), |reason| vec![reason.to_owned()]);
         (node.spec.name.as_deref().unwrap_or(&node.description.hostname), reasons)

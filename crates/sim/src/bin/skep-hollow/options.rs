@@ -55,7 +55,7 @@ impl Options {
             is_leader_process: false,
             is_check: false,
             guests: 0,
-stay: 0,
+            stay: 0,
             listen: Ipv4Addr::LOCALHOST,
         };
         while let Some(word) = words.next() {
@@ -66,14 +66,14 @@ stay: 0,
                 "changes" => options.parts.push(Part::Changes),
                 "services" => options.parts.push(Part::Services),
                 "tasks" => options.parts.push(Part::Tasks),
-"ingress" => options.parts.push(Part::Ingress),
-"commands" => options.parts.push(Part::Commands),
+                "ingress" => options.parts.push(Part::Ingress),
+                "commands" => options.parts.push(Part::Commands),
                 "failure" => options.parts.push(Part::Failure),
                 "--nodes" => options.nodes = number()?,
                 "--tasks" => options.tasks = number()?,
                 "--managers" => options.managers = number()?,
                 "--observers" => options.observers = number()?,
-"--stay" => options.stay = number()?,
+                "--stay" => options.stay = number()?,
                 "--guests" => options.guests = number()?,
                 "--listen" => options.listen = words.next().ok_or("--listen needs an address")?.parse()?,
                 "--tls" => options.has_tls = true,
@@ -91,9 +91,9 @@ stay: 0,
         let can_fail = self.managers >= 3 && !self.is_leader_apart;
         if self.parts.is_empty() && self.is_check {
             self.parts = vec![Part::Changes, Part::Tasks];
-if self.guests == 0 {
-self.parts.insert(0, Part::Ingress);
-}
+            if self.guests == 0 {
+                self.parts.insert(0, Part::Ingress);
+            }
         } else if self.parts.is_empty() {
             self.parts = vec![Part::Idle, Part::Changes, Part::Tasks, Part::Services];
             self.parts.extend(can_fail.then_some(Part::Failure));
