@@ -7,6 +7,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use serde_json::Value;
 use skep_cli::client::ClientError;
@@ -338,11 +339,14 @@ impl Testbed {
     /// # Panics
     /// After [`LONG`], with the output of `service ps`.
     pub fn await_running(&self, host: &str, service: &str, n: usize) -> Vec<Live> {
+        let begin = Instant::now();
         wait(&format!("{n} tasks of {service}"), || {
             let live = self.running(host, service);
             if live.len() == n {
                 return Ok(live);
             }
+            // Only the last reason is shown, and starting a client costs more than the check.
+            that(begin.elapsed() > LONG / 2, format!("{live:?}"))?;
             Err(self.docker(host, &["service", "ps", "--no-trunc", service]).out)
         })
     }

@@ -18,8 +18,10 @@ use std::time::{Duration, Instant};
 
 /// Time limit for everything that a test waits for. Long enough for a busy machine that is several times slower than usual.
 pub const LONG: Duration = Duration::from_secs(240);
-/// Interval between two checks of a condition.
-const POLL: Duration = Duration::from_millis(50);
+/// Shortest pause between two checks of a condition.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+/// Longest pause between two checks, so that a test still sees states that last a second.
+const MAX_PAUSE: Duration = Duration::from_millis(300);
 
 /// Prints that a test is skipped and why: `return skip("needs root")`.
 ///
@@ -61,11 +63,13 @@ pub fn wait<T>(what: &str, probe: impl FnMut() -> Result<T, String>) -> T {
 fn wait_within<T>(limit: Duration, what: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
     let begin = Instant::now();
     loop {
+        let asked = Instant::now();
         match probe() {
             Ok(value) => return value,
             Err(why) => assert!(begin.elapsed() < limit, "waited {limit:?} for {what}: {why}"),
         }
-        std::thread::sleep(POLL);
+        // A check that starts clients would otherwise take the processor from the work that it waits for.
+        std::thread::sleep((3 * asked.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }
 
