@@ -1,13 +1,15 @@
 // Opens the built page in Chromium against a mock, and fails on everything that a user would not see: console messages, violations of
 // the page's policy, and controls without a name.
 import assert from "node:assert/strict";
-import { mkdirSync } from "node:fs";
+import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { chromium } from "playwright-core";
 import { start } from "../mock/server.mjs";
 
-/** Debian's Chromium. Another one can be given. */
-const CHROMIUM = process.env.SKEP_CHROMIUM ?? "/usr/bin/chromium";
+/** Debian's Chromium, as users have it. SKEP_CHROMIUM names another one. */
+export const CHROMIUM = "/usr/bin/chromium";
+/** The same engine without the browser's own windows, which take half of a test's processor time. */
+const SHELL = "/usr/bin/chromium-headless-shell";
 /** Roles of controls, which screen readers announce by name. */
 const CONTROLS = new Set(["button", "link", "textbox", "searchbox", "combobox", "checkbox", "tab", "menuitem", "slider", "spinbutton", "application", "img", "image", "dialog", "progressbar", "table"]);
 
@@ -19,9 +21,9 @@ const INTERRUPTED = /net::ERR_NETWORK_CHANGED/;
 let browser;
 const opened = new Set();
 
-export async function launch() {
+export async function launch(program = existsSync(SHELL) ? SHELL : CHROMIUM) {
   // Chromium's own sandbox does not work for root. The pages are ours.
-  browser ??= await chromium.launch({ executablePath: CHROMIUM, args: ["--no-sandbox", "--js-flags=--expose-gc"] });
+  browser ??= await chromium.launch({ executablePath: process.env.SKEP_CHROMIUM ?? program, args: ["--no-sandbox", "--js-flags=--expose-gc"] });
   return browser;
 }
 

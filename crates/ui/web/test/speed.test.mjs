@@ -1,9 +1,10 @@
 // Speed with 1,000 services, 10,000 tasks and 1,000 changes per second. Times are printed, not checked, because
 // other programs affect them. What makes the page fast is checked: few elements, whatever the number of rows, and flat memory.
 import assert from "node:assert/strict";
-import { after, test } from "node:test";
-import { launch, LIMIT, open, quit, sees, visit } from "./browser.mjs";
+import { after, before, test } from "node:test";
+import { CHROMIUM, LIMIT, launch, open, quit, sees, visit } from "./browser.mjs";
 
+before(() => launch(CHROMIUM));
 after(quit);
 
 /** Median and 95th percentile of the time between two frames while an element scrolls, in milliseconds. */
