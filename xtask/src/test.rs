@@ -8,6 +8,9 @@ use crate::turn::Turn;
 use crate::workspace::{Workspace, call, cargo};
 use crate::{clients, packages, sim, ui};
 
+/// The release of nextest that is installed if there is none. The newest one may need a newer compiler.
+const NEXTEST: &str = "cargo-nextest@0.9.143";
+
 /// Runs the tests and passes `extra` to `cargo nextest run`. Its summary is the last output.
 pub(crate) fn run(extra: &[&str]) -> Result<ExitCode, String> {
     run_with(extra, if extra == ["--swarm-host"] { &[("SKEP_SWARM_HOST", "1")] } else { &[] })
@@ -32,6 +35,10 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
         let clients = scope.spawn(|| {
             if !selection.needs_clients() {
                 return Ok((None, None));
+            }
+            // The other clients are for tests of hosts.
+            if !packages::is_root() {
+                return Ok((None, ui::Page::install(&workspace)?));
             }
             packages::unpack_docker(&docker)?;
             packages::unpack_ssh_server(&sshd)?;
@@ -83,13 +90,14 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
 
 /// Installs nextest if the machine lacks it.
 fn provide_nextest() -> Result<(), String> {
-    if packages::program("cargo-nextest").is_some() {
+    // Cargo also finds it in its own folder, which need not be in PATH.
+    if call(cargo().args(["nextest", "--version"])).is_ok() {
         return Ok(());
     }
     eprintln!("==> installing cargo-nextest, which runs the tests");
     // Without optimisation and updates of itself, it is built in a third of the time.
     let options =
-        ["install", "--locked", "--debug", "--no-default-features", "--features", "default-no-update", "cargo-nextest"];
+        ["install", "--locked", "--debug", "--no-default-features", "--features", "default-no-update", NEXTEST];
     call(cargo().args(options).env_remove("RUSTC_WORKSPACE_WRAPPER")).map(drop)
 }
 
