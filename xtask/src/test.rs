@@ -50,9 +50,10 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
         (binary, clients.join())
     });
     let (binary, (clients, page)) = (binary?, clients.map_err(|_| "install clients: the thread panicked")??);
-    // Tests of hosts mostly wait: it takes about five of them to keep two cores busy.
+    // Tests of hosts mostly wait: it takes about five of them to keep two cores busy. The full run has tests that compute beside them.
+    let least = if extra.is_empty() { 7 } else { 5 };
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let threads = std::env::var("NEXTEST_TEST_THREADS").unwrap_or_else(|_| cores.max(5).to_string());
+    let threads = std::env::var("NEXTEST_TEST_THREADS").unwrap_or_else(|_| cores.max(least).to_string());
     // Only root can create hosts.
     let _turn = packages::is_root().then(Turn::take).transpose()?;
     // With a selection, all tests are compiled alike: that is faster for a few of them.
