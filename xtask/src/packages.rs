@@ -43,7 +43,11 @@ const NEEDS: &[Need] = &[
     Need { programs: &["prometheus"], packages: &["prometheus"], why: "service discovery by a monitoring system" },
     Need { programs: &["runc"], packages: &["runc"], why: "another OCI runtime" },
     Need { programs: &["chromium"], packages: &["chromium"], why: "a browser for the web page" },
-    Need { programs: &["chromium-headless-shell"], packages: &["chromium-headless-shell", "chromium"], why: "faster tests of it" },
+    Need {
+        programs: &["chromium-headless-shell"],
+        packages: &["chromium-headless-shell", "chromium"],
+        why: "faster tests of it",
+    },
 ];
 
 /// Additional tools for `cargo xtask bench entry`.

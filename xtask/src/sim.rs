@@ -15,6 +15,7 @@ pub(crate) const USAGE: &str = "  sim [--hours N] [--within SECONDS] [--seed S] 
                          simulate N sequences of 30 actions and faults around a database, and check that it loses no rows
   sim --liars N [--seed S] [--keep-going]
                          simulate N swarms with a worker that lies, and check that it affects only its own tasks
+  sim --build            only build the simulator and the optimised tests
 ";
 
 /// Settings of glibc's allocator: large pages for the heap, and more free blocks of each size. Saves a tenth of the time.
@@ -27,6 +28,9 @@ const STRIDE: u64 = 1_000_000;
 /// # Errors
 /// If it cannot be built or started.
 pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
+    if options == ["--build"] {
+        return build().map(|_| ExitCode::SUCCESS);
+    }
     let (mut hours, mut seed, mut sequences, mut rest) = (1.0, 1, None, Vec::new());
     let mut words = options.iter();
     while let Some(w) = words.next() {

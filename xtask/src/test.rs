@@ -97,8 +97,7 @@ fn provide_nextest() -> Result<(), String> {
     }
     eprintln!("==> installing cargo-nextest, which runs the tests");
     // Without optimisation and updates of itself, it is built in a third of the time.
-    let options =
-        ["install", "--locked", "--debug", "--no-default-features", "--features", "default-no-update", NEXTEST];
+    let options = ["install", "--locked", "--debug", "--no-default-features", "--features", "default-no-update", NEXTEST];
     call(cargo().args(options).env_remove("RUSTC_WORKSPACE_WRAPPER")).map(drop)
 }
 
