@@ -36,11 +36,11 @@ pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<E
             if !selection.needs_clients() {
                 return Ok((None, None));
             }
+            packages::unpack_docker(&docker)?;
             // The other clients are for tests of hosts.
             if !packages::is_root() {
                 return Ok((None, ui::Page::install(&workspace)?));
             }
-            packages::unpack_docker(&docker)?;
             packages::unpack_ssh_server(&sshd)?;
             packages::unpack_dockerd(&dockerd)?;
             packages::unpack_firewalls(&firewalls)?;
