@@ -307,7 +307,7 @@ mod tests {
         assert!(dir.join("real/new").is_dir());
         symlink("loop", dir.join("loop")).expect("linked");
         assert!(open("loop").is_err());
-        if geteuid().is_root() {
+        if skep_testkit::has_root() {
             for path in ["own", "tmp/link"] {
                 lchown(dir.join(path), Some(1000), None).expect("changed");
             }

@@ -235,8 +235,7 @@ mod tests {
 
     #[test]
     fn only_the_capability_for_low_ports_remains() {
-        if !rustix::process::geteuid().is_root() {
-            eprintln!("SKIP: only root can change the user");
+        if !skep_testkit::has_root() {
             return;
         }
         // Users and capabilities belong to a single thread.

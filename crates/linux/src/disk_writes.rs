@@ -237,8 +237,7 @@ mod tests {
         (&file).write_all(&vec![1; size]).and_then(|()| file.sync_all()).expect("written");
         let disk = match WatchedDisk::open(&source) {
             Ok(disk) => disk,
-            Err(e) if std::env::var_os("CI").is_none() => return println!("SKIP: needs root, eBPF, and ext4 or XFS: {e}"),
-            Err(e) => panic!("watch the disk: {e}"),
+            Err(e) => return skep_testkit::skip(&format!("needs root, eBPF, and ext4 or XFS: {e}")),
         };
         let (mut sender, mut receiver) = (TreeSender::new(8192).watching(Box::new(disk)), TreeReceiver::new(target.clone()));
         let mut pass = || {

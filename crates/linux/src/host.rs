@@ -151,7 +151,7 @@ mod tests {
     fn missing_host_and_missing_program_have_different_errors() {
         let missing = become_host(Path::new("/no/such"), None, &[OsString::from("true")]);
         assert!(missing.to_string().starts_with("enter the host's network namespace /no/such: "), "{missing}");
-        if rustix::process::geteuid().is_root() {
+        if skep_testkit::has_root() {
             let error = become_host(Path::new("/proc/self/ns/net"), None, &[OsString::from("no-such-program")]);
             assert!(error.exit_code() == 127 && error.to_string().starts_with("run no-such-program: "), "{error}");
         }

@@ -22,9 +22,9 @@ fn released_backups_are_restored_and_continued() {
     assert_eq!(Repository::volumes(&*bed.storage).expect("listed"), ["dbdata", "dumped.dump", "saved"]);
     let (checked, _) = bed.repository().check(&Counters::default()).expect("checked");
     assert!(checked.len() == 2 && checked.iter().all(|checked| checked.backup.is_intact() && checked.losses.is_empty()));
-    if !rustix::process::geteuid().is_root() {
-        assert!(std::env::var_os("CI").is_none(), "the backups contain a device, which only root can create");
-        return println!("SKIP: the backups contain a device, which only root can create");
+    // The backups contain a device, which only root can create.
+    if !skep_testkit::has_root() {
+        return;
     }
     let large = |backup: &Backup| {
         let restored = bed.restore(backup).expect("restored");

@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn late_mounts_are_taken_out_of_the_specification() {
-        if !rustix::process::geteuid().is_root() {
+        if !skep_testkit::has_root() {
             return;
         }
         let mount = |kind: &str, to: &str, option: &str| json!({"type": kind, "destination": to, "source": "/dev", "options": ["rbind", option]});

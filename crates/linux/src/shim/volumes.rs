@@ -222,12 +222,12 @@ mod tests {
     fn mount_errors_are_explained() {
         let f = Filesystem { kind: "nosuchfs".into(), device: "x".into(), options: String::new() };
         let at = std::env::temp_dir();
-        if rustix::process::geteuid().is_root() {
+        if skep_testkit::has_root() {
             let message = mount_one(&f, &at).unwrap_err();
             assert!(message.ends_with(": there is no filesystem nosuchfs in this kernel"), "{message}");
         }
         let missing = Filesystem { kind: "none".into(), device: "/no/such/dir".into(), options: "bind".into() };
-        if rustix::process::geteuid().is_root() {
+        if skep_testkit::has_root() {
             let message = mount_one(&missing, &at).unwrap_err();
             assert!(message.ends_with(": /no/such/dir does not exist on this host"), "{message}");
         }
