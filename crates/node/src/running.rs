@@ -1,5 +1,6 @@
 //! The components of a host that is in a swarm.
 
+use std::net::SocketAddr;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +32,24 @@ const BIND_RETRY: Duration = Duration::from_secs(1);
 /// Max connections that wait to be accepted: the agents of a lost manager arrive together. The kernel's default limit is the same.
 const BACKLOG: u32 = 4096;
 
+/// Listens on the first address of a name that this host has.
 async fn bind(addr: &str) -> std::io::Result<TcpListener> {
-    let addr = tokio::net::lookup_host(addr).await?.next().ok_or(std::io::ErrorKind::AddrNotAvailable)?;
+    bind_first(tokio::net::lookup_host(addr).await?)
+}
+
+fn bind_first(addresses: impl IntoIterator<Item = SocketAddr>) -> std::io::Result<TcpListener> {
+    let mut last = std::io::ErrorKind::AddrNotAvailable.into();
+    for addr in addresses {
+        match bind_to(addr) {
+            // The caller waits for an address in use. Otherwise a restart could move the listener to another one.
+            Err(error) if error.kind() != std::io::ErrorKind::AddrInUse => last = error,
+            result => return result,
+        }
+    }
+    Err(last)
+}
+
+fn bind_to(addr: SocketAddr) -> std::io::Result<TcpListener> {
     let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;
@@ -189,4 +206,18 @@ pub(crate) async fn start_agent(
         executor: shared.executor.clone(),
     };
     Ok(Agent::start(config).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn foreign_addresses_are_skipped_but_busy_ones_are_not() {
+        let [foreign, own] = [[203, 0, 113, 77], [127, 0, 0, 1]].map(|ip| SocketAddr::from((ip, 0)));
+        let listener = bind_first([foreign, own]).unwrap();
+        let busy = listener.local_addr().unwrap();
+        assert_eq!(busy.ip(), own.ip());
+        assert_eq!(bind_first([busy, own]).unwrap_err().kind(), std::io::ErrorKind::AddrInUse);
+    }
 }
