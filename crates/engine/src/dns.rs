@@ -13,6 +13,7 @@ mod serve;
 mod table;
 
 pub use forward::{SocketOpener, Upstream};
-pub use host::HostDns;
+pub use host::host_dns;
+pub(crate) use host::{reachable_servers, read_dns};
 pub use serve::{DnsSockets, Resolver};
 pub use table::{DnsTable, NetNames};

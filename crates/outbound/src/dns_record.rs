@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, Question, RCODE, TYPE};
+use skep_types::resolv_conf::{self, HostDns};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
@@ -25,11 +26,8 @@ const MAX_ALIASES: usize = 8;
 
 /// Returns the name servers of this host. There are none if its file is missing.
 fn resolvers() -> Vec<SocketAddr> {
-    let server = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        ["nameserver", address, ..] => Some(SocketAddr::new(address.parse().ok()?, PORT)),
-        _ => None,
-    };
-    String::from_utf8_lossy(&std::fs::read("/etc/resolv.conf").unwrap_or_default()).lines().filter_map(server).collect()
+    let host = HostDns::parse(std::fs::read(resolv_conf::FILE).unwrap_or_default());
+    host.servers.into_iter().map(|ip| SocketAddr::new(ip, PORT)).collect()
 }
 
 /// Returns the name to which the CNAME records of a name lead. Returns the name itself if it has none, or if no name server answers.

@@ -16,7 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
-use skep_engine::dns::HostDns;
+use skep_engine::dns::host_dns;
 
 use crate::host::PlaygroundHost;
 use crate::lan::netns_path;
@@ -44,7 +44,7 @@ enum Query {
 /// # Errors
 /// The process cannot be started.
 pub(crate) fn start(config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<(), PlaygroundError> {
-    let servers: Vec<IpAddr> = HostDns::of_host().servers.into_iter().filter(IpAddr::is_loopback).collect();
+    let servers: Vec<IpAddr> = host_dns().servers.into_iter().filter(IpAddr::is_loopback).collect();
     if servers.is_empty() {
         return Ok(());
     }

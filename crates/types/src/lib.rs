@@ -49,6 +49,7 @@ pub mod path;
 pub mod pem;
 pub mod program;
 pub mod reference;
+pub mod resolv_conf;
 pub mod resources;
 pub mod restore;
 pub mod runtime;

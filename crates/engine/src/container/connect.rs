@@ -10,7 +10,7 @@ use skep_types::container::NetworkJoin;
 
 use super::network::{check_default_bridge, endpoint_infos, mode, own_addresses, ports, request_of};
 use super::{Container, ContainerRecord, etc};
-use crate::dns::HostDns;
+use crate::dns::host_dns;
 use crate::error::{Code, EngineError, Result, internal, invalid, not_found};
 use crate::net::{LocalNetwork, Sandbox, SandboxEndpoint};
 use crate::{Engine, uninterrupted};
@@ -308,7 +308,7 @@ fn store_networks(container: &Container, networks: Vec<NetworkJoin>, sandbox: Op
         let hosts = rewrite(&dir.join("hosts"), &names, &before, &own_addresses(sandbox));
         let resolver = if sandbox.resolver.is_some() && former.is_some_and(|f| f.resolver.is_none()) {
             // Write in place: the file is bind-mounted into the container.
-            std::fs::write(dir.join("resolv.conf"), sandbox.resolv_conf(&HostDns::of_host()))
+            std::fs::write(dir.join("resolv.conf"), sandbox.resolv_conf(&host_dns()))
         } else {
             Ok(())
         };

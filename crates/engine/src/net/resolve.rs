@@ -8,7 +8,7 @@ use skep_types::sharing::ContainerLink;
 use super::core::{Core, GWBRIDGE};
 use super::swarm_names::SwarmNames;
 use super::{Sandbox, SandboxEndpoint};
-use crate::dns::{DnsTable, HostDns, NetNames, Upstream};
+use crate::dns::{DnsTable, read_dns, NetNames, Upstream};
 
 impl Core {
     /// Updates the records of all resolvers.
@@ -80,7 +80,7 @@ impl Core {
             return Vec::new();
         }
         // Read the file each time: it changes when the host moves to another network.
-        upstream(HostDns::read(&self.config.resolv_conf).servers, false)
+        upstream(read_dns(&self.config.resolv_conf).servers, false)
     }
 }
 

@@ -10,13 +10,14 @@ use skep_netplan::facts::Parent;
 use skep_netplan::sandbox::DNS_ADDR;
 use skep_netplan::state::ChildKind;
 use skep_netplan::version::IpVersion;
+use skep_types::resolv_conf::HostDns;
 use skep_types::net::{Subnet, V6Range};
 use skep_types::sharing::ContainerLink;
 use skep_types::spec::Protocol;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net};
 
 use super::options;
-use crate::dns::HostDns;
+use crate::dns::reachable_servers;
 
 /// Specification of a local network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -418,7 +419,7 @@ impl Sandbox {
         let servers: Vec<IpAddr> = if self.resolver.is_some() {
             vec![DNS_ADDR.into()]
         } else if dns.servers.is_empty() {
-            host.reachable_servers().into_iter().filter(|ip| ip.is_ipv4() || has_ipv6).collect()
+            reachable_servers(host).into_iter().filter(|ip| ip.is_ipv4() || has_ipv6).collect()
         } else {
             dns.servers.clone()
         };
