@@ -11,7 +11,7 @@ use skep_netplan::host::USER_TABLE;
 use skep_netplan::nft::Family;
 use skep_netplan::{NetworkStep, Ns};
 
-use crate::net::LinuxNet;
+use crate::net::{LinuxNet, docker_user};
 use crate::{cgroup, host, processes, share};
 
 /// Time limit for the kernel to delete the links of namespaces that have just ended.
@@ -84,6 +84,8 @@ fn remove_networks(exec_root: &Path) -> Result<Vec<String>, KernelError> {
     let mut names = vec![instance.table()];
     if daemons() <= 1 {
         names.push(USER_TABLE.to_owned());
+        let errors = [Family::Ip, Family::Ip6].into_iter().filter_map(|family| docker_user::remove(family).err());
+        remaining.extend(errors.map(|error| format!("remove the chain DOCKER-USER: {error}")));
     }
     let tables =
         names.into_iter().flat_map(|name| [Family::Ip, Family::Ip6].map(|family| NetworkStep::DelTable(family, name.clone())));

@@ -10,7 +10,7 @@ mod arp;
 mod claim;
 mod conntrack;
 mod decode;
-mod docker_user;
+pub(crate) mod docker_user;
 mod dump;
 mod expr;
 mod features;

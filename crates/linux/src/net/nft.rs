@@ -11,12 +11,12 @@ use super::msg::{ACK, APPEND, CREATE, Msg, Socket};
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 pub(super) const SUBSYSTEM: u16 = 10;
-const NEWTABLE: u16 = 0;
-const DELTABLE: u16 = 2;
-const NEWCHAIN: u16 = 3;
-const DELCHAIN: u16 = 5;
+pub(super) const NEWTABLE: u16 = 0;
+pub(super) const DELTABLE: u16 = 2;
+pub(super) const NEWCHAIN: u16 = 3;
+pub(super) const DELCHAIN: u16 = 5;
 const NEWRULE: u16 = 6;
-const DELRULE: u16 = 8;
+pub(super) const DELRULE: u16 = 8;
 const NEWSET: u16 = 9;
 const DELSET: u16 = 11;
 const NEWSETELEM: u16 = 12;
@@ -36,7 +36,7 @@ pub(super) fn family_number(family: Family) -> u8 {
 }
 
 /// Creates a message of the nftables subsystem.
-fn msg(kind: u16, flags: u16, family: Family) -> Msg {
+pub(super) fn msg(kind: u16, flags: u16, family: Family) -> Msg {
     let family = family_number(family);
     // Every message requests an acknowledgement, because some kernels do not acknowledge the end of a batch.
     Msg::new((SUBSYSTEM << 8) | kind, flags | ACK).raw(&[family, 0, 0, 0])
@@ -61,8 +61,15 @@ pub(super) fn apply(socket: &mut Socket, family: Family, table: &str, ops: &[Nft
     })
 }
 
-/// Inserts a rule at the beginning of a chain that sends all packets through another chain. It has the form that `iptables` shows.
-pub(super) fn insert_jump(socket: &mut Socket, family: Family, (table, chain): (&str, &str), to: &str) -> io::Result<()> {
+/// Sends messages as one transaction.
+pub(super) fn commit(socket: &mut Socket, mut messages: Vec<Msg>) -> io::Result<()> {
+    messages.insert(0, edge(BATCH_BEGIN));
+    messages.push(edge(BATCH_END));
+    socket.batch(messages).map_err(|(_, error)| error)
+}
+
+/// Returns a new first rule of a chain that sends all packets through another chain. It has the form that `iptables` shows.
+pub(super) fn jump(family: Family, (table, chain): (&str, &str), to: &str) -> Msg {
     let mut rule = msg(NEWRULE, CREATE, family);
     rule.text(1, table);
     rule.text(2, chain);
@@ -83,7 +90,7 @@ pub(super) fn insert_jump(socket: &mut Socket, family: Family, (table, chain): (
             });
         });
     });
-    socket.batch(vec![edge(BATCH_BEGIN), rule, edge(BATCH_END)]).map_err(|(_, error)| error)
+    rule
 }
 
 struct Encoder<'a> {
@@ -236,7 +243,7 @@ fn new_set(m: &mut Msg, table: &str, name: &str, id: u32, set: &Set) {
     m.attr(13, &notes);
 }
 
-fn new_chain(m: &mut Msg, table: &str, name: &str, hook: Option<&Hook>) {
+pub(super) fn new_chain(m: &mut Msg, table: &str, name: &str, hook: Option<&Hook>) {
     m.text(1, table);
     m.text(3, name);
     let Some(hook) = hook else { return };
