@@ -15,6 +15,7 @@ mod data_path;
 mod doctor;
 mod endpoint;
 mod error;
+mod flows;
 mod guard;
 mod ingress;
 mod ipam;

@@ -236,15 +236,18 @@ pub trait NetHost: Send + Sync {
     /// one of `targets`: for UDP all of them, for TCP those without a response, for SCTP also those that are closing.
     /// In addition, the UDP and SCTP flows to the ports in `opened`, which were not translated because the port had no
     /// destination. If a target is also in `lost`, all of its flows are deleted: another task then answers their next packet
-    /// with a reset. Returns the number of deleted flows.
+    /// with a reset.
     ///
     /// # Errors
     /// The failed system call.
     fn forget_flows(
         &self,
         ns: &Ns,
-        targets: &[IpAddr],
+        targets: &[FlowTarget],
         lost: &[IpAddr],
         opened: &BTreeSet<(Protocol, u16)>,
-    ) -> Result<usize, KernelError>;
+    ) -> Result<(), KernelError>;
 }
+
+/// An address that destinations were translated to, with the protocol. `None` for the backend of a virtual address, which gets all protocols.
+pub type FlowTarget = (IpAddr, Option<Protocol>);

@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use nix::sys::socket::SockProtocol;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, ipproto, listen, socket_with, sockopt};
-use skep_host_api::net::{FoundObjects, KernelError, NetHost, TableWatch};
+use skep_host_api::net::{FlowTarget, FoundObjects, KernelError, NetHost, TableWatch};
 use skep_netplan::doctor::{Features, ForeignChain, Obstacle, TracedPacket};
 use skep_netplan::drift::ObservedNetwork;
 use skep_netplan::nft::{Family, NftOp};
@@ -513,7 +513,7 @@ impl NetHost for LinuxNet {
 
     fn counts(&self, family: Family) -> Result<BTreeMap<String, u64>, KernelError> {
         let table = self.instance().table();
-        let counted = self.session(&Ns::Host).and_then(|session| decode::counts(&mut lock(&session).nft, family, &table));
+        let counted = self.session(&Ns::Host).and_then(|session| decode::counts(&mut lock(&session).nft, family, &table, None));
         counted.map_err(|e| KernelError::new("read counters of table", table, e))
     }
 
@@ -562,10 +562,10 @@ impl NetHost for LinuxNet {
     fn forget_flows(
         &self,
         ns: &Ns,
-        targets: &[IpAddr],
+        targets: &[FlowTarget],
         lost: &[IpAddr],
         opened: &BTreeSet<(Protocol, u16)>,
-    ) -> Result<usize, KernelError> {
+    ) -> Result<(), KernelError> {
         let gone = self.session(ns).and_then(|session| conntrack::forget(&mut lock(&session).nft, targets, lost, opened));
         gone.map_err(|e| KernelError::new("forget flows of", ns.to_string(), e))
     }

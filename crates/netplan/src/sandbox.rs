@@ -93,12 +93,16 @@ pub(crate) fn plan(facts: &Facts, container: &ContainerNetworks, kept: &mut Kept
     for version in [IpVersion::V4, IpVersion::V6] {
         let table = table(facts, container, version, kept);
         if !table.chains.is_empty() {
-            state.tables.insert((version.family(), "skep".to_owned()), table);
+            state.tables.insert((version.family(), TABLE.to_owned()), table);
         }
     }
     state
 }
 
+/// Name of the tables of containers.
+pub const TABLE: &str = "skep";
+/// Chain in these tables that counts outgoing SCTP packets. Without any, the flows to a removed backend are much cheaper to delete.
+pub const SCTP_CHAIN: &str = "filt";
 /// Chain in the tables of containers that sends queries to the resolver. Tables of hosts have none with this name.
 pub const DNS_CHAIN: &str = "dns";
 

@@ -1,19 +1,16 @@
 //! Applies the desired network state, and adopts the state left by a previous daemon.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use skep_host_api::net::{FoundObjects, KernelError};
 use skep_netplan::drift::{Difference, unlearn};
 use skep_netplan::facts::{EndpointNetwork, Facts};
 use skep_netplan::instance::is_daemon_link;
-use skep_netplan::nft::rule::{SCTP, UDP};
-use skep_netplan::nft::{Datum, Elements, Family};
-use skep_netplan::state::{LinkKind, changes};
+use skep_netplan::state::LinkKind;
 use skep_netplan::{NetnsState, NetworkStep, Ns, absorb, diff};
-use skep_types::spec::Protocol;
 
 use super::core::Core;
+use super::flows::Translations;
 use super::{NetError, data_path};
 
 impl Core {
@@ -102,7 +99,7 @@ impl Core {
             applied.share(desired);
             return;
         }
-        let (before, closed) = (target_maps(applied), loose_ports(applied));
+        let before = Translations::of(applied);
         let done = self.host.apply(ns, &steps);
         let removed = removed(&steps, &done);
         let mesh = self.instance.mesh();
@@ -117,8 +114,8 @@ impl Core {
         }
         applied.share(desired);
         // Delete flows after the map is updated. Otherwise a new flow could still use the old backend.
-        let gone = removed_targets(&before, &target_maps(applied));
-        let opened: BTreeSet<_> = loose_ports(applied).difference(&closed).copied().collect();
+        let after = Translations::of(applied);
+        let (gone, opened) = (before.removed_targets(&after), before.opened_ports(&after));
         if !gone.is_empty() || !opened.is_empty() {
             let lost = self.member.as_ref().map_or(&[][..], |member| &member.plane.lost);
             errors.extend(self.host.forget_flows(ns, &gone, lost, &opened).err().map(NetError::from));
@@ -238,49 +235,4 @@ fn remembered(ns: &Ns, found: &FoundObjects, desired: &NetnsState) -> NetnsState
     state.wireguard = found.wireguard.iter().filter(|(key, _)| known(&key.0)).map(|(k, v)| (k.clone(), *v)).collect();
     state.fdb = found.fdb.iter().filter(|(key, _)| known(&key.0)).map(|(k, v)| (k.clone(), *v)).collect();
     state
-}
-
-/// Returns the ports with a destination, of the protocols whose flows are not updated automatically. The last two
-/// fields of the map keys are protocol and port.
-fn loose_ports(state: &NetnsState) -> BTreeSet<(Protocol, u16)> {
-    let maps = ["pub", "pubone", "hostany", "hostone"];
-    let sets = state.tables.values().flat_map(|t| maps.iter().filter_map(|name| t.sets.get(*name)));
-    let port = |key: &Vec<u8>| match key.get(key.len().checked_sub(8)?..)? {
-        [UDP, _, _, _, high, low, ..] => Some((Protocol::Udp, u16::from_be_bytes([*high, *low]))),
-        [SCTP, _, _, _, high, low, ..] => Some((Protocol::Sctp, u16::from_be_bytes([*high, *low]))),
-        _ => None,
-    };
-    sets.flat_map(|set| set.elements.keys()).filter_map(port).collect()
-}
-
-/// The maps whose values are the addresses that destinations are translated to, by family and name.
-type TargetMaps = BTreeMap<(Family, &'static str), Elements>;
-
-fn target_maps(state: &NetnsState) -> TargetMaps {
-    let mut maps = TargetMaps::new();
-    for ((family, _), table) in &state.tables {
-        for name in ["be", "pubbe", "local", "entries", "hostany", "hostone"] {
-            maps.extend(table.sets.get(name).map(|set| ((*family, name), set.elements.clone())));
-        }
-    }
-    maps
-}
-
-/// Returns the addresses that no destination is translated to any more.
-fn removed_targets(before: &TargetMaps, after: &TargetMaps) -> Vec<IpAddr> {
-    let address = |datum: &Datum, family: Family| match (datum, family) {
-        (Datum::Value(bytes), Family::Ip6) => bytes.first_chunk::<16>().map(|octets| IpAddr::from(*octets)),
-        (Datum::Value(bytes), _) => bytes.first_chunk::<4>().map(|octets| IpAddr::from(*octets)),
-        _ => None,
-    };
-    let (mut gone, none) = (BTreeSet::new(), Elements::new());
-    for (key, old) in before {
-        gone.extend(changes(old, after.get(key).unwrap_or(&none)).filter_map(|(_, old, _)| address(old?, key.0)));
-    }
-    if !gone.is_empty() {
-        for addr in after.iter().flat_map(|(key, map)| map.values().filter_map(move |datum| address(datum, key.0))) {
-            gone.remove(&addr);
-        }
-    }
-    gone.into_iter().collect()
 }

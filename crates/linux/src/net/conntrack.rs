@@ -7,10 +7,13 @@
 //! treat a new association from the same source port as a new entry, and many clients use a fixed port. So the entries
 //! of refused and closed associations must be removed, too.
 
+mod filter;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
 
+use skep_host_api::net::FlowTarget;
 use skep_types::spec::Protocol;
 
 use super::dump::ip;
@@ -42,18 +45,20 @@ const DNAT: u32 = 32;
 /// Protocol and port number.
 type TrackedPort = (Protocol, u16);
 
-/// Removes stale entries and returns their number. Stale are UDP flows, unanswered TCP and SCTP connections and closed
+/// Removes stale entries. Stale are UDP flows, unanswered TCP and SCTP connections and closed
 /// SCTP associations whose destination was translated to one of `targets`, and untranslated UDP and SCTP flows to one
 /// of the `opened` ports. For targets that are `lost`, established connections are stale, too.
 pub(super) fn forget(
     socket: &mut Socket,
-    targets: &[IpAddr],
+    targets: &[FlowTarget],
     lost: &[IpAddr],
     opened: &BTreeSet<TrackedPort>,
-) -> io::Result<usize> {
-    let targets: BTreeSet<_> = targets.iter().collect();
-    let mut gone = 0;
-    // Filtered here, because only recent kernels can filter deletions.
+) -> io::Result<()> {
+    let is_usual = opened.is_empty() && !targets.iter().any(|(addr, _)| lost.contains(addr));
+    if is_usual && let Some(filters) = filter::for_targets(socket, targets)? {
+        return filters.iter().try_for_each(|filter| filter.delete(socket));
+    }
+    let targets: BTreeSet<_> = targets.iter().map(|(addr, _)| addr).collect();
     for body in socket.dump(Msg::new(GET, DUMP).raw(&[AF_UNSPEC, 0, 0, 0]))? {
         let Some(family) = body.first().copied() else { continue };
         let fields = attrs(&body, 4);
@@ -78,12 +83,11 @@ pub(super) fn forget(
             msg.attr(ID, id);
         }
         match socket.request(msg) {
-            Ok(()) => gone += 1,
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-            Err(e) => return Err(e),
+            result => result?,
         }
     }
-    Ok(gone)
+    Ok(())
 }
 
 fn source(tuple: &[u8]) -> Option<(IpAddr, u8)> {

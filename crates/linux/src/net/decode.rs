@@ -59,10 +59,14 @@ pub(super) fn tables<'a>(
     Ok(out)
 }
 
-/// Returns the number of packets that the rules of each chain have counted.
-pub(super) fn counts(socket: &mut Socket, family: Family, table: &str) -> io::Result<BTreeMap<String, u64>> {
+/// Returns the number of packets that the rules of each chain have counted, or only those of one chain.
+pub(super) fn counts(socket: &mut Socket, family: Family, table: &str, only: Option<&str>) -> io::Result<BTreeMap<String, u64>> {
+    let select = |m: &mut Msg| {
+ m.text(1, table);
+ if let Some(chain) = only { m.text(2, chain); }
+};
     let mut out = BTreeMap::new();
-    for body in dump(socket, || request(GETRULE, family_number(family), |m| m.text(1, table)))? {
+    for body in dump(socket, || request(GETRULE, family_number(family), select))? {
         let fields = attrs(&body, 4);
         if find(&fields, 1).map(text).as_deref() != Some(table) {
             continue;

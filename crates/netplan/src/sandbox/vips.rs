@@ -100,14 +100,14 @@ impl Vips {
         table.chains.insert("out".to_owned(), base(ChainKind::Nat, HookPoint::Output, -100, out));
         let refuse = |how: Vec<Expr>| in_set(version.destination(), "empty", true).into_iter().chain(how).collect();
         let reset = l4proto(crate::nft::rule::TCP).into_iter().chain([Expr::RejectReset]).collect::<Vec<_>>();
-        let mut filter = vec![refuse(reset)];
+        let mut filter = vec![join(vec![l4proto(crate::nft::rule::SCTP), vec![Expr::Count]]), refuse(reset)];
         if version == IpVersion::V4 {
             // SCTP associations end only on this ICMP error (RFC 9260, 10). ICMPv6 has no equivalent, so IPv6 clients retry
             // until their timeout.
             filter.push(refuse(l4proto(crate::nft::rule::SCTP).into_iter().chain([Expr::RejectProtocol]).collect()));
         }
         filter.push(refuse(vec![Expr::RejectPort]));
-        table.chains.insert("filt".to_owned(), base(ChainKind::Filter, HookPoint::Output, 0, filter));
+        table.chains.insert(super::SCTP_CHAIN.to_owned(), base(ChainKind::Filter, HookPoint::Output, 0, filter));
         table.sets.insert("count".to_owned(), Set::new(&[field], SetData::Verdict).with(&self.count));
         table.sets.insert("be".to_owned(), Set::new(&[field, Field::Mark], SetData::Value(vec![field])).with(&self.backends));
         table.sets.insert("empty".to_owned(), Set::new(&[field], SetData::None).with(&self.empty));
