@@ -30,7 +30,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ pub struct LinuxNet {
     leaving: Leaving,
     wireguard: WireGuard,
     /// Number of transactions on the host's tables.
-    transactions: Arc<AtomicU32>,
+    transactions: Arc<Mutex<u32>>,
     /// Last configured UDP port of the WireGuard link.
     port: AtomicU16,
     /// Features of the kernel, detected when they are first needed.
@@ -133,6 +133,8 @@ impl LinuxNet {
         let session = self.session(ns)?;
         let mut here = lock(&session);
         let entered = here.own.try_clone()?;
+        // Otherwise the guard could take a transaction that is not counted yet for a foreign one, and read the whole namespace.
+        let transactions = (*ns == Ns::Host).then(|| lock(&self.transactions));
         let work = |here: &mut NamespaceSockets| self.run_steps(here, steps);
         // Files in /proc/sys depend on the namespace of the thread that opens them.
         let done = if steps.iter().any(|s| matches!(s, NetworkStep::Sysctl(..))) {
@@ -144,12 +146,12 @@ impl LinuxNet {
         } else {
             work(&mut here)
         };
-        if *ns == Ns::Host {
+        if let Some(mut transactions) = transactions {
             let one = |(step, done): &(&NetworkStep, &Result<_, _>)| {
                 matches!(step, NetworkStep::Nft(..) | NetworkStep::DelTable(..)) && done.is_ok()
             };
             let count = steps.iter().zip(&done).filter(one).count();
-            self.transactions.fetch_add(u32::try_from(count).unwrap_or(u32::MAX), Ordering::Relaxed);
+            *transactions = transactions.wrapping_add(u32::try_from(count).unwrap_or(u32::MAX));
         }
         if done.iter().any(Result::is_err) {
             // Drop the cached sockets so that the next attempt opens new ones.

@@ -22,7 +22,10 @@ impl Core {
         let is_same = |old: &SwarmMember| old.node == node && old.addr == addr && settings(&old.plane) == settings(&plane);
         let comparable = self.member.clone().filter(is_same);
         // Reading the MTU reads all entries of the host. In between, the guard follows it.
-        let mtu = comparable.as_ref().map_or_else(|| self.underlay_mtu(addr), |old| Ok(old.mtu))?;
+        let mtu = match &self.member {
+            Some(old) if old.addr == addr => self.overlay_mtu_option().unwrap_or(old.mtu),
+            _ => self.underlay_mtu(addr)?,
+        };
         let is_settled = !self.behind && self.by_name(GWBRIDGE).is_some_and(|network| network.v6.is_some() || !self.ipv6);
         let concerned = match &comparable {
             // The same version comes again after a failure.

@@ -8,13 +8,13 @@
 //! keeps the first ones until the next check.
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::SockProtocol;
 use skep_host_api::net::TableWatch;
+use skep_types::sync::lock;
 
 use super::msg::{ACK, Msg, Socket, attrs, find};
 use super::nft::SUBSYSTEM;
@@ -61,23 +61,22 @@ impl NamespaceWatch {
 #[derive(Debug)]
 pub(super) struct Watch {
     socket: Socket,
-    own: Arc<AtomicU32>,
+    own: Arc<Mutex<u32>>,
     others: u32,
 }
 
 impl Watch {
     /// Starts in the calling thread's namespace, where `own` counts the transactions of this process.
-    pub(super) fn open(own: Arc<AtomicU32>) -> io::Result<Self> {
+    pub(super) fn open(own: Arc<Mutex<u32>>) -> io::Result<Self> {
         let mut watch = Self { socket: Socket::open(SockProtocol::NetlinkNetFilter)?, own, others: 0 };
         watch.others = watch.count()?;
         Ok(watch)
     }
 
-    /// Returns the number of transactions of other programs. An own transaction that is not counted yet looks like a
-    /// foreign one, which only costs an additional check.
+    /// Returns the number of transactions of other programs.
     fn count(&mut self) -> io::Result<u32> {
-        let all = transactions(&mut self.socket)?;
-        Ok(all.wrapping_sub(self.own.load(Ordering::Relaxed)))
+        let own = lock(&self.own);
+        Ok(transactions(&mut self.socket)?.wrapping_sub(*own))
     }
 }
 
