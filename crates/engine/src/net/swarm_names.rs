@@ -1,4 +1,4 @@
-//! The DNS records of the services and endpoints on an overlay network. A changed task changes only its own records.
+//! The DNS records of the services and endpoints on an overlay network. A changed task or service changes only its own records.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -18,11 +18,18 @@ pub(super) struct SwarmNames {
     endpoints: List<OverlayEndpoint>,
     /// Names that belong to services, in lower case.
     reserved: BTreeSet<String>,
+    /// Those of them that a second service or an endpoint has claimed since all records were built.
+    contested: BTreeSet<String>,
     pub(super) records: NetNames,
 }
 
 fn names_of(service: &ServiceView) -> impl Iterator<Item = &String> {
     [&service.name].into_iter().chain(&service.aliases)
+}
+
+/// Returns the names of a service's address records, in lower case.
+fn claims(service: &ServiceView) -> BTreeSet<String> {
+    names_of(service).map(|name| name.to_ascii_lowercase()).flat_map(|name| [format!("tasks.{name}"), name]).collect()
 }
 
 /// Returns the names of a service's SRV records with their ports.
@@ -38,22 +45,36 @@ fn side<T>(changes: Vec<ItemChange<'_, T>>, is_after: bool) -> impl Iterator<Ite
 }
 
 impl SwarmNames {
-    /// Updates the records. All of them are built again if the services themselves have changed.
+    /// Updates the records.
     pub(super) fn follow(&mut self, view: &OverlayView, pairing: Option<Pairing>) {
-        let is_same = |(old, new): &ItemChange<'_, ServiceView>| old.map(ServiceView::head) == new.map(ServiceView::head);
-        if self.pairing != pairing || !self.services.changes(&view.services).iter().all(is_same) {
+        if self.pairing != pairing || self.services.changes(&view.services).iter().any(|change| self.affects_others(*change)) {
             *self = Self { pairing, ..Self::default() };
-            view.services.iter().for_each(|service| self.add_service(service));
         }
         let services = std::mem::replace(&mut self.services, view.services.clone());
         let endpoints = std::mem::replace(&mut self.endpoints, view.endpoints.clone());
         // All removals come first, because an address can pass to another task.
         for is_present in [false, true] {
-            for (old, new) in services.changes(&view.services).into_iter().filter_map(|(old, new)| old.zip(new)) {
-                side(old.backends.changes(&new.backends), is_present).for_each(|addr| self.set_backend(new, *addr, is_present));
+            for change in services.changes(&view.services) {
+                match change {
+                    (Some(old), Some(new)) if old.head() == new.head() => {
+                        side(old.backends.changes(&new.backends), is_present).for_each(|addr| self.set_backend(new, *addr, is_present));
+                    }
+                    (Some(old), _) if !is_present => self.remove_service(old),
+                    (_, Some(new)) if is_present => self.add_service(new),
+                    _ => {}
+                }
             }
             side(endpoints.changes(&view.endpoints), is_present).for_each(|endpoint| self.set_endpoint(endpoint, is_present));
         }
+    }
+
+    /// True if a service takes or releases a name that others have, too. All records are then built again.
+    fn affects_others(&self, (old, new): ItemChange<'_, ServiceView>) -> bool {
+        if old.map(ServiceView::head) == new.map(ServiceView::head) {
+            return false;
+        }
+        let [old, new] = [old, new].map(|service| service.map(claims).unwrap_or_default());
+        !old.is_disjoint(&self.contested) || new.difference(&old).any(|name| self.records.names.contains_key(name))
     }
 
     /// True if a name belongs to a service. Containers cannot take it.
@@ -66,20 +87,34 @@ impl SwarmNames {
         [IpAddr::from(addr)].into_iter().chain(self.pairing.and_then(|pairing| pairing.to_v6(addr)).map(IpAddr::from))
     }
 
-    /// Adds a service without its backends.
     fn add_service(&mut self, service: &ServiceView) {
         let vips: Vec<IpAddr> = service.vip.into_iter().flat_map(|vip| self.both(vip)).collect();
         for name in names_of(service) {
-            let tasks = format!("tasks.{name}");
             self.records.add(name, vips.iter().copied());
-            self.records.add(&tasks, []);
-            self.reserved.extend([name.to_ascii_lowercase(), tasks.to_ascii_lowercase()]);
+        }
+        for name in claims(service) {
+            self.records.add(&name, []);
+            self.contested.extend(self.reserved.replace(name));
         }
         for (name, port) in named_ports(service) {
             self.records.services.entry(name).or_insert_with(|| (port, Arc::default()));
         }
         self.records.reverse.extend(vips.into_iter().map(|vip| (vip, service.name.clone())));
-        self.services.put(service.head());
+        service.backends.iter().for_each(|addr| self.set_backend(service, *addr, true));
+    }
+
+    /// Removes a service without contested names.
+    fn remove_service(&mut self, service: &ServiceView) {
+        for name in claims(service) {
+            self.records.names.remove(&name);
+            self.reserved.remove(&name);
+        }
+        for (name, _) in named_ports(service) {
+            self.records.services.remove(&name);
+        }
+        for vip in service.vip.map(|vip| self.both(vip)).into_iter().flatten() {
+            self.records.reverse.remove(&vip);
+        }
     }
 
     fn set_backend(&mut self, service: &ServiceView, addr: Ipv4Addr, is_present: bool) {
@@ -105,7 +140,9 @@ impl SwarmNames {
     fn set_endpoint(&mut self, endpoint: &OverlayEndpoint, is_present: bool) {
         let short = endpoint.container.as_ref().map(|id| id.chars().take(12).collect::<String>());
         for name in [&endpoint.task_name].into_iter().chain(&endpoint.aliases).chain(&short) {
-            if !self.is_reserved(name) {
+            if self.is_reserved(name) {
+ self.contested.insert(name.to_ascii_lowercase());
+} else {
                 self.set_name(name, endpoint.addr, is_present);
             }
         }
@@ -142,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns one of 32 networks: two bits for each of two tasks, and one for an alias.
+    /// Returns one of 64 networks: two bits for each of two tasks, one for an alias, and one for a missing service.
     fn view(case: u8) -> OverlayView {
         let addr = |n: u8| Ipv4Addr::new(10, 0, 1, n);
         let tasks = [(addr(10), case & 3), (addr(11), (case >> 2) & 3)];
@@ -155,7 +192,7 @@ mod tests {
         };
         let service = |n: u8| ServiceView {
             name: format!("s{n}"),
-            aliases: if case >= 16 { vec!["shared".to_owned()] } else { Vec::new() },
+            aliases: if case & 16 != 0 { vec!["shared".to_owned()] } else { Vec::new() },
             vip: (n == 2).then(|| addr(2)),
             backends: tasks.iter().filter(|(_, owner)| *owner == n).map(|(addr, _)| *addr).collect(),
             ports: vec![("http".to_owned(), Protocol::Tcp, 80)],
@@ -171,7 +208,7 @@ mod tests {
             encrypted: false,
             mtu: None,
             endpoints: tasks.iter().filter(|(_, owner)| *owner > 0).map(endpoint).collect(),
-            services: [service(2), service(3)].into(),
+            services: (2 + case / 32..=3).map(service).collect(),
             pairing: None,
         }
     }
@@ -183,7 +220,7 @@ mod tests {
             cases.iter().for_each(|case| names.follow(&view(*case), None));
             names.records
         };
-        for (from, to) in (0..32).flat_map(|from| (0..32).map(move |to| (from, to))) {
+        for (from, to) in (0..64).flat_map(|from| (0..64).map(move |to| (from, to))) {
             assert_eq!(after(&[from, to]), after(&[to]), "{from} to {to}");
         }
         let names = after(&[0b1111, 0b0010]).names;
