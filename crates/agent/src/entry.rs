@@ -2,14 +2,12 @@
 //!
 //! This happens beside the configuration of the network, which must not wait for the entry.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use skep_types::dataplane::{DataPlane, SharedPart};
-use skep_types::entry::EntryView;
-use skep_types::file::StoredFile;
-use skep_types::{FileId, NodeId};
+use skep_types::entry::{EntryFiles, EntryView};
+use skep_types::NodeId;
 use tokio::sync::watch;
 
 use crate::stored::TaskFiles;
@@ -18,14 +16,14 @@ use crate::stored::TaskFiles;
 const WAIT: Duration = Duration::from_millis(1500);
 
 /// Configuration of the entry.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EntryConfig {
     /// ID of this node.
     pub node: NodeId,
     /// Host names with their tasks. The addresses are those on the ingress network.
     pub view: EntryView,
     /// Files that the view names. Those that have not arrived yet are missing.
-    pub files: Vec<Arc<StoredFile>>,
+    pub files: EntryFiles,
 }
 
 /// The part of a data plane that the entry needs.
@@ -43,6 +41,28 @@ impl EntryTarget {
     }
 }
 
+/// The files of a view, with the inputs that they were collected from.
+#[derive(Default)]
+struct NeededFiles {
+    view: EntryView,
+    version: u64,
+    files: EntryFiles,
+}
+
+impl NeededFiles {
+    fn follow(&mut self, view: EntryView, stored: &TaskFiles) -> EntryFiles {
+        if self.version != stored.version() || !self.view.has_same_files(&view) {
+            self.version = stored.version();
+            let files: EntryFiles = Arc::new(view.files().filter_map(|id| Some((id, stored.find(id)?.spec.data.clone()))).collect());
+            if self.files != files {
+                self.files = files;
+            }
+        }
+        self.view = view;
+        Arc::clone(&self.files)
+    }
+}
+
 /// Follows the data planes that this host's network has applied, until their sender is dropped. `apply` configures the entry, see
 /// [`crate::Executor::set_entry`]. `done` gets the numbers of the data planes that the entry uses.
 pub(crate) async fn follow<F: Future<Output = ()>>(
@@ -51,23 +71,21 @@ pub(crate) async fn follow<F: Future<Output = ()>>(
     mut target: watch::Receiver<EntryTarget>,
     done: watch::Sender<u64>,
 ) {
-    let mut last: Option<(EntryTarget, Vec<FileId>)> = None;
+    let (mut last, mut needed) = (None, NeededFiles::default());
     loop {
         let files_changed = stored.changes();
         let current = target.borrow_and_update().clone();
         if current.number > 0 {
-            let needed: BTreeSet<FileId> = current.view.iter().flat_map(|view| view.files()).collect();
-            let files: Vec<_> = needed.into_iter().filter_map(|id| stored.find(id)).collect();
-            let state = (EntryTarget { number: 0, ..current.clone() }, files.iter().map(|file| file.id).collect());
-            if last.as_ref() != Some(&state) {
-                let parts = current.node.zip(current.view.as_deref().cloned());
-                let config = parts.map(|(node, view)| EntryConfig { node, view, files });
-                if tokio::time::timeout(WAIT, apply(config)).await.is_err() {
+            let view = current.view.as_deref().cloned();
+            let files = needed.follow(view.clone().unwrap_or_default(), &stored);
+            let config = current.node.zip(view).map(|(node, view)| EntryConfig { node, view, files });
+            if last.as_ref() != Some(&config) {
+                if tokio::time::timeout(WAIT, apply(config.clone())).await.is_err() {
                     tracing::warn!(
                         "agent: the entry does not confirm its configuration; tasks may lose requests when they stop"
                     );
                 }
-                last = Some(state);
+                last = Some(config);
             }
             done.send_if_modified(|done| std::mem::replace(done, current.number) != current.number);
         }

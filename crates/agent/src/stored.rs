@@ -23,6 +23,8 @@ const REFUSALS: usize = 1000;
 #[derive(Default)]
 struct All {
     files: BTreeMap<FileId, Arc<StoredFile>>,
+    /// Incremented with each change of `files`.
+    version: u64,
     refused: BTreeMap<(TaskId, FileId), String>,
 }
 
@@ -48,11 +50,11 @@ impl Default for TaskFiles {
 
 impl TaskFiles {
     pub(crate) fn put(&self, file: Arc<StoredFile>) {
-        self.0.send_modify(|all| drop(all.files.insert(file.id, file)));
+        self.0.send_modify(|all| { all.files.insert(file.id, file); all.version += 1; });
     }
 
     pub(crate) fn forget(&self, ids: &[FileId]) {
-        self.0.send_modify(|all| all.files.retain(|id, _| !ids.contains(id)));
+        self.0.send_modify(|all| { all.files.retain(|id, _| !ids.contains(id)); all.version += 1; });
     }
 
     /// Records that a task does not get a file, with the reason.
@@ -63,6 +65,11 @@ impl TaskFiles {
             }
             all.refused.insert((task, file), why);
         });
+    }
+
+    /// Returns a number that changes with the stored files.
+    pub(crate) fn version(&self) -> u64 {
+        self.0.borrow().version
     }
 
     /// Returns the IDs of all stored files.

@@ -11,6 +11,8 @@ use rustix::net::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use skep_types::dataplane::{DataPlane, SharedPart};
+use skep_types::edits::PlaneEdits;
 use skep_types::entry::EntryView;
 use skep_types::file::Bytes;
 use skep_types::metrics::ResponseCounts;
@@ -42,6 +44,34 @@ pub(crate) enum Command {
     Listen(Vec<u16>),
     /// Another process replaces this one. From now on, the end of the connection has the effect of [`Command::Stop`].
     Retire,
+    /// Changes the last configuration from this connection. Requires the same [`Status::edits_format`].
+    Edit(Box<Edit>),
+}
+
+/// The differences between two configurations.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Edit {
+    number: u64,
+    edits: PlaneEdits,
+    digest: u64,
+    files: Vec<(FileId, Bytes)>,
+}
+
+fn plane_of(view: &EntryView) -> DataPlane {
+    DataPlane { entry: Some(SharedPart::new(view.clone())), ..DataPlane::default() }
+}
+
+impl Edit {
+    pub(crate) fn new(base: &EntryView, update: Update) -> Self {
+        let new = plane_of(&update.view);
+        Self { number: update.number, edits: PlaneEdits::between(&plane_of(base), &new), digest: new.digest(), files: update.files }
+    }
+
+    /// Returns the complete configuration, or `None` if the sender had another base.
+    pub(crate) fn apply(self, base: &EntryView) -> Option<Update> {
+        let view = self.edits.apply(&plane_of(base), self.digest)?.entry?;
+        Some(Update { number: self.number, view: EntryView::clone(&view), files: self.files })
+    }
 }
 
 /// A complete configuration, except for files that the process already has.
@@ -86,6 +116,12 @@ pub(crate) struct Status {
     /// Numbers of responses since the process started.
     #[serde(default)]
     pub(crate) responses: ResponseCounts,
+    /// The [`skep_types::edits::EDITS_FORMAT`] of the process. 0 for releases without [`Command::Edit`].
+    #[serde(default)]
+    pub(crate) edits_format: u32,
+    /// `files` and `responses` are left out, and their last values still apply. Only a daemon that has sent edits gets such messages.
+    #[serde(default)]
+    pub(crate) is_brief: bool,
 }
 
 /// Writes the first of these bytes, together with the sockets. Returns the number of written bytes.

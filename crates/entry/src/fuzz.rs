@@ -59,15 +59,15 @@ fn view(port: u16) -> EntryView {
         protocol: BackendProtocol::Http,
         redirects: false,
         rules,
-        backends: vec![IngressBackend { addr: Ipv4Addr::LOCALHOST, node: NodeId(1), task: None }],
+        backends: [IngressBackend { addr: Ipv4Addr::LOCALHOST, node: NodeId(1), task: None }].into(),
     };
     let closed = Rules { allow: vec!["192.0.2.0/24".parse().expect("a range")], ..Rules::default() };
-    let routes = vec![
+    let routes = [
         route("a.test", "/", Rules::default()),
         route("a.test", "/admin", closed),
         route("b.test", "/public", Rules::default()),
     ];
-    EntryView { routes, ..EntryView::default() }
+    EntryView { routes: routes.into(), ..EntryView::default() }
 }
 
 /// Returns the first segment of the file that a web server finds for a path. This is independent of [`crate::path`].

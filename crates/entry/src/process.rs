@@ -5,12 +5,11 @@
 //! other processes. It keeps one capability, for listening on ports below 1024. It can open connections to any address that the
 //! host reaches.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixListener as StdListener;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{DumpableBehavior, Gid, Resource, Rlimit, Uid, getrlimit, set_dumpable_behavior, setrlimit, setsid};
@@ -19,12 +18,12 @@ use rustix::thread::{
     CapabilitySet, CapabilitySets, set_capabilities, set_keep_capabilities, set_no_new_privs, set_thread_groups,
     set_thread_res_gid, set_thread_res_uid,
 };
+use skep_types::edits::EDITS_FORMAT;
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::metrics::ResponseCounts;
-use skep_types::sync::lock;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, Interval};
 
 use crate::control::{self, Command, Inbox, Status, Update};
 use crate::ports::{self, Ports};
@@ -107,7 +106,6 @@ fn drop_privileges() -> io::Result<()> {
 /// Follows the daemon's commands until the entry has stopped. There is one daemon at a time; a new connection replaces the earlier
 /// one.
 pub(crate) async fn control(server: Arc<Server>, listener: UnixListener, version: String, ports: watch::Sender<Ports>) {
-    let rejected = Mutex::new(Vec::new());
     let sessions = async {
         let mut next = listener.accept().await;
         loop {
@@ -118,7 +116,7 @@ pub(crate) async fn control(server: Arc<Server>, listener: UnixListener, version
                 continue;
             };
             tokio::select! {
-                () = session(&server, &stream, &version, &ports, &rejected) => next = listener.accept().await,
+                () = session(&server, &stream, &version, &ports) => next = listener.accept().await,
                 another = listener.accept() => next = another,
             }
         }
@@ -130,30 +128,40 @@ pub(crate) async fn control(server: Arc<Server>, listener: UnixListener, version
     }
 }
 
+/// The last configuration from a connection.
+#[derive(Clone, Copy, Default)]
+struct Applied {
+    number: u64,
+    is_edit: bool,
+}
+
 /// Serves a connection of the daemon.
 async fn session(
     server: &Server,
     stream: &UnixStream,
     version: &str,
     ports: &watch::Sender<Ports>,
-    rejected: &Mutex<Vec<String>>,
 ) {
-    let (applied, changes) = watch::channel(0);
-    let report = report(server, stream, version, ports.subscribe(), changes, rejected);
+    let (applied, changes) = watch::channel(Applied::default());
+    let report = report(server, stream, version, ports.subscribe(), changes);
     let close = || {
         server.close();
         ports.send_modify(|ports| ports.sockets.clear());
+    };
+    let apply = |Update { number, view, files }, is_edit| {
+        server.serving.apply(view, &files.into_iter().collect());
+        applied.send_replace(Applied { number, is_edit });
     };
     let follow = async {
         let (mut inbox, mut is_retired) = (Inbox::default(), false);
         loop {
             match inbox.receive(stream).await {
-                Ok((Command::Apply(update), _)) => {
-                    let Update { number, view, files } = *update;
-                    let files: BTreeMap<_, _> = files.into_iter().collect();
-                    *lock(rejected) = server.serving.apply(view, &files);
-                    applied.send_replace(number);
-                }
+                Ok((Command::Apply(update), _)) => apply(*update, false),
+                Ok((Command::Edit(edit), _)) => match edit.apply(&server.serving.current().view) {
+                    Some(update) => apply(update, true),
+                    // The daemon connects again, and sends the complete configuration.
+                    None => return,
+                },
                 Ok((Command::Listen(numbers), sockets)) => ports.send_modify(|ports| ports.receive(numbers, sockets)),
                 Ok((Command::Retire, _)) => is_retired = true,
                 Ok((Command::Stop, _)) => close(),
@@ -174,11 +182,13 @@ async fn report(
     stream: &UnixStream,
     version: &str,
     mut ports: watch::Receiver<Ports>,
-    mut applied: watch::Receiver<u64>,
-    rejected: &Mutex<Vec<String>>,
+    mut applied: watch::Receiver<Applied>,
 ) {
     let mut wanted = server.serving.wanted.subscribe();
     let (mut sent, mut position) = (Vec::new(), 0);
+    let mut counting = tokio::time::interval(COUNTING);
+    // The long lists in the last complete message. Without a version, the next message is complete.
+    let (mut files_version, mut responses) = (None, ResponseCounts::new());
     loop {
         let requests;
         (requests, position) = server.serving.requests.after(position);
@@ -188,19 +198,27 @@ async fn report(
         };
         let numbers: Vec<u16> = sockets.keys().copied().collect();
         let is_new = numbers != sent;
+        let Applied { number, is_edit } = *applied.borrow_and_update();
+        let current = server.serving.current();
+        let is_brief = is_edit && files_version == Some(current.files_version);
+        if !is_brief {
+            files_version = Some(current.files_version);
+            responses = server.serving.response_counts();
+        }
         let status = Status {
             version: version.to_owned(),
-            applied: *applied.borrow_and_update(),
-            files: server.serving.current().file_ids(),
-            // The list is replaced as a whole.
-            rejected: lock(rejected).clone(),
+            applied: number,
+            files: if is_brief { Vec::new() } else { current.file_ids() },
+            rejected: current.rejected.clone(),
             ports: errors,
             sockets: if is_new { numbers.clone() } else { Vec::new() },
             hands_over: true,
             is_stopping: server.is_closed(),
             requested: wanted.borrow_and_update().keys().copied().collect(),
             requests,
-            responses: server.serving.current().response_counts(),
+            responses: if is_brief { ResponseCounts::new() } else { responses.clone() },
+edits_format: EDITS_FORMAT,
+is_brief,
         };
         let attached: Vec<BorrowedFd<'_>> = sockets.values().map(|socket| socket.as_fd()).filter(|_| is_new).collect();
         if control::send(stream, &status, &attached).await.is_err() {
@@ -214,16 +232,16 @@ async fn report(
             _ = ports.changed() => {}
             () = wake::next_report(&mut wanted, last) => {}
             () = server.serving.requests.more(position) => {}
-            () = more_responses(server, &status.responses) => {}
+            () = more_responses(server, &responses, &mut counting) => files_version = None,
         }
     }
 }
 
 /// Waits until the numbers of responses differ from those that the daemon has.
-async fn more_responses(server: &Server, sent: &ResponseCounts) {
+async fn more_responses(server: &Server, sent: &ResponseCounts, counting: &mut Interval) {
     loop {
-        tokio::time::sleep(COUNTING).await;
-        if server.serving.current().response_counts() != *sent {
+        counting.tick().await;
+        if server.serving.response_counts() != *sent {
             return;
         }
     }

@@ -1,24 +1,29 @@
 //! Finds the route of a request by its host name and path.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
+use imbl::OrdMap;
 use skep_types::entry::PathMatch;
 
-/// Routes by host name. `T` is the service that answers the requests.
-#[derive(Debug)]
+/// Routes by host name. `T` is the service that answers the requests. Clones share their unchanged parts.
+#[derive(Debug, Clone)]
 pub(crate) struct RouteTable<T> {
     /// Paths with their services by host name, longest path first.
-    hosts: BTreeMap<String, Vec<(String, PathMatch, T)>>,
+    hosts: OrdMap<String, Vec<(String, PathMatch, T)>>,
 }
 
 impl<T> Default for RouteTable<T> {
     fn default() -> Self {
-        Self { hosts: BTreeMap::new() }
+        Self { hosts: OrdMap::new() }
     }
 }
 
-impl<T> RouteTable<T> {
+impl<T: Clone> RouteTable<T> {
+    /// Removes all routes of a host name.
+    pub(crate) fn remove(&mut self, host: &str) {
+        self.hosts.remove(host);
+    }
+
     /// Adds a route. `*.example.com` stands for all names with one more label.
     pub(crate) fn insert(&mut self, host: String, path: String, path_match: PathMatch, service: T) {
         let paths = self.hosts.entry(host).or_default();
@@ -26,6 +31,9 @@ impl<T> RouteTable<T> {
         paths.insert(position, (path, path_match, service));
     }
 
+}
+
+impl<T> RouteTable<T> {
     /// Returns the service for a host name in lower case, without port. An exact name takes precedence over a wildcard, then the
     /// longest path counts.
     pub(crate) fn find(&self, host: &str, path: &str) -> Option<&T> {

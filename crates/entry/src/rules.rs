@@ -12,6 +12,7 @@ use hyper::{HeaderMap, Response, StatusCode};
 use skep_types::FileId;
 use skep_types::entry::{LoggedRequests, PathMatch, Route, Rules};
 use skep_types::file::Bytes as FileBytes;
+use skep_types::list::List;
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::body::ResponseBody;
@@ -34,7 +35,7 @@ pub(crate) struct RuleFiles {
 impl RuleFiles {
     /// Reads the files for all routes. Those that are missing in `files` are taken from `former`, which has them from an earlier
     /// configuration. Returns an error for each file that cannot be used.
-    pub(crate) fn load(routes: &[Route], files: &BTreeMap<FileId, FileBytes>, former: &Self) -> (Self, Vec<String>) {
+    pub(crate) fn load(routes: &List<Route>, files: &BTreeMap<FileId, FileBytes>, former: &Self) -> (Self, Vec<String>) {
         let (mut loaded, mut errors) = (Self::default(), Vec::new());
         for route in routes {
             if let Some(id) = route.rules.auth.filter(|id| !loaded.users.contains_key(id)) {

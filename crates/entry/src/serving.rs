@@ -1,8 +1,9 @@
-//! The current configuration of the entry. It is replaced as a whole, so a request sees either the old or the new one.
+//! The current configuration of the entry. Each change creates a new version, so a request sees either the old or the new one.
+
+mod sites;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
@@ -10,12 +11,14 @@ use hyper::StatusCode;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use skep_types::digest::mix;
-use skep_types::entry::{BackendProtocol, EntryView, LoggedRequests, Route, Rules};
+use skep_types::entry::{BackendProtocol, EntryView, Rules};
 use skep_types::file::Bytes;
 use skep_types::metrics::ResponseCounts;
+use skep_types::sync::lock;
 use skep_types::{FileId, IpNet, TaskId};
 use tokio::sync::watch;
 
+use self::sites::Sites;
 use crate::certificates::Certificates;
 use crate::choice::less_busy;
 use crate::requests::RequestLog;
@@ -34,6 +37,7 @@ pub(crate) struct Site {
     /// Start of the path.
     pub(crate) path: String,
     pub(crate) rules: Rules,
+    /// Sorted by address.
     tasks: Vec<Arc<Task>>,
     responses: Arc<Responses>,
 }
@@ -76,29 +80,34 @@ impl Site {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Configuration {
     pub(crate) routes: RouteTable<Arc<Site>>,
-    pub(crate) certificates: Certificates,
+    pub(crate) certificates: Arc<Certificates>,
     /// Users and pages for the rules of the routes.
-    pub(crate) files: RuleFiles,
+    pub(crate) files: Arc<RuleFiles>,
     /// Answers to the certificate authority by token.
     pub(crate) answers: BTreeMap<String, String>,
     /// Proxies that describe their clients.
     pub(crate) trusted_proxies: Vec<IpNet>,
     /// At least one route logs all of its requests.
     pub(crate) logs_successes: bool,
-    /// Counters by the name of the service.
-    responses: BTreeMap<String, Arc<Responses>>,
+    /// Reasons why files were left out.
+    pub(crate) rejected: Vec<String>,
+    /// Incremented whenever files are loaded or dropped.
+    pub(crate) files_version: u64,
+    /// The source of this version.
+    pub(crate) view: EntryView,
 }
 
 impl Configuration {
-    pub(crate) fn response_counts(&self) -> ResponseCounts {
-        let mut counts = ResponseCounts::new();
-        for (service, responses) in &self.responses {
-            counts.insert(service.clone(), responses.each_ref().map(|count| count.load(Ordering::Relaxed)));
-        }
-        counts
+    fn load_files(&mut self, files: &BTreeMap<FileId, Bytes>) {
+        let (rule_files, of_rules) = RuleFiles::load(&self.view.routes, files, &self.files);
+        let (certificates, of_certificates) = Certificates::load(&self.view.certificates, files, &self.certificates);
+        self.files = Arc::new(rule_files);
+        self.certificates = Arc::new(certificates);
+        self.rejected = [of_rules, of_certificates].concat();
+        self.files_version += 1;
     }
 
     /// Returns the IDs of the files that have been loaded.
@@ -111,6 +120,7 @@ impl Configuration {
 #[derive(Debug)]
 pub(crate) struct Serving {
     current: ArcSwap<Configuration>,
+    sites: Mutex<Sites>,
     /// Notified after each change of the configuration. False until the first one.
     changed: watch::Sender<bool>,
     pub(crate) wanted: Wanted,
@@ -128,6 +138,7 @@ impl Serving {
         let _ = getrandom::fill(&mut seed);
         Self {
             current: ArcSwap::default(),
+sites: Mutex::default(),
             changed: watch::Sender::new(false),
             wanted: Wanted::default(),
             random: AtomicU64::new(u64::from_ne_bytes(seed)),
@@ -159,51 +170,28 @@ impl Serving {
     }
 
     /// Replaces the configuration. Tasks that remain keep their connections. Those that are missing get no new requests from now
-    /// on. Returns the reasons why files were left out.
-    pub(crate) fn apply(&self, view: EntryView, files: &BTreeMap<FileId, Bytes>) -> Vec<String> {
+    /// on.
+    pub(crate) fn apply(&self, view: EntryView, files: &BTreeMap<FileId, Bytes>) {
+        let mut sites = lock(&self.sites);
         let former = self.current();
-        let mut known: BTreeMap<TaskKey, Arc<Task>> =
-            former.routes.services().flat_map(|site| &site.tasks).map(|task| (task.key, Arc::clone(task))).collect();
-        let mut used: BTreeMap<TaskKey, Arc<Task>> = BTreeMap::new();
-        let (mut routes, mut counters) = (RouteTable::default(), BTreeMap::new());
-        let (rule_files, mut errors) = RuleFiles::load(&view.routes, files, &former.files);
-        for route in view.routes {
-            let keys = route.backends.iter().map(|b| (SocketAddr::from((b.addr, route.port)), b.task, route.protocol));
-            let mut task = |key: TaskKey| {
-                let task = used.entry(key).or_insert_with(|| known.remove(&key).unwrap_or_else(|| Task::new(key)));
-                Arc::clone(task)
-            };
-            let tasks = keys.map(&mut task).collect();
-            let Route { host, path, service, protocol, redirects, rules, .. } = route;
-            // Requests are compared in this form.
-            let path = crate::path::normalize(&path).into_owned();
-            let continued = |service: &String| former.responses.get(service).cloned().unwrap_or_default();
-            let responses = Arc::clone(counters.entry(service).or_insert_with_key(continued));
-            routes.insert(
-                host,
-                path.clone(),
-                rules.path_match,
-                Arc::new(Site { protocol, redirects, path, rules, tasks, responses }),
-            );
-        }
-        let (certificates, unusable) = Certificates::load(&view.certificates, files, &former.certificates);
-        errors.extend(unusable);
-        let answers = view.answers.into_iter().map(|answer| (answer.token, answer.answer)).collect();
-        let trusted_proxies = view.trusted_proxies;
-        let logs_successes = routes.services().any(|site| site.rules.log == LoggedRequests::All);
-        let next = Configuration {
-            routes,
-            certificates,
-            files: rule_files,
-            answers,
-            trusted_proxies,
-            logs_successes,
-            responses: counters,
+        let mut next = Configuration {
+            answers: view.answers.iter().map(|answer| (answer.token.clone(), answer.answer.clone())).collect(),
+            trusted_proxies: view.trusted_proxies.clone(),
+            view,
+            ..Configuration::clone(&former)
         };
+        let unused = sites.follow(&former.view.routes.changes(&next.view.routes), &mut next.routes);
+        next.logs_successes = sites.logs_successes();
+        if !files.is_empty() || !former.view.has_same_files(&next.view) {
+            next.load_files(files);
+        }
         self.current.store(Arc::new(next));
         self.changed.send_replace(true);
-        known.values().for_each(|task| task.remove());
-        errors
+        unused.iter().for_each(|task| task.remove());
+    }
+
+    pub(crate) fn response_counts(&self) -> ResponseCounts {
+        lock(&self.sites).response_counts()
     }
 
     /// Closes connections to tasks that have been idle for a long time.
@@ -222,6 +210,7 @@ impl ResolvesServerCert for Serving {
 #[cfg(test)]
 mod tests {
     use skep_types::NodeId;
+    use skep_types::entry::{LoggedRequests, Route};
     use skep_types::dataplane::IngressBackend;
 
     use super::*;
@@ -242,7 +231,7 @@ mod tests {
             rules: Rules::default(),
             backends: tasks.iter().map(backend).collect(),
         };
-        EntryView { routes: vec![route("/"), route("/api")], ..EntryView::default() }
+        EntryView { routes: [route("/"), route("/api")].into(), ..EntryView::default() }
     }
 
     #[test]
@@ -276,5 +265,45 @@ mod tests {
         assert!(site.same(&[two]).is_none());
         serving.apply(view(&[]), &BTreeMap::new());
         assert!(serving.current().routes.find("a.test", "/").unwrap().choose(|| 0, &[]).is_none());
+    }
+
+    /// Returns one of 64 views, which differ in the route for `/api`.
+    fn variant(case: u64) -> EntryView {
+        let (mut view, key) = (view(&[1, 2, 3]), ("a.test".to_owned(), "/api".to_owned()));
+        view.routes.change(&key, |route| {
+            route.backends = route.backends.iter().skip((case & 3) as usize).copied().collect();
+            route.backends.change_each(|backend| backend.task = backend.task.map(|id| TaskId(id.0 + u128::from(case & 4))));
+            route.port += (case & 8) as u16;
+            if case & 16 != 0 {
+                route.service = "api".to_owned();
+                route.rules.log = LoggedRequests::All;
+            }
+        });
+        if case & 32 != 0 {
+            view.routes.remove(&key);
+        }
+        view
+    }
+
+    #[test]
+    fn updated_configuration_equals_a_new_one_and_keeps_unchanged_sites() {
+        let site = |serving: &Serving, path| Arc::clone(serving.current().routes.find("a.test", path).unwrap());
+        let summary = |serving: &Serving| {
+            let tasks: Vec<_> = site(serving, "/api").tasks.iter().map(|task| (task.key, task.is_excluded())).collect();
+            (tasks, serving.response_counts(), serving.current().logs_successes)
+        };
+        for (from, to) in (0..64).flat_map(|from| (0..64).map(move |to| (from, to))) {
+            let (updated, new) = (Serving::new(), Serving::new());
+            updated.apply(variant(from), &BTreeMap::new());
+            let (root, before) = (site(&updated, "/"), site(&updated, "/api"));
+            updated.apply(variant(to), &BTreeMap::new());
+            new.apply(variant(to), &BTreeMap::new());
+            assert_eq!(summary(&updated), summary(&new), "{from} to {to}");
+            assert!(Arc::ptr_eq(&root, &site(&updated, "/")));
+            for task in &before.tasks {
+                let is_used = updated.current().routes.services().flat_map(|site| &site.tasks).any(|other| other.key == task.key);
+                assert_eq!(task.is_excluded(), !is_used, "{from} to {to}");
+            }
+        }
     }
 }

@@ -63,7 +63,7 @@ impl FormerProcess {
         let Self { stream, mut inbox, held } = self;
         let observe = async {
             while let Ok((status, _)) = inbox.receive::<Status>(&stream).await {
-                held.replace(&status.files);
+                held.follow(&status);
                 reports.requests.extend(status.requests);
                 if !status.requested.is_empty() {
                     reports.requested.send_replace(status.requested);
@@ -72,7 +72,7 @@ impl FormerProcess {
         };
         let configure = async {
             let mut is_stopped = false;
-            while send_latest(&stream, &mut target, &held).await.is_ok() {
+            while send_latest(&stream, &mut target, &held, None).await.is_ok() {
                 tokio::select! {
                     changed = target.changed() => if changed.is_err() { return },
                     _ = &mut is_replaced, if !is_stopped => {

@@ -21,8 +21,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex as StdMutex, MutexGuard};
 use std::time::Duration;
 
-use skep_types::entry::EntryView;
-use skep_types::file::Bytes;
+use skep_types::entry::{EntryFiles, EntryView};
+use skep_types::edits::EDITS_FORMAT;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::ResponseCounts;
 use skep_types::sync::lock;
@@ -30,7 +30,7 @@ use skep_types::{FileId, ServiceId};
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc, watch};
 
-use crate::control::{self, Command, Inbox, Status, Update};
+use crate::control::{self, Command, Edit, Inbox, Status, Update};
 use crate::holder;
 use crate::ports::PortErrors;
 use crate::requests::RequestLog;
@@ -57,7 +57,7 @@ pub struct EntryInput {
     /// Routes, certificates and answers.
     pub view: EntryView,
     /// Files that the view names, as far as they are known.
-    pub files: BTreeMap<FileId, Bytes>,
+    pub files: EntryFiles,
 }
 
 #[derive(Debug, Default)]
@@ -286,11 +286,11 @@ impl Supervisor {
         let held = HeldFiles::new(greeting.files);
         let mut has_applied = false;
         let end = {
-            let configure = configure(&stream, &mut self.target, &held, is_outdated);
+            let configure = configure(&stream, &mut self.target, &held, is_outdated, greeting.edits_format);
             let observe = async {
                 while let Ok((mut status, sockets)) = inbox.receive::<Status>(&stream).await {
                     self.sockets.extend(status.sockets.iter().copied().zip(sockets));
-                    held.replace(&status.files);
+                    held.follow(&status);
                     if status.applied > 0 {
                         has_applied = true;
                         self.predecessors.clear();
@@ -356,7 +356,7 @@ impl State {
             failure: String::new(),
             ports: status.ports,
             rejected: status.rejected,
-            responses: status.responses,
+            responses: if status.is_brief { std::mem::take(&mut self.responses) } else { status.responses },
         };
     }
 }
@@ -386,8 +386,10 @@ impl HeldFiles {
         lock(&self.0)
     }
 
-    pub(crate) fn replace(&self, files: &[FileId]) {
-        *self.get() = files.iter().copied().collect();
+    pub(crate) fn follow(&self, status: &Status) {
+        if !status.is_brief {
+            *self.get() = status.files.iter().copied().collect();
+        }
     }
 
     /// True if the daemon has all files that the process uses. After its start, it gets them from the managers.
@@ -398,14 +400,16 @@ impl HeldFiles {
 }
 
 /// Sends each configuration to a process. `is_outdated` means that the process ends as soon as another one can have the same files.
-async fn configure(stream: &UnixStream, target: &mut watch::Receiver<Target>, held: &HeldFiles, is_outdated: bool) -> End {
+async fn configure(stream: &UnixStream, target: &mut watch::Receiver<Target>, held: &HeldFiles, is_outdated: bool, edits_format: u32) -> End {
+    let mut base: Option<Arc<EntryInput>> = None;
     loop {
         let is_replaceable = |input: &EntryInput| is_outdated && held.are_known(input);
         if target.borrow().input.as_deref().is_some_and(is_replaceable) {
             return End::Outdated;
         }
-        if let Err(end) = send_latest(stream, target, held).await {
-            return end;
+        match send_latest(stream, target, held, base.as_deref()).await {
+            Ok(sent) => base = (edits_format == EDITS_FORMAT).then_some(sent),
+            Err(end) => return end,
         }
         if target.changed().await.is_err() {
             return End::Lost;
@@ -413,23 +417,33 @@ async fn configure(stream: &UnixStream, target: &mut watch::Receiver<Target>, he
     }
 }
 
-/// Sends the latest configuration to a process, with the files that it does not have.
+/// Sends the latest configuration to a process, with the files that it does not have, and returns it. With the previous one as
+/// `base`, only the differences are sent.
 pub(crate) async fn send_latest(
     stream: &UnixStream,
     target: &mut watch::Receiver<Target>,
     held: &HeldFiles,
-) -> Result<(), End> {
+base: Option<&EntryInput>,
+) -> Result<Arc<EntryInput>, End> {
     let (number, input) = {
         let target = target.borrow_and_update();
         (target.number, target.input.clone())
     };
     let input = input.ok_or(End::Unneeded)?;
-    let files = {
+    let mut files = Vec::new();
+    if base.is_none_or(|base| base.files != input.files || !base.view.has_same_files(&input.view)) {
         let held = held.get();
-        input.files.iter().filter(|(id, _)| !held.contains(id)).map(|(id, file)| (*id, file.clone())).collect()
-    };
+        // The process may not have reported yet that it has dropped a file.
+        let is_held = |id: &FileId| held.contains(id) && base.is_none_or(|base| base.files.contains_key(id));
+        files.extend(input.files.iter().filter(|(id, _)| !is_held(id)).map(|(id, file)| (*id, file.clone())));
+    }
     let update = Update { number, view: input.view.clone(), files };
-    control::send(stream, &Command::Apply(Box::new(update)), &[]).await.map_err(|_| End::Lost)
+    let command = match base {
+        Some(base) => Command::Edit(Box::new(Edit::new(&base.view, update))),
+        None => Command::Apply(Box::new(update)),
+    };
+    control::send(stream, &command, &[]).await.map_err(|_| End::Lost)?;
+    Ok(input)
 }
 
 /// Writes new problems to the log.

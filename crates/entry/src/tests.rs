@@ -74,9 +74,9 @@ async fn responses_are_counted_for_as_long_as_their_service_exists() {
     }
     entry.certificate(1, "a.test");
     client.send(get("http://a.test/")).await;
-    assert_eq!(entry.server.serving.current().response_counts(), [("web".to_owned(), [0, 2, 1, 0, 1])].into());
+    assert_eq!(entry.server.serving.response_counts(), [("web".to_owned(), [0, 2, 1, 0, 1])].into());
     entry.clear();
-    assert!(entry.server.serving.current().response_counts().is_empty());
+    assert!(entry.server.serving.response_counts().is_empty());
 }
 
 #[tokio::test]

@@ -4,7 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 use skep_types::dataplane::{DataPlane, IngressBackend, IngressPort, OverlayView};
-use skep_types::list::{self, ItemChange, List};
+use skep_types::list::{ItemChange, List, optional_changes};
+use skep_types::entry::backend_changes;
 use skep_types::net::Pairing;
 use skep_types::spec::Protocol;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};
@@ -66,13 +67,8 @@ impl SwarmMember {
                 add(backends(old).changes(&backends(new)));
             }
         }
-        if old.entry != new.entry {
-            let [old, new] = [&old, new].map(|plane| plane.entry.as_ref().map_or(&[][..], |view| &view.routes));
-            for (old, new) in list::changes(old, new) {
-                let [old, new] = [old, new].map(|route| route.map_or(&[][..], |route| &route.backends));
-                add(list::changes(old, new));
-            }
-        }
+        let [old, new] = [&old, new].map(|plane| plane.entry.as_ref().map(|view| &view.routes));
+        optional_changes(old, new).into_iter().map(backend_changes).for_each(add);
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod locations;
 mod slots;
+pub(crate) mod spread;
 
 use std::collections::BTreeMap;
 

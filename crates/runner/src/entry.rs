@@ -5,14 +5,15 @@ use std::net::Ipv4Addr;
 
 use async_trait::async_trait;
 use skep_agent::EntryConfig;
-use skep_types::entry::EntryView;
-use skep_types::file::Bytes;
+use skep_types::entry::{EntryFiles, EntryView, LocalBackends};
+use skep_types::dataplane::IngressBackend;
+use skep_types::list::Keyed;
 use skep_types::host::{LogOptions, LogRecord};
-use skep_types::{FileId, ServiceId};
+use skep_types::ServiceId;
 use tokio::sync::mpsc;
 
 /// Host names with their tasks, and the files that they need.
-pub type HostEntryInput = (EntryView, BTreeMap<FileId, Bytes>);
+pub type HostEntryInput = (EntryView, EntryFiles);
 
 /// The proxy for the host names of services on this host.
 #[async_trait]
@@ -30,24 +31,23 @@ pub trait HostEntry: Send + Sync + 'static {
 
 /// Returns the configuration for this host. Tasks on other nodes are reachable at their address on the ingress network. Tasks on
 /// this node have no interface there, so `own` contains the address of each on `docker_gwbridge`.
-pub(crate) fn input(config: EntryConfig, own: &BTreeMap<Ipv4Addr, Ipv4Addr>) -> HostEntryInput {
+pub(crate) fn input(config: EntryConfig, own: &BTreeMap<Ipv4Addr, Ipv4Addr>, index: &mut LocalBackends) -> HostEntryInput {
     let EntryConfig { node, mut view, files } = config;
-    for route in &mut view.routes {
-        // A task of this node without an address has just ended.
-        route.backends.retain_mut(|backend| match own.get(&backend.addr) {
-            Some(addr) if backend.node == node => {
-                backend.addr = *addr;
-                true
+    let routes = view.routes.clone();
+    for (route, backend) in index.find(node, &routes) {
+        view.routes.change(&route.key(), |route| {
+            route.backends.remove(&backend.addr);
+            // A task of this node without an address has just ended.
+            if let Some(addr) = own.get(&backend.addr) {
+                route.backends.put(IngressBackend { addr: *addr, ..*backend });
             }
-            _ => backend.node != node,
         });
     }
-    (view, files.iter().map(|file| (file.id, file.spec.data.clone())).collect())
+    (view, files)
 }
 
 #[cfg(test)]
 mod tests {
-    use skep_types::dataplane::IngressBackend;
     use skep_types::entry::{BackendProtocol, Route, Rules};
     use skep_types::{NodeId, TaskId};
 
@@ -64,12 +64,17 @@ mod tests {
             protocol: BackendProtocol::Http,
             redirects: true,
             rules: Rules::default(),
-            backends: vec![backend(3, 1), backend(4, 1), backend(5, 2)],
+            backends: [backend(3, 1), backend(4, 1), backend(5, 2)].into(),
         };
-        let view = EntryView { routes: vec![route], ..EntryView::default() };
         let own = [([10, 0, 0, 3].into(), [172, 18, 0, 7].into()), ([10, 0, 0, 5].into(), [172, 18, 0, 8].into())].into();
-        let (view, _) = input(EntryConfig { node: NodeId(1), view, files: Vec::new() }, &own);
-        let addresses: Vec<Ipv4Addr> = view.routes[0].backends.iter().map(|backend| backend.addr).collect();
-        assert_eq!(addresses, [Ipv4Addr::new(172, 18, 0, 7), Ipv4Addr::new(10, 0, 0, 5)]);
+        let mut index = LocalBackends::default();
+        let mut addresses = |route: Route| {
+            let view = EntryView { routes: [route].into(), ..EntryView::default() };
+            let (view, _) = input(EntryConfig { node: NodeId(1), view, files: EntryFiles::default() }, &own, &mut index);
+            view.routes.first().unwrap().backends.iter().map(|backend| backend.addr.octets()).collect::<Vec<_>>()
+        };
+        assert_eq!(addresses(route.clone()), [[10, 0, 0, 5], [172, 18, 0, 7]]);
+        let swapped = Route { backends: [backend(3, 2), backend(5, 1)].into(), ..route };
+        assert_eq!(addresses(swapped), [[10, 0, 0, 3], [172, 18, 0, 8]]);
     }
 }

@@ -4,7 +4,7 @@ mod swarm_host;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,6 +16,8 @@ use skep_engine_api::{Phase, TaskEngine, TaskImages, decode_auth};
 use skep_types::container::{ContainerInfo, ContainerState, CreateContainer, PortMap};
 use skep_types::control::{Assignment, Code, ControlError};
 use skep_types::dataplane::DataPlane;
+use skep_types::entry::LocalBackends;
+use skep_types::sync::lock;
 use skep_types::file::StoredFile;
 use skep_types::health::HealthStatus;
 use skep_types::host::{LogOptions, LogRecord, RegistryAuth};
@@ -92,6 +94,7 @@ pub struct TaskRunner {
     shared_images: OnceLock<Arc<dyn SharedImages>>,
     /// The proxy for the host names of services.
     entry: OnceLock<Arc<dyn HostEntry>>,
+    local_backends: Mutex<LocalBackends>,
     /// The volumes of this host, which can move to other nodes.
     volumes: OnceLock<Arc<dyn MovingVolumes>>,
 }
@@ -154,6 +157,7 @@ impl TaskRunner {
             disk_check: OnceLock::new(),
             shared_images: OnceLock::new(),
             entry: OnceLock::new(),
+local_backends: Mutex::default(),
             volumes: OnceLock::new(),
         }
     }
@@ -367,7 +371,7 @@ impl Executor for TaskRunner {
     async fn set_entry(&self, config: Option<EntryConfig>) {
         let Some(entry) = self.entry.get() else { return };
         let input = match config {
-            Some(config) => Some(entry::input(config, &self.engine.task_addresses().await)),
+            Some(config) => Some(entry::input(config, &self.engine.task_addresses().await, &mut lock(&self.local_backends))),
             None => None,
         };
         entry.apply(input).await;

@@ -78,8 +78,13 @@ impl DataPlane {
 
     /// Returns all tasks that other nodes reach through the ingress network. Some are listed several times.
     pub fn ingress_backends(&self) -> impl Iterator<Item = &IngressBackend> {
-        let published = self.ingress.iter().flat_map(|view| &view.ports).flat_map(|port| &port.backends);
-        published.chain(self.entry.iter().flat_map(|view| &view.routes).flat_map(|route| &route.backends))
+        self.backend_lists().flatten()
+    }
+
+    /// Returns the tasks of each published port and of each route.
+    pub(crate) fn backend_lists(&self) -> impl Iterator<Item = &List<IngressBackend>> {
+        let published = self.ingress.iter().flat_map(|view| &view.ports).map(|port| &port.backends);
+        published.chain(self.entry.iter().flat_map(|view| &view.routes).map(|route| &route.backends))
     }
 }
 

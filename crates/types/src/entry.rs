@@ -1,12 +1,17 @@
 //! Host names of services. Each node has an entry: a proxy that accepts requests on the ports 80 and 443 and forwards them to the
 //! service of the host name.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::net::Ipv4Addr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::dataplane::IngressBackend;
+use crate::file::Bytes;
 use crate::hosts::{ForwardAuth, HostPath};
-use crate::list::keyed;
-use crate::{FileId, IpNet, ServiceId};
+use crate::list::{ItemChange, Keyed, List, keyed, optional_changes};
+use crate::{FileId, IpNet, NodeId, ServiceId};
 
 /// ID that no file has. An entry answers with status 503 while a file of a route is missing, so this ID closes the route.
 pub const NO_FILE: FileId = FileId(0);
@@ -22,9 +27,9 @@ pub const CHALLENGE: &str = "/.well-known/acme-challenge/";
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct EntryView {
     /// Host names with their services, sorted by host name and path.
-    pub routes: Vec<Route>,
+    pub routes: List<Route>,
     /// Certificates, sorted by their first name.
-    pub certificates: Vec<EntryCertificate>,
+    pub certificates: List<EntryCertificate>,
     /// Answers to the certificate authority, sorted by token.
     pub answers: Vec<ChallengeAnswer>,
     /// Addresses of proxies in front of the entries, which describe their clients; see
@@ -39,10 +44,58 @@ impl EntryView {
         let of_routes = self.routes.iter().flat_map(|route| route.rules.auth.into_iter().chain(route.rules.pause));
         self.certificates.iter().map(|certificate| certificate.file).chain(of_routes.filter(|id| *id != NO_FILE))
     }
+
+    /// True if another version uses the same files for the same names.
+    #[must_use]
+    pub fn has_same_files(&self, other: &Self) -> bool {
+        let files = |route: Option<&Route>| route.map(|route| (route.rules.auth, route.rules.pause)).unwrap_or_default();
+        self.certificates == other.certificates
+            && self.routes.changes(&other.routes).into_iter().all(|(old, new)| files(old) == files(new))
+    }
+}
+
+/// The content of the files that a view names. Versions with the same files share it.
+pub type EntryFiles = Arc<BTreeMap<FileId, Bytes>>;
+
+/// Host name and path of a route.
+pub type RouteKey = (String, String);
+
+/// Returns the tasks that differ between two versions of a route.
+#[must_use]
+pub fn backend_changes((old, new): ItemChange<'_, Route>) -> Vec<ItemChange<'_, IngressBackend>> {
+    optional_changes(old.map(|route| &route.backends), new.map(|route| &route.backends))
+}
+
+/// An index of one node's tasks in the routes.
+#[derive(Debug, Default)]
+pub struct LocalBackends {
+    node: Option<NodeId>,
+    routes: List<Route>,
+    found: BTreeSet<(RouteKey, Ipv4Addr)>,
+}
+
+impl LocalBackends {
+    /// Returns the tasks of a node with their routes. Of the other tasks, it reads only those that have changed since the last call.
+    pub fn find<'a>(&mut self, node: NodeId, routes: &'a List<Route>) -> Vec<(&'a Route, &'a IngressBackend)> {
+        if self.node != Some(node) {
+            *self = Self { node: Some(node), ..Self::default() };
+        }
+        let is_local = |backend: &&IngressBackend| backend.node == node;
+        for change in std::mem::replace(&mut self.routes, routes.clone()).changes(routes) {
+            let Some(route) = change.0.or(change.1) else { continue };
+            for (old, new) in backend_changes(change) {
+                if let Some(old) = old.filter(is_local) {
+                    self.found.remove(&(route.key(), old.addr));
+                }
+                self.found.extend(new.filter(is_local).map(|new| (route.key(), new.addr)));
+            }
+        }
+        self.found.iter().filter_map(|(key, addr)| routes.get(key).and_then(|route| Some((route, route.backends.get(addr)?)))).collect()
+    }
 }
 
 keyed! {
-    Route => (String, String): |route| (route.host.clone(), route.path.clone());
+    Route => RouteKey: |route| (route.host.clone(), route.path.clone());
     EntryCertificate => Vec<String>: |certificate| certificate.names.clone();
     ChallengeAnswer => (String, String): |answer| (answer.token.clone(), answer.answer.clone());
 }
@@ -68,7 +121,7 @@ pub struct Route {
     #[serde(default)]
     pub rules: Rules,
     /// Running tasks that accept requests, sorted by address.
-    pub backends: Vec<IngressBackend>,
+    pub backends: List<IngressBackend>,
 }
 
 /// Rules for the requests of a route, applied before a task gets them. By default, there are none.

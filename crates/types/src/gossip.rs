@@ -6,8 +6,9 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::dataplane::{DataPlane, IngressBackend, IngressView, OverlayView, Peer};
+use crate::dataplane::{DataPlane, IngressView, OverlayView, Peer};
 use crate::entry::EntryView;
+use crate::list::{Keyed, List};
 use crate::{NetworkId, NodeId, TaskId};
 
 /// TCP port on which every node listens for gossip. Docker uses the same port for its gossip.
@@ -41,10 +42,27 @@ fn is_out(ended: &BTreeMap<NodeId, Gossip>, network: NetworkId, node: NodeId, ad
     ended.get(&node).is_some_and(|g| g.ended.contains(&(network, addr)))
 }
 
+/// Returns the addresses that are in both collections. Reads only the shorter one.
+fn common<T: Keyed<Key = Ipv4Addr>>(list: &List<T>, addresses: &BTreeSet<Ipv4Addr>) -> Vec<Ipv4Addr> {
+    if list.len() < addresses.len() {
+        list.iter().map(T::key).filter(|addr| addresses.contains(addr)).collect()
+    } else {
+        addresses.iter().copied().filter(|addr| list.get(addr).is_some()).collect()
+    }
+}
+
+fn has_any<T: Keyed<Key = Ipv4Addr>>(list: &List<T>, addresses: &BTreeSet<Ipv4Addr>) -> bool {
+    !common(list, addresses).is_empty()
+}
+
+fn remove_all<T: Keyed<Key = Ipv4Addr>>(list: &mut List<T>, gone: &BTreeSet<Ipv4Addr>) {
+    common(list, gone).iter().for_each(|addr| list.remove(addr));
+}
+
 /// Removes addresses from the endpoints and load balancers of an overlay network.
 fn remove(view: &mut OverlayView, gone: &BTreeSet<Ipv4Addr>) {
-    gone.iter().for_each(|addr| view.endpoints.remove(addr));
-    view.services.change_each(|service| gone.iter().for_each(|addr| service.backends.remove(addr)));
+    remove_all(&mut view.endpoints, gone);
+    view.services.change_where(|service| has_any(&service.backends, gone), |service| remove_all(&mut service.backends, gone));
 }
 
 impl DataPlane {
@@ -68,7 +86,7 @@ impl DataPlane {
     /// Returns the task or container that uses an address.
     fn holder(&self, network: NetworkId, addr: Ipv4Addr) -> Option<Holder<'_>> {
         if self.ingress_network() == Some(network) {
-            return self.ingress_backends().find(|b| b.addr == addr).map(|b| Holder::Task(b.task));
+            return self.backend_lists().find_map(|list| list.get(&addr)).map(|b| Holder::Task(b.task));
         }
         let view = self.networks.iter().find(|v| v.id == network)?;
         view.endpoints.get(&addr).map(|e| Holder::Named(&e.task_name))
@@ -85,14 +103,13 @@ impl DataPlane {
     /// report no longer applies to it.
     #[must_use]
     pub fn without(mut self, ended: &BTreeMap<NodeId, Gossip>, known: &Self) -> Self {
-        if ended.values().all(|g| g.ended.is_empty()) {
+        let reported: BTreeSet<Ipv4Addr> = ended.values().flat_map(|gossip| &gossip.ended).map(|(_, addr)| *addr).collect();
+        if reported.is_empty() {
             return self;
         }
         for i in 0..self.networks.len() {
             let view = &self.networks[i];
-            let gone: BTreeSet<Ipv4Addr> = view
-                .endpoints
-                .iter()
+            let gone: BTreeSet<Ipv4Addr> = reported.iter().filter_map(|addr| view.endpoints.get(addr))
                 .filter(|e| is_out(ended, view.id, e.node, e.addr) && self.same_holder(known, view.id, e.addr))
                 .map(|e| e.addr)
                 .collect();
@@ -102,15 +119,13 @@ impl DataPlane {
         }
         if let Some(id) = self.ingress_network() {
             let gone: BTreeSet<Ipv4Addr> = self
-                .ingress_backends()
+.backend_lists().flat_map(|list| common(list, &reported).into_iter().filter_map(move |addr| list.get(&addr)))
                 .filter(|b| is_out(ended, id, b.node, b.addr) && self.same_holder(known, id, b.addr))
                 .map(|b| b.addr)
                 .collect();
             if !gone.is_empty() {
-                let remains = |b: &IngressBackend| !gone.contains(&b.addr);
-                let published =
-                    |v: &mut IngressView| v.ports.change_each(|p| gone.iter().for_each(|addr| p.backends.remove(addr)));
-                let routed = |v: &mut EntryView| v.routes.iter_mut().for_each(|r| r.backends.retain(remains));
+                let published = |v: &mut IngressView| v.ports.change_where(|p| has_any(&p.backends, &gone), |p| remove_all(&mut p.backends, &gone));
+                let routed = |v: &mut EntryView| v.routes.change_where(|r| has_any(&r.backends, &gone), |r| remove_all(&mut r.backends, &gone));
                 self.ingress = self.ingress.map(|view| view.with(published));
                 self.entry = self.entry.map(|view| view.with(routed));
             }
@@ -122,7 +137,7 @@ impl DataPlane {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dataplane::{IngressPort, OverlayEndpoint, ServiceView, SharedPart};
+    use crate::dataplane::{IngressBackend, IngressPort, OverlayEndpoint, ServiceView, SharedPart};
     use crate::entry::{BackendProtocol, Route, Rules};
     use crate::object::Network;
     use crate::spec::{NetworkSpec, Protocol};
@@ -213,7 +228,7 @@ mod tests {
             rules: Rules::default(),
             backends,
         };
-        routed.entry = Some(SharedPart::new(EntryView { routes: vec![route], ..EntryView::default() }));
+        routed.entry = Some(SharedPart::new(EntryView { routes: [route].into(), ..EntryView::default() }));
         let left = routed.clone().without(&report(1, &[(9, A)]), &routed);
         assert_eq!(left.ingress_backends().map(|b| b.addr).collect::<Vec<_>>(), [B]);
     }

@@ -121,8 +121,21 @@ impl<T: Keyed> List<T> {
     }
 
     /// Changes each item. The keys must stay the same.
-    pub fn change_each(&mut self, mut change: impl FnMut(&mut T)) {
-        for mut item in self.clone().iter().cloned() {
+    pub fn change_each(&mut self, change: impl FnMut(&mut T)) {
+        self.change_where(|_| true, change);
+    }
+
+    /// Changes the item with a key, if there is one. The key must stay the same.
+    pub fn change(&mut self, key: &T::Key, change: impl FnOnce(&mut T)) {
+        if let Some(mut item) = self.get(key).cloned() {
+            change(&mut item);
+            self.put(item);
+        }
+    }
+
+    /// Changes the selected items, and copies no others. The keys must stay the same.
+    pub fn change_where(&mut self, is_selected: impl Fn(&T) -> bool, mut change: impl FnMut(&mut T)) {
+        for mut item in self.clone().iter().filter(|item| is_selected(item)).cloned() {
             change(&mut item);
             self.put(item);
         }
@@ -138,6 +151,16 @@ impl<T: Keyed> List<T> {
         };
         self.items.diff(&new.items).map(change).collect()
     }
+}
+
+/// Returns the items that differ between two versions of a list. A missing list counts as empty.
+#[must_use]
+pub fn optional_changes<'a, T: Keyed>(old: Option<&'a List<T>>, new: Option<&'a List<T>>) -> Vec<ItemChange<'a, T>> {
+    if let (Some(old), Some(new)) = (old, new) {
+        return old.changes(new);
+    }
+    let removed = old.into_iter().flatten().map(|item| (Some(item), None));
+    removed.chain(new.into_iter().flatten().map(|item| (None, Some(item)))).collect()
 }
 
 /// Returns the items that differ between two slices that are sorted by key.

@@ -3,13 +3,14 @@
 use std::sync::Mutex;
 
 use skep_types::entry::EntryCertificate;
-use skep_types::file::{FileKind, FileSpec};
+use skep_types::file::{FileKind, FileSpec, StoredFile};
+use skep_types::FileId;
 use skep_types::object::Meta;
 
 use super::*;
 
 fn plane(files: &[u128]) -> DataPlane {
-    let certificate = |id: &u128| EntryCertificate { names: vec!["app.test".to_owned()], file: FileId(*id) };
+    let certificate = |id: &u128| EntryCertificate { names: vec![format!("app{id}.test")], file: FileId(*id) };
     let view = EntryView { certificates: files.iter().map(certificate).collect(), ..EntryView::default() };
     DataPlane { node: Some(NodeId(1)), entry: Some(SharedPart::new(view)), ..DataPlane::default() }
 }

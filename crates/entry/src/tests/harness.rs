@@ -235,19 +235,20 @@ impl Entry {
     }
 
     fn apply(&self) {
-        assert_eq!(self.server.serving.apply(self.view.clone(), &self.files), Vec::<String>::new());
+        self.server.serving.apply(self.view.clone(), &self.files);
+assert_eq!(self.server.serving.current().rejected, Vec::<String>::new());
     }
 
     /// Removes all routes.
     pub(super) fn clear(&mut self) {
-        self.view.routes.clear();
+        self.view.routes = [].into();
         self.apply();
     }
 
     pub(super) fn certificate(&mut self, id: u128, name: &str) {
         let (pem, root) = certificate(name);
         self.roots.add(root).unwrap();
-        self.view.certificates.push(EntryCertificate { names: vec![name.to_owned()], file: FileId(id) });
+        self.view.certificates.put(EntryCertificate { names: vec![name.to_owned()], file: FileId(id) });
         self.files.insert(FileId(id), pem);
         self.apply();
     }
@@ -258,19 +259,19 @@ impl Entry {
     }
 
     pub(super) fn route(&mut self, host: &str, path: &str, tasks: &[&TestTask]) {
-        self.view.routes.push(route(host, path, tasks, BackendProtocol::Http));
+        self.view.routes.put(route(host, path, tasks, BackendProtocol::Http));
         self.apply();
     }
 
     /// Adds a route with rules for its requests.
     pub(super) fn route_with(&mut self, host: &str, path: &str, tasks: &[&TestTask], rules: Rules) {
-        self.view.routes.push(Route { rules, ..route(host, path, tasks, BackendProtocol::Http) });
+        self.view.routes.put(Route { rules, ..route(host, path, tasks, BackendProtocol::Http) });
         self.apply();
     }
 
     /// Replaces all routes by one for `/`.
     pub(super) fn replace(&mut self, host: &str, tasks: &[&TestTask], rules: Rules) {
-        self.view.routes = vec![Route { rules, ..route(host, "/", tasks, BackendProtocol::Http) }];
+        self.view.routes = [Route { rules, ..route(host, "/", tasks, BackendProtocol::Http) }].into();
         self.apply();
     }
 
@@ -285,7 +286,7 @@ impl Entry {
     }
 
     pub(super) fn route_h2c(&mut self, host: &str, task: &TestTask) {
-        self.view.routes.push(route(host, "/", &[task], BackendProtocol::H2c));
+        self.view.routes.put(route(host, "/", &[task], BackendProtocol::H2c));
         self.apply();
     }
 

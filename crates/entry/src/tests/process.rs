@@ -1,6 +1,5 @@
 //! The daemon's side together with the process. The process is a task of this test, and listens on no ports of the host.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -88,9 +87,9 @@ pub(super) fn daemon(dir: &Path, version: &'static str, processes: &Arc<Processe
 }
 
 pub(super) fn input(host: &str) -> EntryInput {
-    let certificates = vec![EntryCertificate { names: vec![host.to_owned()], file: FileId(1) }];
-    let view = EntryView { routes: vec![route(host, "/", &[], BackendProtocol::Http)], certificates, ..EntryView::default() };
-    EntryInput { view, files: BTreeMap::new() }
+    let certificates = [EntryCertificate { names: vec![host.to_owned()], file: FileId(1) }].into();
+    let view = EntryView { routes: [route(host, "/", &[], BackendProtocol::Http)].into(), certificates, ..EntryView::default() };
+    EntryInput { view, files: Arc::default() }
 }
 
 pub(super) async fn eventually(what: &str, met: impl Fn() -> bool) {
@@ -122,12 +121,12 @@ async fn process_runs_only_while_host_names_exist() {
 async fn next_daemon_finds_the_process_with_its_certificates() {
     let (dir, processes) = (tempfile::tempdir().unwrap(), Arc::<Processes>::default());
     let entry = daemon(dir.path(), "1", &processes);
-    entry.apply(Some(EntryInput { files: [(FileId(1), certificate("a.test").0)].into(), ..input("a.test") })).await;
+    entry.apply(Some(EntryInput { files: Arc::new([(FileId(1), certificate("a.test").0)].into()), ..input("a.test") })).await;
     drop(entry);
     assert!(processes.has_certificate("a.test"));
     let entry = daemon(dir.path(), "1", &processes);
     let mut changed = input("a.test");
-    changed.view.routes.push(route("b.test", "/", &[], BackendProtocol::Http));
+    changed.view.routes.put(route("b.test", "/", &[], BackendProtocol::Http));
     entry.apply(Some(changed)).await;
     assert_eq!(processes.started(), 1);
     assert!(
@@ -145,7 +144,7 @@ async fn next_daemon_finds_the_process_with_its_certificates() {
 async fn crashed_process_is_started_again_with_everything() {
     let (dir, processes) = (tempfile::tempdir().unwrap(), Arc::<Processes>::default());
     let entry = daemon(dir.path(), "1", &processes);
-    entry.apply(Some(EntryInput { files: [(FileId(1), certificate("a.test").0)].into(), ..input("a.test") })).await;
+    entry.apply(Some(EntryInput { files: Arc::new([(FileId(1), certificate("a.test").0)].into()), ..input("a.test") })).await;
     processes.last().1.abort();
     eventually("another process", || processes.started() == 2 && processes.has_certificate("a.test")).await;
     assert!(processes.has_route("a.test"));
@@ -166,7 +165,7 @@ async fn daemon_learns_which_services_are_needed() {
     let (dir, processes) = (tempfile::tempdir().unwrap(), Arc::<Processes>::default());
     let entry = daemon(dir.path(), "1", &processes);
     let mut sleeping = input("a.test");
-    sleeping.view.routes[0].rules.wakes = Some(ServiceId(7));
+    sleeping.view.routes.change_each(|route| route.rules.wakes = Some(ServiceId(7)));
     entry.apply(Some(sleeping)).await;
     let (server, _) = processes.last();
     let current = server.serving.current();
@@ -190,7 +189,7 @@ async fn problems_are_described() {
     entry.apply(Some(input("b.test"))).await;
     let ports = processes.ports.lock().unwrap().clone();
     ports.send_modify(|ports| _ = ports.errors.insert(port, "Address already in use".to_owned()));
-    entry.apply(Some(EntryInput { files: [(FileId(1), b"x".to_vec().into())].into(), ..input("a.test") })).await;
+    entry.apply(Some(EntryInput { files: Arc::new([(FileId(1), b"x".to_vec().into())].into()), ..input("a.test") })).await;
     let text = entry.error().await;
     assert!(text.contains("certificate for a.test: the file contains no certificate; port "), "{text}");
     assert!(text.ends_with(&format!("port {port} is published by a container of this node")), "{text}");
@@ -198,4 +197,24 @@ async fn problems_are_described() {
         EntryProcess::new(dir.path().join("other"), "1".to_owned(), Box::new(|_, _| Err(io::Error::other("no memory"))));
     broken.apply(Some(input("a.test"))).await;
     assert_eq!(broken.error().await, "the entry cannot be started: no memory");
+}
+
+#[tokio::test]
+async fn edits_of_routes_keep_files_their_errors_and_counts() {
+    let (dir, processes) = (tempfile::tempdir().unwrap(), Arc::<Processes>::default());
+    let entry = daemon(dir.path(), "1", &processes);
+    let mut config = input("a.test");
+    config.view.certificates.put(EntryCertificate { names: vec!["bad.test".to_owned()], file: FileId(2) });
+    entry.apply(Some(config.clone())).await;
+    config.files = Arc::new([(FileId(1), certificate("a.test").0), (FileId(2), b"x".to_vec().into())].into());
+    entry.apply(Some(config.clone())).await;
+    let before = processes.last().0.serving.current();
+
+    config.view.routes.put(route("b.test", "/", &[], BackendProtocol::Http));
+    entry.apply(Some(config)).await;
+    assert!(processes.has_route("b.test") && processes.has_certificate("a.test"));
+    assert_eq!(processes.last().0.serving.current().files_version, before.files_version);
+    assert!(entry.error().await.contains("bad.test"));
+    before.routes.find("a.test", "/").unwrap().count(hyper::StatusCode::OK);
+    eventually("the count arrives", || entry.responses()["web"] == [0, 1, 0, 0, 0]).await;
 }

@@ -142,7 +142,7 @@ async fn faults_of_clients_are_explained_and_no_error_of_the_service() {
         let answer = entry.raw(&format!("POST {target} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n{more}")).await;
         assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")) && answer.contains(text), "{more:?}: {answer}");
     }
-    assert_eq!(entry.server.serving.current().response_counts()["web"][4], 0);
+    assert_eq!(entry.server.serving.response_counts()["web"][4], 0);
     let both = "POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
     let answers = entry.raw(&format!("GET / HTTP/1.1\r\nHost: b.test\r\n\r\n{both}")).await;
     assert!(answers.starts_with("HTTP/1.1 404 ") && answers.contains("HTTP/1.1 400 "), "{answers}");

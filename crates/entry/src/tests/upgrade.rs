@@ -1,6 +1,5 @@
 //! An upgrade of the program while clients send requests. The processes are tasks of this test, and listen on free ports.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -61,12 +60,12 @@ async fn no_request_is_lost_when_the_process_is_replaced() {
     let (pem, root) = harness::certificate("a.test");
     let mut roots = RootCertStore::empty();
     roots.add(root).unwrap();
-    let certificates = vec![EntryCertificate { names: vec!["a.test".to_owned()], file: FileId(1) }];
+    let certificates = [EntryCertificate { names: vec!["a.test".to_owned()], file: FileId(1) }].into();
     let mut plain = route("a.test", "/", &[&task], BackendProtocol::Http);
     plain.redirects = false;
-    let view = EntryView { routes: vec![plain], certificates, ..EntryView::default() };
-    let without_files = EntryInput { view, files: BTreeMap::new() };
-    let complete = EntryInput { files: [(FileId(1), pem)].into(), ..without_files.clone() };
+    let view = EntryView { routes: [plain].into(), certificates, ..EntryView::default() };
+    let without_files = EntryInput { view, files: Arc::default() };
+    let complete = EntryInput { files: Arc::new([(FileId(1), pem)].into()), ..without_files.clone() };
 
     let dir = tempfile::tempdir().unwrap();
     let mut entry = daemon(dir.path(), "0", &processes);
@@ -102,8 +101,8 @@ async fn connections_wait_while_a_crashed_process_is_started_again() {
     let processes = Processes::serving(&[port]);
     let dir = tempfile::tempdir().unwrap();
     let entry = daemon(dir.path(), "1", &processes);
-    let view = EntryView { routes: vec![route("a.test", "/", &[&task], BackendProtocol::Http)], ..EntryView::default() };
-    entry.apply(Some(EntryInput { view, files: BTreeMap::new() })).await;
+    let view = EntryView { routes: [route("a.test", "/", &[&task], BackendProtocol::Http)].into(), ..EntryView::default() };
+    entry.apply(Some(EntryInput { view, files: Arc::default() })).await;
     eventually("the port", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()).await;
     processes.kill_last();
     let mut client = Client::http1(TcpStream::connect(("127.0.0.1", port)).await.unwrap()).await;

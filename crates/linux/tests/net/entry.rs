@@ -21,7 +21,7 @@ fn routed(own: u8, backends: &[u8]) -> DataPlane {
         rules: Rules::default(),
         backends,
     };
-    plane.entry = Some(SharedPart::new(EntryView { routes: vec![route], ..EntryView::default() }));
+    plane.entry = Some(SharedPart::new(EntryView { routes: [route].into(), ..EntryView::default() }));
     plane
 }
 

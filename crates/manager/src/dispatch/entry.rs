@@ -85,8 +85,8 @@ pub(super) fn needs_rebuild(change: &Change) -> bool {
 /// The tasks of each service that accept requests over the ingress network.
 pub(super) type Backends = BTreeMap<ServiceId, List<IngressBackend>>;
 
-fn backends_of(backends: &Backends, service: ServiceId) -> Vec<IngressBackend> {
-    backends.get(&service).into_iter().flatten().copied().collect()
+fn backends_of(backends: &Backends, service: ServiceId) -> List<IngressBackend> {
+    backends.get(&service).cloned().unwrap_or_default()
 }
 
 /// Returns the view for all nodes. `None` if no service has a host name.
@@ -101,15 +101,14 @@ pub(super) fn with_backends(
     services: &BTreeSet<ServiceId>,
     backends: &Backends,
 ) -> SharedPart<EntryView> {
-    let routed = services.iter().filter(|id| !store.options(**id).hosts().is_empty()).filter_map(|id| store.service(*id));
-    let by_name: BTreeMap<&str, ServiceId> = routed.map(|service| (service.spec.name.as_str(), service.id)).collect();
-    if by_name.is_empty() {
-        return view.clone();
-    }
     view.with(|view| {
-        for route in &mut view.routes {
-            if let Some(service) = by_name.get(route.service.as_str()) {
-                route.backends = backends_of(backends, *service);
+        for service in services.iter().filter_map(|id| store.service(*id)) {
+            for name in store.options(service.id).hosts().iter().flat_map(|group| &group.names) {
+                view.routes.change(&(name.host.clone(), name.path.clone()), |route| {
+                    if route.service == service.spec.name {
+                        route.backends = backends_of(backends, service.id);
+                    }
+                });
             }
         }
     })
@@ -154,7 +153,6 @@ fn identity_headers(groups: &[HostOptions]) -> Vec<String> {
 fn build(store: &Store, backends: &Backends) -> EntryView {
     let (mut view, mut requested) = (EntryView::default(), BTreeSet::new());
     let own = own_certificates(store);
-    // The hosts are sorted by host name and path.
     for (name, id) in store.hosts() {
         let Some(service) = store.service(id) else { continue };
         let groups = store.options(id).hosts();
@@ -163,7 +161,7 @@ fn build(store: &Store, backends: &Backends) -> EntryView {
         if !own.contains_key(name.host.as_str()) {
             requested.insert(name.host.as_str());
         }
-        view.routes.push(Route {
+        view.routes.put(Route {
             host: name.host.clone(),
             path: name.path.clone(),
             service: service.spec.name.clone(),
@@ -180,20 +178,18 @@ fn build(store: &Store, backends: &Backends) -> EntryView {
             by_file.entry(secret.id).or_default().push(host.to_owned());
         }
     }
-    view.certificates.extend(by_file.into_iter().map(|(file, names)| EntryCertificate { names, file }));
     view.answers.extend(store.sites().flat_map(|site| answers(site)).cloned());
     let mut names_by_file: BTreeMap<FileId, Vec<String>> = BTreeMap::new();
     for (name, certificate) in requested.into_iter().filter_map(|name| Some((name, served(store, name)?))) {
         names_by_file.entry(certificate.file).or_default().push(name.to_owned());
     }
-    view.certificates.extend(names_by_file.into_iter().map(|(file, names)| EntryCertificate { names, file }));
+    view.certificates = by_file.into_iter().chain(names_by_file).map(|(file, names)| EntryCertificate { names, file }).collect();
     if let Some(cluster) = store.cluster() {
         view.answers.push(own_answer(cluster.id));
         view.trusted_proxies.clone_from(&cluster.trusted_proxies);
     }
     view.answers.sort_by_key(Keyed::key);
     view.answers.dedup();
-    view.certificates.sort_by(|a, b| a.names.cmp(&b.names));
     view
 }
 

@@ -336,15 +336,15 @@ fn tasks_of_host_names_accept_requests_without_published_ports() {
     };
     let mut accepts = |routes: Vec<HostRoute>| {
         let member = facts.member.as_mut().expect("checked");
-        let entry = Some(SharedPart::new(EntryView { routes, ..EntryView::default() }));
+        let entry = Some(SharedPart::new(EntryView { routes: routes.into_iter().collect(), ..EntryView::default() }));
         member.advance(DataPlane { entry, ..member.plane.clone() });
         let local = &states(&facts)[0].tables[&(Family::Ip, "skep".to_owned())].sets["local"];
         let key = bytes(&[&addr.octets(), &[TCP], &8000u16.to_be_bytes()]);
         local.elements.contains_key(&key)
     };
     assert!(!accepts(Vec::new()));
-    assert!(accepts(vec![route(vec![IngressBackend { addr, node: NodeId(1), task: None }])]));
-    assert!(accepts(vec![route(Vec::new())]), "the task is ending");
+    assert!(accepts(vec![route([IngressBackend { addr, node: NodeId(1), task: None }].into())]));
+    assert!(accepts(vec![route([].into())]), "the task is ending");
     assert!(!accepts(Vec::new()), "the service has no host name");
 }
 

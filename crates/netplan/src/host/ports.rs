@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use skep_types::dataplane::{IngressBackend, IngressPort, IngressView};
-use skep_types::list::List;
+use skep_types::list::{Keyed, List, optional_changes};
+use skep_types::entry::LocalBackends;
 use skep_types::spec::Protocol;
 
 use super::remote::RemoteEntries;
 use crate::arrival;
 use crate::facts::{ContainerNetworks, Facts, SwarmMember, proto_number};
 use crate::nft::rule::{dnat, join, key, map};
-use crate::nft::{Chain, Datum, Elements, Expr, Field, LoadedProperty, Set, SetData, Table, Verdict, bytes};
-use crate::planner::Slots;
+use crate::nft::{Chain, Datum, Elements, Expr, Field, LoadedProperty, Rule, Set, SetData, Table, Verdict, bytes};
+use crate::planner::{Slots, set};
+use crate::planner::spread::{self, Sizes, size_for};
 use crate::version::{IpVersion, octets};
 
 /// Start of the names of chains that count the new connections to a published TCP port, whose number follows.
@@ -39,10 +41,25 @@ type BridgeAddresses = BTreeMap<Ipv4Addr, IpAddr>;
 /// Ports of this node's containers, by ingress address.
 type LocalPorts = BTreeSet<(Ipv4Addr, Protocol, u16)>;
 
+type PortId = <IngressPort as Keyed>::Key;
+
 /// The maps of one address family, with the inputs that they were computed from.
 #[derive(Debug, Default)]
 pub(super) struct PortMaps {
-    ports: BTreeMap<(Protocol, u16), Targets>,
+    ports: List<IngressPort>,
+    targets: BTreeMap<PortId, Targets>,
+    /// Ports by the ingress addresses of their backends.
+    by_backend: BTreeMap<Ipv4Addr, Vec<PortId>>,
+    /// Ports with a backend on this node.
+    served: BTreeSet<PortId>,
+    routed: LocalBackends,
+    sizes: Sizes,
+    /// The chains that count connections, by name.
+    counters: BTreeMap<String, Chain>,
+    /// Verdicts for the ports on all addresses.
+    any: Elements,
+    /// Verdicts for the ports on one address.
+    one: Elements,
     backends: Elements,
     /// Inputs of `local` and `entries`. The last part has the groups of arrival nodes.
     local_inputs: (LocalPorts, BridgeAddresses, Vec<u8>),
@@ -55,26 +72,16 @@ impl PortMaps {
     pub(super) fn add(&mut self, inputs: &PortInputs<'_>, table: &mut Table) {
         let (version, field) = (inputs.version, inputs.version.field());
         let here = bridge_addresses(inputs);
-        let mut local = local_ports(inputs);
-        let mut any = Set::new(&[Field::Proto, Field::Port], SetData::Verdict);
-        let mut one = Set::new(&[field, Field::Proto, Field::Port], SetData::Verdict);
-        let mut unused: BTreeSet<(Protocol, u16)> = self.ports.keys().copied().collect();
         // A published IPv4 address has no IPv6 rules.
-        for port in inputs.view.ports.iter().filter(|port| port.host_ip.is_none() || version == IpVersion::V4) {
-            unused.remove(&(port.protocol, port.published));
-            let targets = self.ports.entry((port.protocol, port.published)).or_default();
-            targets.follow(inputs, port, &here, &mut self.backends);
-            local.extend(targets.own.iter().map(|addr| (*addr, port.protocol, port.target)));
-            let Some(verdict) = add_chains(port, targets.slots.count(), version, table).map(Datum::Verdict) else { continue };
-            match port.host_ip {
-                Some(ip) => one.elements.insert(bytes(&[&ip.octets(), &port_key(port)]), verdict),
-                None => any.elements.insert(port_key(port), verdict),
-            };
+        let outdated = self.follow_ports(inputs).into_iter().filter_map(|id| inputs.view.ports.get(&id));
+        for port in outdated.filter(|port| port.host_ip.is_none() || version == IpVersion::V4) {
+            self.update_port(inputs, port, &here);
         }
-        for mut targets in unused.iter().filter_map(|port| self.ports.remove(port)) {
-            targets.slots.clear(&mut self.backends);
-        }
-        let local_inputs = (local, here, inputs.remote.groups());
+        table.chains.extend(self.sizes.used().map(|size| (spread_name(size), spread::chain(size, |limit| draw(limit, version)))));
+        table.chains.extend(self.counters.clone());
+        let any = Set::new(&[Field::Proto, Field::Port], SetData::Verdict).with(&self.any);
+        let one = Set::new(&[field, Field::Proto, Field::Port], SetData::Verdict).with(&self.one);
+        let local_inputs = (self.local_ports(inputs), here, inputs.remote.groups());
         if self.local_inputs != local_inputs {
             self.local_inputs = local_inputs;
             self.fill_local(inputs);
@@ -85,6 +92,84 @@ impl PortMaps {
         table.sets.insert("pubbe".to_owned(), to_task(&[Field::Proto, Field::Port, Field::Mark], &self.backends));
         table.sets.insert("local".to_owned(), to_task(&[field, Field::Proto, Field::Port], &self.local));
         table.sets.insert("entries".to_owned(), to_task(&[field, Field::Port, Field::Ether], &self.entries));
+    }
+
+    /// Removes the ports that are gone. Returns those whose targets may have changed.
+    fn follow_ports(&mut self, inputs: &PortInputs<'_>) -> BTreeSet<PortId> {
+        // These also depend on the containers.
+        let mut outdated = std::mem::take(&mut self.served);
+        for (old, new) in std::mem::replace(&mut self.ports, inputs.view.ports.clone()).changes(&inputs.view.ports) {
+            let Some(port) = new.or(old) else { continue };
+            outdated.insert(port.key());
+            for (before, after) in optional_changes(old.map(|port| &port.backends), new.map(|port| &port.backends)) {
+                let Some(backend) = before.or(after) else { continue };
+                let ports = self.by_backend.entry(backend.addr).or_default();
+                ports.retain(|id| *id != port.key());
+                ports.extend(after.map(|_| port.key()));
+                if ports.is_empty() {
+                    self.by_backend.remove(&backend.addr);
+                }
+            }
+            if new.is_none() && let Some(mut targets) = self.targets.remove(&port.key()) {
+                self.sizes.change(targets.slots.count(), 0);
+                targets.slots.clear(&mut self.backends);
+                self.set_verdict(port, 0, false);
+            }
+        }
+        outdated.extend(inputs.remote.moved.iter().filter_map(|addr| self.by_backend.get(addr)).flatten());
+        outdated
+    }
+
+    fn update_port(&mut self, inputs: &PortInputs<'_>, port: &IngressPort, here: &BridgeAddresses) {
+        let targets = self.targets.entry(port.key()).or_default();
+        let before = targets.slots.count();
+        targets.follow(inputs, port, here, &mut self.backends);
+        if !targets.own.is_empty() {
+            self.served.insert(port.key());
+        }
+        let count = targets.slots.count();
+        self.sizes.change(before, count);
+        self.set_verdict(port, count, port.counted);
+    }
+
+    /// Leads the packets of a port to the chain for `count` targets. Without targets and a counter, they are left to the host.
+    fn set_verdict(&mut self, port: &IngressPort, count: usize, is_counted: bool) {
+        let mut verdict = (count > 0).then(|| Verdict::Goto(spread_name(count)));
+        if port.protocol == Protocol::Tcp {
+            let name = format!("{COUNTED}{}", port.published);
+            self.counters.remove(&name);
+            if is_counted {
+                let rule = vec![Expr::Count, Expr::Verdict(verdict.unwrap_or(Verdict::Drop))];
+                self.counters.insert(name.clone(), Chain { hook: None, rules: vec![rule] });
+                verdict = Some(Verdict::Goto(name));
+            }
+        }
+        match port.host_ip {
+            Some(ip) => set(&mut self.one, bytes(&[&ip.octets(), &port_key(port)]), verdict.map(Datum::Verdict)),
+            None => set(&mut self.any, port_key(port), verdict.map(Datum::Verdict)),
+        }
+    }
+
+    /// Returns the ports of this node's tasks according to routes, published ports and assignments. A task that no longer gets new
+    /// requests keeps the ports of all routes, because other nodes may learn about it later.
+    fn local_ports(&mut self, inputs: &PortInputs<'_>) -> LocalPorts {
+        let member = inputs.member;
+        let routes = member.plane.entry.as_ref().map(|view| view.routes.clone()).unwrap_or_default();
+        let routed = self.routed.find(member.node, &routes);
+        let mut ports: LocalPorts = routed.iter().map(|(route, backend)| (backend.addr, Protocol::Tcp, route.port)).collect();
+        let serving: BTreeSet<Ipv4Addr> = routed.iter().map(|(_, backend)| backend.addr).collect();
+        for (port, targets) in self.served.iter().filter_map(|id| self.ports.get(id).zip(self.targets.get(id))) {
+            ports.extend(targets.own.iter().map(|addr| (*addr, port.protocol, port.target)));
+        }
+        for container in &inputs.facts.containers {
+            let Some(addr) = container.ingress else { continue };
+            ports.extend(container.ingress_ports.iter().map(|(protocol, port)| (addr, *protocol, *port)));
+            let has_served = member.routed.get(&addr).is_some_and(|backend| backend.node == member.node);
+            if has_served && !serving.contains(&addr) && !self.by_backend.contains_key(&addr) {
+                ports.extend(routes.iter().map(|route| (addr, Protocol::Tcp, route.port)));
+            }
+        }
+        ports
     }
 
     fn fill_local(&mut self, inputs: &PortInputs<'_>) {
@@ -168,54 +253,16 @@ fn bridge_addresses(inputs: &PortInputs<'_>) -> BridgeAddresses {
     inputs.facts.containers.iter().filter_map(of).collect()
 }
 
-/// Returns the ports from the assignments of this node's tasks, and those that the proxies for host names use. A task that no longer
-/// gets new requests keeps the ports of all routes, because other nodes may learn about it later.
-fn local_ports(inputs: &PortInputs<'_>) -> LocalPorts {
-    let member = inputs.member;
-    let (mut ports, mut of_routes) = (LocalPorts::new(), BTreeSet::new());
-    for route in member.plane.entry.iter().flat_map(|view| &view.routes) {
-        of_routes.insert(route.port);
-        ports.extend(route.backends.iter().filter(|b| b.node == member.node).map(|b| (b.addr, Protocol::Tcp, route.port)));
-    }
-    let serving: BTreeSet<Ipv4Addr> = ports.iter().map(|(addr, ..)| *addr).collect();
-    let is_drained = |addr: &Ipv4Addr| {
-        member.routed.get(addr).is_some_and(|backend| backend.node == member.node)
-            && !serving.contains(addr)
-            && inputs.view.ports.iter().all(|port| port.backends.get(addr).is_none())
-    };
-    for container in &inputs.facts.containers {
-        let Some(addr) = container.ingress else { continue };
-        ports.extend(container.ingress_ports.iter().map(|(protocol, port)| (addr, *protocol, *port)));
-        if !of_routes.is_empty() && is_drained(&addr) {
-            ports.extend(of_routes.iter().map(|port| (addr, Protocol::Tcp, *port)));
-        }
-    }
-    ports
+/// Returns the name of the chain for a number of backends.
+fn spread_name(backends: usize) -> String {
+    format!("p{}", size_for(backends))
 }
 
-/// Adds the chains of a port with `count` targets, and returns the verdict for its packets. `None` leaves them to the host.
-fn add_chains(port: &IngressPort, count: usize, version: IpVersion, table: &mut Table) -> Option<Verdict> {
-    let mut next = None;
-    if count > 0 {
-        let chain = format!("p{count}");
-        table.chains.entry(chain.clone()).or_insert_with(|| spread(count, version));
-        next = Some(Verdict::Goto(chain));
-    }
-    if port.counted && port.protocol == Protocol::Tcp {
-        let chain = format!("{COUNTED}{}", port.published);
-        let rule = vec![Expr::Count, Expr::Verdict(next.unwrap_or(Verdict::Drop))];
-        table.chains.insert(chain.clone(), Chain { hook: None, rules: vec![rule] });
-        next = Some(Verdict::Goto(chain));
-    }
-    next
-}
-
-fn spread(count: usize, version: IpVersion) -> Chain {
-    let modulus = u32::try_from(count).unwrap_or(u32::MAX);
+fn draw(limit: u32, version: IpVersion) -> Rule {
     let pick = key(&[
         (LoadedProperty::L4Proto, Field::Proto),
         (LoadedProperty::ThDport, Field::Port),
-        (LoadedProperty::Random(modulus), Field::Mark),
+        (LoadedProperty::Random(limit), Field::Mark),
     ]);
-    Chain { hook: None, rules: vec![join(vec![pick, map("pubbe"), dnat(version, true)])] }
+    join(vec![pick, map("pubbe"), dnat(version, true)])
 }

@@ -32,7 +32,7 @@ fn renumbered(mut state: NetnsState) -> NetnsState {
 
 /// Changes one part of a data plane, or takes it from an unrelated one.
 fn change(g: &mut Gen, plane: &mut DataPlane, other: DataPlane) {
-    match g.below(7) {
+    match g.below(8) {
         0 => plane.peers = other.peers,
         1 => plane.networks = other.networks,
         2 => plane.ingress = other.ingress,
@@ -49,6 +49,19 @@ fn change(g: &mut Gen, plane: &mut DataPlane, other: DataPlane) {
                 peer.addr = Ipv4Addr::new(192, 168, 0, 2 + g.byte(2));
                 peer.wireguard = (g.below(3) > 0).then(|| PublicKey([g.byte(9); 32]));
             });
+        }
+        6 => {
+            // One port of several changes.
+            let (Some(view), Some(mut port)) = (&plane.ingress, other.ingress.and_then(|view| view.ports.first().cloned())) else { return };
+            port.published = 9000 + u16::from(g.byte(3));
+            port.counted = g.below(3) == 0;
+            port.host_ip = (g.below(3) == 0).then_some(Ipv4Addr::LOCALHOST);
+            // An address is on the same node in all ports.
+            port.backends.change_each(|backend| *backend = *plane.ingress_backends().find(|b| b.addr == backend.addr).unwrap_or(backend));
+            plane.ingress = Some(view.with(|view| {
+                view.ports = view.ports.iter().filter(|other| other.published != port.published).cloned().collect();
+                view.ports.put(port);
+            }));
         }
         _ => {
             let mut service = other.networks[0].services.first().unwrap().clone();
@@ -128,6 +141,7 @@ fn removed_backend_changes_two_elements_and_keeps_its_route_until_the_address_is
         _ => None,
     };
     assert_eq!(ops.iter().filter_map(size).collect::<Vec<_>>(), [2, 1]);
+    assert_eq!(ops.len(), 2, "the chain stays: {ops:?}");
 
     let member = facts.member.as_mut().unwrap();
     member.advance(DataPlane { peers: [peer(2), peer(20)].into(), ..member.plane.clone() });

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use skep_types::dataplane::{OverlayView, ServiceView};
-use skep_types::list::List;
+use skep_types::list::{List, optional_changes};
 use skep_types::net::Pairing;
 
 use crate::facts::Facts;
 use crate::nft::rule::{base, dnat, in_set, join, key, l4proto, map, vmap};
-use crate::nft::{Chain, ChainKind, Datum, Elements, Expr, Field, HookPoint, LoadedProperty, Set, SetData, Table, Verdict};
+use crate::nft::{Rule, ChainKind, Datum, Elements, Expr, Field, HookPoint, LoadedProperty, Set, SetData, Table, Verdict};
+use crate::planner::spread::{self, Sizes, size_for};
 use crate::planner::{Slots, set};
 use crate::version::{IpVersion, octets};
 
@@ -27,8 +28,7 @@ pub(crate) struct Vips {
     /// For each network.
     services: Vec<List<ServiceView>>,
     slots: BTreeMap<IpAddr, Slots>,
-    /// Number of virtual addresses by their number of backends.
-    sizes: BTreeMap<usize, usize>,
+    sizes: Sizes,
     count: Elements,
     backends: Elements,
     empty: Elements,
@@ -71,11 +71,8 @@ impl Vips {
         form: impl Fn(Ipv4Addr) -> Option<IpAddr>,
     ) {
         let mut slots = self.slots.remove(&vip).unwrap_or_else(|| Slots::new(octets(vip), None));
-        if let Some(users @ 2..) = self.sizes.remove(&slots.count()) {
-            self.sizes.insert(slots.count(), users - 1);
-        }
-        let none = List::default();
-        for (old, new) in old.unwrap_or(&none).changes(new.unwrap_or(&none)) {
+        let before = slots.count();
+        for (old, new) in optional_changes(old, new) {
             if let Some(addr) = old.or(new).and_then(|addr| form(*addr)) {
                 slots.set(addr, new.is_some(), &mut self.backends);
             }
@@ -83,8 +80,8 @@ impl Vips {
         let count = slots.count();
         set(&mut self.empty, octets(vip), (new.is_some() && count == 0).then_some(Datum::None));
         set(&mut self.count, octets(vip), (count > 0).then(|| Datum::Verdict(Verdict::Goto(spread_name(count)))));
+        self.sizes.change(before, count);
         if count > 0 {
-            *self.sizes.entry(count).or_default() += 1;
             self.slots.insert(vip, slots);
         }
     }
@@ -92,9 +89,9 @@ impl Vips {
     /// Adds the maps and their chains to the table of a container.
     pub(super) fn add(&self, version: IpVersion, table: &mut Table) {
         let field = version.field();
-        let usual = self.sizes.keys().next_back().map_or(FEW, |max| (max + 1).clamp(FEW, USUAL));
-        for n in (1..=usual.next_power_of_two()).chain(self.sizes.keys().copied()) {
-            table.chains.entry(spread_name(n)).or_insert_with(|| spread(n, version));
+        let usual = self.sizes.used().max().map_or(FEW, |max| (max + 1).clamp(FEW, USUAL));
+        for n in (1..=usual.next_power_of_two()).chain(self.sizes.used()) {
+            table.chains.entry(spread_name(n)).or_insert_with(|| spread::chain(n, |limit| draw(limit, version)));
         }
         let out = vec![join(vec![key(&[(version.destination(), field)]), vmap("count")])];
         table.chains.insert("out".to_owned(), base(ChainKind::Nat, HookPoint::Output, -100, out));
@@ -116,12 +113,11 @@ impl Vips {
 
 /// Returns the name of the chain for a number of backends.
 fn spread_name(backends: usize) -> String {
-    format!("n{backends}")
+    format!("n{}", size_for(backends))
 }
 
-/// Creates the chain for a number of backends: selects a random index and looks up the backend.
-fn spread(backends: usize, version: IpVersion) -> Chain {
-    let modulus = u32::try_from(backends).unwrap_or(u32::MAX);
-    let pick = key(&[(version.destination(), version.field()), (LoadedProperty::Random(modulus), Field::Mark)]);
-    Chain { hook: None, rules: vec![join(vec![pick, map("be"), dnat(version, false)])] }
+/// Creates the rule that selects a random number and looks up its backend.
+fn draw(limit: u32, version: IpVersion) -> Rule {
+    let pick = key(&[(version.destination(), version.field()), (LoadedProperty::Random(limit), Field::Mark)]);
+    join(vec![pick, map("be"), dnat(version, false)])
 }

@@ -88,7 +88,7 @@ fn entries_follow_services_tasks_and_certificates() {
     assert_eq!(world.kept.views.of_node(NodeId(2)).entry, None, "the node runs an earlier release");
 
     world.apply(vec![task(2, 1, TaskState::Shutdown)]);
-    assert_eq!(world.view().routes[0].backends.len(), 1, "a task that stops gets no new requests");
+    assert_eq!(world.view().routes.first().unwrap().backends.len(), 1, "a task that stops gets no new requests");
 
     let answers = vec![ChallengeAnswer { token: "t".into(), answer: "t.key".into() }];
     let order = SiteOrder { begun: Time(1), url: "o".into(), key: Secret::default(), answers, ..SiteOrder::default() };
@@ -100,7 +100,7 @@ fn entries_follow_services_tasks_and_certificates() {
     world.apply(vec![secret(7, "certificate/a.test", &[(MANAGED, "a.test")]), Op::PutSite(Box::new(done))]);
     let view = world.view();
     assert_eq!(
-        (view.answers.len(), &view.certificates[0].names[..], view.certificates[0].file),
+        (view.answers.len(), &view.certificates.first().unwrap().names[..], view.certificates.first().unwrap().file),
         (0, &["a.test".to_owned()][..], FileId(7))
     );
 
@@ -121,9 +121,9 @@ fn names_below_a_wildcard_get_its_certificate_also_after_it_is_removed() {
     world.apply(vec![named(1, "*.w.test"), named(2, "pr1.w.test"), secret(7, "c", &[]), Op::PutSite(Box::new(site))]);
     let shared =
         |names: &[&str]| [EntryCertificate { names: names.iter().map(|name| (*name).into()).collect(), file: FileId(7) }];
-    assert_eq!(world.view().certificates, shared(&["*.w.test", "pr1.w.test"]));
+    assert_eq!(world.view().certificates, shared(&["*.w.test", "pr1.w.test"]).into());
     world.apply(vec![Op::DeleteService(ServiceId(1))]);
-    assert_eq!(world.view().certificates, shared(&["pr1.w.test"]));
+    assert_eq!(world.view().certificates, shared(&["pr1.w.test"]).into());
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn rules_name_their_files_and_never_fall_away() {
     world.apply(vec![service(1, &[&pairs[..], &[(hosts::PAUSE, "page"), (hosts::TIMEOUT, "5s")]].concat())]);
     let view = world.view();
     let rules = Rules { timeout: Some(5000), auth: Some(FileId(7)), pause: Some(FileId(8)), ..Rules::default() };
-    assert_eq!((&view.routes[0].rules, view.files().collect::<Vec<_>>()), (&rules, vec![FileId(7), FileId(8)]));
+    assert_eq!((&view.routes.first().unwrap().rules, view.files().collect::<Vec<_>>()), (&rules, vec![FileId(7), FileId(8)]));
     for file in [7, 8] {
         let transaction = Transaction::new(Time(0), vec![], vec![Op::DeleteFile(FileId(file))]);
         assert!(world.store.clone().apply(world.store.applied() + 1, &transaction).is_err(), "file {file} is in use");
@@ -150,7 +150,7 @@ fn rules_name_their_files_and_never_fall_away() {
     // Without the users, the host name would be open to everybody.
     world.apply(vec![service(1, &[pairs[0], pairs[1], (hosts::AUTH, "none")])]);
     let view = world.view();
-    assert_eq!((view.routes[0].rules.auth, view.files().count()), (Some(NO_FILE), 0));
+    assert_eq!((view.routes.first().unwrap().rules.auth, view.files().count()), (Some(NO_FILE), 0));
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn host_name_has_one_certificate() {
     world.apply(vec![secret(7, "first", &[]), secret(8, "second", &[]), secret(9, "c9", &[]), Op::PutSite(Box::new(site))]);
     let without = service(3, &[(hosts::HOST, "m.test/api"), (hosts::PORT, "80")]);
     world.apply(vec![with(1, "m.test/other,n.test", "second"), with(2, "m.test", "first"), without]);
-    let certificates: Vec<_> = world.view().certificates.into_iter().map(|one| (one.names.join(","), one.file.0)).collect();
+    let certificates: Vec<_> = world.view().certificates.iter().map(|one| (one.names.join(","), one.file.0)).collect();
     assert_eq!(certificates, [("m.test".to_owned(), 7), ("n.test".to_owned(), 8)]);
 }
 
@@ -207,7 +207,7 @@ fn forward_auth_reaches_only_ports_with_a_host_name() {
         named(4, "db", &[], &[]),
         named(6, "gate", &[], &[(hosts::HOST, "sso.test/gate"), port]),
     ]);
-    let route = |world: &mut World| world.view().routes[0].rules.forward.clone().unwrap().route.map(|route| route.to_string());
+    let route = |world: &mut World| world.view().routes.first().unwrap().rules.forward.clone().unwrap().route.map(|route| route.to_string());
     for (stack, address, expected) in [
         ("shop", "http://auth:9091/", Ok("sso.test/shop/")),
         ("other", "http://sso_auth:9091/", Ok("sso.test/")),
@@ -234,7 +234,7 @@ fn forward_auth_reaches_only_ports_with_a_host_name() {
     }
     world.apply(vec![named(5, "login", &[], &[])]);
     assert_eq!(route(&mut world), None, "the full name has precedence");
-    assert!(world.view().routes[0].rules.identity.contains(&"remote-user".to_owned()));
+    assert!(world.view().routes.first().unwrap().rules.identity.contains(&"remote-user".to_owned()));
 }
 
 #[test]

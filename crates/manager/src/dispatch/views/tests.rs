@@ -204,7 +204,7 @@ fn edits_need_the_same_format_and_the_same_base() {
     assert_eq!(edits.apply(&versions[0], digest), None);
     assert_eq!(
         (EDITS_FORMAT, digest),
-        (1, 6_670_059_492_263_306_394),
+        (2, 10_017_316_774_384_539_106),
         "another digest needs another format, or mixed swarms reconnect at each change"
     );
 }
