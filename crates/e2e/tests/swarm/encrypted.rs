@@ -51,7 +51,7 @@ impl Drop for Tap {
 }
 
 /// Sends until the message arrives.
-fn heard(what: &str, from: &UdpSocket, to: Ipv4Addr, at: &UdpSocket, text: &str) {
+pub(crate) fn heard(what: &str, from: &UdpSocket, to: Ipv4Addr, at: &UdpSocket, text: &str) {
     wait(what, || {
         let _ = from.send_to(text.as_bytes(), (to, 9000)).map_err(|e| e.to_string())?;
         let mut buffer = [0; 2048];
@@ -73,7 +73,7 @@ fn carriers(bed: &Testbed, host: &str) -> Vec<rustix::process::Pid> {
     pids.filter_map(rustix::process::Pid::from_raw).collect()
 }
 
-fn address(bed: &Testbed, host: &str, container: &str, network: &str) -> Ipv4Addr {
+pub(crate) fn address(bed: &Testbed, host: &str, container: &str, network: &str) -> Ipv4Addr {
     let format = format!("inspect --format {{{{.NetworkSettings.Networks.{network}.IPAddress}}}} {container}");
     let text = bed.d(host, &format).ok();
     text.parse().unwrap_or_else(|e| panic!("{text}: {e}"))

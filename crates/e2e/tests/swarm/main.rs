@@ -45,6 +45,7 @@ mod netopts;
 mod newest_files;
 mod observers;
 mod options;
+mod peers;
 mod placement;
 mod plugins;
 mod programs;
