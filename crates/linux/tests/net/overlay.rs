@@ -112,3 +112,35 @@ async fn connections_survive_a_new_host_address() {
     assert_eq!(hosts[2].tcp(&hosts[2].ns_of(13), "10.0.1.11:80").unwrap(), "task11 10.0.1.13");
     let _ = settled(&hosts[2]).await;
 }
+
+/// 33 backends have the chain of 36. They do not exist, so the flows to them are never answered.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn large_service_gets_all_flows_and_a_removed_backend_loses_only_its_own() {
+    const TABLE: &str = "/proc/net/nf_conntrack";
+    if !skep_testkit::has_root() {
+        return;
+    }
+    let (_world, hosts) = swarm("ls", &[]).await;
+    if !std::path::Path::new(TABLE).exists() {
+        return skep_testkit::skip("needs /proc/net/nf_conntrack");
+    }
+    let (host, client) = (&hosts[0], hosts[0].ns_of(11));
+    let backends: Vec<u8> = (100..133).collect();
+    let tasks: Vec<(u8, u8)> = TASKS.into_iter().chain(backends.iter().map(|n| (*n, 2))).collect();
+    let flows = || {
+        let table = host.command_in(&client, &format!("cat {TABLE}"));
+        backends.iter().map(|n| table.matches(&format!("src=10.0.1.{n} ")).count()).collect::<Vec<_>>()
+    };
+    host.manager().set_dataplane(node(1), underlay(1), plane(1, &tasks, &backends)).await.unwrap();
+    let socket = host.socket(&client, "0.0.0.0:0");
+    for port in 1000..2000 {
+        socket.send_to(b"x", format!("{VIP}:{port}")).unwrap();
+    }
+    let mut counts = flows();
+    assert!(counts.iter().sum::<usize>() == 1000 && !counts.contains(&0), "{counts:?}");
+    let _ = settled(host).await;
+
+    host.manager().set_dataplane(node(1), underlay(1), plane(1, &tasks, &backends[1..])).await.unwrap();
+    counts[0] = 0;
+    assert_eq!(flows(), counts);
+}
