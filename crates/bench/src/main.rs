@@ -45,6 +45,9 @@ fn main() -> ExitCode {
         // Started for encrypted networks on kernels without WireGuard.
         #[cfg(feature = "control")]
         ["wireguard", ..] => return ExitCode::from(u8::from(skep_linux::wireguard::main(&args[1..]) != 0)),
+        // Started by the `net` benchmark.
+        #[cfg(feature = "control")]
+        ["entry", ..] => return ExitCode::from(u8::from(skep_entry::main(&args[1..], skep_linux::entry_filter::apply) != 0)),
         // Started by the `control` benchmark.
         #[cfg(feature = "control")]
         ["member", dir, number] => member::run(dir.as_ref(), number),

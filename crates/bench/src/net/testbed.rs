@@ -88,7 +88,7 @@ impl Host {
 /// All hosts; the client is the last one.
 pub(crate) struct Testbed {
     prefix: String,
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     pub(crate) hosts: Vec<Host>,
 }
 
