@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use skep_types::NodeId;
 use skep_types::dataplane::{DataPlane, SharedPart};
 use skep_types::entry::{EntryFiles, EntryView};
-use skep_types::NodeId;
 use tokio::sync::watch;
 
 use crate::stored::TaskFiles;
@@ -53,7 +53,8 @@ impl NeededFiles {
     fn follow(&mut self, view: EntryView, stored: &TaskFiles) -> EntryFiles {
         if self.version != stored.version() || !self.view.has_same_files(&view) {
             self.version = stored.version();
-            let files: EntryFiles = Arc::new(view.files().filter_map(|id| Some((id, stored.find(id)?.spec.data.clone()))).collect());
+            let files: EntryFiles =
+                Arc::new(view.files().filter_map(|id| Some((id, stored.find(id)?.spec.data.clone()))).collect());
             if self.files != files {
                 self.files = files;
             }

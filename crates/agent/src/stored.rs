@@ -50,11 +50,17 @@ impl Default for TaskFiles {
 
 impl TaskFiles {
     pub(crate) fn put(&self, file: Arc<StoredFile>) {
-        self.0.send_modify(|all| { all.files.insert(file.id, file); all.version += 1; });
+        self.0.send_modify(|all| {
+            all.files.insert(file.id, file);
+            all.version += 1;
+        });
     }
 
     pub(crate) fn forget(&self, ids: &[FileId]) {
-        self.0.send_modify(|all| { all.files.retain(|id, _| !ids.contains(id)); all.version += 1; });
+        self.0.send_modify(|all| {
+            all.files.retain(|id, _| !ids.contains(id));
+            all.version += 1;
+        });
     }
 
     /// Records that a task does not get a file, with the reason.

@@ -22,7 +22,11 @@ pub(crate) struct Certificates {
 impl Certificates {
     /// Loads certificates. Those without a file are taken from `former`, which has them from an earlier configuration. Returns an
     /// error for each certificate that cannot be used; it is left out.
-    pub(crate) fn load<'a>(all: impl IntoIterator<Item = &'a EntryCertificate>, files: &BTreeMap<FileId, Bytes>, former: &Self) -> (Self, Vec<String>) {
+    pub(crate) fn load<'a>(
+        all: impl IntoIterator<Item = &'a EntryCertificate>,
+        files: &BTreeMap<FileId, Bytes>,
+        former: &Self,
+    ) -> (Self, Vec<String>) {
         let mut loaded = Self::default();
         let mut errors = Vec::new();
         for certificate in all {

@@ -64,7 +64,12 @@ fn plane_of(view: &EntryView) -> DataPlane {
 impl Edit {
     pub(crate) fn new(base: &EntryView, update: Update) -> Self {
         let new = plane_of(&update.view);
-        Self { number: update.number, edits: PlaneEdits::between(&plane_of(base), &new), digest: new.digest(), files: update.files }
+        Self {
+            number: update.number,
+            edits: PlaneEdits::between(&plane_of(base), &new),
+            digest: new.digest(),
+            files: update.files,
+        }
     }
 
     /// Returns the complete configuration, or `None` if the sender had another base.

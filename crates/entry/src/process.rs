@@ -136,12 +136,7 @@ struct Applied {
 }
 
 /// Serves a connection of the daemon.
-async fn session(
-    server: &Server,
-    stream: &UnixStream,
-    version: &str,
-    ports: &watch::Sender<Ports>,
-) {
+async fn session(server: &Server, stream: &UnixStream, version: &str, ports: &watch::Sender<Ports>) {
     let (applied, changes) = watch::channel(Applied::default());
     let report = report(server, stream, version, ports.subscribe(), changes);
     let close = || {
@@ -217,8 +212,8 @@ async fn report(
             requested: wanted.borrow_and_update().keys().copied().collect(),
             requests,
             responses: if is_brief { ResponseCounts::new() } else { responses.clone() },
-edits_format: EDITS_FORMAT,
-is_brief,
+            edits_format: EDITS_FORMAT,
+            is_brief,
         };
         let attached: Vec<BorrowedFd<'_>> = sockets.values().map(|socket| socket.as_fd()).filter(|_| is_new).collect();
         if control::send(stream, &status, &attached).await.is_err() {

@@ -30,7 +30,6 @@ impl<T: Clone> RouteTable<T> {
         let position = paths.partition_point(|(other, ..)| other.len() >= path.len());
         paths.insert(position, (path, path_match, service));
     }
-
 }
 
 impl<T> RouteTable<T> {

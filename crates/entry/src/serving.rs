@@ -3,8 +3,8 @@
 mod sites;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use hyper::StatusCode;
@@ -138,7 +138,7 @@ impl Serving {
         let _ = getrandom::fill(&mut seed);
         Self {
             current: ArcSwap::default(),
-sites: Mutex::default(),
+            sites: Mutex::default(),
             changed: watch::Sender::new(false),
             wanted: Wanted::default(),
             random: AtomicU64::new(u64::from_ne_bytes(seed)),
@@ -210,8 +210,8 @@ impl ResolvesServerCert for Serving {
 #[cfg(test)]
 mod tests {
     use skep_types::NodeId;
-    use skep_types::entry::{LoggedRequests, Route};
     use skep_types::dataplane::IngressBackend;
+    use skep_types::entry::{LoggedRequests, Route};
 
     use super::*;
 
@@ -301,7 +301,8 @@ mod tests {
             assert_eq!(summary(&updated), summary(&new), "{from} to {to}");
             assert!(Arc::ptr_eq(&root, &site(&updated, "/")));
             for task in &before.tasks {
-                let is_used = updated.current().routes.services().flat_map(|site| &site.tasks).any(|other| other.key == task.key);
+                let is_used =
+                    updated.current().routes.services().flat_map(|site| &site.tasks).any(|other| other.key == task.key);
                 assert_eq!(task.is_excluded(), !is_used, "{from} to {to}");
             }
         }

@@ -21,8 +21,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex as StdMutex, MutexGuard};
 use std::time::Duration;
 
-use skep_types::entry::{EntryFiles, EntryView};
 use skep_types::edits::EDITS_FORMAT;
+use skep_types::entry::{EntryFiles, EntryView};
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::ResponseCounts;
 use skep_types::sync::lock;
@@ -400,7 +400,13 @@ impl HeldFiles {
 }
 
 /// Sends each configuration to a process. `is_outdated` means that the process ends as soon as another one can have the same files.
-async fn configure(stream: &UnixStream, target: &mut watch::Receiver<Target>, held: &HeldFiles, is_outdated: bool, edits_format: u32) -> End {
+async fn configure(
+    stream: &UnixStream,
+    target: &mut watch::Receiver<Target>,
+    held: &HeldFiles,
+    is_outdated: bool,
+    edits_format: u32,
+) -> End {
     let mut base: Option<Arc<EntryInput>> = None;
     loop {
         let is_replaceable = |input: &EntryInput| is_outdated && held.are_known(input);
@@ -423,7 +429,7 @@ pub(crate) async fn send_latest(
     stream: &UnixStream,
     target: &mut watch::Receiver<Target>,
     held: &HeldFiles,
-base: Option<&EntryInput>,
+    base: Option<&EntryInput>,
 ) -> Result<Arc<EntryInput>, End> {
     let (number, input) = {
         let target = target.borrow_and_update();

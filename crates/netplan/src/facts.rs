@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 use skep_types::dataplane::{DataPlane, IngressBackend, IngressPort, OverlayView};
-use skep_types::list::{ItemChange, List, optional_changes};
 use skep_types::entry::backend_changes;
+use skep_types::list::{ItemChange, List, optional_changes};
 use skep_types::net::Pairing;
 use skep_types::spec::Protocol;
 use skep_types::{IpNet, Ipv4Net, Ipv6Net, NodeId};

@@ -1,7 +1,7 @@
 //! The components of a host that is in a swarm.
 
-use std::net::SocketAddr;
 use std::net::Ipv4Addr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -5,11 +5,11 @@ use std::net::Ipv4Addr;
 
 use async_trait::async_trait;
 use skep_agent::EntryConfig;
-use skep_types::entry::{EntryFiles, EntryView, LocalBackends};
-use skep_types::dataplane::IngressBackend;
-use skep_types::list::Keyed;
-use skep_types::host::{LogOptions, LogRecord};
 use skep_types::ServiceId;
+use skep_types::dataplane::IngressBackend;
+use skep_types::entry::{EntryFiles, EntryView, LocalBackends};
+use skep_types::host::{LogOptions, LogRecord};
+use skep_types::list::Keyed;
 use tokio::sync::mpsc;
 
 /// Host names with their tasks, and the files that they need.

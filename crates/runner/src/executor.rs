@@ -17,7 +17,6 @@ use skep_types::container::{ContainerInfo, ContainerState, CreateContainer, Port
 use skep_types::control::{Assignment, Code, ControlError};
 use skep_types::dataplane::DataPlane;
 use skep_types::entry::LocalBackends;
-use skep_types::sync::lock;
 use skep_types::file::StoredFile;
 use skep_types::health::HealthStatus;
 use skep_types::host::{LogOptions, LogRecord, RegistryAuth};
@@ -29,6 +28,7 @@ use skep_types::program::is_program;
 use skep_types::spec::{GenericResource, Mount, MountKind, PortConfig, PublishMode};
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::swarm_host::is_swarm_container;
+use skep_types::sync::lock;
 use skep_types::{NetworkId, ServiceId, TaskId};
 use tokio::io::DuplexStream;
 use tokio::runtime::Handle;
@@ -157,7 +157,7 @@ impl TaskRunner {
             disk_check: OnceLock::new(),
             shared_images: OnceLock::new(),
             entry: OnceLock::new(),
-local_backends: Mutex::default(),
+            local_backends: Mutex::default(),
             volumes: OnceLock::new(),
         }
     }

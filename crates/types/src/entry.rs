@@ -2,8 +2,8 @@
 //! service of the host name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -90,7 +90,10 @@ impl LocalBackends {
                 self.found.extend(new.filter(is_local).map(|new| (route.key(), new.addr)));
             }
         }
-        self.found.iter().filter_map(|(key, addr)| routes.get(key).and_then(|route| Some((route, route.backends.get(addr)?)))).collect()
+        self.found
+            .iter()
+            .filter_map(|(key, addr)| routes.get(key).and_then(|route| Some((route, route.backends.get(addr)?))))
+            .collect()
     }
 }
 

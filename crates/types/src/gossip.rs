@@ -109,7 +109,9 @@ impl DataPlane {
         }
         for i in 0..self.networks.len() {
             let view = &self.networks[i];
-            let gone: BTreeSet<Ipv4Addr> = reported.iter().filter_map(|addr| view.endpoints.get(addr))
+            let gone: BTreeSet<Ipv4Addr> = reported
+                .iter()
+                .filter_map(|addr| view.endpoints.get(addr))
                 .filter(|e| is_out(ended, view.id, e.node, e.addr) && self.same_holder(known, view.id, e.addr))
                 .map(|e| e.addr)
                 .collect();
@@ -119,13 +121,18 @@ impl DataPlane {
         }
         if let Some(id) = self.ingress_network() {
             let gone: BTreeSet<Ipv4Addr> = self
-.backend_lists().flat_map(|list| common(list, &reported).into_iter().filter_map(move |addr| list.get(&addr)))
+                .backend_lists()
+                .flat_map(|list| common(list, &reported).into_iter().filter_map(move |addr| list.get(&addr)))
                 .filter(|b| is_out(ended, id, b.node, b.addr) && self.same_holder(known, id, b.addr))
                 .map(|b| b.addr)
                 .collect();
             if !gone.is_empty() {
-                let published = |v: &mut IngressView| v.ports.change_where(|p| has_any(&p.backends, &gone), |p| remove_all(&mut p.backends, &gone));
-                let routed = |v: &mut EntryView| v.routes.change_where(|r| has_any(&r.backends, &gone), |r| remove_all(&mut r.backends, &gone));
+                let published = |v: &mut IngressView| {
+                    v.ports.change_where(|p| has_any(&p.backends, &gone), |p| remove_all(&mut p.backends, &gone))
+                };
+                let routed = |v: &mut EntryView| {
+                    v.routes.change_where(|r| has_any(&r.backends, &gone), |r| remove_all(&mut r.backends, &gone))
+                };
                 self.ingress = self.ingress.map(|view| view.with(published));
                 self.entry = self.entry.map(|view| view.with(routed));
             }

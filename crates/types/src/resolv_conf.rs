@@ -35,7 +35,6 @@ impl HostDns {
         }
         out
     }
-
 }
 
 #[cfg(test)]
@@ -54,5 +53,4 @@ mod tests {
         );
         assert_eq!(HostDns::parse("search a b\ndomain c d\n").search, ["c"]);
     }
-
 }

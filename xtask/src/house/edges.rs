@@ -67,7 +67,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("playground", &["types", "netplan", "engine", "host-api", "linux", "image", "cli"]),
     (
         "bench",
-        &["types", "msgpack", "state", "plan", "pki", "raft", "wire", "manager", "netplan", "engine", "entry", "host-api", "linux"],
+        &[
+            "types", "msgpack", "state", "plan", "pki", "raft", "wire", "manager", "netplan", "engine", "entry", "host-api",
+            "linux",
+        ],
     ),
     (
         "sim",

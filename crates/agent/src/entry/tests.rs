@@ -2,9 +2,9 @@
 
 use std::sync::Mutex;
 
+use skep_types::FileId;
 use skep_types::entry::EntryCertificate;
 use skep_types::file::{FileKind, FileSpec, StoredFile};
-use skep_types::FileId;
 use skep_types::object::Meta;
 
 use super::*;

@@ -10,7 +10,9 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 use skep_entry::{EntryInput, EntryProcess, Launch};
 use skep_netplan::Ns;
-use skep_types::dataplane::{DataPlane, IngressBackend, IngressPort, IngressView, OverlayEndpoint, Peer, ServiceView, SharedPart};
+use skep_types::dataplane::{
+    DataPlane, IngressBackend, IngressPort, IngressView, OverlayEndpoint, Peer, ServiceView, SharedPart,
+};
 use skep_types::edits::PlaneEdits;
 use skep_types::entry::{BackendProtocol, EntryView, Route, Rules};
 use skep_types::list::{Keyed, List};
@@ -62,7 +64,16 @@ fn backend(range: u8, n: u32) -> IngressBackend {
 
 fn route(name: &str, backends: List<IngressBackend>) -> Route {
     let [host, path, service] = [name, "/", name].map(str::to_owned);
-    Route { host, path, service, port: PORT, protocol: BackendProtocol::Http, redirects: true, rules: Rules::default(), backends }
+    Route {
+        host,
+        path,
+        service,
+        port: PORT,
+        protocol: BackendProtocol::Http,
+        redirects: true,
+        rules: Rules::default(),
+        backends,
+    }
 }
 
 fn service(name: &str, vip: Ipv4Addr, backends: List<Ipv4Addr>) -> ServiceView {
@@ -92,7 +103,11 @@ fn set_routed_task(plane: &mut DataPlane, n: u32, exists: bool) {
 fn set_overlay_task(plane: &mut DataPlane, n: u32, exists: bool) {
     let (addr, task_name) = (address([10, 0, 128, 0], n), format!("web.{n}.y"));
     plane.networks[0] = plane.networks[0].with(|view| {
-        set(&mut view.endpoints, OverlayEndpoint { addr, node: node(n), task_name, container: None, aliases: Vec::new() }, exists);
+        set(
+            &mut view.endpoints,
+            OverlayEndpoint { addr, node: node(n), task_name, container: None, aliases: Vec::new() },
+            exists,
+        );
         view.services.change(&WEB.to_owned(), |service| set(&mut service.backends, addr, exists));
     });
 }
@@ -104,7 +119,15 @@ fn set_service(plane: &mut DataPlane, n: u32, exists: bool) {
     plane.networks[0] = plane.networks[0].with(|view| set(&mut view.services, service, exists));
     change_routes(plane, |routes| set(routes, route(&name, backends.clone()), exists));
     let published = 10_000 + n as u16;
-    let port = IngressPort { protocol: Protocol::Tcp, published, target: PORT, backends, host_ip: None, prefer_local: false, counted: false };
+    let port = IngressPort {
+        protocol: Protocol::Tcp,
+        published,
+        target: PORT,
+        backends,
+        host_ip: None,
+        prefer_local: false,
+        counted: false,
+    };
     change_ingress(plane, |view| set(&mut view.ports, port, exists));
 }
 
@@ -146,8 +169,15 @@ impl Subject {
     }
 
     async fn apply(&self) -> Done<()> {
-        self.bed.host(1)?.manager()?.set_dataplane(NodeId(1), underlay(1), self.plane.clone()).await.map_err(|e| e.to_string())?;
-        self.entry.apply(self.plane.entry.as_deref().map(|view| EntryInput { view: view.clone(), files: Arc::default() })).await;
+        self.bed
+            .host(1)?
+            .manager()?
+            .set_dataplane(NodeId(1), underlay(1), self.plane.clone())
+            .await
+            .map_err(|e| e.to_string())?;
+        self.entry
+            .apply(self.plane.entry.as_deref().map(|view| EntryInput { view: view.clone(), files: Arc::default() }))
+            .await;
         let error = self.entry.error().await;
         if error.is_empty() { Ok(()) } else { Err(error) }
     }
@@ -191,10 +221,13 @@ impl Subject {
         for (task, host) in OWN_TASKS {
             self.namespaces.push(self.bed.task(host, task, false, Vec::new()).await?);
         }
-        println!("| Processor time of a host for {ROWS}, added / removed | Node | Published task | Task on an overlay | Task of a host name |");
+        println!(
+            "| Processor time of a host for {ROWS}, added / removed | Node | Published task | Task on an overlay | Task of a host name |"
+        );
         println!("|---|---|---|---|---|");
         for (nodes, tasks, services) in SIZES {
-            let columns: [(Change, u32); 4] = [(set_idle_node, 10), (set_published_task, tasks), (set_overlay_task, tasks), (set_routed_task, tasks)];
+            let columns: [(Change, u32); 4] =
+                [(set_idle_node, 10), (set_published_task, tasks), (set_overlay_task, tasks), (set_routed_task, tasks)];
             let others: [(Change, u32); 2] = [(set_node, nodes), (set_service, services)];
             for (change, count) in others.into_iter().chain(columns) {
                 (0..count).for_each(|n| change(&mut self.plane, n, true));

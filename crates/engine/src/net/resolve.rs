@@ -8,7 +8,7 @@ use skep_types::sharing::ContainerLink;
 use super::core::{Core, GWBRIDGE};
 use super::swarm_names::SwarmNames;
 use super::{Sandbox, SandboxEndpoint};
-use crate::dns::{DnsTable, read_dns, NetNames, Upstream};
+use crate::dns::{DnsTable, NetNames, Upstream, read_dns};
 
 impl Core {
     /// Updates the records of all resolvers.

@@ -57,7 +57,8 @@ impl SwarmNames {
             for change in services.changes(&view.services) {
                 match change {
                     (Some(old), Some(new)) if old.head() == new.head() => {
-                        side(old.backends.changes(&new.backends), is_present).for_each(|addr| self.set_backend(new, *addr, is_present));
+                        side(old.backends.changes(&new.backends), is_present)
+                            .for_each(|addr| self.set_backend(new, *addr, is_present));
                     }
                     (Some(old), _) if !is_present => self.remove_service(old),
                     (_, Some(new)) if is_present => self.add_service(new),
@@ -141,8 +142,8 @@ impl SwarmNames {
         let short = endpoint.container.as_ref().map(|id| id.chars().take(12).collect::<String>());
         for name in [&endpoint.task_name].into_iter().chain(&endpoint.aliases).chain(&short) {
             if self.is_reserved(name) {
- self.contested.insert(name.to_ascii_lowercase());
-} else {
+                self.contested.insert(name.to_ascii_lowercase());
+            } else {
                 self.set_name(name, endpoint.addr, is_present);
             }
         }

@@ -236,7 +236,7 @@ impl Entry {
 
     fn apply(&self) {
         self.server.serving.apply(self.view.clone(), &self.files);
-assert_eq!(self.server.serving.current().rejected, Vec::<String>::new());
+        assert_eq!(self.server.serving.current().rejected, Vec::<String>::new());
     }
 
     /// Removes all routes.

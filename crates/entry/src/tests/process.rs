@@ -88,7 +88,8 @@ pub(super) fn daemon(dir: &Path, version: &'static str, processes: &Arc<Processe
 
 pub(super) fn input(host: &str) -> EntryInput {
     let certificates = [EntryCertificate { names: vec![host.to_owned()], file: FileId(1) }].into();
-    let view = EntryView { routes: [route(host, "/", &[], BackendProtocol::Http)].into(), certificates, ..EntryView::default() };
+    let view =
+        EntryView { routes: [route(host, "/", &[], BackendProtocol::Http)].into(), certificates, ..EntryView::default() };
     EntryInput { view, files: Arc::default() }
 }
 

@@ -60,11 +60,18 @@ pub(super) fn tables<'a>(
 }
 
 /// Returns the number of packets that the rules of each chain have counted, or only those of one chain.
-pub(super) fn counts(socket: &mut Socket, family: Family, table: &str, only: Option<&str>) -> io::Result<BTreeMap<String, u64>> {
+pub(super) fn counts(
+    socket: &mut Socket,
+    family: Family,
+    table: &str,
+    only: Option<&str>,
+) -> io::Result<BTreeMap<String, u64>> {
     let select = |m: &mut Msg| {
- m.text(1, table);
- if let Some(chain) = only { m.text(2, chain); }
-};
+        m.text(1, table);
+        if let Some(chain) = only {
+            m.text(2, chain);
+        }
+    };
     let mut out = BTreeMap::new();
     for body in dump(socket, || request(GETRULE, family_number(family), select))? {
         let fields = attrs(&body, 4);

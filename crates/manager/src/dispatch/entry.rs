@@ -183,7 +183,8 @@ fn build(store: &Store, backends: &Backends) -> EntryView {
     for (name, certificate) in requested.into_iter().filter_map(|name| Some((name, served(store, name)?))) {
         names_by_file.entry(certificate.file).or_default().push(name.to_owned());
     }
-    view.certificates = by_file.into_iter().chain(names_by_file).map(|(file, names)| EntryCertificate { names, file }).collect();
+    view.certificates =
+        by_file.into_iter().chain(names_by_file).map(|(file, names)| EntryCertificate { names, file }).collect();
     if let Some(cluster) = store.cluster() {
         view.answers.push(own_answer(cluster.id));
         view.trusted_proxies.clone_from(&cluster.trusted_proxies);

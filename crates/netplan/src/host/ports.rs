@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use skep_types::dataplane::{IngressBackend, IngressPort, IngressView};
-use skep_types::list::{Keyed, List, optional_changes};
 use skep_types::entry::LocalBackends;
+use skep_types::list::{Keyed, List, optional_changes};
 use skep_types::spec::Protocol;
 
 use super::remote::RemoteEntries;
@@ -13,8 +13,8 @@ use crate::arrival;
 use crate::facts::{ContainerNetworks, Facts, SwarmMember, proto_number};
 use crate::nft::rule::{dnat, join, key, map};
 use crate::nft::{Chain, Datum, Elements, Expr, Field, LoadedProperty, Rule, Set, SetData, Table, Verdict, bytes};
-use crate::planner::{Slots, set};
 use crate::planner::spread::{self, Sizes, size_for};
+use crate::planner::{Slots, set};
 use crate::version::{IpVersion, octets};
 
 /// Start of the names of chains that count the new connections to a published TCP port, whose number follows.
@@ -77,7 +77,9 @@ impl PortMaps {
         for port in outdated.filter(|port| port.host_ip.is_none() || version == IpVersion::V4) {
             self.update_port(inputs, port, &here);
         }
-        table.chains.extend(self.sizes.used().map(|size| (spread_name(size), spread::chain(size, |limit| draw(limit, version)))));
+        table
+            .chains
+            .extend(self.sizes.used().map(|size| (spread_name(size), spread::chain(size, |limit| draw(limit, version)))));
         table.chains.extend(self.counters.clone());
         let any = Set::new(&[Field::Proto, Field::Port], SetData::Verdict).with(&self.any);
         let one = Set::new(&[field, Field::Proto, Field::Port], SetData::Verdict).with(&self.one);
@@ -110,7 +112,9 @@ impl PortMaps {
                     self.by_backend.remove(&backend.addr);
                 }
             }
-            if new.is_none() && let Some(mut targets) = self.targets.remove(&port.key()) {
+            if new.is_none()
+                && let Some(mut targets) = self.targets.remove(&port.key())
+            {
                 self.sizes.change(targets.slots.count(), 0);
                 targets.slots.clear(&mut self.backends);
                 self.set_verdict(port, 0, false);

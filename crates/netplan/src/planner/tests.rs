@@ -52,12 +52,17 @@ fn change(g: &mut Gen, plane: &mut DataPlane, other: DataPlane) {
         }
         6 => {
             // One port of several changes.
-            let (Some(view), Some(mut port)) = (&plane.ingress, other.ingress.and_then(|view| view.ports.first().cloned())) else { return };
+            let (Some(view), Some(mut port)) = (&plane.ingress, other.ingress.and_then(|view| view.ports.first().cloned()))
+            else {
+                return;
+            };
             port.published = 9000 + u16::from(g.byte(3));
             port.counted = g.below(3) == 0;
             port.host_ip = (g.below(3) == 0).then_some(Ipv4Addr::LOCALHOST);
             // An address is on the same node in all ports.
-            port.backends.change_each(|backend| *backend = *plane.ingress_backends().find(|b| b.addr == backend.addr).unwrap_or(backend));
+            port.backends.change_each(|backend| {
+                *backend = *plane.ingress_backends().find(|b| b.addr == backend.addr).unwrap_or(backend)
+            });
             plane.ingress = Some(view.with(|view| {
                 view.ports = view.ports.iter().filter(|other| other.published != port.published).cloned().collect();
                 view.ports.put(port);

@@ -9,7 +9,7 @@ use skep_types::net::Pairing;
 
 use crate::facts::Facts;
 use crate::nft::rule::{base, dnat, in_set, join, key, l4proto, map, vmap};
-use crate::nft::{Rule, ChainKind, Datum, Elements, Expr, Field, HookPoint, LoadedProperty, Set, SetData, Table, Verdict};
+use crate::nft::{ChainKind, Datum, Elements, Expr, Field, HookPoint, LoadedProperty, Rule, Set, SetData, Table, Verdict};
 use crate::planner::spread::{self, Sizes, size_for};
 use crate::planner::{Slots, set};
 use crate::version::{IpVersion, octets};

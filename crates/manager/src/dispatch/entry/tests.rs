@@ -207,7 +207,9 @@ fn forward_auth_reaches_only_ports_with_a_host_name() {
         named(4, "db", &[], &[]),
         named(6, "gate", &[], &[(hosts::HOST, "sso.test/gate"), port]),
     ]);
-    let route = |world: &mut World| world.view().routes.first().unwrap().rules.forward.clone().unwrap().route.map(|route| route.to_string());
+    let route = |world: &mut World| {
+        world.view().routes.first().unwrap().rules.forward.clone().unwrap().route.map(|route| route.to_string())
+    };
     for (stack, address, expected) in [
         ("shop", "http://auth:9091/", Ok("sso.test/shop/")),
         ("other", "http://sso_auth:9091/", Ok("sso.test/")),
