@@ -8,7 +8,6 @@ use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_types::Time;
-use skep_types::clock;
 use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL};
 use skep_types::control::ControlRequest;
 use skep_types::host::{ImageInfo, Removed};
@@ -176,7 +175,7 @@ mod tests {
     fn prune_filters_select_by_age_and_label() {
         let read = |text: &str| PruneFilter::read(Some(text), &[]);
         let labels: Labels = [("keep".to_owned(), "yes".to_owned())].into();
-        let now = clock::now();
+        let now = skep_types::clock::now();
         assert!(read("{}").expect("none").matches(now, &labels));
         assert!(!read(r#"{"until":["1h"]}"#).expect("valid").matches(now, &labels));
         assert!(read(r#"{"until":["1h"]}"#).expect("valid").matches(Time(1), &labels));

@@ -64,7 +64,7 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
         let names = Names::new(known, &nodes);
         let swarm = Swarm { nodes: &nodes, tasks: &shown(&others) };
         let service = service.map_or_else(|| json!({}), |s| services::shown(&s, &[], true));
-        let now = crate::time::now().0.into();
+        let now = clock::now().0.into();
         match shown(&own).as_slice() {
             [task_json] if task.is_some() => skep_explain::task(task_json, &service, swarm, &names, now).json(),
             own => skep_explain::service(&service, own, swarm, &names, now).json(),
