@@ -1,6 +1,6 @@
 //! `host ls`: all nodes with their versions and problems.
 
-use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt};
 use serde_json::{Value, json};
 use skep_cli::app::{App, Failure};
 use skep_cli::commands::why::full_disk;
@@ -14,6 +14,8 @@ use skep_own_api::swarm::Status;
 use super::health::{connection_faults, doctor};
 use super::{member, text};
 
+/// Max nodes that are asked at the same time. Each takes three connections.
+const PARALLEL: usize = 32;
 const TABLE: &str = "{{.Name}}\t{{.Address}}\t{{.Version}}\t{{.State}}\t{{.Role}}\t{{.Problems}}";
 const COLUMNS: &[Column] = &[
     ("ID", "ID"),
@@ -74,7 +76,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     nodes.sort_by(|a, b| natural::compare(member::name(a), member::name(b)));
     let status = app.unversioned().get_as("/skep/v1/swarm/status").await?;
     let expired = expired(&status);
-    let rows = join_all(nodes.iter().map(async |node| {
+    let rows = stream::iter(nodes.iter().map(async |node| {
         if node["Status"]["State"] != "ready" {
             return row(node, &expired, None, None, &Value::Null);
         }
@@ -84,7 +86,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
         let (version, info, report) = tokio::join!(get("/version"), get("/info"), doctor(app, Some(id)));
         row(node, &expired, Some(&version.map_err(|e| Failure::from(e).message)), Some(&report), &info.unwrap_or_default())
     }));
-    let list = List { table: TABLE, quiet: "{{.Name}}", columns: COLUMNS, rows: rows.await };
+    let list = List { table: TABLE, quiet: "{{.Name}}", columns: COLUMNS, rows: rows.buffered(PARALLEL).collect().await };
     list.show(matches.text_or_empty("format"), matches.on("quiet"))?;
     Ok(0)
 }
