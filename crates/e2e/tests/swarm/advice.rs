@@ -59,4 +59,25 @@ fn skep_names_services_at_risk_and_completes_errors() {
         let why = skep("why").ok();
         that(why.starts_with("none: 0 of 1 tasks running.") && why.contains("no-such-image"), why)
     });
+
+    // Explanations use small parts of the list of tasks.
+    let count = |path: &str| bed.api("manager", "GET", path, None).expect("a list").as_array().map(Vec::len);
+    let port = "--constraint node.hostname==manager -p mode=host,published=9000,target=80 busybox:1.28 sleep 100000";
+    let _ = skep(&format!("{create} --name first {port}")).ok();
+    let _ = bed.await_running("manager", "first", 1);
+    for number in 1..=20 {
+        let _ = skep(&format!("{create} --name rival{number} {port}")).ok();
+    }
+    wait("the first twenty problems", || {
+        let why = skep("why").ok();
+        that(why.contains("port 9000/tcp is used by first.1") && why.contains("services with problems: rival20."), why)
+    });
+    assert_eq!(["/tasks?only=exclusive", "/tasks?only=removed", "/nodes?down=1"].map(count), [1, 0, 0].map(Some));
+    assert_eq!(bed.refused("manager", "GET", "/tasks?only=some", None).0, 400);
+    let _ = skep("service create -d --no-resolve-image --stop-grace-period 1s --name slow busybox:1.28 sleep 100000").ok();
+    let _ = bed.await_running("manager", "slow", 1);
+    let _ = skep("service rm --wait slow").ok();
+    for host in ["manager", "worker1"] {
+        assert_eq!(bed.skep(host, &["ps", "-q", "--filter", "name=slow"]).ok(), "");
+    }
 }
