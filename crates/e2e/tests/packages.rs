@@ -45,10 +45,6 @@ fn packages_run_services_and_leave_nothing() {
     for host in ["node1", "node2"] {
         // The daemon inherits it. There is no registry.
         ok(&mut bed, host, "export DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1");
-        // The tables of iptables belong to the host. Skep adds `DOCKER-USER` to them, which outlives it.
-        if skep_testkit::program("iptables").is_some() {
-            ok(&mut bed, host, "nft add table ip filter && nft add table ip6 filter");
-        }
     }
     let before = ["node1", "node2"].map(|host| ok(&mut bed, host, TRACES));
 
