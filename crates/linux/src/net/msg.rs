@@ -9,6 +9,9 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, send, setsockopt, socket, sockopt,
 };
 use nix::sys::time::TimeVal;
+use rustix::buffer::spare_capacity;
+use rustix::io::retry_on_intr;
+use rustix::net::RecvFlags;
 
 pub(crate) const REQUEST: u16 = 1;
 pub(crate) const ACK: u16 = 4;
@@ -187,14 +190,10 @@ impl Socket {
     }
 
     fn receive(&self) -> io::Result<Vec<NetlinkMessage>> {
-        let mut buf = vec![0; RECEIVE];
-        let len = loop {
-            match recv(self.fd.as_raw_fd(), &mut buf, MsgFlags::empty()) {
-                Err(nix::errno::Errno::EINTR) => {}
-                other => break other?,
-            }
-        };
-        let mut rest = buf.get(..len).unwrap_or_default();
+        // The buffer is not cleared, because most answers have only a few bytes.
+        let mut buf = Vec::<u8>::with_capacity(RECEIVE);
+        retry_on_intr(|| rustix::net::recv(&self.fd, spare_capacity(&mut buf), RecvFlags::empty()))?;
+        let mut rest = &buf[..];
         let mut out = Vec::new();
         while rest.len() >= HEADER {
             let size = word(rest, 0) as usize;
