@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sched::CloneFlags;
@@ -67,7 +68,8 @@ pub(crate) struct Testbed {
 
 impl Testbed {
     pub(crate) fn new(tag: &str, hosts: u8) -> Self {
-        let prefix = format!("skep-t{tag}{}", std::process::id());
+        static COUNT: AtomicUsize = AtomicUsize::new(0);
+        let prefix = format!("skep-t{tag}{}x{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let dir = std::env::temp_dir().join(&prefix);
         let clean = Clean { prefix: prefix.clone(), hosts, dir: dir.clone() };
         ip(&format!("netns add {prefix}-u"));
