@@ -42,6 +42,8 @@ fn packages_run_services_and_leave_nothing() {
     }
     let mut bed = Testbed::new("packages", 2);
     ok(&mut bed, "node2", WITHOUT_DOCKER);
+    // Skep creates the chain DOCKER-USER on hosts that have this program, but never runs it.
+    ok(&mut bed, "node2", "[ -e /usr/sbin/iptables ] || touch /usr/sbin/iptables");
     for host in ["node1", "node2"] {
         // The daemon inherits it. There is no registry.
         ok(&mut bed, host, "export DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1");
@@ -80,6 +82,7 @@ fn packages_run_services_and_leave_nothing() {
     ok(&mut bed, "node2", "skep run --detach --volume data:/data skep/whoami && skep network create other");
 
     ok(&mut bed, "node2", "skep playground up --hosts 1 --no-service");
+    ok(&mut bed, "node2", "nft list chain ip filter DOCKER-USER");
     let removed = ok(&mut bed, "node2", "skep uninstall --force");
     assert!(removed.contains("Left the swarm") && removed.contains("Skep is uninstalled"), "{removed}");
     ok(&mut bed, "node1", "skep uninstall --force && dpkg --purge skep");
