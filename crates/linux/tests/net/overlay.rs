@@ -143,4 +143,12 @@ async fn large_service_gets_all_flows_and_a_removed_backend_loses_only_its_own()
     host.manager().set_dataplane(node(1), underlay(1), plane(1, &tasks, &backends[1..])).await.unwrap();
     counts[0] = 0;
     assert_eq!(flows(), counts);
+
+    // A connection that was never answered goes, too.
+    assert!(host.tcp(&client, &format!("{VIP}:80")).is_err());
+    let chosen = flows().iter().zip(&counts).position(|(now, before)| now > before).unwrap();
+    let others: Vec<u8> = backends[1..].iter().copied().filter(|n| *n != backends[chosen]).collect();
+    host.manager().set_dataplane(node(1), underlay(1), plane(1, &tasks, &others)).await.unwrap();
+    counts[chosen] = 0;
+    assert_eq!(flows(), counts);
 }
