@@ -17,6 +17,8 @@ const CONTROLS = new Set(["button", "link", "textbox", "searchbox", "combobox", 
 export const LIMIT = 120_000;
 /** The browser ends requests when an interface appears on this machine or goes. Other tests create many. */
 const INTERRUPTED = /net::ERR_NETWORK_CHANGED/;
+/** Milliseconds between attempts to open a page, so that they do not keep interrupting each other. */
+const PAUSE = 500;
 
 let browser;
 const opened = new Set();
@@ -53,9 +55,10 @@ export async function visit(page, url) {
   for (let load = () => page.goto(url); load; load = again) {
     again = undefined;
     await load().catch((error) => {
-      // The browser's error page for an interrupted attempt can arrive during the next one.
-      if (!INTERRUPTED.test(error.message) && !/another navigation to "chrome-error:/.test(error.message)) throw error;
-      again = () => page.goto(url);
+      // The browser's error page for an interrupted attempt can arrive during the next one, and so can the attempt itself.
+      const isLate = ["chrome-error:", `${url}"`].some((target) => error.message.includes(`another navigation to "${target}`));
+      if (!INTERRUPTED.test(error.message) && !isLate) throw error;
+      again = () => page.waitForTimeout(PAUSE).then(() => page.goto(url));
     });
   }
   page.off("requestfailed", failed);
