@@ -12,8 +12,8 @@ use super::views::{Concerned, Views};
 use super::{assignments, entry, progress};
 use crate::tables::TableUpdate;
 
-/// If an update has news for more nodes than this, new tasks wait for the next heartbeats. That spreads the work, and a node gets several
-/// tasks in one message. Wake-ups would otherwise cost more than the tasks themselves.
+/// If an update has news for more nodes than this, new tasks wait for the next heartbeats. Otherwise, raft and requests would queue behind
+/// all the sessions that are woken together.
 const MANY_NODES: usize = 250;
 
 /// The changes for one node since its session last read them. The data plane, the role, the certificates and the list of managers are
