@@ -474,3 +474,35 @@ fn concurrent_clients_and_killed_daemons_leave_every_container_as_requested() {
     }
     await_clean(&bed);
 }
+
+#[test]
+fn spawner_is_replaced_when_killed_and_ends_with_its_daemon() {
+    let Some(bed) = Testbed::with_busybox() else { return };
+    let d = |args: &[&str]| bed.docker("manager", args).ok();
+    let read = |pid: &str, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+    let parent = |pid: &str| read(pid, "stat").split(' ').nth(3).expect("a process").to_owned();
+    let run = |name: &str| {
+        d(&["run", "-d", "--name", name, "busybox", "sleep", "1000"]);
+        let shim = parent(&d(&["inspect", "-f", "{{.State.Pid}}", name]));
+        let mut all = skep_linux::host::processes_in(&netns_path(&bed.playground.place, "manager"))
+            .into_iter()
+            .map(|pid| pid.to_string());
+        let spawner = all.find(|pid| read(pid, "comm") == "skep-spawner\n").expect("a spawner");
+        let stack = |pid: &str| read(pid, "stat").split(' ').nth(27).map(str::to_owned);
+        assert_eq!(stack(&shim), stack(&spawner), "the shim is a fork");
+        spawner
+    };
+    let kill = |pid: &str, spawner: &str| {
+        skep_linux::host::kill_all(&[pid.parse().expect("a process")]);
+        wait("the spawner to end", || {
+            let stat = read(spawner, "stat");
+            that(stat.is_empty() || stat.contains(") Z "), stat)
+        });
+    };
+    let first = run("one");
+    assert_eq!(run("two"), first);
+    kill(&first, &first);
+    let second = run("three");
+    assert_eq!(d(&["exec", "one", "echo", "works"]), "works");
+    kill(&parent(&second), &second);
+}

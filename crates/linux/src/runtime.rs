@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,9 +17,10 @@ use skep_types::metrics::ResourceCounters;
 use skep_types::sync::lock;
 use skep_types::usage::{LoadCounters, Process, TcpCounters, Usage};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::process::ChildStdin;
+use tokio::net::unix::pipe;
 
 use crate::disk_writes::WatchedDisk;
+use crate::shim::spawner::{SpawnRequest, Spawner};
 use crate::{apparmor, bpf, cgroup, clock, counters, limits, processes, seccomp, usage, userns};
 
 /// Max length in bytes of the line in which a shim reports its start.
@@ -36,6 +37,7 @@ pub struct LinuxRuntime {
     /// Files of compiled filters by capability set.
     filters: Mutex<BTreeMap<BTreeSet<String>, PathBuf>>,
     facts: HostFacts,
+    spawner: Arc<Spawner>,
 }
 
 impl LinuxRuntime {
@@ -45,7 +47,7 @@ impl LinuxRuntime {
     /// The exec root cannot be created.
     pub fn new(exec_root: &Path) -> std::io::Result<Self> {
         std::fs::create_dir_all(exec_root.join("seccomp"))?;
-        Ok(Self { exec_root: exec_root.to_owned(), filters: Mutex::default(), facts: facts() })
+        Ok(Self { exec_root: exec_root.to_owned(), filters: Mutex::default(), facts: facts(), spawner: Arc::default() })
     }
 
     /// Stores a compiled filter where shims find it. The file is named after its content, because containers of an
@@ -87,7 +89,7 @@ fn kernel_number(name: &str) -> Option<u64> {
 }
 
 /// Sends a container's files to its shim, each after its length.
-async fn send_files(mut shim: ChildStdin, files: &[Bytes]) -> std::io::Result<()> {
+async fn send_files(mut shim: pipe::Sender, files: &[Bytes]) -> std::io::Result<()> {
     for f in files {
         let length = u32::try_from(f.0.len()).map_err(std::io::Error::other)?;
         shim.write_all(&length.to_le_bytes()).await?;
@@ -100,29 +102,16 @@ async fn send_files(mut shim: ChildStdin, files: &[Bytes]) -> std::io::Result<()
 impl Runtime for LinuxRuntime {
     async fn launch(&self, bundle: &Path, files: &[Bytes]) -> std::io::Result<Launch> {
         let errors = std::fs::File::create(bundle.join("shim.err"))?;
-        let mut child = tokio::process::Command::new("/proc/self/exe")
-            .arg("shim")
-            .arg(bundle)
-            .env_clear()
-            .envs(crate::environment::libraries())
-            // The allocator would keep small pieces of freed memory, and with them most pages of the shim's heap.
-            .env("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0")
-            .current_dir("/")
-            .stdin(if files.is_empty() { Stdio::null() } else { Stdio::piped() })
-            .stdout(Stdio::piped())
-            .stderr(errors)
-            .spawn()?;
+        let ((stdin, input), (output, stdout)) = (std::io::pipe()?, std::io::pipe()?);
+        let (input, output) = (pipe::Sender::from_owned_fd(input.into())?, pipe::Receiver::from_owned_fd(output.into())?);
+        let request = SpawnRequest { bundle: bundle.to_owned(), streams: [stdin.into(), stdout.into(), errors.into()] };
+        let spawner = Arc::clone(&self.spawner);
+        tokio::task::spawn_blocking(move || spawner.spawn(&request)).await??;
         let mut line = Vec::new();
-        let stdin = child.stdin.take();
         let read = async {
-            if let Some(stdin) = stdin {
-                // A shim that does not read them reports the reason on its standard output.
-                let _ = send_files(stdin, files).await;
-            }
-            if let Some(out) = child.stdout.take() {
-                BufReader::new(out.take(MAX_LAUNCH)).read_until(b'\n', &mut line).await?;
-            }
-            child.wait().await
+            // A shim that does not read them reports the reason on its standard output.
+            let _ = send_files(input, files).await;
+            BufReader::new(output.take(MAX_LAUNCH)).read_until(b'\n', &mut line).await
         };
         match tokio::time::timeout(LAUNCH_LIMIT, read).await {
             Ok(done) => done.map(drop)?,

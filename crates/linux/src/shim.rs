@@ -26,6 +26,7 @@ mod revive;
 mod rootfs;
 mod server;
 mod session;
+pub mod spawner;
 mod targets;
 mod trees;
 mod ulimits;
@@ -106,9 +107,8 @@ impl ShimStartError {
 /// Runs the shim of a bundle directory. The calling process returns at once, and a child of it continues.
 ///
 /// Prints one line of [`Launch`] on standard output. Returns the exit code of the process.
-#[must_use]
 #[allow(unsafe_code)]
-pub fn main(bundle: &Path) -> i32 {
+fn detach_and_run(bundle: &Path) -> i32 {
     // SAFETY: the process has one thread, so the child may run any code.
     match unsafe { nix::unistd::fork() } {
         Ok(nix::unistd::ForkResult::Parent { .. }) => return 0,
@@ -128,7 +128,7 @@ pub fn main(bundle: &Path) -> i32 {
 }
 
 fn run(bundle: &Path) -> Result<(), ShimStartError> {
-    // Otherwise `ps` shows the name `exe`. A failure has no other effect.
+    // Otherwise `ps` shows the spawner's name. A failure has no other effect.
     let _ = nix::sys::prctl::set_name(c"skep-shim");
     nix::unistd::setsid().map_err(|e| ShimError::new("start a session", e))?;
     let path = bundle.join(CONFIG_FILE);

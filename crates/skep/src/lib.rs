@@ -24,7 +24,7 @@ pub fn main(is_static: bool) -> ExitCode {
     let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
     // The shim and its helpers come first: they must stay small and run before any thread is started.
     match args.get(1).map(String::as_str) {
-        Some("shim") => return hidden(args.get(2), skep_linux::shim::main),
+        Some("spawner") => return ExitCode::from(u8::from(skep_linux::shim::spawner::main() != 0)),
         Some("shim-exec") => return hidden(args.get(2), skep_linux::shim::exec_main),
         Some("wireguard") => return ExitCode::from(u8::from(skep_linux::wireguard::main(&args[2..]) != 0)),
         Some("container-files") => return ExitCode::from(u8::from(skep_linux::reach::main() != 0)),
