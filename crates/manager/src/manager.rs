@@ -381,7 +381,7 @@ impl Manager {
         }
         let call = crate::client::call(&self.shared.store(), request, client, &self.shared.hostname());
         match self.shared.call(call).await? {
-            ControlAnswer::Response(r) => Ok(*r),
+            ControlAnswer::Response(r) => Ok(crate::control::lists::with_node_tasks(&self.shared, *r)),
             ControlAnswer::Error(e) => Err(e),
             _ => Err(rpc(Code::Internal, "unexpected answer from the leader")),
         }

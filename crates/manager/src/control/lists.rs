@@ -9,7 +9,7 @@ use skep_types::control::{
     ControlResponse, ManagerHealth, NodeTasks, NodeView, ServiceTaskCounts, TaskSelection, TaskSubset, TaskView,
 };
 use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
-use skep_types::{ServiceId, TaskId, Time};
+use skep_types::{NodeId, ServiceId, TaskId, Time};
 use skep_wire::NodeHealth;
 
 use crate::ingress;
@@ -56,9 +56,24 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
         Arc::make_mut(&mut node).message =
             format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
     }
-    let reserved = store.load(n.id);
-    let tasks = Some(NodeTasks { running: store.running_on(n.id), nano_cpus: reserved.nano_cpus, memory: reserved.memory });
+    let tasks = Some(node_tasks(store, n.id));
     NodeView { node, tasks, health: if n.manager.is_some() { health.managers.get(&n.id).copied() } else { None } }
+}
+
+fn node_tasks(store: &Store, node: NodeId) -> NodeTasks {
+    let reserved = store.load(node);
+    NodeTasks { running: store.running_on(node), nano_cpus: reserved.nano_cpus, memory: reserved.memory }
+}
+
+/// Adds the sums over the tasks of each node, which a leader of an earlier release leaves out.
+pub(crate) fn with_node_tasks(shared: &Shared, mut response: ControlResponse) -> ControlResponse {
+    if let ControlResponse::Nodes(views) = &mut response {
+        let store = shared.store();
+        for view in views {
+            view.tasks.get_or_insert_with(|| node_tasks(&store, view.node.id));
+        }
+    }
+    response
 }
 
 /// The message of a node whose disk is full.
