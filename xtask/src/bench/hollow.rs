@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 use super::plan::ALLOCATOR;
 use super::table;
 use crate::sim;
-use crate::test::{BuildProfile, build, build_binary};
+use crate::test::{BuildProfile, build_binary};
 use crate::turn::Turn;
 use crate::workspace::Workspace;
 
@@ -17,7 +17,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let (mut command, _turn) = if words.contains(&REAL_HOSTS) {
         let workspace = Workspace::read()?;
         let mut guests = Command::new(build_binary(&workspace, "skep-e2e", "guests", BuildProfile::Debug)?);
-        guests.arg(&hollow).env("SKEP_BIN", build(&workspace, "skep", BuildProfile::Debug)?);
+        guests.arg(&hollow).env("SKEP_BIN", super::program(&workspace, BuildProfile::Release)?);
         (guests, Some(Turn::take()?))
     } else {
         (Command::new(&hollow), None)
