@@ -119,7 +119,10 @@ fn two_daemons_serve_their_containers_in_one_network_namespace() {
     let first = |args: &[String]| bed.docker("manager", &args.iter().map(String::as_str).collect::<Vec<_>>());
     let _ = first(&server("one", 8001, "first")).ok();
     responds(&address, 8001, "first");
-    let before = within(&bed, "ip -o addr show docker0").ok();
+    let before = wait("the kernel to confirm the bridge's addresses", || {
+        let addresses = within(&bed, "ip -o addr show docker0").ok();
+        that(addresses.contains("inet6") && !addresses.contains("tentative"), &addresses).map(|()| addresses)
+    });
 
     let mut second = Second::start(&bed);
     let _ = second.docker(&format!("load -qi {}", archive.display())).ok();
