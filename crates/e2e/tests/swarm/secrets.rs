@@ -68,6 +68,9 @@ fn secrets_in_tasks(client: Client) {
     let _ = d(&service).ok();
     bed.await_running("manager", "client", 1);
     let container = bed.d("worker1", "ps -q").ok();
+    // The refusal leaves the container running.
+    let restart = bed.docker("worker1", &["restart", &container]);
+    assert!(restart.code != 0 && restart.err.contains("only its swarm can start it"), "{restart:?}");
     let run = |command: &[&str]| bed.docker("worker1", &[&["exec", container.as_str()], command].concat());
     assert_eq!(run(&["cat", "/run/secrets/pw"]).ok(), CANARY);
     assert_eq!(run(&["cat", "/etc/deep/key"]).ok(), CANARY);

@@ -74,6 +74,18 @@ impl CreatedContainer {
     }
 }
 
+/// Checks that a start brings the contents of the container's secrets and configs.
+pub(super) fn require_files(record: &ContainerRecord, files: &[Bytes]) -> Result<()> {
+    if record.files.len() == files.len() {
+        return Ok(());
+    }
+    let id = &record.info.id;
+    Err(conflict(format!(
+        "container {id} has secrets or configs, which this host does not keep: only its swarm can start it. \
+         Use service update --force"
+    )))
+}
+
 impl Engine {
     /// Starts a container.
     ///
@@ -104,13 +116,7 @@ impl Engine {
     ) -> std::result::Result<CreatedContainer, StartError> {
         let operation = Arc::clone(&container.ops).lock_owned().await;
         let mut record = container.record();
-        if record.files.len() != files.len() {
-            return Err(conflict(format!(
-                "container {} has secrets or configs, which this host does not keep: only its swarm can start it",
-                container.id
-            ))
-            .into());
-        }
+        require_files(&record, files)?;
         let restarts = record.info.state == ContainerState::Restarting;
         let lender = self.lender(container, &record)?;
         record.info.ids = self.assign_ids(container, &record.info.host)?;

@@ -11,6 +11,7 @@ use skep_units::signal;
 use super::Container;
 use super::attach::call_shim;
 use super::driver::DriverOperation;
+use super::launch::require_files;
 use super::lifecycle::{Ending, Request, SIGKILL};
 use crate::Engine;
 use crate::error::{Code, Result, conflict, internal, invalid};
@@ -99,6 +100,7 @@ impl Engine {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let container = self.find(target)?;
+            require_files(&container.record(), &[])?;
             self.change(&container, Request::Restart(container.ending(timeout, signal, &self.stop_timeout)?)).await
         })
     }
