@@ -50,7 +50,7 @@ pub(crate) fn service(store: &Store, target: &str) -> Result<Arc<Service>, Contr
     find("service", target, by_id, store.service_by_name(target), |ids| store.services_in(ids))
 }
 
-/// Finds a task. Several tasks of a slot share its name.
+/// Finds a task. The tasks of a slot share a name, which stands for the one that should run.
 pub(crate) fn task(store: &Store, target: &str) -> Result<Arc<Task>, ControlError> {
     let by_id = target.parse().ok().and_then(|id| store.task(id));
     find("task", target, by_id, named_tasks(store, target), |ids| store.tasks_in(ids))
@@ -69,6 +69,9 @@ fn named_tasks<'a>(store: &'a Store, name: &str) -> Vec<&'a Arc<Task>> {
             _ => Vec::new(),
         };
         tasks.retain(|task| task.name() == name);
+        if tasks.iter().any(|task| task.is_desired()) {
+            tasks.retain(|task| task.is_desired());
+        }
         tasks
     };
     let found = store.service_by_name(service).map(|service| of_service(service.id)).unwrap_or_default();
@@ -95,7 +98,7 @@ mod tests {
     use proptest::test_runner::RngSeed;
     use skep_state::{Op, Transaction};
     use skep_types::file::FileSpec;
-    use skep_types::object::Meta;
+    use skep_types::object::{Meta, TaskState};
     use skep_types::spec::{Availability, Labels, NetworkSpec, Role, ServiceMode, ServiceSpec};
     use skep_types::{FileId, NetworkId, NodeId, TaskId, Time};
 
@@ -160,6 +163,16 @@ mod tests {
                 prop_assert_eq!(task(&store, &target).map(|t| t.id).map_err(|e| e.message), expected);
             }
         }
+    }
+
+    #[test]
+    fn name_of_a_slot_finds_its_current_task() {
+        let put =
+            |(id, desired)| Op::PutTask(Box::new(Task { slot: 1, desired, ..Task::new(TaskId(id), ServiceId(1), "web") }));
+        let tasks = [(71, TaskState::Shutdown), (72, TaskState::Running), (73, TaskState::Shutdown)];
+        let mut store = store();
+        store.apply(2, &Transaction::new(Time(0), vec![], tasks.map(put).into())).unwrap();
+        assert_eq!(task(&store, "web.1").unwrap().id, TaskId(72));
     }
 
     #[test]
