@@ -50,6 +50,7 @@ pub(super) fn table(status: &Status) -> String {
     for manager in &status.managers {
         let status = match (manager.leader, manager.voter, manager.reachable) {
             (true, ..) => "Leader",
+            (_, false, Some(false)) if manager.observer => "Observer, unreachable",
             (_, _, Some(false)) => "Unreachable",
             (_, false, _) if manager.observer => "Observer",
             (_, false, _) => "Learning",
