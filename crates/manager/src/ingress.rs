@@ -1,4 +1,4 @@
-//! Reports nodes that have no address on the ingress network because all of its addresses are in use. Other nodes cannot reach
+//! Reports nodes that have no address on the ingress network because it is full or missing. Other nodes cannot reach
 //! their tasks over overlay networks.
 
 use std::collections::BTreeSet;
@@ -30,6 +30,13 @@ pub(crate) fn message(node: &Node, full: &Network) -> Option<String> {
     })
 }
 
+/// The message of all nodes while the swarm has networks, but no ingress network.
+pub(crate) fn missing(store: &Store) -> Option<String> {
+    let text = "the swarm has no ingress network: overlay networks do not reach other nodes; run \
+                'network create --driver overlay --ingress ingress'";
+    (store.ingress().is_none() && store.networks().next().is_some()).then(|| text.to_owned())
+}
+
 /// Logs each node without an address once.
 pub(crate) async fn run(shared: &Arc<Shared>) {
     let mut known: BTreeSet<NodeId> = BTreeSet::new();
@@ -58,7 +65,7 @@ mod tests {
     use skep_types::{NetworkId, Time};
 
     #[test]
-    fn node_without_ingress_address_is_reported_if_network_is_full() {
+    fn node_without_ingress_address_is_reported_if_network_is_full_or_missing() {
         let spec = NetworkSpec { name: "ingress".into(), ingress: true, ..NetworkSpec::default() };
         let (subnet, gateway) = ("10.0.0.0/30".parse().unwrap(), "10.0.0.1".parse().unwrap());
         let network = Network { id: NetworkId(1), meta: Meta::default(), spec, subnet, gateway, vni: 4096, v6: None };
@@ -74,5 +81,11 @@ mod tests {
         let full = full_network(&store).unwrap();
         assert_eq!(message(&first, full), None);
         assert!(message(&node(2), full).unwrap().starts_with("no free address on the ingress network (10.0.0.0/30)"));
+
+        let other = Network { id: NetworkId(2), spec: NetworkSpec::default(), ..Network::clone(full) };
+        write(&mut store, vec![Op::PutNode(Box::new(node(1))), Op::DeleteNetwork(NetworkId(1))]);
+        assert_eq!(missing(&store), None, "no network needs it");
+        write(&mut store, vec![Op::PutNetwork(Box::new(other))]);
+        assert!(missing(&store).unwrap().starts_with("the swarm has no ingress network"));
     }
 }

@@ -218,7 +218,8 @@ async fn inspect_networks(app: &App, matches: &Matches) -> Result<u8, Failure> {
 /// Warning of Docker's client before it removes the ingress network, on which all published ports of services depend.
 const INGRESS_WARNING: &str = "WARNING! Before removing the routing-mesh network, make sure all the nodes in your swarm run the \
                                same docker engine version. Otherwise, removal may not be effective and functionality of newly \
-                               create ingress networks will be impaired.";
+                               create ingress networks will be impaired. Until you create a new one, overlay networks do not \
+                               reach other nodes.";
 
 async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
     remove(app, matches, |warning| confirm(false, warning)).await

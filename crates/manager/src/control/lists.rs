@@ -47,7 +47,8 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
         Arc::make_mut(&mut node).state = NodeState::Unknown;
     }
     if node.state == NodeState::Ready
-        && let Some(message) = full.and_then(|full| ingress::message(n, full)).or_else(|| full_disk(n))
+        && let Some(message) =
+            full.and_then(|full| ingress::message(n, full)).or_else(|| full_disk(n)).or_else(|| ingress::missing(store))
     {
         Arc::make_mut(&mut node).message = message;
     }

@@ -180,6 +180,14 @@ fn require_unused(store: &Store, n: &Network) -> Result<(), ControlError> {
         let text = format!("ingress network cannot be removed because service {} depends on it", x.id);
         return Err(rpc(Code::FailedPrecondition, text));
     }
+    if n.spec.ingress
+        && let Some((name, service)) = store.hosts().next()
+    {
+        let host = &name.host;
+        let text =
+            format!("ingress network cannot be removed because service {service} depends on it for the host name {host}");
+        return Err(rpc(Code::FailedPrecondition, text));
+    }
     // Tasks of a deleted service are about to be stopped.
     let live = |t: &skep_types::object::Task| {
         t.is_desired() && t.status.state <= TaskState::Running && store.service(t.service).is_some()
