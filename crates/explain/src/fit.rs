@@ -13,6 +13,9 @@ use skep_types::spec::{
 use crate::many::grouped;
 use crate::{Names, Swarm, has_ended, name, text};
 
+/// If constraints exclude more nodes, these are only counted. They would hide the nodes that lack only room.
+const MAX_EXCLUDED: usize = 5;
+
 /// Returns a line for each shortcoming, with the nodes that have it.
 pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Vec<String> {
     let own = text(task, "/NodeID");
@@ -30,8 +33,15 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
         }
         tasks
     };
-    let lacks = nodes.map(|n| (names.node(text(n, "/ID")), needs.lacks(&node(n), &occupants(n))));
-    by_reason(lacks).into_iter().map(|line| format!("    {line}")).collect()
+    let constraints = spec(task).placement.constraints;
+    let (mut shown, mut excluded): (Vec<_>, Vec<_>) =
+        nodes.map(|n| (n, node(n))).partition(|(_, node)| skep_plan::constraint::fits_all(&constraints, node));
+    if shown.is_empty() || excluded.len() <= MAX_EXCLUDED {
+        shown.append(&mut excluded);
+    }
+    let lacks = shown.iter().map(|(n, node)| (names.node(text(n, "/ID")), needs.lacks(node, &occupants(n))));
+    let others = (!excluded.is_empty()).then(|| format!("{} other nodes do not meet the constraints", excluded.len()));
+    by_reason(lacks).into_iter().chain(others).map(|line| format!("    {line}")).collect()
 }
 
 /// Returns the number of nodes that meet the constraints of a service's spec.
@@ -251,6 +261,11 @@ mod tests {
             "    c: needs 3 GiB of memory, 1 GiB of 4 GiB not reserved",
         ];
         assert_eq!(lines, expected);
+
+        let many: Vec<Value> =
+            (0..20).map(|i| node(&format!("a{i}"), 4, json!({"disk": i.to_string()}))).chain(nodes.clone()).collect();
+        let lines = shortcomings(&waits, &json!({}), Swarm { nodes: &many, ..swarm }, &Names::default());
+        assert_eq!(lines, [expected[2], "    22 other nodes do not meet the constraints"]);
     }
 
     #[test]
