@@ -5,7 +5,6 @@ pub mod order;
 mod rules;
 pub mod traefik;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -204,12 +203,14 @@ pub fn used_files(spec: &ServiceSpec) -> impl Iterator<Item = (FileKind, &str)> 
 
 /// Returns the host names of a requested spec, in groups with the same options. Only Traefik's labels can result in several groups. For a
 /// stored service, the tables have the result.
-#[must_use]
-pub fn of(spec: &ServiceSpec) -> Cow<'_, [HostOptions]> {
+///
+/// # Errors
+/// Returns a text that names the first invalid option.
+pub fn of(spec: &ServiceSpec) -> Result<Vec<HostOptions>, String> {
     if !spec.labels.contains_key(HOST) {
-        return Cow::Borrowed(&spec.traefik);
+        return Ok(spec.traefik.clone());
     }
-    Cow::Owned(read(&spec.labels).ok().flatten().into_iter().collect())
+    read(&spec.labels).map(Vec::from_iter)
 }
 
 /// Returns the ports at which entries reach the tasks of a service. Empty if the service has no host name.

@@ -148,7 +148,8 @@ pub fn returns_after_drain(node: &Labels) -> bool {
 pub fn volume_wait(service: &Labels) -> Option<Duration> {
     match value(service, VOLUME_WAIT).as_deref() {
         Some("forever") => None,
-        Some(text) => Some(skep_units::duration::parse_positive(text).unwrap_or(DEFAULT_VOLUME_WAIT)),
+        // A stored value that this release cannot read must not start a task with empty volumes.
+        Some(text) => skep_units::duration::parse_positive(text).ok(),
         // A standby or a backup shows that the files matter.
         None if standby::is_requested(service) || service.contains_key(backup::BACKUP) => None,
         None => Some(DEFAULT_VOLUME_WAIT),
@@ -372,6 +373,7 @@ mod tests {
             assert_eq!((check_service(&labels), volume_wait(&labels)), (Ok(()), expected), "{text}");
         }
         for bad in ["", "-1s", "5", "never", "1y"] {
+            assert_eq!(volume_wait(&one(VOLUME_WAIT, bad)), None, "{bad}");
             let refused = check_service(&one(VOLUME_WAIT, bad)).expect_err(bad);
             let expected = format!("label skep.volume.wait={bad}: the value must be a duration such as 10m, 0 or forever");
             assert_eq!(refused, expected);

@@ -72,10 +72,7 @@ impl ServiceOptions {
             Cow::Owned(labels) => Cow::Owned(ServiceSpec { labels, ..spec.clone() }),
         };
         Self {
-            hosts: match spec.labels.contains_key(hosts::HOST) {
-                true => hosts::read(&spec.labels).map(Vec::from_iter),
-                false => Ok(spec.traefik.clone()),
-            },
+            hosts: hosts::of(spec),
             schedule: Schedule::read(spec),
             scale: Scale::read(spec),
             backup: Backup::read(spec),

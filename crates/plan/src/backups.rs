@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::ServiceOptions;
 use skep_options::backup::{BACKUP, Backup};
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
@@ -73,12 +72,20 @@ fn options(labels: &Labels) -> impl Iterator<Item = (&String, &String)> {
 }
 
 /// Sets the state of a service that was created or has a new spec. `zone` contains the changes of its time zone.
-pub fn revise(settings: Option<&Backup>, old: Option<&Service>, service: &mut Service, zone: Vec<OffsetChange>, now: Time) {
+/// `store` has the service as it was before an update.
+pub fn revise(
+    store: &Store,
+    settings: Option<&Backup>,
+    old: Option<&Service>,
+    service: &mut Service,
+    zone: Vec<OffsetChange>,
+    now: Time,
+) {
     let Some(settings) = settings else {
         service.backup = None;
         return;
     };
-    let known = old.and_then(|old| Some((ServiceOptions::parse(&old.spec).backup.ok()??, old.backup.as_deref()?.clone())));
+    let known = old.and_then(|old| Some((store.options(old.id).backup()?, old.backup.as_deref()?.clone())));
     let mut state = match known {
         // Another target has no backups yet. Attempts for the previous one end.
         Some((known, state)) if (&known.to, &known.dump) == (&settings.to, &settings.dump) => state,
@@ -99,6 +106,14 @@ pub fn revise(settings: Option<&Backup>, old: Option<&Service>, service: &mut Se
         state.items.values_mut().for_each(|item| item.unchanged = None);
     }
     service.backup = Some(Box::new(state));
+}
+
+/// Sets the state of a service that the planner returns to its previous spec. The planner has no database of time zones, so the leader
+/// adds the changes of another zone with its next check of all zones.
+pub(crate) fn roll_back(store: &Store, settings: Option<&Backup>, updated: &Service, service: &mut Service, now: Time) {
+    let has_same_zone = store.options(updated.id).backup().and_then(Backup::zone) == settings.and_then(Backup::zone);
+    let zone = updated.backup.as_ref().filter(|_| has_same_zone).map(|state| state.zone.clone()).unwrap_or_default();
+    revise(store, settings, Some(updated), service, zone, now);
 }
 
 /// Replaces the changes of a service's time zone. Returns `None` if they are the same.

@@ -15,8 +15,8 @@ mod tests;
 
 use std::time::Duration;
 
+use skep_options::SCALE_MODE;
 use skep_options::scale::{Metric, Scale};
-use skep_options::{SCALE_MODE, ServiceOptions};
 use skep_state::Store;
 use skep_types::load::{LoadReadings, TaskLoad};
 use skep_types::object::{Service, Task, TaskState};
@@ -41,7 +41,8 @@ const MAX_AGE: Duration = Duration::from_secs(45);
 ///
 /// Load determines the number from then on: a spec that is submitted later, for example in a stack file, does not change it. The only
 /// exceptions are 0, which stops the service together with its autoscaling, and the number with which it is started again.
-pub fn revise(settings: Option<&Scale>, old: Option<&Service>, service: &mut Service, is_rollback: bool) {
+/// `store` has the service as it was before an update.
+pub fn revise(store: &Store, settings: Option<&Scale>, old: Option<&Service>, service: &mut Service, is_rollback: bool) {
     let ServiceMode::Replicated { replicas: requested } = service.spec.mode else {
         service.scale = None;
         return;
@@ -66,7 +67,7 @@ pub fn revise(settings: Option<&Scale>, old: Option<&Service>, service: &mut Ser
     let number = if is_scaled { number.clamp(settings.min, settings.max) } else { number };
     service.spec.mode = ServiceMode::Replicated { replicas: number };
     let mut status = service.scale.take().unwrap_or_else(|| Box::new(ScaleStatus::new(settings.hold)));
-    let former = old.and_then(|old| ServiceOptions::parse(&old.spec).scale().cloned());
+    let former = old.and_then(|old| store.options(old.id).scale());
     let has_same_rule = former.is_some_and(|former| former.targets == settings.targets && former.source == settings.source);
     if current != Some(number) || settings.is_watching || !has_same_rule {
         // Nothing is known yet about the new number, or about what the new targets need.

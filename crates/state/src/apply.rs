@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use skep_options::ServiceOptions;
 use skep_options::hosts;
 use skep_types::alert::Alerts;
 use skep_types::control::newer;
@@ -180,11 +181,12 @@ impl Store {
         service.meta = stamp(old.as_ref().map(|o| o.meta), version, time);
         let services = &self.services;
         let name_of = |id| services.get(&id).map(|s| s.spec.name.clone()).unwrap_or_default();
-        self.index.check_service(&service, name_of)?;
+        let options = ServiceOptions::parse(&service.spec);
+        self.index.check_service(&service, &options, name_of)?;
         if let Some(old) = &old {
             self.index.remove_service(old);
         }
-        self.index.add_service(&service);
+        self.index.add_service(&service, options);
         let new = Arc::new(service);
         self.services.insert(id, new.clone());
         Ok(Change::Service { id, old, new: Some(new) })
@@ -314,7 +316,7 @@ impl Store {
             }
             Some(Change::Service { id, old, new }) => {
                 new.iter().for_each(|s| self.index.remove_service(s));
-                old.iter().for_each(|s| self.index.add_service(s));
+                old.iter().for_each(|s| self.index.add_service(s, ServiceOptions::parse(&s.spec)));
                 set(&mut self.services, id, old);
             }
             Some(Change::Network { id, old, new }) => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use skep_options::ServiceOptions;
 use skep_types::ServiceId;
 use skep_types::alert::Alerts;
 use skep_types::deploy::Deploy;
@@ -152,8 +153,9 @@ impl Store {
         }
         for x in dump.services {
             let x = fields.read(x, |x| ObjectKey::Service(x.id))?;
-            store.index.check_service(&x, |_| String::new())?;
-            store.index.add_service(&x);
+            let options = ServiceOptions::parse(&x.spec);
+            store.index.check_service(&x, &options, |_| String::new())?;
+            store.index.add_service(&x, options);
             store.services.insert(x.id, x);
         }
         for (service, revision, spec) in dump.revisions {

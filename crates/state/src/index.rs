@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use skep_options::{ServiceOptions, hosts};
+use skep_options::ServiceOptions;
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::file::{FileKind, StoredFile};
 use skep_types::hosts::{HostOptions, HostPath};
@@ -213,7 +213,12 @@ impl Indexes {
         self.gaps.keys_in((network, from)..=(network, Ipv4Addr::BROADCAST)).next().map(|(_, addr)| *addr)
     }
 
-    pub(crate) fn check_service(&self, service: &Service, name_of: impl Fn(ServiceId) -> String) -> Result<(), Rejection> {
+    pub(crate) fn check_service(
+        &self,
+        service: &Service,
+        parsed: &ServiceOptions,
+        name_of: impl Fn(ServiceId) -> String,
+    ) -> Result<(), Rejection> {
         if self.service_names.get(&service.spec.name).is_some_and(|o| *o != service.id) {
             return Err(Rejection::Name { kind: "service".into(), name: service.spec.name.clone() });
         }
@@ -224,14 +229,19 @@ impl Indexes {
                 return Err(Rejection::Port { protocol, port, owner, name: name_of(owner) });
             }
         }
-        self.check_hosts(service, name_of)?;
+        self.check_hosts(service, parsed, name_of)?;
         service.vips.iter().try_for_each(|v| self.is_free(v.network, v.addr.addr, AddressOwner::Service(service.id)))
     }
 
     /// Fails if another service has one of the host names, or if a service would publish a port of the entries. The leader checks
     /// both before with messages for users, so this only concerns requests at the same time.
-    fn check_hosts(&self, service: &Service, name_of: impl Fn(ServiceId) -> String) -> Result<(), Rejection> {
-        let names = host_names(&hosts::of(&service.spec));
+    fn check_hosts(
+        &self,
+        service: &Service,
+        parsed: &ServiceOptions,
+        name_of: impl Fn(ServiceId) -> String,
+    ) -> Result<(), Rejection> {
+        let names = host_names(parsed.hosts());
         for host in &names {
             if let Some(owner) = self.hosts.get(host).copied().filter(|owner| *owner != service.id) {
                 return Err(Rejection::Host { host: host.to_string(), owner, name: name_of(owner) });
@@ -249,9 +259,8 @@ impl Indexes {
         Ok(())
     }
 
-    pub(crate) fn add_service(&mut self, service: &Service) {
+    pub(crate) fn add_service(&mut self, service: &Service, parsed: ServiceOptions) {
         self.service_names.insert(service.spec.name.clone(), service.id);
-        let parsed = ServiceOptions::parse(&service.spec);
         for host in host_names(parsed.hosts()) {
             self.hosts.insert(host, service.id);
         }

@@ -92,7 +92,7 @@ pub(super) fn set(
         }
         None => Vec::new(),
     };
-    backups::revise(settings, old, service, zone, now);
+    backups::revise(store, settings, old, service, zone, now);
     Ok(())
 }
 
@@ -130,7 +130,14 @@ mod tests {
         let mut store = Store::default();
         store.apply(1, &Transaction::new(Time(1), vec![], secrets.collect())).expect("applied");
         let mut old = Service::new(ServiceId(1), spec("old", "/nas"), Time(1));
-        backups::revise(ServiceOptions::parse(&old.spec).backup.expect("valid").as_ref(), None, &mut old, Vec::new(), Time(1));
+        backups::revise(
+            &Store::default(),
+            ServiceOptions::parse(&old.spec).backup.expect("valid").as_ref(),
+            None,
+            &mut old,
+            Vec::new(),
+            Time(1),
+        );
         store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(old.clone()))])).expect("applied");
         let check = |old: &Service, secret, to| {
             let settings = ServiceOptions::parse(&spec(secret, to)).backup.expect("valid").expect("scheduled");

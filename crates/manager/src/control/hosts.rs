@@ -30,7 +30,7 @@ use crate::error::invalid;
 
 /// Checks that each manager knows host names. Another one would not pass them on to the nodes when it leads.
 pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    if hosts::of(spec).iter().any(|options| options.rules.needs_recent_nodes()) {
+    if hosts::of(spec).map_err(invalid)?.iter().any(|options| options.rules.needs_recent_nodes()) {
         require_managers(store, Feature::HostRules)?;
     }
     if hosts::has_host(spec) { require_managers(store, Feature::HostNames) } else { Ok(()) }
@@ -61,7 +61,7 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
     }
     let own_port = entry_port(&spec.endpoint.ports);
     skep_options::hosts::check(&spec.labels).map_err(invalid)?;
-    let groups = hosts::of(spec);
+    let groups = hosts::of(spec).map_err(invalid)?;
     let Some(first) = groups.first() else {
         if let Some(key) = hosts::WITH_TRAEFIK.iter().find(|key| spec.labels.contains_key(**key)) {
             return Err(invalid(hosts::needs_host(key)));
@@ -80,7 +80,7 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
     if spec.mode.is_job() {
         return Err(invalid(format!("{first}: a job cannot have a host name, because it does not answer requests for long")));
     }
-    for options in &*groups {
+    for options in &groups {
         skep_options::hosts::target_port(options, &spec.endpoint.ports).map_err(invalid)?;
         let has_hook = store.issuer().is_some_and(|issuer| !issuer.dns_hook.is_empty());
         if let Some(name) = wildcard(options).filter(|_| !has_hook) {
@@ -104,7 +104,7 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
     }
     let traefik = Translator::new(store, id);
     let shared = SharedHosts::new(store, &traefik);
-    for options in &*groups {
+    for options in &groups {
         check_files(store, spec, options).map_err(invalid)?;
         shared.check_certificate(options, id).and_then(|()| shared.check_order(options, id)).map_err(invalid)?;
     }

@@ -14,6 +14,7 @@ use crate::shared::Shared;
 
 /// Sets the number of tasks and the state of autoscaling for a service with a new spec. `old` is the service before an update.
 pub(super) fn set(
+    store: &Store,
     settings: Option<&Scale>,
     old: Option<&Service>,
     service: &mut Service,
@@ -22,7 +23,7 @@ pub(super) fn set(
     if !is_rollback {
         skep_options::scale::check_targets(old.map(|old| &old.spec), &service.spec).map_err(invalid)?;
     }
-    scale::revise(settings, old, service, is_rollback);
+    scale::revise(store, settings, old, service, is_rollback);
     Ok(())
 }
 
@@ -38,7 +39,7 @@ pub(super) fn replay(shared: &Shared, store: &Store, target: &str, labels: &Labe
 /// Returns the recorded load of a service for each of its targets.
 pub(super) fn history(shared: &Shared, store: &Store, target: &str) -> Result<ControlResponse, ControlError> {
     let service = lookup::service(store, target)?;
-    let settings = ServiceOptions::parse(&service.spec).scale.map_err(invalid)?;
+    let settings = store.options(service.id).scale.clone().map_err(invalid)?;
     let targets = settings.map(|settings| settings.targets).unwrap_or_default();
     Ok(ControlResponse::ScaleHistory(Box::new(shared.records.get(service.id).history(&targets, shared.clock.now()))))
 }

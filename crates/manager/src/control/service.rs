@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_options::hosts;
+use skep_options::{ServiceOptions, hosts};
 use skep_plan::{allocate, endpoints_compatible, next_revision};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -101,15 +101,16 @@ pub(crate) fn add(
     now: Time,
 ) -> Result<Vec<Op>, ControlError> {
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
-    let spec = &with_task_options(spec, None)?;
-    validate::service(store, spec, None)?;
+    let spec = with_task_options(spec, None)?;
+    validate::service(store, &spec, None)?;
     expiry::check_time(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
         let text = format!("name conflicts with an existing object: service {} already exists", spec.name);
         return Err(rpc(Code::AlreadyExists, text));
     }
-    let mut service = Service::new(id, spec.clone(), now);
-    options::apply(store, zones, None, &mut service, false, now)?;
+    let options = options::parse(&spec)?;
+    let mut service = Service::new(id, spec, now);
+    options::apply(store, zones, &options, None, &mut service, false, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
@@ -200,9 +201,10 @@ pub(crate) fn replace_spec(
     let requested = &with_task_options(requested, Some(&old.spec))?;
     validate::service(store, requested, Some(old.id))?;
     expiry::check_time(&requested.labels, Some(&old.spec.labels), now)?;
-    let (mut service, revision) = revise(store, old, requested, rollback, now);
+    let options = options::parse(requested)?;
+    let (mut service, revision) = revise(store, old, requested, &options, rollback, now);
     ops.extend(revision);
-    options::apply(store, zones, Some(old), &mut service, rollback, now)?;
+    options::apply(store, zones, &options, Some(old), &mut service, rollback, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
     // Load may determine the number of tasks, instead of the request.
     ops.extend(history::update(store, old, &service.spec, now));
@@ -212,20 +214,27 @@ pub(crate) fn replace_spec(
 
 /// Whether entries can reach the running tasks of `old` at the port of its new host names. Tasks get their address on the ingress
 /// network when they are created.
-fn reachable_by_entries(store: &Store, old: &Service, requested: &ServiceSpec) -> bool {
+fn reachable_by_entries(store: &Store, old: &Service, requested: &ServiceSpec, options: &ServiceOptions) -> bool {
     let is_published = |target| {
         let is_tcp = |port: &PortConfig| port.mode == PublishMode::Ingress && port.protocol == Protocol::Tcp;
         old.ports.iter().any(|port| is_tcp(port) && port.target == target)
     };
     let known = hosts::routed_ports(store.options(old.id).hosts(), &old.spec);
-    hosts::routed_ports(&hosts::of(requested), requested).into_iter().all(|port| known.contains(&port) || is_published(port))
+    hosts::routed_ports(options.hosts(), requested).into_iter().all(|port| known.contains(&port) || is_published(port))
 }
 
 /// Returns the service with its new spec, and a new revision if running tasks must be replaced.
-fn revise(store: &Store, old: &Service, requested: &ServiceSpec, rollback: bool, now: Time) -> (Service, Vec<Op>) {
+fn revise(
+    store: &Store,
+    old: &Service,
+    requested: &ServiceSpec,
+    options: &ServiceOptions,
+    rollback: bool,
+    now: Time,
+) -> (Service, Vec<Op>) {
     let mut service = old.clone();
     let same_endpoint =
-        endpoints_compatible(&requested.endpoint, &old.spec.endpoint) && reachable_by_entries(store, old, requested);
+        endpoints_compatible(&requested.endpoint, &old.spec.endpoint) && reachable_by_entries(store, old, requested, options);
     let mut ops = Vec::new();
     let put = |revision| Op::PutRevision { service: old.id, revision, spec: Arc::new(requested.task.clone()) };
     if !same_endpoint || !same_task(&old.spec.task, &requested.task) {

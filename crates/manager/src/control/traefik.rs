@@ -137,7 +137,7 @@ mod tests {
     fn service_with_labels_that_are_rejected_now_can_be_scaled() {
         let mut stored = spec("web", &[("traefik.http.routers.a.rule", "Host(`a.test`)")]);
         stored.mode = ServiceMode::Replicated { replicas: 1 };
-        stored.traefik = hosts::of(&spec("web", &[(hosts::HOST, "a.test")])).into_owned();
+        stored.traefik = hosts::of(&spec("web", &[(hosts::HOST, "a.test")])).expect("valid");
         let mut store = Store::default();
         apply(&mut store, vec![Op::PutIssuer(Box::new(Issuer { reads_traefik: true, ..Issuer::default() }))]);
         apply(&mut store, vec![Op::PutService(Box::new(Service::new(ServiceId(1), stored.clone(), Time(1))))]);

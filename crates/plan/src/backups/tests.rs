@@ -1,6 +1,7 @@
 //! Tests of scheduled backups, with tables of three nodes.
 
 use skep_options::SCALE_MAX;
+use skep_options::ServiceOptions;
 use skep_options::backup::{DUMP, KEEP, SECRET, TO, ZONE};
 use skep_state::{Op, Transaction, VolumeChanges};
 use skep_types::backup::BackupMark;
@@ -52,7 +53,14 @@ impl Tables {
 
     fn service(&mut self, id: u128, spec: ServiceSpec, now: i64) {
         let mut service = Service::new(ServiceId(id), spec, at(now));
-        revise(ServiceOptions::parse(&service.spec).backup.expect("valid").as_ref(), None, &mut service, Vec::new(), at(now));
+        revise(
+            &Store::default(),
+            ServiceOptions::parse(&service.spec).backup.expect("valid").as_ref(),
+            None,
+            &mut service,
+            Vec::new(),
+            at(now),
+        );
         let revision = Arc::new(service.spec.task.clone());
         let mut task = Task { slot: 1, node: Some(NodeId(id)), revision: 1, ..Task::new(TaskId(id), ServiceId(id), "s") };
         (task.status.state, task.desired) = (TaskState::Running, TaskState::Running);
@@ -347,6 +355,7 @@ fn new_target_begins_without_backups() {
     let revised = |labels: &[(&str, &str)]| {
         let mut new = Service { spec: spec("db", labels), ..(*old).clone() };
         revise(
+            &tables.store,
             ServiceOptions::parse(&new.spec).backup.expect("valid").as_ref(),
             Some(&old),
             &mut new,
@@ -453,7 +462,14 @@ fn tasks_with_equal_names_of_volumes_need_one_node() {
 #[test]
 fn damage_that_a_check_finds_in_the_last_backup_is_stored() {
     let mut service = Service::new(ServiceId(1), spec("db", &[]), at(0));
-    revise(ServiceOptions::parse(&service.spec).backup.expect("valid").as_ref(), None, &mut service, Vec::new(), at(0));
+    revise(
+        &Store::default(),
+        ServiceOptions::parse(&service.spec).backup.expect("valid").as_ref(),
+        None,
+        &mut service,
+        Vec::new(),
+        at(0),
+    );
     let last = Some(LastBackup { at: at(DAY), node: NodeId(1), size: 1, sent: 1 });
     let item = BackupItem { last, unchanged: Some(1), ..BackupItem::default() };
     service.backup.as_mut().expect("scheduled").items.insert("db-data".into(), item);

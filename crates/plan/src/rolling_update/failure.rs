@@ -147,11 +147,10 @@ fn roll_back(draft: &mut Draft<'_>, service: &mut Service) {
     let updated = service.clone();
     service.spec = *previous;
     skep_options::keep_end(&updated.spec.labels, &mut service.spec.labels);
-    // The update may have added or removed the settings for autoscaling. Those of a former spec were valid.
-    match skep_options::ServiceOptions::parse(&service.spec).scale {
-        Ok(settings) => scale::revise(settings.as_ref(), Some(&updated), service, true),
-        Err(_) => service.scale = None,
-    }
+    // The update may have added or removed labels that have a state. The tables report those that this release cannot read.
+    let options = skep_options::ServiceOptions::parse(&service.spec);
+    scale::revise(&draft.tables, options.scale(), Some(&updated), service, true);
+    crate::backups::roll_back(&draft.tables, options.backup(), &updated, service, draft.now);
     if known != Some(revision) {
         draft.put_revision(service.id, revision, Arc::new(service.spec.task.clone()));
     }

@@ -1,8 +1,10 @@
 //! Tests of autoscaling in a cluster: what counts as a reading, updates, failed nodes, new leaders and submitted specs.
 
+use skep_options::backup::{BACKUP, SECRET, TO};
 use skep_options::{ServiceOptions, hosts};
 use skep_types::load::{SourceReading, TaskLoad};
 use skep_types::scale::{ScaleNote, ScaleStatus};
+use skep_types::spec::Mount;
 
 use super::*;
 use crate::scale::revise;
@@ -19,16 +21,23 @@ fn spec(replicas: u64, labels: &[(&str, &str)]) -> ServiceSpec {
 impl Testbed {
     /// Creates or updates the service like the manager does.
     fn submit(&mut self, spec: ServiceSpec, is_rollback: bool) {
-        let old = self.store.service(S).cloned();
+        let before = self.store.clone();
+        let old = before.service(S).cloned();
         let Some(old) = old else {
             let mut service = Service::new(S, spec, self.now);
-            revise(ServiceOptions::parse(&service.spec).scale.expect("valid").as_ref(), None, &mut service, false);
+            revise(&before, ServiceOptions::parse(&service.spec).scale.expect("valid").as_ref(), None, &mut service, false);
             let spec = Arc::new(service.spec.task.clone());
             return self.write(vec![Op::PutService(Box::new(service)), Op::PutRevision { service: S, revision: 1, spec }]);
         };
         self.update(|now| *now = spec);
         let mut service = Service::clone(self.store.service(S).unwrap());
-        revise(ServiceOptions::parse(&service.spec).scale.expect("valid").as_ref(), Some(&old), &mut service, is_rollback);
+        revise(
+            &before,
+            ServiceOptions::parse(&service.spec).scale.expect("valid").as_ref(),
+            Some(&old),
+            &mut service,
+            is_rollback,
+        );
         self.write(vec![Op::PutService(Box::new(service))]);
     }
 
@@ -257,6 +266,25 @@ fn automatic_rollback_ends_autoscaling_that_the_update_has_begun() {
     w.fail_second_revision();
     let service = w.store.service(S).unwrap();
     assert_eq!((w.update_state(), service.scale.is_none()), (Some(UpdateState::RollbackCompleted), true));
+}
+
+/// Regression: the labels of backups returned without a schedule, so no backup was made again.
+#[test]
+fn automatic_rollback_restores_the_schedule_of_backups() {
+    let mut w = Testbed::new(3);
+    let update = Some(UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() });
+    let mut plain = ServiceSpec { update, ..spec(1, &[]) };
+    plain.task.container.mounts = vec![Mount { source: "data".into(), target: "/data".into(), ..Mount::default() }];
+    let labels =
+        [(BACKUP, "0 3 * * *"), (TO, "/mnt/nas"), (SECRET, "key")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    w.submit(ServiceSpec { labels: labels.into(), ..plain.clone() }, false);
+    w.settle();
+    plain.task.container.image = "broken".into();
+    w.submit(plain, false);
+    assert_eq!(w.store.service(S).unwrap().backup, None);
+    w.fail_second_revision();
+    assert_eq!(w.update_state(), Some(UpdateState::RollbackCompleted));
+    assert_eq!(crate::backups::pending(&w.store, w.now.after(Duration::from_secs(86_400))), [S]);
 }
 
 #[test]

@@ -213,9 +213,9 @@ fn own_host_name_does_not_silently_override_a_middleware() {
     let old = translated(&router("web", "Host(`a.test`)", "0", true));
     let mut new = ServiceSpec { traefik: Vec::new(), ..old.clone() };
     new.labels.insert(hosts::HOST.to_owned(), "a.test".to_owned());
-    assert!(check_protection(&old, &new, &hosts::of(&new)).unwrap_err().contains("overrides the labels of Traefik"));
+    assert!(check_protection(&old, &new, &hosts::of(&new).unwrap()).unwrap_err().contains("overrides the labels of Traefik"));
     new.labels.insert(hosts::ALLOW.to_owned(), "10.0.0.0/8".to_owned());
-    assert_eq!(check_protection(&old, &new, &hosts::of(&new)), Ok(()));
+    assert_eq!(check_protection(&old, &new, &hosts::of(&new).unwrap()), Ok(()));
 }
 
 #[test]
