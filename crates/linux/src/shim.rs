@@ -13,6 +13,7 @@ mod executed;
 mod external;
 mod fence;
 mod files;
+mod helper;
 mod host_program;
 mod host_root;
 mod init;
@@ -40,7 +41,6 @@ use std::path::Path;
 use serde_json::json;
 use skep_host_api::shim::{CONFIG_FILE, FailureReason, FilesMount, Launch, PartMount, Response, ShimConfig};
 
-pub use exec::exec_main;
 pub(crate) use rootfs::{RootfsLayers, overlay};
 pub(crate) use volumes::mount_all as mount_volumes;
 

@@ -25,7 +25,6 @@ pub fn main(is_static: bool) -> ExitCode {
     // The shim and its helpers come first: they must stay small and run before any thread is started.
     match args.get(1).map(String::as_str) {
         Some("spawner") => return ExitCode::from(u8::from(skep_linux::shim::spawner::main() != 0)),
-        Some("shim-exec") => return hidden(args.get(2), skep_linux::shim::exec_main),
         Some("wireguard") => return ExitCode::from(u8::from(skep_linux::wireguard::main(&args[2..]) != 0)),
         Some("container-files") => return ExitCode::from(u8::from(skep_linux::reach::main() != 0)),
         Some("leftovers") => return ExitCode::from(u8::from(skep_linux::leftovers::main(&args[2..]) != 0)),
@@ -46,14 +45,4 @@ pub fn main(is_static: bool) -> ExitCode {
     let program = if name.as_deref() == Some("docker") { "docker" } else { "skep" };
     let build = skep_cli::app::BuildOrigin { commit: env!("SKEP_COMMIT"), time: env!("SKEP_BUILD_TIME") };
     skep_cli::app::main(program, &tree::TREE, build, args.get(1..).unwrap_or_default())
-}
-
-fn hidden(path: Option<&String>, run: impl FnOnce(&Path) -> i32) -> ExitCode {
-    match path {
-        Some(path) => ExitCode::from(u8::try_from(run(Path::new(path))).unwrap_or(1)),
-        None => {
-            eprintln!("skep: this command is for internal use by the daemon");
-            ExitCode::FAILURE
-        }
-    }
 }

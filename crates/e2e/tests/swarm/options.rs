@@ -123,6 +123,8 @@ fn init_process_and_seccomp_profiles_work() {
     assert_eq!(look("tidy", "cat /proc/1/environ 2>&1 | grep -c denied"), "1");
     // The init process has no other open files of the host.
     assert_eq!(look("tidy", "ls /proc/1/fd"), "0\n1\n2");
+    // An exec descends from a fork of the shim, and must have none of its descriptors.
+    assert_eq!(look("tidy", "ls /proc/$$/fd; true"), "0\n1\n2");
     // Signals reach the program, and its exit code becomes the container's.
     let _ = d("stop tidy").ok();
     assert_eq!(d("inspect -f {{.State.ExitCode}} tidy").ok(), "7");

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
@@ -13,6 +12,7 @@ use skep_host_api::shim::{ExecRequest, FailureReason, ShimConfig};
 use skep_types::userns::IdRange;
 
 use super::external::{self, External};
+use super::helper::Helper;
 use super::host_program::HostProgram;
 use super::launch::{Console, load_filter, runtime_id, set_identity};
 use super::mapping::UserNamespace;
@@ -22,7 +22,7 @@ use super::{ShimError, ShimStartError, chain, users};
 use crate::cgroup;
 
 /// Instructions for the helper.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug)]
 struct ExecPlan {
     runtime_root: PathBuf,
     runtime_id: String,
@@ -52,10 +52,11 @@ enum ExecOutcome {
 /// An exec whose helper is still running.
 pub(crate) struct Pending {
     pub(crate) id: String,
-    pub(crate) helper: Child,
+    pub(crate) helper: Helper,
     streams: Streams,
     console: Option<Console>,
-    plan: PathBuf,
+    /// The file in which the helper leaves an [`ExecOutcome`].
+    outcome: PathBuf,
 }
 
 fn all_capabilities() -> Vec<String> {
@@ -106,24 +107,18 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
         ids: config.users.as_ref().map(|users| users.ids),
         group: cgroup::nested_group(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), init),
     };
-    write(&file("plan"), serde_json::to_string(&plan).map_err(|e| ShimError::new("plan an exec", e))?)?;
     let (streams, given) = Streams::make(request.tty, request.stdin)?;
-    let mut command = Command::new("/proc/self/exe");
-    command.arg("shim-exec").arg(file("plan")).env_clear().envs(crate::environment::libraries());
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    if let Some([stdin, stdout, stderr]) = given {
-        command.stdin(stdin).stdout(stdout).stderr(stderr);
-    }
-    let helper = command.spawn().map_err(|e| ShimError::new("start the helper of an exec", e))?;
-    Ok(Pending { id: request.id.clone(), helper, streams, console, plan: file("plan") })
+    let outcome = file("outcome");
+    let helper =
+        Helper::fork(given, || run_helper(plan, &outcome)).map_err(|e| ShimError::new("start the helper of an exec", e))?;
+    Ok(Pending { id: request.id.clone(), helper, streams, console, outcome })
 }
 
 /// Takes over the process after its helper has exited. `last` is true if no other helper is running.
 pub(crate) fn finish(config: &ShimConfig, pending: Pending, last: bool) -> Result<ProcessSession, ShimStartError> {
-    let outcome_file = pending.plan.with_extension("outcome");
-    let outcome = fs::read(&outcome_file).ok().and_then(|b| serde_json::from_slice::<ExecOutcome>(&b).ok());
-    for suffix in ["plan", "process", "outcome"] {
-        let _ = fs::remove_file(pending.plan.with_extension(suffix));
+    let outcome = fs::read(&pending.outcome).ok().and_then(|b| serde_json::from_slice::<ExecOutcome>(&b).ok());
+    for suffix in ["process", "outcome"] {
+        let _ = fs::remove_file(pending.outcome.with_extension(suffix));
     }
     if last {
         // Otherwise, another helper may still need its socket.
@@ -153,19 +148,16 @@ fn sweep(dir: &Path) {
 
 /// Entry point of the helper. It joins the container and starts the process as a child of the shim. Returns the exit
 /// code.
-#[must_use]
-pub fn exec_main(plan: &Path) -> i32 {
+fn run_helper(plan: ExecPlan, outcome_file: &Path) -> i32 {
     let outcome = match join(plan) {
         Ok(pid) => ExecOutcome::Started(pid),
         Err(ShimStartError { message, reason }) => ExecOutcome::Failed { message, reason },
     };
     let text = serde_json::to_string(&outcome).unwrap_or_default();
-    i32::from(fs::write(plan.with_extension("outcome"), text).is_err())
+    i32::from(fs::write(outcome_file, text).is_err())
 }
 
-fn join(path: &Path) -> Result<i32, ShimStartError> {
-    let bytes = fs::read(path).map_err(|e| ShimError::new(&format!("read {}", path.display()), e))?;
-    let plan: ExecPlan = serde_json::from_slice(&bytes).map_err(|e| ShimError::new("parse the plan of an exec", e))?;
+fn join(plan: ExecPlan) -> Result<i32, ShimStartError> {
     if let Some(container) = &plan.external {
         return container.exec(&plan.process, plan.console.as_deref());
     }

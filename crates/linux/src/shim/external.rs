@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 use caps::{CapSet, Capability};
 use rustix::fs::CWD;
 use rustix::mount::{MoveMountFlags, move_mount};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use skep_host_api::shim::{FailureReason, OciRuntime, ShimConfig};
 
@@ -21,7 +20,7 @@ use super::{ShimError, ShimStartError};
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// A container of another runtime.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone)]
 pub(crate) struct External {
     runtime: OciRuntime,
     /// State directory of the runtime.

@@ -3,7 +3,6 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skep_host_api::shim::FailureReason;
 use skep_types::program::covers;
@@ -12,7 +11,7 @@ use super::workload::{find, search_path};
 use super::{ShimError, ShimStartError};
 
 /// An allowed file of the host.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone)]
 pub(super) struct HostProgram {
     /// Path without symlinks.
     path: PathBuf,

@@ -11,8 +11,8 @@ use nix::unistd::{ForkResult, Pid, fork, setpgid};
 /// Exit code if that of the program is unknown.
 const LOST: i32 = 255;
 
-/// Closes all descriptors except the standard streams. The kernel would do so only on `execve`, which the init never
-/// calls.
+/// Closes all descriptors except the standard streams. The kernel would do so only on `execve`, which the init and
+/// the helper of an exec never call.
 #[allow(unsafe_code)]
 pub(super) fn close_descriptors() {
     // SAFETY: nothing that owns one of these descriptors is used again, neither in this process nor in its child, which

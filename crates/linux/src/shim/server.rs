@@ -148,7 +148,7 @@ impl ShimServer {
             sources.push(PollSource::Client(index));
             fds.push(PollFd::new(client.stream(), flags));
         }
-        let helpers: Vec<_> = self.pending.iter().filter_map(helper_fd).collect();
+        let helpers: Vec<_> = self.pending.iter().filter_map(|pending| pending.helper.pidfd()).collect();
         let mut tick = limit;
         let mut at_most = |d: Duration| tick = Some(tick.map_or(d, |t| t.min(d)));
         for helper in &helpers {
@@ -411,15 +411,7 @@ impl ShimServer {
         if self.shares_pids && self.init.exited.is_some() {
             crate::host::kill_all(&cgroup::processes(self.config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default()));
         }
-        let mut finished = Vec::new();
-        let mut index = 0;
-        while index < self.pending.len() {
-            if matches!(self.pending[index].helper.try_wait(), Ok(None)) {
-                index += 1;
-            } else {
-                finished.push(self.pending.swap_remove(index));
-            }
-        }
+        let finished: Vec<_> = self.pending.extract_if(.., |pending| pending.helper.reap()).collect();
         self.strays |= !finished.is_empty();
         for pending in finished {
             self.exec_began(pending);
@@ -493,11 +485,6 @@ impl ShimServer {
             self.clients.retain(|c| !c.is_done());
         }
     }
-}
-
-fn helper_fd(pending: &exec::Pending) -> Option<std::os::fd::OwnedFd> {
-    let pid = rustix::process::Pid::from_raw(i32::try_from(pending.helper.id()).ok()?)?;
-    rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()).ok()
 }
 
 fn exit_of(session: &ProcessSession, oom: bool) -> Exit {

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -127,7 +127,8 @@ fn serve() -> io::Result<Option<PathBuf>> {
                 stdio::dup2_stderr(errors)?;
                 stdio::dup2_stdout(output)?;
                 stdio::dup2_stdin(input)?;
-                set_arguments(&arguments, &bundle)?;
+                // By this command line, the daemons of all releases find the shim of a container.
+                set_arguments(&arguments, &[b"shim", bundle.as_os_str().as_bytes()])?;
                 return Ok(Some(bundle));
             }
             // The child only detaches the shim.
@@ -157,16 +158,16 @@ fn receive() -> io::Result<Option<SpawnRequest>> {
 }
 
 /// Returns the addresses of this process's command line: fields 48 and 49 of its status. The name is field 2.
-fn own_arguments() -> io::Result<Range<usize>> {
+pub(super) fn own_arguments() -> io::Result<Range<usize>> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let field = |number: usize| stat.rsplit_once(')')?.1.split_whitespace().nth(number - 3)?.parse().ok();
     let range = field(48).zip(field(49)).map(|(start, end)| start..end);
     range.ok_or_else(|| io::Error::other("/proc/self/stat has no address of the arguments"))
 }
 
-/// Changes the command line to `shim BUNDLE`, by which the daemons of all releases find the shim of a container.
-fn set_arguments(at: &Range<usize>, bundle: &Path) -> io::Result<()> {
-    let mut line = [PROGRAM.as_bytes(), b"shim", bundle.as_os_str().as_bytes()].join(&0);
+/// Replaces the arguments in this process's command line.
+pub(super) fn set_arguments(at: &Range<usize>, words: &[&[u8]]) -> io::Result<()> {
+    let mut line = [PROGRAM.as_bytes(), &words.join(&0)].join(&0);
     line.resize(at.len(), 0);
     File::options().write(true).open("/proc/self/mem")?.write_all_at(&line, at.start as u64)
 }
