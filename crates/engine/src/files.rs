@@ -11,20 +11,23 @@ use serde::de::DeserializeOwned;
 /// # Errors
 /// When writing fails. The old file is kept.
 pub fn write_json(path: &Path, value: &impl Serialize, durable: bool) -> std::io::Result<()> {
+    replace(path, &serde_json::to_vec(value)?, durable)
+}
+
+fn replace(path: &Path, bytes: &[u8], durable: bool) -> std::io::Result<()> {
     match tokio::runtime::Handle::try_current().map(|h| h.runtime_flavor()) {
         // Syncing can take long on a busy disk. It must not block the other tasks of this thread.
         Ok(tokio::runtime::RuntimeFlavor::MultiThread) if durable => {
-            tokio::task::block_in_place(|| write(path, value, durable))
+            tokio::task::block_in_place(|| write(path, bytes, durable))
         }
-        _ => write(path, value, durable),
+        _ => write(path, bytes, durable),
     }
 }
 
-fn write(path: &Path, value: &impl Serialize, durable: bool) -> std::io::Result<()> {
-    let bytes = serde_json::to_vec(value)?;
+fn write(path: &Path, bytes: &[u8], durable: bool) -> std::io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(&bytes)?;
+    file.write_all(bytes)?;
     if durable {
         file.sync_all()?;
     }
@@ -60,10 +63,10 @@ fn copy_of(path: &Path) -> PathBuf {
 /// # Errors
 /// When writing the file fails. The old file is kept.
 pub fn write_with_copy(path: &Path, value: &impl Serialize, durable: bool) -> std::io::Result<()> {
-    write_json(path, value, durable)?;
+    let bytes = serde_json::to_vec(value)?;
+    replace(path, &bytes, durable)?;
     // Never synced: the file itself is on disk by then, or need not be. An outdated copy would be worse than none.
-    let copied = serde_json::to_vec(value).map_err(Into::into).and_then(|bytes| overwrite(&copy_of(path), &bytes));
-    if copied.is_err() {
+    if overwrite(&copy_of(path), &bytes).is_err() {
         let _ = std::fs::remove_file(copy_of(path));
     }
     Ok(())

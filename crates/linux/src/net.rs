@@ -264,9 +264,9 @@ impl LinuxNet {
                     return ("create link", name.clone(), self.create_wireguard(route, name, link, *port, mtu));
                 }
                 let outside = if let LinkKind::Child { ns, .. } = &link.kind { ns } else { &Ns::Host };
-                let outside = self.spaces.run(outside, || Socket::open(SockProtocol::NetlinkRoute));
+                let outside = || self.spaces.run(outside, || Socket::open(SockProtocol::NetlinkRoute));
                 let made = peer.and_then(|peer| {
-                    route::create(route, &mut outside?, &here.own, peer.as_ref(), name, link, self.instance().group())?;
+                    route::create(route, outside, &here.own, peer.as_ref(), name, link, self.instance().group())?;
                     route::set(route, name, link).inspect_err(|_| {
                         // A partially configured link would block the next attempt. Report the first error.
                         if link.kind != LinkKind::Given {

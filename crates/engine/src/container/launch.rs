@@ -216,8 +216,8 @@ impl Engine {
         let etc_dir = lender.map_or_else(|| container.etc(), |l| l.etc.clone());
         let addresses: Vec<IpAddr> = sandbox.map(own_addresses).unwrap_or_default();
         // If the host has no such file, there are no name servers to pass on.
-        let host = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-        let resolv_conf = sandbox.map_or(host, |s| s.resolv_conf(&host_dns()));
+        let host = || std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
+        let resolv_conf = sandbox.map_or_else(host, |s| s.resolv_conf(&host_dns()));
         let is_on_bridge = sandbox.is_some_and(|s| s.endpoints.iter().any(|e| e.network_name == DEFAULT));
         let links = if is_on_bridge { self.linked(info).into_iter().collect::<Result<Vec<_>>>()? } else { Vec::new() };
         let (hosts, variables): (Vec<_>, Vec<_>) = links.into_iter().map(|link| (link.hosts, link.env)).unzip();

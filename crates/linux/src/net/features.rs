@@ -58,13 +58,14 @@ fn link(kind: &str) -> io::Result<()> {
 /// Creates a macvlan link on a VXLAN device, as containers on overlay networks have it.
 fn macvlan() -> io::Result<()> {
     let own = File::open("/proc/thread-self/ns/net")?;
-    let (mut here, mut outside) = (Socket::open(SockProtocol::NetlinkRoute)?, Socket::open(SockProtocol::NetlinkRoute)?);
+    let open = || Socket::open(SockProtocol::NetlinkRoute);
+    let mut here = open()?;
     let vxlan = LinkKind::Vxlan { id: 1, local: Ipv4Addr::LOCALHOST, port: 4789, answers: true };
     let kind = ChildKind::Macvlan(MacvlanMode::Bridge);
     let share = LinkKind::Child { ns: Ns::Host, parent: "trial".to_owned(), kind };
     for (name, kind) in [("trial", vxlan), ("share", share)] {
         let link = Link { kind, mtu: None, mac: None, master: None, mode: PortMode::Usual };
-        route::create(&mut here, &mut outside, &own, None, name, &link, 0)?;
+        route::create(&mut here, open, &own, None, name, &link, 0)?;
     }
     Ok(())
 }

@@ -70,12 +70,12 @@ fn allow(result: io::Result<()>, codes: &[Errno]) -> io::Result<()> {
     }
 }
 
-/// Creates a link. `here` is a socket in its namespace. `outside` is a socket in the namespace of the parent link; for
+/// Creates a link. `here` is a socket in its namespace. `outside` opens one in the namespace of the parent link; for
 /// a VXLAN device, it is one in the daemon's namespace, from which the device sends its packets. `group` identifies
 /// the daemon that creates the link.
 pub(super) fn create(
     here: &mut Socket,
-    outside: &mut Socket,
+    outside: impl FnOnce() -> io::Result<Socket>,
     own_ns: &File,
     peer_ns: Option<&File>,
     name: &str,
@@ -129,6 +129,7 @@ pub(super) fn create(
         }
         LinkKind::Child { parent, kind, .. } => {
             msg.attr(IFLA_NET_NS_FD, &own_ns.as_raw_fd().to_ne_bytes());
+            let mut outside = outside()?;
             msg.u32(IFLA_LINK, outside.index(parent)?);
             msg.nest(IFLA_LINKINFO, |m| child(m, *kind));
             outside.request(msg)?;
@@ -146,7 +147,7 @@ pub(super) fn create(
                     m.attr(15, &port.to_be_bytes());
                 });
             });
-            outside.request(msg)?;
+            outside()?.request(msg)?;
             rename(here, name)
         }
     }
