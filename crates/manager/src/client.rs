@@ -1,7 +1,7 @@
 //! The name of the client for whom this manager carries out a request. It is part of the request's transactions, from which the timeline of the
 //! swarm follows. The name belongs to the asynchronous task, so functions that decide about changes need not pass it on.
 
-use skep_state::{Store, Transaction};
+use skep_state::Store;
 use skep_types::Feature;
 use skep_types::control::ControlRequest;
 use skep_wire::ControlCall;
@@ -23,12 +23,6 @@ pub(crate) async fn on_behalf<T>(client: String, work: impl Future<Output = T>) 
 /// Returns the name of the client. Empty if there is none.
 pub(crate) fn name() -> String {
     CLIENT.try_with(Clone::clone).unwrap_or_default()
-}
-
-/// Returns the transaction with the name of the client, unless there is none.
-pub(crate) fn signed(transaction: &Transaction) -> Option<Transaction> {
-    let client = name();
-    (!client.is_empty()).then(|| Transaction { client, ..transaction.clone() })
 }
 
 /// Returns the call for a request. `host` is the manager that has received it. Leaders of earlier releases get the request without the name.

@@ -101,7 +101,7 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::CreateService { spec } => {
             // While a snapshot is held, each write copies the parts of the tables that it changes.
             drop(store);
-            service::create(shared, &spec).await
+            service::create(shared, *spec).await
         }
         ControlRequest::ListServices => Ok(ControlResponse::Services(store.visible_services().cloned().collect())),
         ControlRequest::GetService { target } => lookup::service(&store, &target).map(|x| ControlResponse::Services(vec![x])),

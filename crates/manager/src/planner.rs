@@ -126,7 +126,7 @@ async fn step(shared: &Arc<Shared>, dirty: Arc<Dirty>) -> Result<Plan, WriteErro
     let work = move || plan(&store, &dirty, &readings, now, &mut || clock.new_id());
     let mut p = leader::compute(shared, NAME, work).await.map_err(|e| WriteError::Encode(format!("planner failed: {e}")))?;
     if let Some(t) = p.transaction.take() {
-        shared.write(&t).await?;
+        shared.write(t).await?;
     } else {
         tokio::time::sleep(GATHER).await;
     }

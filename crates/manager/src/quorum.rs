@@ -83,9 +83,8 @@ impl Shared {
     /// Whether there can be no leader at the moment. Followers exchange messages only during elections, so the answer
     /// is reliable only after this manager has missed the leader for a while.
     pub(crate) fn quorum_is_lost(&self) -> bool {
-        let q = self.quorum();
         let knows = self.is_leading() || (!*self.attached.borrow() && self.started.elapsed() > FRESH);
-        knows && !q.is_met()
+        knows && !self.quorum().is_met()
     }
 
     /// Returns the state of the managers as clients see it.

@@ -163,7 +163,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             Ok(t) => {
                 let finished = t.ops.iter().any(|op| matches!(op, Op::PutCluster(_)));
                 asked = (asked + t.ops.len()).min(BATCH);
-                match shared.write(&t).await {
+                match shared.write(t).await {
                     Ok(()) if finished => {
                         tracing::info!("root rotation: completed")
                     }

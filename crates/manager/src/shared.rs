@@ -143,9 +143,9 @@ impl Shared {
     }
 
     /// Writes a transaction, and waits until it is committed and applied on this manager.
-    pub(crate) async fn write(&self, t: &Transaction) -> Result<(), WriteError> {
-        let bytes =
-            self.store().encode(client::signed(t).as_ref().unwrap_or(t)).map_err(|e| WriteError::Encode(e.to_string()))?;
+    pub(crate) async fn write(&self, mut t: Transaction) -> Result<(), WriteError> {
+        t.client = client::name();
+        let bytes = self.store().encode(&t).map_err(|e| WriteError::Encode(e.to_string()))?;
         if bytes.len() > MAX_PROPOSAL_BYTES {
             return Err(WriteError::TooLarge { bytes: bytes.len() });
         }
@@ -167,7 +167,7 @@ impl Shared {
 
     /// Writes operations that cannot conflict with others.
     pub(crate) async fn write_ops(&self, ops: Vec<Op>) -> Result<(), WriteError> {
-        self.write(&Transaction::new(self.clock.now(), vec![], ops)).await
+        self.write(Transaction::new(self.clock.now(), vec![], ops)).await
     }
 
     /// Replaces a service by what `next` returns. `None` leaves it as it is.
@@ -203,7 +203,7 @@ impl Shared {
             if t.ops.is_empty() && t.deploys.is_empty() {
                 return Ok(out);
             }
-            match self.write(&t).await {
+            match self.write(t).await {
                 Ok(()) => return Ok(out),
                 Err(e @ WriteError::Rejected(_)) => {
                     last = Some(e);

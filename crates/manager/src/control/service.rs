@@ -57,11 +57,10 @@ pub(crate) fn check_version(shared: &Shared, key: ObjectKey, current: Version, r
     }
 }
 
-pub(crate) async fn create(shared: &Shared, spec: &ServiceSpec) -> Result<ControlResponse, ControlError> {
+pub(crate) async fn create(shared: &Shared, mut spec: ServiceSpec) -> Result<ControlResponse, ControlError> {
     let id = ServiceId(shared.clock.new_id());
     let nameless = spec.name.is_empty().then(|| shared.clock.random());
-    let _turn = turn_for_hosts(shared, spec, false).await;
-    let mut spec = spec.clone();
+    let _turn = turn_for_hosts(shared, &spec, false).await;
     shared
         .decide(|store| -> Result<_, DecisionError> {
             if let Some(dice) = nameless {
