@@ -12,6 +12,7 @@ use super::network::{check_default_bridge, endpoint_infos, mode, own_addresses, 
 use super::{Container, ContainerRecord, etc};
 use crate::dns::host_dns;
 use crate::error::{Code, EngineError, Result, internal, invalid, not_found};
+use crate::files::overwrite;
 use crate::net::{LocalNetwork, Sandbox, SandboxEndpoint};
 use crate::{Engine, uninterrupted};
 
@@ -308,7 +309,7 @@ fn store_networks(container: &Container, networks: Vec<NetworkJoin>, sandbox: Op
         let hosts = rewrite(&dir.join("hosts"), &names, &before, &own_addresses(sandbox));
         let resolver = if sandbox.resolver.is_some() && former.is_some_and(|f| f.resolver.is_none()) {
             // Write in place: the file is bind-mounted into the container.
-            std::fs::write(dir.join("resolv.conf"), sandbox.resolv_conf(&host_dns()))
+            overwrite(&dir.join("resolv.conf"), sandbox.resolv_conf(&host_dns()).as_bytes())
         } else {
             Ok(())
         };
@@ -336,5 +337,5 @@ fn rewrite(path: &Path, names: &str, before: &[IpAddr], now: &[IpAddr]) -> std::
     let gone: Vec<String> = before.iter().filter(|a| !now.contains(a)).map(line).collect();
     let mut lines: Vec<String> = text.lines().filter(|l| !gone.iter().any(|g| g == l)).map(str::to_owned).collect();
     lines.extend(now.iter().filter(|a| !before.contains(a)).map(line));
-    std::fs::write(path, lines.join("\n") + "\n")
+    overwrite(path, (lines.join("\n") + "\n").as_bytes())
 }
