@@ -51,7 +51,7 @@ struct Bench {
 
 impl Bench {
     /// Measures one row: the medians of both paths and the median ratio of all rounds.
-    fn ratio(&self, what: &str, must: &str, unit: (f64, &str), measure: Measure, one: &Way<'_>, other: &Way<'_>) -> Done<()> {
+    fn ratio(&self, what: &str, unit: (f64, &str), measure: Measure, one: &Way<'_>, other: &Way<'_>) -> Done<()> {
         if !what.contains(&self.only) {
             return Ok(());
         }
@@ -76,7 +76,7 @@ impl Bench {
         let ratio = middle(&mut ratios);
         let (low, high) = (ratios[0], ratios[ratios.len() - 1]);
         let (a, b) = (middle(&mut a) / unit.0, middle(&mut b) / unit.0);
-        println!("| {what} | {a:.1} {0} | {b:.1} {0} | {ratio:.2} ({low:.2}–{high:.2}) | {must} |", unit.1);
+        println!("| {what} | {a:.1} {0} | {b:.1} {0} | {ratio:.2} ({low:.2}–{high:.2}) |", unit.1);
         Ok(())
     }
 }
@@ -143,41 +143,34 @@ async fn measure(bench: &Bench) -> Done<()> {
     bed.host(2)?.serve(&Ns::Host, PORT)?;
     by_hand(&bed)?;
 
-    println!("| What | Skep | compared with | ratio (least–most) | must be |\n|---|---|---|---|---|");
+    println!("| What | Skep | compared with | ratio (least–most) |\n|---|---|---|---|");
     let from_client = |n: u8, port: u16| Way { host: client, ns: Ns::Host, to: (underlay(n), port).into() };
     let program = from_client(1, PORT);
     let (local, remote) = (from_client(1, PUBLISHED), from_client(2, PUBLISHED));
     let hand = from_client(3, DIRECT);
-    let rows: [(&str, &str, &str, &Way<'_>, &Way<'_>); 3] = [
-        ("published port, task on the entered node / program on the host", "≥ 0.9", "≥ 0.75", &local, &program),
-        ("published port, task on another node / program on the host", "≥ 0.65", "≥ 0.45", &remote, &program),
-        ("published port, task on another node / two hops of DNAT and masquerade by hand", "≥ 0.9", "≥ 0.9", &remote, &hand),
+    let rows: [(&str, &Way<'_>, &Way<'_>); 3] = [
+        ("published port, task on the entered node / program on the host", &local, &program),
+        ("published port, task on another node / program on the host", &remote, &program),
+        ("published port, task on another node / two hops of DNAT and masquerade by hand", &remote, &hand),
     ];
-    for (what, bulk, connections, one, other) in rows {
-        bench.ratio(&format!("{what}: bulk TCP"), bulk, BULK, traffic::bulk, one, other)?;
-        bench.ratio(&format!("{what}: new connections"), connections, PER_SECOND, traffic::connections, one, other)?;
+    for (what, one, other) in rows {
+        bench.ratio(&format!("{what}: bulk TCP"), BULK, traffic::bulk, one, other)?;
+        bench.ratio(&format!("{what}: new connections"), PER_SECOND, traffic::connections, one, other)?;
     }
     let from = |ns: &Ns, to: SocketAddr| Way { host: one, ns: ns.clone(), to };
     let (task, by_vip) = (from(&caller, (overlay(12), PORT).into()), from(&caller, (VIP, PORT).into()));
-    bench.ratio("VIP / the task's own address: new connections", "≥ 0.95", PER_SECOND, traffic::connections, &by_vip, &task)?;
-    bench.ratio("VIP / the task's own address: requests", "≥ 0.95", PER_SECOND, traffic::requests, &by_vip, &task)?;
+    bench.ratio("VIP / the task's own address: new connections", PER_SECOND, traffic::connections, &by_vip, &task)?;
+    bench.ratio("VIP / the task's own address: requests", PER_SECOND, traffic::requests, &by_vip, &task)?;
     let bare = Way { host: one, ns: Ns::Host, to: (underlay(2), PORT).into() };
     let vxlan = Way { host: one, ns: Ns::Host, to: (Ipv4Addr::new(10, 99, 0, 2), PORT).into() };
-    bench.ratio("overlay between two hosts / bare underlay: bulk TCP", "≥ 0.85", BULK, traffic::bulk, &task, &bare)?;
-    bench.ratio("overlay between two hosts / VXLAN by hand: bulk TCP", "≥ 0.95", BULK, traffic::bulk, &task, &vxlan)?;
+    bench.ratio("overlay between two hosts / bare underlay: bulk TCP", BULK, traffic::bulk, &task, &bare)?;
+    bench.ratio("overlay between two hosts / VXLAN by hand: bulk TCP", BULK, traffic::bulk, &task, &vxlan)?;
 
     // The same path on an encrypted network.
     bed.task_on((SEALED, sealed(31)), 2, 31, true, Vec::new()).await?;
     let caller = bed.task_on((SEALED, sealed(32)), 1, 32, false, Vec::new()).await?;
     let encrypted = from(&caller, (sealed(31), PORT).into());
-    bench.ratio(
-        "encrypted overlay / overlay, between two hosts: bulk TCP",
-        "≥ 0.09",
-        BULK,
-        traffic::bulk,
-        &encrypted,
-        &task,
-    )?;
+    bench.ratio("encrypted overlay / overlay, between two hosts: bulk TCP", BULK, traffic::bulk, &encrypted, &task)?;
 
     let what = format!("VIP among {} services of {} tasks / the task's own address", MANY.0, MANY.1);
     if !what.contains(&bench.only) {
@@ -199,10 +192,10 @@ async fn measure(bench: &Bench) -> Done<()> {
     bed.tell(&tasks, &many, &[(PUBLISHED, 11)]).await?;
     let among = bed.task(1, 22, false, Vec::new()).await?;
     let (task, by_vip) = (from(&among, (overlay(12), PORT).into()), from(&among, (VIP, PORT).into()));
-    bench.ratio(&format!("{what}: new connections"), "≥ 0.9", PER_SECOND, traffic::connections, &by_vip, &task)?;
-    bench.ratio(&format!("{what}: requests"), "≥ 0.9", PER_SECOND, traffic::requests, &by_vip, &task)?;
+    bench.ratio(&format!("{what}: new connections"), PER_SECOND, traffic::connections, &by_vip, &task)?;
+    bench.ratio(&format!("{what}: requests"), PER_SECOND, traffic::requests, &by_vip, &task)?;
 
-    println!("\n| What | Skep | must be |\n|---|---|---|");
+    println!("\n| What | Skep |\n|---|---|");
     rules::bench(one, &many)?;
     let (mut rates, mut all) = (Vec::new(), Vec::new());
     for _ in 0..bench.rounds {
@@ -212,9 +205,9 @@ async fn measure(bench: &Bench) -> Done<()> {
     }
     rates.sort_by(f64::total_cmp);
     all.sort_unstable();
-    println!("| names resolved by one client, one after the other | {:.0} a second | ≥ 20,000 |", rates[rates.len() / 2]);
+    println!("| names resolved by one client, one after the other | {:.0} a second |", rates[rates.len() / 2]);
     let (half, most) = (quantile(&all, 0.5), quantile(&all, 0.99));
-    println!("| time of one answer, p50 and p99 | {half} µs, {most} µs | p99 ≤ 1 ms |");
+    println!("| time of one answer, p50 and p99 | {half} µs, {most} µs |");
     Ok(())
 }
 

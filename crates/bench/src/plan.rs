@@ -186,8 +186,8 @@ fn peak() -> u64 {
     line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).unwrap_or(0) / 1024
 }
 
-fn row(what: &str, measured: &str, target: &str) {
-    println!("| {what} | {measured} | {target} |");
+fn row(what: &str, measured: &str) {
+    println!("| {what} | {measured} |");
 }
 
 /// Lets one task after another fail and returns the planning time of each replacement.
@@ -222,7 +222,7 @@ pub(crate) fn run(options: &[&str]) -> Result<(), String> {
         other => return Err(format!("bench plan: unknown words {other:?}")),
     };
     let scale = if smoke { 100 } else { 1 };
-    println!("| What | Measured | Must be |\n|---|---|---|");
+    println!("| What | Measured |\n|---|---|");
     for (name, part) in
         [("million", million as fn(u64)), ("constrained", constrained), ("rolling", rolling), ("losses", losses)]
     {
@@ -250,25 +250,19 @@ fn million(scale: u64) {
     row(
         &format!("place {placed} tasks of {} services on {} nodes from nothing", 1_000 / scale, 10_000 / scale),
         &format!("{:.1} s ({plan:.1} s planning, {apply:.1} s applying), {most} MiB", plan + apply),
-        "≤ 20 s, ≤ 1.5 GiB",
     );
     c.run_all();
     let took = failures(&mut c, 1_000);
     let (p50, p99) = (quantile(&took, 0.5) as f64 / 1e3, quantile(&took, 0.99) as f64 / 1e3);
-    row("one task fails in it: planning its replacement", &format!("p50 {p50:.0} µs, p99 {p99:.0} µs"), "≤ 200 µs");
+    row("one task fails in it: planning its replacement", &format!("p50 {p50:.0} µs, p99 {p99:.0} µs"));
     let (took, tasks) = node_down(&mut c, 17);
-    row(
-        &format!("one node of {tasks} tasks goes down in it"),
-        &format!("{:.1} ms", took.as_secs_f64() * 1e3),
-        "≤ 10 ms (100 tasks)",
-    );
+    row(&format!("one node of {tasks} tasks goes down in it"), &format!("{:.1} ms", took.as_secs_f64() * 1e3));
 }
 
 fn constrained(scale: u64) {
-    for (services, replicas, what, target) in [
-        (200 / scale.min(20), 1_000, "services of 1,000 tasks", "≥ 50,000, aim 200,000"),
-        (20_000 / scale, 1, "one-off tasks", "≥ 35,000"),
-    ] {
+    for (services, replicas, what) in
+        [(200 / scale.min(20), 1_000, "services of 1,000 tasks"), (20_000 / scale, 1, "one-off tasks")]
+    {
         let mut c = Cluster::new(5_000 / scale);
         c.create(services, replicas, |s| {
             s.task.placement.constraints = vec!["node.labels.disk==d1".into()];
@@ -282,7 +276,6 @@ fn constrained(scale: u64) {
         row(
             &format!("placements a second, {} nodes, constraint, preference and reservations: {what}", 5_000 / scale),
             &format!("{:.0} ({:.0} with applying)", placed as f64 / plan, placed as f64 / whole),
-            target,
         );
     }
 }
@@ -316,7 +309,6 @@ fn rolling(scale: u64) {
     row(
         &format!("a rolling update of {new} tasks, parallelism 100, planner time in all"),
         &format!("{:.2} s in {} plans", c.planning.as_secs_f64(), c.plans),
-        "≤ 1 s",
     );
 }
 
@@ -336,7 +328,7 @@ fn losses(scale: u64) {
         moved += baseline.forecast(&loss, now, ids).map_or(0, |effects| effects.len());
     }
     let took = format!("{:.2} s", begin.elapsed().as_secs_f64());
-    row(&format!("forecast the loss of each of {nodes} nodes, which moves {moved} tasks"), &took, "≤ 2 s");
+    row(&format!("forecast the loss of each of {nodes} nodes, which moves {moved} tasks"), &took);
 }
 
 fn growth(nodes: u64, services: u64) {

@@ -96,10 +96,10 @@ fn moment(text: &serde_json::Value) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_nanos(u64::try_from(nanos).unwrap_or_default())
 }
 
-fn row(what: &str, mut times: Vec<Duration>, must: &str) {
+fn row(what: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
     let of = |part| format!("{:.0} ms", quantile(&times, part).as_secs_f64() * 1e3);
-    println!("| {what} ({} times) | {}, {}, {} | {must} |", times.len(), of(0.5), of(0.99), of(1.0));
+    println!("| {what} ({} times) | {}, {}, {} |", times.len(), of(0.5), of(0.99), of(1.0));
 }
 
 /// Starts a swarm of five hosts with the demo image on two published ports, one of them with health checks.
@@ -154,9 +154,9 @@ pub fn changes(bed: &Testbed, times: usize) {
         went.push(applied.duration_since(moment(&service["UpdatedAt"])).unwrap_or_default());
         bed.await_running("manager", "live", REPLICAS);
     }
-    println!("| What, on {all} hosts | p50, p99, most | must be |\n|---|---|---|");
-    row("a task runs → each host's balancer has it", came, "p99 ≤ 200 ms");
-    row("the leader takes a change of scale → no host's balancer has the task that goes", went, "p99 ≤ 200 ms");
+    println!("| What, on {all} hosts | p50, p99, most |\n|---|---|");
+    row("a task runs → each host's balancer has it", came);
+    row("the leader takes a change of scale → no host's balancer has the task that goes", went);
 }
 
 /// Runs start-first updates while clients send at least `requests` requests to all hosts.
@@ -200,10 +200,9 @@ pub fn updates(bed: &Testbed, requests: u64) {
     let tally = load.stop();
     let all = tally.answered + tally.failed;
     let rate = all as f64 / begin.elapsed().as_secs_f64();
-    println!("| What | Skep | must be |\n|---|---|---|");
+    println!("| What | Skep |\n|---|---|");
     println!(
-        "| {UPDATES} start-first updates under load, {CLIENTS} clients, {rate:.0} requests/s, the longest {:.0} ms | {} of {all} failed | 0 of \
-         1,000,000 |",
+        "| {UPDATES} start-first updates under load, {CLIENTS} clients, {rate:.0} requests/s, the longest {:.0} ms | {} of {all} failed |",
         tally.longest.as_secs_f64() * 1e3,
         tally.failed
     );

@@ -83,7 +83,7 @@ fn snapshots(bed: &Testbed) {
         times.push(Duration::from_secs_f64(time.parse().unwrap_or_default()));
     }
     times.sort_unstable();
-    println!("| All objects with gzip: size, median time | {size}, {} | 130 kB |", millis(quantile(&times, 0.5)));
+    println!("| All objects with gzip: size, median time | {size}, {} |", millis(quantile(&times, 0.5)));
 }
 
 /// Measures the time from a change to its line on the stream of another manager.
@@ -106,7 +106,7 @@ fn changes(bed: &Testbed, count: usize) {
     }
     delays.sort_unstable();
     let [median, most] = [0.5, 0.99].map(|part| millis(quantile(&delays, part)));
-    println!("| Change of a service → its line on another manager ({count} times): p50, p99 | {median}, {most} | p99 100 ms |");
+    println!("| Change of a service → its line on another manager ({count} times): p50, p99 | {median}, {most} |");
 }
 
 /// Runs all measurements and prints their table.
@@ -116,8 +116,8 @@ fn changes(bed: &Testbed, count: usize) {
 pub fn run(scale: Scale) {
     let bed = Testbed::swarm(3, 3);
     fill(&bed, scale.services);
-    println!("| With {} services and {} tasks | Result | Target |", scale.services, scale.services * REPLICAS);
-    println!("|---|---|---|");
+    println!("| With {} services and {} tasks | Result |", scale.services, scale.services * REPLICAS);
+    println!("|---|---|");
     snapshots(&bed);
     changes(&bed, scale.changes);
     let before = share(&bed, scale.idle);
@@ -128,5 +128,5 @@ pub fn run(scale: Scale) {
     }
     let with = share(&bed, scale.idle);
     let each = (with - before) / f64::from(PAGES);
-    println!("| An open page without changes, {PAGES} measured: share of a core | {each:.3} % | 0.05 % |");
+    println!("| An open page without changes, {PAGES} measured: share of a core | {each:.3} % |");
 }

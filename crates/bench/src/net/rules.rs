@@ -94,8 +94,8 @@ pub(super) fn bench(host: &Host, services: &[ServiceView]) -> Done<()> {
     let each = kernel_memory().saturating_sub(before) as f64 / CONTAINERS as f64 / 1024.0;
     loads.sort_unstable();
     let load = loads[loads.len() / 2].as_secs_f64() * 1e3;
-    println!("| kernel memory of one container's rules, {} services | {each:.2} MiB | ≤ 1.5 MiB |", services.len());
-    println!("| time to compute and load them | {load:.1} ms | ≤ 30 ms |");
+    println!("| kernel memory of one container's rules, {} services | {each:.2} MiB |", services.len());
+    println!("| time to compute and load them | {load:.1} ms |");
 
     // Adds and removes one backend of one service.
     let mut fewer = services.to_vec();
@@ -114,7 +114,7 @@ pub(super) fn bench(host: &Host, services: &[ServiceView]) -> Done<()> {
     }
     changes.sort_unstable();
     let change = changes.get(changes.len() / 2).map_or(0.0, |c| c.as_secs_f64() * 1e3);
-    println!("| one change applied | {change:.2} ms | ≤ 0.2 ms |");
+    println!("| one change applied | {change:.2} ms |");
     for ns in &spaces {
         host.net.delete_ns(ns).map_err(fail)?;
     }
