@@ -41,6 +41,26 @@ pub fn missing() -> Option<&'static str> {
     None
 }
 
+/// Runs the calling test again in a mount namespace in which `directory` is empty and hidden from other tests. Returns true when that run
+/// has passed, and false within it.
+///
+/// # Panics
+/// If that run fails.
+#[must_use]
+pub fn passed_with_own(directory: &str) -> bool {
+    const IS_INSIDE: &str = "SKEP_TEST_OWN_DIRECTORY";
+    if std::env::var_os(IS_INSIDE).is_some() {
+        return false;
+    }
+    let script = r#"mkdir -p "$2" && mount -t tmpfs tmpfs "$2" && mkdir -p /run/lock && exec "$0" --exact "$1" --nocapture"#;
+    let program = std::env::current_exe().unwrap_or_else(|e| panic!("find the program of this test: {e}"));
+    let mut again = Command::new("unshare");
+    again.args(["--mount", "--propagation", "slave", "sh", "-c", script]).arg(program).env(IS_INSIDE, "1");
+    let output = Run::of(again.args([std::thread::current().name().unwrap_or_default(), directory])).ok();
+    assert!(output.contains("ok. 1 passed"), "{output}");
+    true
+}
+
 /// Output and exit code of a command.
 #[derive(Debug)]
 pub struct Run {

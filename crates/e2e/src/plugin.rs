@@ -14,8 +14,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use skep_types::sync::lock;
 
-/// Directory in which daemons look for plugin sockets.
-const SOCKETS: &str = "/run/docker/plugins";
+/// Directory in which daemons look for plugin sockets. All daemons of the machine would see the volumes of a plugin there: see
+/// [`passed_with_own`](crate::passed_with_own).
+pub const SOCKETS: &str = "/run/docker/plugins";
 
 /// State and settings of a plugin.
 #[derive(Debug, Default)]

@@ -99,10 +99,12 @@ fn image_list_and_session_refuse_invalid_requests() {
 fn only_the_first_value_of_a_plugins_response_counts() {
     use std::io::{BufRead, BufReader, Write};
 
+    if !skep_testkit::has_root() || skep_e2e::passed_with_own(skep_e2e::plugin::SOCKETS) {
+        return;
+    }
     let Some(bed) = Testbed::with_busybox() else { return };
     let name = format!("twice-{}", std::process::id());
     let socket = format!("/run/docker/plugins/{name}.sock");
-    std::fs::create_dir_all("/run/docker/plugins").expect("created");
     let listener = std::os::unix::net::UnixListener::bind(&socket).expect("bound");
     std::thread::spawn(move || {
         let mut exists = false;

@@ -38,8 +38,8 @@ fn of_others(text: &str, own: &str) -> bool {
             !number.is_empty() && number != own_number
         })
     };
-    // The playground of the `skep playground` command, and the hosts of benchmarks.
-    let apart = ["playground", "skep-peer", "skep-manager", "skep-worker", "skp88-"];
+    // The playground of the `skep playground` command, and the hosts of benchmarks and of the documentation's tests.
+    let apart = ["playground", "skep-docs-", "skep-peer", "skep-manager", "skep-worker", "skp88-"];
     let bridge = text.ends_with("/skep-lan");
     bridge || apart.iter().any(|m| text.contains(m)) || ["skep-t", "skep-lan", "skp89-"].iter().any(|m| other(m))
 }
@@ -100,21 +100,12 @@ fn playground_down_restores_machine() {
     assert!(left.is_empty(), "left behind: {left:#?}");
 }
 
-/// Set when the test below runs itself again with its own /run.
-const OWN_RUN: &str = "SKEP_TEST_OWN_RUN";
-
 /// The first namespace that iproute2 creates turns /run/netns into a mount, which hides the files of existing hosts. These
 /// files must also be removed.
 #[test]
 fn playground_down_removes_hidden_namespaces() {
     needs!();
-    if std::env::var_os(OWN_RUN).is_none() {
-        let test = std::env::current_exe().unwrap();
-        let name = "machine::playground_down_removes_hidden_namespaces";
-        let fresh = r#"mount -t tmpfs tmpfs /run && mkdir /run/lock && exec "$0" --exact "$1" --nocapture"#;
-        let mut again = Command::new("unshare");
-        again.args(["--mount", "--propagation", "private", "sh", "-c", fresh]).arg(test).arg(name);
-        assert!(again.env(OWN_RUN, "1").status().unwrap().success(), "see above");
+    if skep_e2e::passed_with_own("/run") {
         return;
     }
     let ip = |args: &[&str]| assert!(Command::new("ip").args(["netns"]).args(args).status().unwrap().success(), "{args:?}");
