@@ -165,7 +165,6 @@ fn traefik_routes_to_services_and_containers() {
         "--providers.swarm.network=back",
         "--providers.swarm.refreshseconds=1",
     ];
-    d(&[&create[..], &providers[..]].concat());
     let labels = |name: &str| {
         [
             "traefik.enable=true".to_owned(),
@@ -175,16 +174,24 @@ fn traefik_routes_to_services_and_containers() {
     };
     let [a, b, c] = labels("app");
     d(&["service", "create", "-d", "--name", "app", "--network", "back", "--label", &a, "--label", &b, "--label", &c, "web:1"]);
-    let [a, b, c] = labels("plain");
-    d(&["run", "-d", "--name", "plain", "--network", "back", "--label", &a, "--label", &b, "--label", &c, "web:1"]);
-
-    for name in ["app", "plain"] {
+    let run = |name: &str| {
+        let [a, b, c] = labels(name);
+        d(&["run", "-d", "--name", name, "--network", "back", "--label", &a, "--label", &b, "--label", &c, "web:1"]);
+    };
+    let await_route = |name: &str| {
         wait(&format!("Traefik to route to {name}"), || {
             let request = format!("GET / HTTP/1.1\r\nHost: {name}.test\r\nConnection: close\r\n\r\n");
             let page = web::exchange(&bed.address("manager"), 8081, request.as_bytes(), |_| false)?;
             that(page.starts_with("HTTP/1.1 200") && page.contains("Hostname"), page)
         });
-    }
+    };
+    // Traefik lists the containers and then follows events. It misses a start between these steps.
+    run("listed");
+    d(&[&create[..], &providers[..]].concat());
+    await_route("app");
+    await_route("listed");
+    run("later");
+    await_route("later");
     compare_with_traefik(&bed);
 }
 

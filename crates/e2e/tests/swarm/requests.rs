@@ -160,6 +160,9 @@ fn hundred_thousand_requests_survive_updates_and_a_lost_host() {
 const H2C: &str = "daemon off; user www-data; pid /tmp/nginx.pid; error_log stderr; events {}
 http { access_log off; server { listen 80 http2; return 200 'Hostname: $hostname\\n'; } }";
 
+/// Exit code of curl for an incomplete body. A host can fall silent after the head of a response.
+const PARTIAL: i32 = 18;
+
 #[test]
 fn requests_for_a_task_on_a_silent_host_go_to_another_task_or_fail_early() {
     needs!();
@@ -184,12 +187,14 @@ fn requests_for_a_task_on_a_silent_host_go_to_another_task_or_fail_early() {
     }
     // Requests with a body use only connections that were just in use, so these clients run during the cut. They may get status 502.
     let (rounds, is_cut) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let is_cutting = &AtomicBool::new(false);
     std::thread::scope(|scope| {
         let (rounds, is_cut) = (&rounds, &is_cut);
         let clients = [NAME, "h2c.test"].map(|name| {
             scope.spawn(move || {
                 while !is_cut.load(Ordering::Relaxed) {
-                    let _ = pages(name, &["--data", "order=1"]).ok();
+                    let run = pages(name, &["--data", "order=1"]);
+                    assert!(run.code == 0 || run.code == PARTIAL && is_cutting.load(Ordering::Relaxed), "{run:?}");
                     rounds.fetch_add(1, Ordering::Relaxed);
                 }
                 let _ = pages(name, &["--data", "order=1"]).ok();
@@ -199,6 +204,7 @@ fn requests_for_a_task_on_a_silent_host_go_to_another_task_or_fail_early() {
         wait("requests with a body", || that(has_begun(), "too few"));
         // More idle connections than these clients use up.
         let _ = pages(NAME, &["--parallel", "--parallel-immediate"]).ok();
+        is_cutting.store(true, Ordering::Relaxed);
         bed.cut("worker1");
         is_cut.store(true, Ordering::Relaxed);
         assert_eq!(pages(NAME, &["--fail"]).ok().matches("Hostname: ").count(), 40);
