@@ -31,7 +31,7 @@ fn doctor_finds_a_firewall_that_blocks_encrypted_networks() {
     if let Some(why) = skep_e2e::missing() {
         return skip(why);
     }
-    let Some(busybox) = images::busybox() else { return };
+    let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
     if Command::new("nft").arg("--version").output().is_err() {
         return skip("needs nft");
     }

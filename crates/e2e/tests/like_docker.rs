@@ -131,8 +131,8 @@ fn only_the_first_value_of_a_plugins_response_counts() {
 
 #[test]
 fn info_counts_open_files_and_lists_no_empty_directory() {
-    if skep_e2e::missing().is_some() {
-        return;
+    if let Some(why) = skep_e2e::missing() {
+        return skep_testkit::skip(why);
     }
     let bed = Testbed::bare(1, &["--cdi-spec-dir=".to_owned()]);
     let info = bed.api(HOST, "GET", "/info", None).expect("an answer");

@@ -28,10 +28,10 @@ fn create_again(bed: &Testbed, name: &str) {
 
 #[test]
 fn options_of_networks_and_interfaces_take_effect() {
-    if skep_e2e::missing().is_some() {
-        return;
+    if let Some(why) = skep_e2e::missing() {
+        return skep_testkit::skip(why);
     }
-    let Some(busybox) = skep_testkit::images::busybox() else { return };
+    let Some(busybox) = skep_testkit::images::busybox() else { return skep_testkit::skip("needs the static busybox") };
     let flags = ["--bip=10.231.0.1/24", "--fixed-cidr=10.231.0.64/26", "--default-address-pool=base=10.230.0.0/16,size=26"];
     let bed = Testbed::bare(1, &flags.map(str::to_owned));
     bed.load(skep_testkit::images::archive(&busybox, "busybox:latest"));
