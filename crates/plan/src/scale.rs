@@ -54,7 +54,7 @@ pub fn revise(store: &Store, settings: Option<&Scale>, old: Option<&Service>, se
     let number = match (current, settings) {
         // Without tasks, clients submit the present number, 0, with other changes.
         _ if was_asleep && !may_sleep => requested.max(1),
-        (Some(current), _) if is_rollback => current,
+        (Some(current), Some(settings)) if is_rollback && !settings.is_watching => current,
         (Some(current), Some(settings)) if !settings.is_watching && current > 0 && requested > 0 => current,
         _ => requested,
     };

@@ -307,6 +307,9 @@ fn submitted_number_counts_at_creation_only() {
         (12, &[("max", "10"), ("cpu", "70%"), ("mode", "watch")], false, 12),
         (12, LABELS, false, 10),
         (1, &[], false, 1),
+        // A rollback that ends autoscaling restores the number.
+        (12, LABELS, false, 10),
+        (12, &[], true, 12),
     ] {
         w.submit(spec(requested, labels), is_rollback);
         assert_eq!(w.number(), number, "{requested} {labels:?} {is_rollback}");
