@@ -39,6 +39,28 @@ impl Testbed {
     }
 }
 
+/// Regression: the update stayed in progress for ever, and nothing named the cause.
+#[test]
+fn update_pauses_if_another_service_has_the_host_name_for_its_rollback() {
+    let mut w = Testbed::new(3);
+    w.service(1, |s| {
+        s.update = Some(UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() });
+        s.labels.insert("skep.host".into(), "a.test".into());
+    });
+    w.settle();
+    let other = ServiceSpec { name: "other".into(), ..w.store.service(S).unwrap().spec.clone() };
+    w.update(|s| {
+        s.task.container.image = "broken".into();
+        s.labels.clear();
+    });
+    w.service_of(ServiceId(77), other);
+    w.fail_second_revision();
+    let service = w.store.service(S).unwrap();
+    assert_eq!((w.update_state(), service.previous_spec.is_some()), (Some(UpdateState::Paused), true));
+    let message = &service.update_status.as_ref().unwrap().message;
+    assert!(message.contains("cannot be rolled back: a.test/ is already used by service other"), "{message}");
+}
+
 #[test]
 fn failed_update_pauses_rolls_back_or_continues() {
     for action in [FailureAction::Pause, FailureAction::Rollback, FailureAction::Continue] {
