@@ -16,9 +16,11 @@ use skep_types::control::ControlError;
 use skep_types::object::Service;
 use skep_types::schedule::OffsetChange;
 use skep_types::{ServiceId, Time};
+use tokio::time::Instant;
 
 use crate::error::invalid;
 use crate::shared::Shared;
+use crate::topics::Topic;
 
 /// A year in nanoseconds.
 const YEAR: i64 = 365 * 86_400 * 1_000_000_000;
@@ -26,6 +28,8 @@ const YEAR: i64 = 365 * 86_400 * 1_000_000_000;
 const YEARS: (i64, i64) = (1, 5);
 /// Interval at which the leader looks for updates of the database.
 const REFRESH: Duration = Duration::from_secs(6 * 3600);
+/// Time in which changes of services are gathered, so that many of them cause one search for missing zones.
+const GATHER: Duration = Duration::from_secs(2);
 
 /// A database of time zones.
 pub trait TimeZones: Send + Sync + std::fmt::Debug + 'static {
@@ -105,9 +109,17 @@ fn refreshed(store: &Store, old: &Service, zones: &dyn TimeZones, now: Time) -> 
 
 /// Stores the time zones of all jobs and backups again if they have changed: with a new year, an update of the database, or another leader.
 pub(crate) async fn run(shared: &Shared) {
+    let mut changed = shared.tables.topics.watch(Topic::Objects);
+    let mut refresh_at = Instant::now();
     loop {
-        let is_scheduled = |service: &&Arc<Service>| service.schedule.is_some() || service.backup.is_some();
-        let services: Vec<ServiceId> = shared.store().services().filter(is_scheduled).map(|service| service.id).collect();
+        changed.mark_unchanged();
+        let services: Vec<ServiceId> = if Instant::now() >= refresh_at {
+            refresh_at = Instant::now() + REFRESH;
+            let is_scheduled = |service: &&Arc<Service>| service.schedule.is_some() || service.backup.is_some();
+            shared.store().services().filter(is_scheduled).map(|service| service.id).collect()
+        } else {
+            backups::without_zone(&shared.store())
+        };
         for id in services {
             let stored = shared.change_service(id, |old, store, now| refreshed(store, old, &*shared.config.zones, now));
             if let Err(error) = stored.await {
@@ -116,7 +128,8 @@ pub(crate) async fn run(shared: &Shared) {
             // Reading the zones of many jobs must not delay other work of the leader.
             tokio::task::yield_now().await;
         }
-        tokio::time::sleep(REFRESH).await;
+        let _ = tokio::time::timeout_at(refresh_at, changed.changed()).await;
+        tokio::time::sleep_until(shared.next_turn(GATHER)).await;
     }
 }
 

@@ -109,11 +109,21 @@ pub fn revise(
 }
 
 /// Sets the state of a service that the planner returns to its previous spec. The planner has no database of time zones, so the leader
-/// adds the changes of another zone with its next check of all zones.
+/// adds the changes of another zone afterwards: see [`without_zone`].
 pub(crate) fn roll_back(store: &Store, settings: Option<&Backup>, updated: &Service, service: &mut Service, now: Time) {
     let has_same_zone = store.options(updated.id).backup().and_then(Backup::zone) == settings.and_then(Backup::zone);
     let zone = updated.backup.as_ref().filter(|_| has_same_zone).map(|state| state.zone.clone()).unwrap_or_default();
     revise(store, settings, Some(updated), service, zone, now);
+}
+
+/// Returns the services whose labels name a time zone that their state lacks.
+#[must_use]
+pub fn without_zone(store: &Store) -> Vec<ServiceId> {
+    let lacks_zone = |service: &&Arc<Service>| {
+        service.backup.as_ref().is_some_and(|state| state.zone.is_empty())
+            && store.options(service.id).backup().and_then(Backup::zone).is_some()
+    };
+    store.services_with(ServiceTag::Backups).filter(lacks_zone).map(|service| service.id).collect()
 }
 
 /// Replaces the changes of a service's time zone. Returns `None` if they are the same.

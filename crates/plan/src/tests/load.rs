@@ -1,6 +1,6 @@
 //! Tests of autoscaling in a cluster: what counts as a reading, updates, failed nodes, new leaders and submitted specs.
 
-use skep_options::backup::{BACKUP, SECRET, TO};
+use skep_options::backup::{BACKUP, SECRET, TO, ZONE};
 use skep_options::{ServiceOptions, hosts};
 use skep_types::load::{SourceReading, TaskLoad};
 use skep_types::scale::{ScaleNote, ScaleStatus};
@@ -275,8 +275,8 @@ fn automatic_rollback_restores_the_schedule_of_backups() {
     let update = Some(UpdateConfig { failure_action: FailureAction::Rollback, ..UpdateConfig::default() });
     let mut plain = ServiceSpec { update, ..spec(1, &[]) };
     plain.task.container.mounts = vec![Mount { source: "data".into(), target: "/data".into(), ..Mount::default() }];
-    let labels =
-        [(BACKUP, "0 3 * * *"), (TO, "/mnt/nas"), (SECRET, "key")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let labels = [(BACKUP, "0 3 * * *"), (TO, "/mnt/nas"), (SECRET, "key"), (ZONE, "Asia/Tokyo")]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
     w.submit(ServiceSpec { labels: labels.into(), ..plain.clone() }, false);
     w.settle();
     plain.task.container.image = "broken".into();
@@ -285,6 +285,7 @@ fn automatic_rollback_restores_the_schedule_of_backups() {
     w.fail_second_revision();
     assert_eq!(w.update_state(), Some(UpdateState::RollbackCompleted));
     assert_eq!(crate::backups::pending(&w.store, w.now.after(Duration::from_secs(86_400))), [S]);
+    assert_eq!(crate::backups::without_zone(&w.store), [S]);
 }
 
 #[test]
