@@ -333,7 +333,16 @@ async fn open_streams(app: &ApiState, id: &str, query: &AttachQuery) -> Handled<
     };
     let tty = info.config.tty;
     let (keeps_input_open, detach_keys) = (!info.config.stdin_once, tty.then_some(detach_keys));
-    let session = ProcessStreams { stdio, history, is_raw: tty, has_input: stdin, keeps_input_open, detach_keys };
+    let session = ProcessStreams {
+        stdio,
+        history,
+        is_raw: tty,
+        has_input: stdin,
+        has_stdout: stdout,
+        has_stderr: stderr,
+        keeps_input_open,
+        detach_keys,
+    };
     Ok((info, session))
 }
 

@@ -108,9 +108,16 @@ async fn run(app: &ApiState, info: ExecInfo, mut connection: Box<dyn AgentConnec
         let _ = app.execs.resize(&info.id, height, width).await;
     }
     let detach_keys = (tty && !hangs_up).then_some(detach_keys);
-    let has_input = info.config.attach_stdin;
-    let session =
-        ProcessStreams { stdio: Some(stdio), history: None, is_raw, has_input, keeps_input_open: hangs_up, detach_keys };
+    let session = ProcessStreams {
+        stdio: Some(stdio),
+        history: None,
+        is_raw,
+        has_input: info.config.attach_stdin,
+        has_stdout: info.config.attach_stdout,
+        has_stderr: info.config.attach_stderr,
+        keeps_input_open: hangs_up,
+        detach_keys,
+    };
     if carry(connection, session).await {
         // Fails if the container was removed.
         let _ = app.execs.detached(&info.id).await;

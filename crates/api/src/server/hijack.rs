@@ -161,6 +161,10 @@ pub(crate) struct ProcessStreams {
     pub(crate) is_raw: bool,
     /// Passes the client's input to the process.
     pub(crate) has_input: bool,
+    /// The client has requested standard output.
+    pub(crate) has_stdout: bool,
+    /// The client has requested standard error.
+    pub(crate) has_stderr: bool,
     /// Ends the session when the client's input ends. The process's standard input stays open for other clients.
     pub(crate) keeps_input_open: bool,
     /// Detach keys, which exist only for terminals.
@@ -170,7 +174,8 @@ pub(crate) struct ProcessStreams {
 /// Copies data between a client and a process until the output ends or the client disconnects. Returns true if the client used the
 /// detach keys.
 pub(crate) async fn carry(connection: Box<dyn AgentConnection>, session: ProcessStreams) -> bool {
-    let ProcessStreams { stdio, history, is_raw, has_input, keeps_input_open, mut detach_keys } = session;
+    let ProcessStreams { stdio, history, is_raw, has_input, has_stdout, has_stderr, keeps_input_open, mut detach_keys } =
+        session;
     let (input, mut output) = stdio.map(|s| (s.input, s.output)).unzip();
     let (mut read, mut write) = tokio::io::split(connection);
     let (detach, detached) = oneshot::channel();
@@ -215,7 +220,10 @@ pub(crate) async fn carry(connection: Box<dyn AgentConnection>, session: Process
         }
         if let Some(output) = &mut output {
             while let Some((stderr, data)) = output.recv().await {
-                write.write_all(&frame(FrameSource::of(stderr), is_raw, &data)).await?;
+                let is_requested = if stderr { has_stderr } else { has_stdout };
+                if is_requested {
+                    write.write_all(&frame(FrameSource::of(stderr), is_raw, &data)).await?;
+                }
             }
         }
         std::io::Result::Ok(())

@@ -39,7 +39,9 @@ fn service_grows_and_shrinks_with_its_load() {
     };
     create("--name queue -p 8080:80", &["httpd", "-f", "-p", "80", "-h", "/load"]);
     let scale = ["service", "create", "-d", "--scale-hold", "1s", "--scale-each", "10", "--mount", mount.as_str()];
-    for (name, range, source) in [("reader", "1..9", "cat /load/length"), ("client", "1..3", "http://127.0.0.1:8080/length")] {
+    for (name, range, source) in
+        [("reader", "1..9", "echo warning >&2; cat /load/length"), ("client", "1..3", "http://127.0.0.1:8080/length")]
+    {
         let options = ["--name", name, "--scale", range, "--scale-value", source, "busybox", "sleep", "infinity"];
         let _ = bed.skep("manager", &[&scale[..], &options].concat()).ok();
     }
