@@ -166,12 +166,15 @@ pub(super) fn give_streams(owner: u32) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Restores the signal state that programs expect. This process ignores SIGPIPE, as all Rust programs do.
+/// Restores the signal state that programs expect. This process ignores SIGPIPE, as all Rust programs do, and the signals that
+/// were ignored when the daemon started, for example SIGQUIT after `&` in a script.
 #[allow(unsafe_code)]
 fn reset_signals() {
     // SAFETY: plain calls on this thread; the set is initialised by sigemptyset before use.
     unsafe {
-        libc::signal(libc::SIGPIPE, libc::SIG_DFL);
+        for signal in 1..=libc::SIGRTMAX() {
+            libc::signal(signal, libc::SIG_DFL);
+        }
         let mut set = std::mem::zeroed::<libc::sigset_t>();
         libc::sigemptyset(&raw mut set);
         libc::sigprocmask(libc::SIG_SETMASK, &raw const set, std::ptr::null_mut());
@@ -246,5 +249,26 @@ impl Executor for Workload {
         // path of the program may be relative.
         let checked = self.complete(spec).and_then(|()| self.directory.enter()).and_then(|()| self.program(spec));
         checked.map(drop).map_err(ExecutorValidationError::ArgValidationError)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::{CommandExt, ExitStatusExt};
+    use std::process::Command;
+
+    #[test]
+    #[allow(unsafe_code)]
+    fn programs_inherit_no_ignored_signal() {
+        let mut shell = Command::new("sh");
+        // SAFETY: these calls are permitted between `fork` and `execve`.
+        unsafe {
+            shell.pre_exec(|| {
+                libc::signal(libc::SIGUSR1, libc::SIG_IGN);
+                super::reset_signals();
+                Ok(())
+            });
+        }
+        assert_eq!(shell.args(["-c", "kill -USR1 $$"]).status().expect("a shell").signal(), Some(libc::SIGUSR1));
     }
 }
