@@ -14,39 +14,40 @@ fn skep_names_services_at_risk_and_completes_errors() {
     bed.load(images::archive(&image, "busybox:1.28"));
     let skep = |line: &str| bed.skep("manager", &line.split_whitespace().collect::<Vec<_>>());
     let create = "service create -d --quiet --no-resolve-image --stop-grace-period 0s";
-    let _ = skep(&format!("{create} --name db --mount type=volume,src=pg,dst=/data busybox:1.28 sleep 100000")).ok();
+    // A name of hex digits, such as `db`, can be the start of a container's ID, and `stop` would then succeed.
+    let _ = skep(&format!("{create} --name sql --mount type=volume,src=pg,dst=/data busybox:1.28 sleep 100000")).ok();
     let pinned = "--constraint node.hostname==manager --mount type=volume,src=own,dst=/data";
     let _ = skep(&format!("{create} --name pinned {pinned} busybox:1.28 sleep 100000")).ok();
-    for service in ["db", "pinned"] {
+    for service in ["sql", "pinned"] {
         let _ = bed.await_running("manager", service, 1);
     }
-    let node = skep("service ps --filter desired-state=running --format {{.Node}} db").ok();
+    let node = skep("service ps --filter desired-state=running --format {{.Node}} sql").ok();
     let drain = |policy: &str| skep(&format!("node update --availability drain {policy} {node}"));
     let availability = || skep(&format!("node inspect --format {{{{.Spec.Availability}}}} {node}")).ok();
 
     let refused = drain("--volumes refuse");
-    assert!(refused.code == 1 && refused.err.contains("db: pg") && !refused.err.contains("pinned: own"), "{refused:?}");
+    assert!(refused.code == 1 && refused.err.contains("sql: pg") && !refused.err.contains("pinned: own"), "{refused:?}");
     assert_eq!(availability(), "active");
     // Without a terminal, the command warns and continues. Only the service that would start elsewhere is named.
     let drained = drain("");
-    assert!(drained.code == 0 && drained.err.contains(&format!("stay on {node}:\n  db: pg\n")), "{drained:?}");
+    assert!(drained.code == 0 && drained.err.contains(&format!("stay on {node}:\n  sql: pg\n")), "{drained:?}");
     assert_eq!(availability(), "drain");
     let _ = skep(&format!("node update --availability active {node}")).ok();
 
     for (line, text) in [
         ("service ps pinend", "Did you mean pinned?"),
         ("node inspect worker2", "Did you mean worker1?"),
-        ("exec db true", "db is a service: use `skep service exec db`"),
-        ("stop db", "db is a service: use `skep service scale db=0`"),
+        ("exec sql true", "sql is a service: use `skep service exec sql`"),
+        ("stop sql", "sql is a service: use `skep service scale sql=0`"),
         ("inspect pinend", "Did you mean pinned?"),
         ("network rm ingres", "Did you mean ingress?"),
-        ("service scale db=abc", "must be a whole number"),
+        ("service scale sql=abc", "must be a whole number"),
         ("node update --availability drained manager", "must be active, pause or drain"),
     ] {
         let run = skep(line);
         assert!(run.code != 0 && run.err.contains(text) && !run.err.contains("rpc error"), "{text}: {run:?}");
     }
-    let taken = skep(&format!("{create} --name db busybox:1.28"));
+    let taken = skep(&format!("{create} --name sql busybox:1.28"));
     assert!(taken.err.contains("`skep service update`") && !taken.err.contains("rpc error"), "{taken:?}");
     assert!(skep("service --help").ok().contains("exec"));
 
