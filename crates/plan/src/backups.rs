@@ -112,7 +112,10 @@ pub fn revise(
 /// adds the changes of another zone afterwards: see [`without_zone`].
 pub(crate) fn roll_back(store: &Store, settings: Option<&Backup>, updated: &Service, service: &mut Service, now: Time) {
     let has_same_zone = store.options(updated.id).backup().and_then(Backup::zone) == settings.and_then(Backup::zone);
-    let zone = updated.backup.as_ref().filter(|_| has_same_zone).map(|state| state.zone.clone()).unwrap_or_default();
+    let zone = match &updated.backup {
+        Some(state) if has_same_zone => state.zone.clone(),
+        _ => Vec::new(),
+    };
     revise(store, settings, Some(updated), service, zone, now);
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use skep_state::{NodeTag, ObjectKey, Op, Store, Transaction};
+use skep_state::{NodeTag, ObjectKey, Op, Rejection, Store, Transaction};
 use skep_types::object::{Network, Service, SlotKey, Task};
 use skep_types::spec::TaskSpec;
 use skep_types::{Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
@@ -142,13 +142,16 @@ impl<'a> Draft<'a> {
 
     /// Adds an operation to the plan. Returns false and drops the operation if it conflicts with the tables.
     pub(crate) fn put(&mut self, key: ObjectKey, op: &Op) -> bool {
-        if self.tables.stage(op, self.now).is_err() {
-            return false;
-        }
+        self.try_put(key, op).is_ok()
+    }
+
+    /// Adds an operation to the plan, or returns its conflict with the tables.
+    pub(crate) fn try_put(&mut self, key: ObjectKey, op: &Op) -> Result<(), Rejection> {
+        self.tables.stage(op, self.now)?;
         if self.written.insert(key) {
             self.bytes += weight::of(op);
         }
-        true
+        Ok(())
     }
 
     pub(crate) fn put_task(&mut self, t: Task) -> bool {

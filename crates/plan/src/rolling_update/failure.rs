@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use skep_state::{Op, ROLLED_BACK, Rejection};
+use skep_state::{ObjectKey, Op, ROLLED_BACK, Rejection};
 use skep_types::Time;
 use skep_types::object::{Service, Task, TaskState, UpdateState, UpdateStatus};
 use skep_types::spec::{FailureAction, UpdateOrder};
@@ -124,14 +124,13 @@ impl Update {
                 // advanced.
                 status.started_at = draft.now.max(Time(status.started_at.0.saturating_add(1)));
                 status.slots = 0;
-                if let Err(conflict) = roll_back(draft, &mut next) {
-                    let message = format!(
-                        "update paused {cause}; it cannot be rolled back: {conflict}. Change that service, then run 'service rollback {}'",
-                        service.spec.name
-                    );
-                    let paused = |status| UpdateStatus { state: UpdateState::Paused, message, ..status };
-                    next = Service { update_status: service.update_status.clone().map(paused), ..service.clone() };
-                }
+                let Err(conflict) = roll_back(draft, next) else { return true };
+                let message = format!(
+                    "update paused {cause}; it cannot be rolled back: {conflict}. Change that service, then run 'service rollback {}'",
+                    service.spec.name
+                );
+                let paused = |status| UpdateStatus { state: UpdateState::Paused, message, ..status };
+                next = Service { update_status: service.update_status.clone().map(paused), ..service.clone() };
             }
             (false, _) => {
                 status.state = UpdateState::Paused;
@@ -145,25 +144,25 @@ impl Update {
 
 /// Restores the previous spec. Reuses the old revision number if that revision still exists. Fails without a change of the draft if another
 /// service has taken a port or host name of that spec.
-fn roll_back(draft: &mut Draft<'_>, service: &mut Service) -> Result<(), Rejection> {
+fn roll_back(draft: &mut Draft<'_>, mut service: Service) -> Result<(), Rejection> {
     let Some(previous) = service.previous_spec.take() else { return Ok(()) };
     let same_endpoint = endpoints_compatible(&previous.endpoint, &service.spec.endpoint);
     let known =
         draft.tables.revisions(service.id).find(|(r, t)| *r != service.revision && ***t == previous.task).map(|(r, _)| r);
-    let revision = next_revision(&draft.tables, service, same_endpoint, known);
+    let revision = next_revision(&draft.tables, &service, same_endpoint, known);
     let updated = service.clone();
     service.spec = *previous;
     skep_options::keep_end(&updated.spec.labels, &mut service.spec.labels);
     // The update may have added or removed labels that have a state. The tables report those that this release cannot read.
     let options = skep_options::ServiceOptions::parse(&service.spec);
-    scale::revise(&draft.tables, options.scale(), Some(&updated), service, true);
-    crate::backups::roll_back(&draft.tables, options.backup(), &updated, service, draft.now);
+    scale::revise(&draft.tables, options.scale(), Some(&updated), &mut service, true);
+    crate::backups::roll_back(&draft.tables, options.backup(), &updated, &mut service, draft.now);
     service.revision = revision;
     // If the addresses of the restored spec are no longer available, its tasks wait and show the error.
-    let _ = allocate::service(&draft.tables, service);
-    draft.tables.clone().stage(&Op::PutService(Box::new(service.clone())), draft.now)?;
+    let _ = allocate::service(&draft.tables, &mut service);
+    draft.try_put(ObjectKey::Service(service.id), &Op::PutService(Box::new(service.clone())))?;
     if known != Some(revision) {
-        draft.put_revision(service.id, revision, Arc::new(service.spec.task.clone()));
+        draft.put_revision(service.id, revision, Arc::new(service.spec.task));
     }
     Ok(())
 }
