@@ -6,7 +6,7 @@ mod warnings;
 
 use std::collections::BTreeMap;
 
-use skep_options::hosts;
+use skep_options::{ServiceOptions, hosts};
 use skep_pki::ServerCertificate;
 use skep_plan::certificates;
 use skep_state::{ServiceTag, Store};
@@ -30,10 +30,14 @@ use crate::error::invalid;
 
 /// Checks that each manager knows host names. Another one would not pass them on to the nodes when it leads.
 pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    if hosts::of(spec).map_err(invalid)?.iter().any(|options| options.rules.needs_recent_nodes()) {
+    require_features(store, &hosts::of(spec).map_err(invalid)?)
+}
+
+fn require_features(store: &Store, groups: &[HostOptions]) -> Result<(), ControlError> {
+    if groups.iter().any(|options| options.rules.needs_recent_nodes()) {
         require_managers(store, Feature::HostRules)?;
     }
-    if hosts::has_host(spec) { require_managers(store, Feature::HostNames) } else { Ok(()) }
+    if groups.is_empty() { Ok(()) } else { require_managers(store, Feature::HostNames) }
 }
 
 /// Returns the first wildcard for which the swarm has to request a certificate.
@@ -55,13 +59,18 @@ pub(super) fn only_scales(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 
 /// Checks the host names of a service, and that the entries can have the ports 80 and 443. `id` is the id of the service in case
 /// of an update.
-pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
+pub(super) fn check(
+    store: &Store,
+    spec: &ServiceSpec,
+    options: &ServiceOptions,
+    id: Option<ServiceId>,
+) -> Result<(), ControlError> {
     if id.and_then(|id| store.service(id)).is_some_and(|old| only_scales(&old.spec, spec)) {
         return Ok(());
     }
     let own_port = entry_port(&spec.endpoint.ports);
     skep_options::hosts::check(&spec.labels).map_err(invalid)?;
-    let groups = hosts::of(spec).map_err(invalid)?;
+    let groups = options.hosts.as_deref().map_err(invalid)?;
     let Some(first) = groups.first() else {
         if let Some(key) = hosts::WITH_TRAEFIK.iter().find(|key| spec.labels.contains_key(**key)) {
             return Err(invalid(hosts::needs_host(key)));
@@ -72,15 +81,15 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
             None => Ok(()),
         };
     };
-    require_support(store, spec)?;
+    require_features(store, groups)?;
     if let Some(old) = id.and_then(|id| store.service(id)) {
-        check_protection(&old.spec, spec, &groups).map_err(invalid)?;
+        check_protection(&old.spec, spec, groups).map_err(invalid)?;
     }
     let first = &first.names[0].host;
     if spec.mode.is_job() {
         return Err(invalid(format!("{first}: a job cannot have a host name, because it does not answer requests for long")));
     }
-    for options in &groups {
+    for options in groups {
         skep_options::hosts::target_port(options, &spec.endpoint.ports).map_err(invalid)?;
         let has_hook = store.issuer().is_some_and(|issuer| !issuer.dns_hook.is_empty());
         if let Some(name) = wildcard(options).filter(|_| !has_hook) {
@@ -104,7 +113,7 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) ->
     }
     let traefik = Translator::new(store, id);
     let shared = SharedHosts::new(store, &traefik);
-    for options in &groups {
+    for options in groups {
         check_files(store, spec, options).map_err(invalid)?;
         shared.check_certificate(options, id).and_then(|()| shared.check_order(options, id)).map_err(invalid)?;
     }

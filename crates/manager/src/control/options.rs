@@ -5,17 +5,15 @@ use skep_state::Store;
 use skep_types::Time;
 use skep_types::control::ControlError;
 use skep_types::object::Service;
-use skep_types::spec::ServiceSpec;
 
 use super::{backup, scale, schedule};
 use crate::error::invalid;
 use crate::zones::TimeZones;
 
-/// Parses the labels of a requested spec, and fails with the errors of all groups.
-pub(super) fn parse(spec: &ServiceSpec) -> Result<ServiceOptions, ControlError> {
-    let options = ServiceOptions::parse(spec);
+/// Fails with the errors of all groups.
+pub(super) fn check(options: &ServiceOptions) -> Result<(), ControlError> {
     let errors: Vec<&str> = options.errors().collect();
-    if errors.is_empty() { Ok(options) } else { Err(invalid(errors.join("; "))) }
+    if errors.is_empty() { Ok(()) } else { Err(invalid(errors.join("; "))) }
 }
 
 /// Sets the state for the options of a service. `old` is the service before an update.
@@ -35,6 +33,8 @@ pub(super) fn apply(
 
 #[cfg(test)]
 mod tests {
+    use skep_types::spec::ServiceSpec;
+
     use super::*;
 
     #[test]
@@ -42,7 +42,7 @@ mod tests {
         let labels =
             [("skep.scale.max", "many"), ("skep.backup", "often")].map(|(key, value)| (key.to_owned(), value.to_owned()));
         let spec = ServiceSpec { labels: labels.into(), ..ServiceSpec::default() };
-        let text = parse(&spec).unwrap_err().message;
+        let text = check(&ServiceOptions::parse(&spec)).unwrap_err().message;
         assert!(text.contains("skep.scale") && text.contains("skep.backup"), "{text}");
     }
 }

@@ -101,13 +101,12 @@ pub(crate) fn add(
 ) -> Result<Vec<Op>, ControlError> {
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
     let spec = with_task_options(spec, None)?;
-    validate::service(store, &spec, None)?;
+    let options = validate::service(store, &spec, None)?;
     expiry::check_time(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
         let text = format!("name conflicts with an existing object: service {} already exists", spec.name);
         return Err(rpc(Code::AlreadyExists, text));
     }
-    let options = options::parse(&spec)?;
     let mut service = Service::new(id, spec, now);
     options::apply(store, zones, &options, None, &mut service, false, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
@@ -198,9 +197,8 @@ pub(crate) fn replace_spec(
     }
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
     let requested = &with_task_options(requested, Some(&old.spec))?;
-    validate::service(store, requested, Some(old.id))?;
+    let options = validate::service(store, requested, Some(old.id))?;
     expiry::check_time(&requested.labels, Some(&old.spec.labels), now)?;
-    let options = options::parse(requested)?;
     let (mut service, revision) = revise(store, old, requested, &options, rollback, now);
     ops.extend(revision);
     options::apply(store, zones, &options, Some(old), &mut service, rollback, now)?;

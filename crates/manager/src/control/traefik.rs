@@ -146,7 +146,7 @@ mod tests {
         let scaled = ServiceSpec { mode: ServiceMode::Replicated { replicas: 3 }, ..stored };
         let requested = ServiceSpec { traefik: Vec::new(), ..scaled.clone() };
         assert_eq!(translate(&store, &requested, id), Ok((scaled.clone(), Vec::new())));
-        assert_eq!(crate::control::hosts::check(&store, &scaled, id), Ok(()));
+        assert_eq!(crate::control::hosts::check(&store, &scaled, &skep_options::ServiceOptions::parse(&scaled), id), Ok(()));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use skep_options::ServiceOptions;
 use skep_plan::constraint::Constraint;
 use skep_state::{ObjectKey, ServiceTag, Store};
 use skep_types::control::{Code, ControlError};
@@ -38,8 +39,8 @@ pub(crate) fn name(n: &str) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Validates a service spec. `id` is the id of the service in case of an update.
-pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
+/// Validates a service spec, and returns its options. `id` is the id of the service in case of an update.
+pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<ServiceOptions, ControlError> {
     name(&spec.name)?;
     labels(&spec.labels)?;
     match id.and_then(|id| store.service(id)) {
@@ -102,13 +103,15 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
         }
         networks.push(Arc::clone(net));
     }
-    hosts::check(store, spec, id)?;
+    let options = ServiceOptions::parse(spec);
+    hosts::check(store, spec, &options, id)?;
     ports_are_free(store, spec, id)?;
     if (publishes || is_routed) && store.ingress().is_none() {
         let text = "service needs ingress network, but no ingress network is present";
         return Err(rpc(Code::FailedPrecondition, text));
     }
-    Ok(())
+    super::options::check(&options)?;
+    Ok(options)
 }
 
 pub(crate) fn labels(l: &Labels) -> Result<(), ControlError> {
@@ -342,7 +345,7 @@ mod tests {
                 mode: 0o444,
             };
             let files = targets.iter().map(file).collect();
-            service(&store, &spec_with(ContainerSpec { files, ..Default::default() }), None).map_err(|e| e.message)
+            service(&store, &spec_with(ContainerSpec { files, ..Default::default() }), None).map(drop).map_err(|e| e.message)
         };
         assert_eq!(with(&["../x", "x"]), Ok(()));
         assert!(with(&["../secrets/x", "x"]).unwrap_err().contains("have a conflicting target"));
@@ -363,7 +366,7 @@ mod tests {
         assert!(service(&store, &misspelt, None).unwrap_err().message.contains("'node.rol' is not a field of nodes"));
         let old = Service::new(ServiceId(1), misspelt.clone(), Time(1));
         store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(old))])).unwrap();
-        assert_eq!(service(&store, &misspelt, Some(ServiceId(1))), Ok(()));
+        assert_eq!(service(&store, &misspelt, Some(ServiceId(1))), Ok(ServiceOptions::NONE));
         assert!(service(&store, &constraint("node.roll==worker"), Some(ServiceId(1))).is_err());
     }
 
@@ -398,8 +401,12 @@ mod tests {
             refused.message.contains("node old (") && refused.message.contains("does not support SCTP ports"),
             "{refused:?}"
         );
-        assert_eq!(service(&with("0.1.0", 0), &spec(Protocol::Udp), None), Ok(()));
-        assert_eq!(service(&with("0.1.0", OBJECT_FORMAT), &spec(Protocol::Sctp), None), Ok(()));
-        assert_eq!(service(&with("", 0), &spec(Protocol::Sctp), None), Ok(()), "the node has not reported its release yet");
+        assert_eq!(service(&with("0.1.0", 0), &spec(Protocol::Udp), None), Ok(ServiceOptions::NONE));
+        assert_eq!(service(&with("0.1.0", OBJECT_FORMAT), &spec(Protocol::Sctp), None), Ok(ServiceOptions::NONE));
+        assert_eq!(
+            service(&with("", 0), &spec(Protocol::Sctp), None),
+            Ok(ServiceOptions::NONE),
+            "the node has not reported its release yet"
+        );
     }
 }

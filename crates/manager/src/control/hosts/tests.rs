@@ -13,6 +13,10 @@ use skep_types::spec::{Availability, EndpointSpec, Labels, PublishMode, Role, Se
 use super::*;
 use crate::control::traefik::translate;
 
+fn check(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
+    super::check(store, spec, &ServiceOptions::parse(spec), id)
+}
+
 fn spec(name: &str, pairs: &[(&str, &str)], published: &[u16]) -> ServiceSpec {
     let labels: Labels = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let port = |published: &u16| PortConfig {
