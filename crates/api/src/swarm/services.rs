@@ -289,6 +289,12 @@ async fn volume_warnings(app: &ApiState, spec: &ServiceSpec) -> Option<Vec<Strin
     Some(skep_explain::volume_warnings(service, &services, &nodes.iter().map(|view| &*view.node).collect::<Vec<_>>()))
 }
 
+/// Returns the warnings about a restored spec. The request for a rollback contains the spec that it replaces.
+async fn rollback_warnings(app: &ApiState, target: String) -> Option<Vec<String>> {
+    let restored = fetch(app, ControlRequest::GetService { target }).await.ok()?.pop()?;
+    warnings(app, &restored.spec, restored.id).await
+}
+
 pub(crate) async fn create(State(app): State<ApiState>, headers: HeaderMap, body: JsonBody) -> Handled {
     let mut spec = read(&app, body).await?;
     spec.task.registry_auth = auth::header(&headers);
@@ -350,7 +356,7 @@ pub(crate) async fn update(
     };
     let request = ControlRequest::UpdateService { target: target.clone(), version, spec: Box::new(spec.clone()), rollback };
     app.cluster.call(request).await?;
-    let warnings = warnings(&app, &spec, target).await;
+    let warnings = if rollback { rollback_warnings(&app, target).await } else { warnings(&app, &spec, target).await };
     Ok(Json(json!({"Warnings": warnings})).into_response())
 }
 

@@ -81,4 +81,9 @@ fn skep_names_services_at_risk_and_completes_errors() {
     for host in ["manager", "worker1"] {
         assert_eq!(bed.skep(host, &["ps", "-q", "--filter", "name=slow"]).ok(), "");
     }
+
+    // The warnings of a rollback are about the restored spec.
+    let _ = skep("service update -d --scale 3..4 --scale-cpu 50% --limit-cpu 0.1 rival1").ok();
+    let back = skep("service rollback -d rival1");
+    assert!(back.code == 0 && !back.err.contains("its load determines"), "{back:?}");
 }
