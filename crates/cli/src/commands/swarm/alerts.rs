@@ -66,7 +66,7 @@ pub(super) async fn update(app: &App, matches: &Matches) -> Result<bool, Failure
 fn table(alerts: &AlertStatus, now: i128) -> String {
     let ago = |time: &str| parse(time).map_or_else(|| "-".to_owned(), |at| format!("{} ago", span(now - at).to_lowercase()));
     let (Some(server), Some(format), Some(delay)) = (&alerts.server, &alerts.format, alerts.delay) else {
-        return "There are no alerts. To get messages about problems: skep swarm update --alert URL\n".to_owned();
+        return "Alerts are off. To get messages about problems: skep swarm update --alert URL\n".to_owned();
     };
     let mut out = format!("Webhook:     {server} (format {format})\n");
     out += &format!("Reported:    problems that last for {}\n", skep_units::duration::format(delay));
