@@ -75,6 +75,10 @@ fn container_lifecycle_logs_and_limits_match_docker() {
     assert_eq!(id.trim().len(), 64);
     let seen = d(&["exec", "one", "sh", "-c", "hostname; echo $A; pwd; grep -E 'CapEff|Seccomp:' /proc/self/status"]).ok();
     assert_eq!(seen, "box\nb\n/made\nCapEff:\t00000000a80425fb\nSeccomp:\t2", "Docker's default confinement");
+    let _ = d(&["exec", "one", "sh", "-c", "echo text > /dev/plain; chmod +x /dev/plain"]).ok();
+    let plain = d(&["exec", "one", "/dev/plain"]);
+    let text = plain.out + &plain.err;
+    assert!(plain.code != 0 && text.contains("Exec format error") && !text.contains('\0'), "{text:?}");
     assert_eq!(d(&["exec", "one", "sh", "-c", "exit 7"]).code, 7);
     let missing = d(&["exec", "one", "nosuch"]);
     assert_eq!(missing.code, 127);

@@ -95,7 +95,8 @@ impl ShimStartError {
 
     /// Converts an error of the runtime library, which passes on errors of the container's own process as text.
     pub(crate) fn of_library(error: &(dyn std::error::Error + 'static)) -> Self {
-        let message = chain(error);
+        // The library reads the error of an exec in blocks, and keeps the padding of the last one.
+        let message = chain(error).replace('\0', "");
         Self { reason: FailureReason::from_text(&message), message }
     }
 
