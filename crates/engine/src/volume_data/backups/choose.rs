@@ -1,6 +1,6 @@
 //! Chooses the backups to restore. Older files, or files of another origin, never appear without the user's choice. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io;
 
 use skep_backup::Backup;
@@ -24,16 +24,15 @@ fn missing(text: String) -> io::Error {
 }
 
 impl Candidates<'_> {
-    /// Describes the newest backup of each origin.
+    /// Describes the newest backup of each origin, newest first.
     fn origins(&self) -> Vec<String> {
         let readable = self.backups.iter().filter(|backup| !backup.is_damaged);
-        let newest: BTreeMap<OriginId, &Backup> = readable.map(|backup| (origin_of(backup), backup)).collect();
-        let mut newest: Vec<_> = newest.into_iter().collect();
-        newest.sort_by_key(|(_, backup)| backup.time);
-        let describe = |(origin, backup): (OriginId, &Backup)| {
-            format!("{origin} (newest {}, {} bytes, from {})", time_text(backup), backup.size, backup.host)
+        let describe = |backup: &Backup| {
+            format!("{} (newest {}, {} bytes, from {})", origin_of(backup), time_text(backup), backup.size, backup.host)
         };
-        newest.into_iter().rev().map(describe).collect()
+        // Times are whole seconds, so only the list has the order of backups within one second.
+        let mut seen = BTreeSet::new();
+        readable.rev().filter(|backup| seen.insert(origin_of(backup))).map(describe).collect()
     }
 
     fn has(&self, origin: OriginId) -> bool {
@@ -147,6 +146,14 @@ mod tests {
         }
         assert!(one(Some(9), None, None).is_err_and(|e| e.starts_with("there is no backup of v with origin")));
         assert_eq!(times(vec![Candidates { preferred: Some(OriginId(9)), ..of("v", &backups[..2]) }], None), Ok(vec![2]));
+    }
+
+    #[test]
+    fn origins_of_one_second_are_listed_newest_first() {
+        for (older, newer) in [(7, 8), (8, 7)] {
+            let origins = of("v", &[backup(1, older, &[]), backup(1, newer, &[])]).origins();
+            assert!(origins[0].starts_with(&OriginId(newer).to_string()), "{origins:?}");
+        }
     }
 
     #[test]
