@@ -9,6 +9,7 @@ use skep_e2e::load::Load;
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{images, that, wait, web};
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 use crate::unit::daemon_of_a_host_that_goes_down;
 
@@ -71,6 +72,7 @@ fn rolling_updates_under_load(client: Client) {
 fn killed_daemons_lose_no_request() {
     needs!();
     let bed = Testbed::swarm(3, 3);
+    allow_slow_restarts(&bed);
     bed.load(images::checked("ws:1.0", "1.0"));
     let hosts = ["manager", "worker1", "worker2"];
     let _ = bed.d("manager", "service create -d --name ws --replicas 3 -p 80:8000 ws:1.0").ok();

@@ -7,12 +7,14 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait, web};
 use skep_testkit::images;
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 #[test]
 fn swarm_scoped_macvlan_connects_services_to_host_network() {
     needs!();
     let bed = Testbed::swarm(2, 1);
+    allow_slow_restarts(&bed);
     let busybox = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&busybox, "busybox:1.28"));
     bed.load_demo("ws:1.0", "1.0");

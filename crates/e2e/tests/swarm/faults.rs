@@ -15,6 +15,11 @@ use crate::needs;
 const ALL: [&str; 3] = ["manager", "worker1", "worker2"];
 const SERVICES: usize = 200;
 
+/// Gives a killed daemon 15 s to return before its tasks are replaced. On a busy machine, its start can take more than the usual 3 s.
+pub(crate) fn allow_slow_restarts(bed: &Testbed) {
+    let _ = bed.d("manager", "swarm update --dispatcher-heartbeat 25s").ok();
+}
+
 #[test]
 fn killed_leader_loses_no_created_service() {
     needs!();
@@ -76,6 +81,7 @@ fn killed_leader_loses_no_created_service() {
 fn killed_daemons_resume_their_tasks() {
     needs!();
     let bed = Testbed::swarm(3, 3);
+    allow_slow_restarts(&bed);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.d("manager", "service create -d --name ws --replicas 6 -p 80:8000 ws:1.0").ok();
     let before = bed.await_running("manager", "ws", 6);

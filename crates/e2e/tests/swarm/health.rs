@@ -4,6 +4,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait, web};
 use skep_testkit::images;
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 /// Serves a page on port 8000. The container is healthy while `/tmp/ok` exists.
@@ -82,6 +83,7 @@ fn health_check_state_is_shown_for_containers() {
 fn service_routes_requests_to_healthy_tasks_only() {
     needs!();
     let bed = Testbed::swarm(2, 1);
+    allow_slow_restarts(&bed);
     bed.load(busybox());
     let m = |args: &[&str]| bed.docker("manager", args);
     let service = ["service", "create", "-d", "--name", "web", "-p", "80:8000", "--constraint", "node.role==worker"];

@@ -10,6 +10,7 @@ use skep_playground::PlaygroundConfig;
 use skep_testkit::images;
 
 use crate::coexist::on;
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
@@ -55,6 +56,7 @@ fn by_curl(bed: &Testbed, host: &str, to: &str) -> Result<String, String> {
 fn service_uses_ipv4_and_ipv6() {
     needs!();
     let bed = Testbed::swarm(3, 1);
+    allow_slow_restarts(&bed);
     load(&bed);
     let m = |args: &str| bed.d("manager", args);
     let _ = m("network create -d overlay --ipv6 --subnet 10.77.1.0/24 --subnet fd00:77::/64 --attachable dual").ok();

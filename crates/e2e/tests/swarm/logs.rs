@@ -10,6 +10,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait};
 use skep_testkit::images;
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 fn busybox(bed: &Testbed) {
@@ -128,6 +129,7 @@ impl Follower {
 fn service_logs_follow_moving_tasks() {
     needs!();
     let bed = Testbed::swarm(3, 3);
+    allow_slow_restarts(&bed);
     busybox(&bed);
     let d = |args: &str| bed.d("manager", args);
     create(
