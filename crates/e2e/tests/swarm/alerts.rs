@@ -113,9 +113,19 @@ fn each_problem_causes_one_alert_and_one_when_it_is_over() {
     inbox.wait(&[("service", (1, 0)), ("disk", (1, 0))]);
     assert!(skep(&["why"]).ok().contains("its disk is full"));
 
-    let leader = bed.leader("manager").expect("a leader");
+    // The next leader repeats a message whose delivery is not stored yet.
+    wait("the record of the delivery", || {
+        let alerts = bed.api("manager", "GET", "/skep/v1/alerts", None)?;
+        that(alerts["Pending"].is_null(), &alerts)
+    });
+    let leader = wait("a leader", || bed.leader("manager"));
     let other = if leader == "manager" { "worker1" } else { "manager" };
-    bed.power_off(&leader);
+    if leader == "worker2" {
+        // Its disk is in memory, and would not survive a loss of power.
+        bed.kill_daemon(&leader);
+    } else {
+        bed.power_off(&leader);
+    }
     inbox.wait(&[("node", (1, 0))]);
     let problems = bed.skep(other, &["swarm", "alerts"]).ok();
     assert!(problems.contains(&format!("node {leader} does not answer")) && problems.contains("service web: "), "{problems}");

@@ -105,6 +105,8 @@ fn docker_and_skep_print_the_same_output() {
                   --limit-memory 64M --reserve-cpu 0.1 --update-delay 1s --rollback-delay 2s --hostname h --stop-grace-period 1s \
                   --restart-delay 3s --network st1_default busybox:1.28 sleep 100000";
     let _ = bed.d("manager", create).ok();
+    // Without a task to replace, a new spec starts no update.
+    wait("the first task", || that(!bed.d("manager", "service ps -q big").ok().is_empty(), "none"));
     let _ = bed.docker("manager", &["service", "update", "-d", "-q", "--health-cmd", "test -d /v", "big"]).ok();
     wait("the service to be as it was updated", || {
         let state = bed.d("manager", "service inspect -f {{.UpdateStatus.State}} big").out;

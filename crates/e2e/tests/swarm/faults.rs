@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use skep_e2e::disks::Disks;
 use skep_e2e::testbed::Testbed;
-use skep_e2e::{quickly, that, wait, web};
+use skep_e2e::{quickly, tables, that, wait, web};
 
 use crate::needs;
 
@@ -24,7 +24,7 @@ pub(crate) fn allow_slow_restarts(bed: &Testbed) {
 fn killed_leader_loses_no_created_service() {
     needs!();
     let bed = Testbed::swarm(3, 3);
-    assert_eq!(bed.leader("worker1").as_deref(), Ok("manager"));
+    let leader = wait("a leader", || bed.leader("worker1"));
     let next = AtomicUsize::new(0);
     let acknowledged: Mutex<BTreeMap<String, String>> = Mutex::default();
     let count = || acknowledged.lock().map(|a| a.len()).unwrap_or_default();
@@ -51,17 +51,17 @@ fn killed_leader_loses_no_created_service() {
         }
     };
     std::thread::scope(|s| {
-        for through in ["worker1", "worker2", "worker1", "worker2"] {
+        for through in ALL.into_iter().filter(|host| *host != leader).cycle().take(4) {
             s.spawn(move || create(through));
         }
         s.spawn(|| {
             wait("some services", || that(count() >= SERVICES / 4, count()));
-            bed.kill_daemon("manager");
+            bed.kill_daemon(&leader);
             println!("leader killed after {} services", count());
         });
     });
     let acknowledged = acknowledged.into_inner().unwrap_or_default();
-    bed.start_daemon("manager");
+    bed.start_daemon(&leader);
     for teller in ALL {
         let listed = wait("a list of services", || bed.api(teller, "GET", "/services", None));
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -85,6 +85,8 @@ fn killed_daemons_resume_their_tasks() {
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.d("manager", "service create -d --name ws --replicas 6 -p 80:8000 ws:1.0").ok();
     let before = bed.await_running("manager", "ws", 6);
+    // A host without a daemon keeps the load balancer that it had.
+    tables::await_equal(&bed, &ALL, "manager");
     let processes = ALL.map(|h| bed.processes(h));
     let cluster = bed.docker("manager", &["info", "--format", "{{.Swarm.Cluster.ID}}"]).ok();
     let nodes = ALL.map(|h| bed.node_id(h));

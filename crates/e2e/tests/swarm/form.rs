@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use skep_e2e::client::Client;
 use skep_e2e::testbed::Testbed;
-use skep_e2e::{that, wait};
+use skep_e2e::{tables, that, wait};
 
 use crate::needs;
 
@@ -168,6 +168,7 @@ fn two_managers_lose_quorum_with_one() {
     let _ =
         bed.docker("manager", &["service", "create", "-d", "--name", "ws", "--replicas", "2", "-p", "80:8000", "ws:1.0"]).ok();
     bed.await_running("manager", "ws", 2);
+    tables::await_equal(&bed, &["manager", "worker1"], "manager");
     bed.stop_daemon("worker1");
     for client in Client::BOTH {
         wait("calls to say that there is no quorum", || {

@@ -107,8 +107,10 @@ fn service_routes_requests_to_healthy_tasks_only() {
         that(got.out == "up\n", format!("{}{}", got.out, got.err))
     });
     // The server runs, but no request is sent to it yet.
-    let ps = m(&["service", "ps", "--format", "{{.CurrentState}}", "web"]).ok();
-    assert!(ps.starts_with("Starting"), "{ps}");
+    wait("the worker's report", || {
+        let ps = m(&["service", "ps", "--format", "{{.CurrentState}}", "web"]).ok();
+        that(ps.starts_with("Starting"), ps)
+    });
     let refused = web::get(&bed.address("manager"), 80).expect_err("no task is healthy");
     assert!(refused.contains("refused"), "{refused}");
     // A restarted daemon continues to wait for the health check.

@@ -53,7 +53,7 @@ fn scheduled_job_runs_on_time_although_the_leader_dies() {
     let _ = bed.docker("manager", &create).ok();
     // Leaves some time for finding the leader.
     let due = (now().as_secs() + 5).next_multiple_of(30);
-    let leader = bed.leader("manager").unwrap_or_else(|e| panic!("{e}"));
+    let leader = wait("a leader", || bed.leader("manager"));
     let other = ["manager", "worker1", "worker2"].into_iter().find(|host| !leader.contains(host)).unwrap_or("manager");
     let last = runs(&bed, other, "tick").last().map(|run| text(run, "DueAt").to_owned()).unwrap_or_default();
     wait("the moment before the run", || that(now() + Duration::from_millis(500) >= Duration::from_secs(due), "too early"));
@@ -73,8 +73,12 @@ fn scheduled_job_runs_on_time_although_the_leader_dies() {
 
     let shown = bed.skep(other, &["service", "runs", "tick"]).ok();
     assert!(shown.starts_with("DUE ") && shown.contains("succeeded") && shown.contains("tick: next run at "), "{shown}");
-    let why = bed.skep(other, &["why", "tick"]).ok();
-    assert!(why.contains("tick: next run at ") && why.contains("and succeeded"), "{why}");
+    // After a run of more than 5 s, the last one is a skipped one.
+    wait("a success as the last result", || {
+        let why = bed.skep(other, &["why", "tick"]).ok();
+        assert!(why.contains("tick: next run at "), "{why}");
+        that(why.contains("and succeeded"), why)
+    });
     let paused = bed.docker(other, &["service", "update", "-d", "--label-add", "skep.schedule.pause=true", "tick"]);
     assert!(paused.code == 0 && paused.err.contains("the schedule is paused"), "{}{}", paused.out, paused.err);
     let _ = bed.docker(other, &["service", "rm", "tick", "backup"]).ok();

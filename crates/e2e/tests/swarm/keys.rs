@@ -5,7 +5,7 @@
 use std::process::Stdio;
 
 use skep_e2e::testbed::Testbed;
-use skep_e2e::{that, wait};
+use skep_e2e::{tables, that, wait};
 
 use crate::needs;
 
@@ -64,7 +64,10 @@ pub(crate) fn unlock(bed: &Testbed, host: &str, key: &str) -> skep_e2e::Run {
     let mut c = bed.command(host, &["swarm", "unlock"]);
     let text = format!("{c:?}");
     let mut child = c.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(format!("{key}\n").as_bytes()).unwrap();
+    // If the swarm is not locked, the client ends without reading the key.
+    if let Err(error) = child.stdin.take().unwrap().write_all(format!("{key}\n").as_bytes()) {
+        assert_eq!(error.kind(), std::io::ErrorKind::BrokenPipe);
+    }
     let done = child.wait_with_output().unwrap();
     let said = |b: &[u8]| String::from_utf8_lossy(b).into_owned();
     skep_e2e::Run { command: text, code: done.status.code().unwrap_or(-1), out: said(&done.stdout), err: said(&done.stderr) }
@@ -130,6 +133,7 @@ fn root_ca_rotation_keeps_service_available() {
     let m = |args: &str| bed.d("manager", args);
     let _ = m("service create -d --name ws --replicas 6 -p 80:8000 ws:1.0").ok();
     let live = bed.await_running("manager", "ws", 6);
+    tables::await_equal(&bed, &["manager", "worker1", "worker2"], "manager");
     let (old, token) = (m("swarm ca").ok(), m("swarm join-token -q worker").ok());
     m("swarm ca --cert-expiry 24h").fails("`--cert-expiry` flag requires the `--rotate` flag to update the CA");
     let mut rotating = bed.start_docker("manager", "swarm ca --rotate");

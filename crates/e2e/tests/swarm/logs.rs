@@ -36,9 +36,9 @@ fn service_logs_include_all_nodes() {
     for client in Client::BOTH {
         let c = |args: &str| client.line(&bed, "manager", args);
         let lines = |args: &str| -> Vec<String> { c(args).ok().lines().map(str::to_owned).collect() };
-        wait("a first line of each", || {
-            let out = c("service logs ws").out;
-            that(out.lines().count() == 3, out)
+        wait("both lines of each", || {
+            let logs = c("service logs ws");
+            that(logs.out.lines().count() == 3 && logs.err.matches("| second").count() == 3, format!("{logs:?}"))
         });
         // Each line names its task and node. Standard error stays separate.
         let mut hosts: Vec<String> = lines("service logs ws")
@@ -153,8 +153,8 @@ fn service_logs_follow_moving_tasks() {
     let _ = d("service scale -d ws=3").ok();
     heard("three tasks", 3);
     // Replaces all tasks; then a killed daemon returns and its log continues.
-    let _ = d("service update -d --force --update-parallelism 0 ws").ok();
     let first = bed.running("manager", "ws");
+    let _ = d("service update -d --force --update-parallelism 0 ws").ok();
     wait("the update", || {
         let live = bed.running("manager", "ws");
         that(live.len() == 3 && live.iter().all(|l| first.iter().all(|f| f.id != l.id)), format!("{live:?}"))
