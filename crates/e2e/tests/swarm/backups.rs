@@ -1,6 +1,7 @@
 //! Backups of volumes, on a host without a swarm.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait};
@@ -34,6 +35,7 @@ fn volume_of_a_running_container_is_backed_up_and_restored() {
     let _ = bed.docker("manager", &["run", "-d", "--name", "db", "-v", "pg:/data", "busybox", "sh", "-c", program]).ok();
     wait("the first lines", || that(d("exec db wc -l /data/2").out.starts_with(|c: char| c > '0'), "no lines"));
     let made = skep(&format!("volume backup pg --to {place} --keep 7d")).ok();
+    let made_at = Instant::now();
     assert!(made.contains("pg is backed up: "), "{made}");
     assert_eq!(d("inspect --format {{.State.Status}} db").ok(), "running");
     let first = skep(&format!("volume backups --from {place} --format {{{{.Time}}}}")).ok();
@@ -51,11 +53,11 @@ fn volume_of_a_running_container_is_backed_up_and_restored() {
 
     // Each backup has its own files.
     let _ = shell("echo later > /data/3").ok();
-    wait("the next second", || {
-        let _ = skep(&format!("volume backup pg --to {place}")).ok();
-        let times = skep(&format!("volume backups pg --from {place} --format {{{{.Time}}}}")).ok();
-        that(times.lines().any(|time| time != first), times)
-    });
+    // `--at` cannot choose between backups of the same second.
+    wait("the next second", || that(made_at.elapsed() > Duration::from_secs(1), "too early"));
+    let _ = skep(&format!("volume backup pg --to {place}")).ok();
+    let times = skep(&format!("volume backups pg --from {place} --format {{{{.Time}}}}")).ok();
+    assert!(times.lines().any(|time| time != first), "{times}");
     let to = files.display();
     let _ = skep(&format!("volume restore --to {to} --from {place}")).ok();
     assert_eq!(std::fs::read_to_string(files.join("3")).expect("restored"), "later\n");
@@ -84,12 +86,19 @@ fn container_continues_after_the_daemon_was_killed_during_a_backup() {
     let script = "cd /data; seq 1 50000 | xargs touch; touch /ready; while true; do date > /data/now; done";
     let _ = bed.docker("manager", &["run", "-d", "--name", "db", "-v", "pg:/data", "busybox", "sh", "-c", script]).ok();
     wait("the files", || that(bed.d("manager", "exec db test -e /ready").code == 0, "not ready"));
-    let mut client = bed.skep_command("manager", &backup).spawn().expect("started");
-    wait("the frozen container", || that(paused().trim() == "true", "it runs"));
-    bed.kill_daemon("manager");
-    let ended = client.wait().expect("ended");
-    assert!(!ended.success());
-    bed.start_daemon("manager");
+    // If this test stalls, the backup completes before the daemon is killed.
+    wait("an interrupted backup", || {
+        let mut client = bed.skep_command("manager", &backup).spawn().expect("started");
+        let is_frozen = wait("the frozen container", || match client.try_wait().expect("a status") {
+            Some(_) => Ok(false),
+            None => that(paused().trim() == "true", "it runs").map(|()| true),
+        });
+        bed.kill_daemon("manager");
+        let ended = client.wait().expect("ended");
+        assert!(is_frozen || ended.success(), "the backup failed before the daemon was killed");
+        bed.start_daemon("manager");
+        that(!ended.success(), "it has succeeded")
+    });
     wait("the container", || that(paused().trim() == "false", "it is paused"));
     let _ = bed.docker("manager", &["exec", "db", "true"]).ok();
     // The lock of the killed daemon does not prevent the next backup.

@@ -1,5 +1,6 @@
 //! Runs a swarm and a service with `skep` alone, and compares its output with that of `docker`.
 
+use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
 
 use skep_e2e::testbed::Testbed;
@@ -132,11 +133,16 @@ fn skep_runs_a_swarm_and_a_service() {
         let why = m("why ws").stdout;
         that(why.contains("waiting for a node: no suitable node"), why.clone())
     });
+    // The client handles the signal only while it shows the progress.
+    let mut output = BufReader::new(stuck.stdout.take().unwrap());
+    let mut said = String::new();
+    while !said.contains("overall progress") {
+        assert_ne!(output.read_line(&mut said).unwrap(), 0, "{said}");
+    }
     let pid = rustix::process::Pid::from_raw(i32::try_from(stuck.id()).unwrap()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
     assert!(stuck.wait().unwrap().success());
-    let mut said = String::new();
-    std::io::Read::read_to_string(&mut stuck.stdout.take().unwrap(), &mut said).unwrap();
+    output.read_to_string(&mut said).unwrap();
     assert!(said.ends_with("Operation continuing in background.\nUse `skep service ps ws` to check progress.\n"), "{said}");
     let _ = m("service update --rollback --quiet ws").ok();
     bed.await_running("manager", "ws", 2);

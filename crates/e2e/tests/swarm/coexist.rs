@@ -27,9 +27,15 @@ pub(crate) fn outside(bed: &Testbed) -> String {
 
 /// True if a TCP connection from a host's own network succeeds.
 fn connects(bed: &Testbed, host: &str, address: &str, port: u16) -> bool {
+    connects_within(bed, host, address, port, "2")
+}
+
+/// Like [`connects`], with a time limit. The limit includes the start of a shell, which can take seconds on a busy machine.
+fn connects_within(bed: &Testbed, host: &str, address: &str, port: u16, seconds: &str) -> bool {
     let ns = netns_path(&bed.playground.place, host);
     let script = format!("exec 3<>/dev/tcp/{address}/{port}");
-    Run::of(Command::new("nsenter").arg(format!("--net={}", ns.display())).args(["timeout", "2", "bash", "-c", &script])).code
+    Run::of(Command::new("nsenter").arg(format!("--net={}", ns.display())).args(["timeout", seconds, "bash", "-c", &script]))
+        .code
         == 0
 }
 
@@ -92,7 +98,7 @@ fn firewall_flush(client: Client) {
     for (address, port) in [(manager.as_str(), 8082), (inner.as_str(), 8000)] {
         assert!(!connects(&bed, "worker1", address, port), "{address}:{port} is reached from another host");
     }
-    assert!(connects(&bed, "worker1", &manager, 8081));
+    assert!(connects_within(&bed, "worker1", &manager, 8081, "10"));
 
     // The administrator's chain is evaluated first, for bridges and for the routing mesh, and stays unchanged.
     let client = outside(&bed);
@@ -103,7 +109,7 @@ fn firewall_flush(client: Client) {
             let open: Vec<u16> = [8080, 8081].into_iter().filter(|p| web::get(&manager, *p).is_ok()).collect();
             that(open.is_empty(), format!("{open:?} answer"))
         });
-        assert!(connects(&bed, "worker1", &manager, 8081), "others are shut out after {what}");
+        assert!(connects_within(&bed, "worker1", &manager, 8081, "10"), "others are shut out after {what}");
     };
     shut("its rule");
     let _ = on(&bed, "manager", "nft flush table ip skep").ok();

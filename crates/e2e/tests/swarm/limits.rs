@@ -41,7 +41,8 @@ fn cpu_memory_and_pids_limits_are_enforced() {
     assert_eq!(d(&["run", "--name", "eater", "-m", "16m", "busybox", "sh", "-c", eats]).code, 137);
     assert_eq!(ended("eater"), "true 137");
 
-    let forks = "for i in 1 2 3 4 5 6 7 8; do sleep 1 & done; wait";
+    // No child may end before the limit is reached. The shell exits at the first error.
+    let forks = "for i in 1 2 3 4 5 6 7 8; do sleep 30 & done; wait";
     let refused = d(&["run", "--rm", "--pids-limit", "5", "busybox", "sh", "-c", forks]);
     assert!(refused.err.contains("fork"), "{refused:?}");
 
@@ -82,7 +83,11 @@ fn container_stop_ends_all_processes() {
     for killed in [false, true] {
         let id = d(&["run", "-d", "--name", "family", "--privileged", "busybox", "sh", "-c", script]).ok();
         wait("the last process to be moved", || that(d(&["logs", "family"]).ok() == "moved", "not yet"));
-        let top = d(&["top", "family", "-o", "pid,args"]).ok();
+        // The shell does not wait until its children have started their own.
+        let top = wait("the six processes", || {
+            let top = d(&["top", "family", "-o", "pid,args"]).ok();
+            if top.lines().skip(1).count() >= 6 { Ok(top) } else { Err(top) }
+        });
         let pids: Vec<&str> = top.lines().skip(1).filter_map(|l| l.split_whitespace().next()).collect();
         assert!(pids.len() == 6 && top.contains("sleep 2000"), "{top}");
         assert!(!groups(group, &id, 2).is_empty(), "the look at groups sees none");
