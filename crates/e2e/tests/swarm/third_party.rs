@@ -2,7 +2,6 @@
 //! discovery.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -36,28 +35,31 @@ impl Drop for Running {
 
 /// An unmodified Prometheus.
 struct Prometheus {
-    port: u16,
+    /// The address of the machine in the network of this test, on which no other test listens.
+    address: String,
     _process: Running,
 }
 
 impl Prometheus {
+    const PORT: u16 = 8083;
+
     fn start(program: &Path, bed: &Testbed, config: &str) -> Self {
         let dir = &bed.playground.place.data;
         let file = dir.join("prometheus.yml");
         std::fs::write(&file, config).expect("written");
-        let port = TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr()).expect("a port").port();
+        let address = bed.playground.place.machine().to_string();
         let mut command = Command::new(program);
         command
             .arg(format!("--config.file={}", file.display()))
             .arg(format!("--storage.tsdb.path={}", dir.join("tsdb").display()))
-            .arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        Self { port, _process: Running::start(&dir.join("prometheus.log"), &mut command) }
+            .arg(format!("--web.listen-address={address}:{}", Self::PORT));
+        Self { address, _process: Running::start(&dir.join("prometheus.log"), &mut command) }
     }
 
     /// Returns the field `data` of a response.
     fn get(&self, path: &str) -> Result<Value, String> {
         let request = format!("GET /api/v1/{path} HTTP/1.0\r\n\r\n");
-        let answer = web::exchange("127.0.0.1", self.port, request.as_bytes(), |_| false)?;
+        let answer = web::exchange(&self.address, Self::PORT, request.as_bytes(), |_| false)?;
         let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
         let mut all: Value = serde_json::from_str(body).map_err(|e| format!("{e}: {answer:.200}"))?;
         Ok(all["data"].take())
@@ -122,10 +124,15 @@ fn haproxy_balances_over_routing_mesh() {
         }
         assert_eq!(tasks.len(), 3, "{tasks:?}");
     }
-    // A host without power causes no failed requests after HAProxy's check has failed.
+    // A host without power causes no failed requests after HAProxy's check has failed. While the mesh still has its task, the checks
+    // of the other hosts can fail too.
+    let lost = bed.node_id("worker2");
     bed.power_off("worker2");
+    wait("three tasks on the other hosts", || {
+        let tasks = bed.running("manager", "web");
+        that(tasks.len() == 3 && tasks.iter().all(|task| task.node != lost), format!("{tasks:?}"))
+    });
     up(2);
-    bed.await_running("manager", "web", 3);
     for _ in 0..60 {
         let page = web::get(&machine, 8081).expect("a page, with one host down");
         assert!(page.contains("1.0"), "{page}");

@@ -66,13 +66,22 @@ fn up_with_fault(bed: &Testbed, host: &str, directory: &Path, text: &str, fault:
     status.success()
 }
 
-/// Checks that the stack is complete, and that it has each object once.
-fn check_stack(bed: &Testbed, host: &str, page: &str) {
+/// Checks that the stack is complete, and that it has each object once. `lost` is the ID of a node without power.
+fn check_stack(bed: &Testbed, host: &str, page: &str, lost: Option<&str>) {
     let names = |kind: &str| bed.d(host, &format!("{kind} ls --filter name=shop --format {{{{.Name}}}}")).ok();
     assert_eq!(names("service"), SERVICES.map(|(name, _)| format!("shop_{name}")).join("\n"), "{page}");
     assert_eq!([names("network"), names("secret")], ["shop_default", "shop_password"], "{page}");
     for (name, count) in SERVICES {
-        assert_eq!(bed.running(host, &format!("shop_{name}")).len(), count, "{page}: {name}");
+        let service = format!("shop_{name}");
+        let nodes = || bed.docker(host, &["service", "ps", "--no-resolve", "--format", "{{.Node}}", &service]).ok();
+        match lost {
+            // The deploy can end before the managers notice the loss and replace the tasks of that node.
+            Some(lost) if nodes().contains(lost) => wait(&format!("{service} to leave the lost node"), || {
+                let tasks = bed.running(host, &service);
+                that(tasks.len() == count && tasks.iter().all(|task| task.node != lost), format!("{tasks:?}"))
+            }),
+            _ => assert_eq!(bed.running(host, &service).len(), count, "{page}: {name}"),
+        }
     }
     wait("the page", || web::get(&bed.address(host), 8080).and_then(|found| that(found == page, found)));
 }
@@ -92,7 +101,7 @@ fn up_completes_the_stack_after_it_or_the_leader_is_killed() {
         write("web/index.html", step);
         up_with_fault(&bed, "manager", &shop, step, |child| child.kill().expect("killed"));
         let _ = up(&bed, &shop, &[]).ok();
-        check_stack(&bed, "manager", step);
+        check_stack(&bed, "manager", step, None);
         let _ = up(&bed, &shop, &["--down"]).ok();
         bed.skep("manager", &["stack", "history", "shop"]).fails("nothing found in stack");
     }
@@ -100,6 +109,7 @@ fn up_completes_the_stack_after_it_or_the_leader_is_killed() {
     let leader = wait("a leader", || bed.leader("manager"));
     let others: Vec<&str> = HOSTS.into_iter().filter(|host| *host != leader).collect();
     let host = others[0];
+    let leader_id = bed.node_id(&leader);
     write("web/index.html", "no leader");
     // The leader still creates services, but its answers are lost.
     let is_complete = up_with_fault(&bed, host, &shop, "Creating service", |child| {
@@ -116,7 +126,7 @@ fn up_completes_the_stack_after_it_or_the_leader_is_killed() {
         bed.power_off(&leader);
     });
     assert!(is_complete);
-    check_stack(&bed, host, "no leader");
+    check_stack(&bed, host, "no leader", Some(&leader_id));
 }
 
 /// Both servers listen before a bad version crashes, as gunicorn does. The volume of `files` permits only one task at a time.
@@ -172,6 +182,7 @@ fn deploys_lose_no_request_and_end_without_their_client_and_leader() {
     for tally in loads.map(Load::stop) {
         assert!(tally.answered > 0 && tally.failed == 0, "{:#?}", tally.failures);
     }
+    crate::faults::allow_slow_restarts(&bed);
     for (version, state) in [("three", "succeeded"), ("bad", "failed")] {
         write(".env", &format!("V={version}"));
         let leader = wait("a leader", || bed.leader("manager"));

@@ -262,7 +262,8 @@ fn application_stacks_work_with_both_clients() {
         let first = wait("the calculator", || sum(&bed, "worker2", "a=1&b=2"));
         assert_eq!(first, ("3".to_owned(), false));
         for host in HOSTS {
-            assert_eq!(sum(&bed, host, "a=1&b=2"), Ok(("3".to_owned(), true)), "{host}");
+            // Each node receives the port and the address of redis separately.
+            assert_eq!(wait(host, || sum(&bed, host, "a=1&b=2")), ("3".to_owned(), true), "{host}");
         }
         let said = m("stack rm app wordpress").ok();
         for line in ["Removing service app_redis", "Removing service wordpress_web", "Removing network wordpress_site"] {
