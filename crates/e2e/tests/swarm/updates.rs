@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use skep_e2e::client::Client;
 use skep_e2e::load::Load;
@@ -131,10 +132,14 @@ fn progress_of_an_update_does_not_conflict_with_the_next_one() {
     let bed = Testbed::swarm(1, 1);
     bed.load_demo("web:1", "1.0");
     let _ = bed.d("manager", "service create -d --name web --update-monitor 100ms web:1").ok();
-    bed.await_running("manager", "web", 1);
+    let task = bed.await_running("manager", "web", 1).remove(0);
     let read = || bed.api("manager", "GET", "/services/web", None).expect("the service");
+    // The update waits for the old task, so it does not complete before the service is read.
+    let pid = i32::try_from(task.pid).ok().and_then(Pid::from_raw).expect("a process");
+    kill_process(pid, Signal::STOP).expect("stopped");
     let _ = bed.d("manager", "service update -d --env-add A=1 web").ok();
     let mut before = read();
+    kill_process(pid, Signal::CONT).expect("continued");
     await_state(&bed, "web", "completed");
     assert_ne!(read()["Version"], before["Version"], "the managers have written the progress of the update");
     let update = |service: &Value| {
@@ -175,7 +180,8 @@ fn update_and_rollback(client: Client) {
     let load = Load::start(&hosts, 80, 3, Duration::from_millis(5));
     let started = m("service inspect --format {{.UpdatedAt}} web").ok();
     let text = m("service update --image nginx:2.0 web").ok();
-    assert!(text.contains("overall progress: 1 out of 3 tasks"), "{text}");
+    // The client polls, and can miss a step.
+    assert!((1..3).any(|done| text.contains(&format!("overall progress: {done} out of 3 tasks"))), "{text}");
     await_state(&bed, "web", "completed");
     assert_ne!(m("service inspect --format {{.UpdatedAt}} web").ok(), started);
     let pretty = m("service inspect --pretty web").ok();
@@ -233,7 +239,8 @@ fn update_failure_actions_pause_continue_and_roll_back() {
     let bed = Testbed::swarm(2, 1);
     bed.load_demo("ws:1.0", "1.0");
     let m = |args: &str| bed.d("manager", args);
-    let _ = m("service create -d --name ws --replicas 3 --update-failure-action rollback --rollback-monitor 200ms ws:1.0").ok();
+    // The client prints the cause only if it polls during the rollback. It verifies the result for 5 s anyway.
+    let _ = m("service create -d --name ws --replicas 3 --update-failure-action rollback --rollback-monitor 5s ws:1.0").ok();
     let before = bed.await_running("manager", "ws", 3);
     let text = m("service update --image no/such:1.0 ws");
     assert_eq!(text.code, 0, "{}{}", text.out, text.err);
