@@ -7,7 +7,7 @@ use skep_e2e::{Run, that, wait};
 use skep_testkit::images::{archive, busybox};
 
 use crate::browser::node;
-use crate::details_browser::Site;
+use crate::details_browser::{Site, on_host};
 use crate::needs;
 
 /// Prints the file that the task finds when it starts. Only the first task fills it. With a host name, a task runs only once it listens.
@@ -83,7 +83,7 @@ fn job_restore_and_drain_work_in_a_browser() {
     let site = Site::open(&bed, "manager");
     let viewer = bed.skep("manager", &["ui", "link", "--quiet"]).ok();
     node.env("SKEP_LINK", &site.link).env("SKEP_VIEWER_LINK", viewer).env("SKEP_GOOD_BACKUP", good);
-    let _ = Run::of(node.args(["--test", "test/swarm-data.test.mjs"])).ok();
+    let _ = Run::of(on_host(&bed, "manager", &node).args(["--test", "test/swarm-data.test.mjs"])).ok();
 
     for (volume, content) in [("pg", "rows\n"), ("pages", "page\n"), ("reports", "run\nrun\n")] {
         let found = std::fs::read_to_string(volume_file(&bed, "worker2", volume));

@@ -8,7 +8,7 @@ use skep_e2e::{Run, that, wait};
 use skep_testkit::images::{archive, busybox};
 
 use crate::browser::node;
-use crate::details_browser::Site;
+use crate::details_browser::{Site, on_host};
 use crate::needs;
 
 const PROJECT: &str = r#"
@@ -57,6 +57,6 @@ fn missing_certificate_and_failed_deploy_in_a_browser() {
 
     let site = Site::open(&bed, "manager");
     node.env("SKEP_LINK", &site.link).env("SKEP_VIEWER_LINK", skep("ui link --quiet").ok());
-    let _ = Run::of(node.args(["--test", "test/swarm-deploy.test.mjs"])).ok();
+    let _ = Run::of(on_host(&bed, "manager", &node).args(["--test", "test/swarm-deploy.test.mjs"])).ok();
     assert_eq!(version(), "one");
 }

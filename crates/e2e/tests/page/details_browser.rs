@@ -2,14 +2,28 @@
 //! rolling back have their effect. The server rejects the same from a viewer. The steps are in `crates/ui/web/test/swarm-details.test.mjs`.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use skep_e2e::Run;
 use skep_e2e::testbed::Testbed;
+use skep_playground::lan::netns_path;
 use skep_testkit::images::{archive, busybox};
 
 use crate::browser::node;
 use crate::needs;
+
+/// Returns the same command in the network of a host. In that of the machine, the browser ends its requests whenever another test
+/// creates an interface, and the page cannot repeat those that change something.
+pub(crate) fn on_host(bed: &Testbed, host: &str, inner: &Command) -> Command {
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net={}", netns_path(&bed.playground.place, host).display()));
+    command.arg(inner.get_program()).args(inner.get_args());
+    command.envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    if let Some(directory) = inner.get_current_dir() {
+        command.current_dir(directory);
+    }
+    command
+}
 
 /// A running `skep ui`.
 pub(crate) struct Site {
@@ -19,9 +33,9 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Serves the page of a host's daemon.
+    /// Serves the page of a host's daemon, for a browser on this host.
     pub(crate) fn open(bed: &Testbed, host: &str) -> Self {
-        let mut command = bed.skep_command(host, &["ui", "--no-open"]);
+        let mut command = on_host(bed, host, &bed.skep_command(host, &["ui", "--no-open"]));
         let mut command = command.stdout(Stdio::piped()).spawn().unwrap_or_else(|e| panic!("start skep ui: {e}"));
         let mut link = String::new();
         let output = command.stdout.take().expect("standard output is a pipe");
@@ -58,5 +72,5 @@ fn logs_shell_and_scaling_work_in_a_browser() {
     let site = Site::open(&bed, "manager");
     let viewer = bed.skep("manager", &["ui", "link", "--quiet"]).ok();
     node.env("SKEP_LINK", &site.link).env("SKEP_VIEWER_LINK", viewer);
-    let _ = Run::of(node.args(["--test", "test/swarm-details.test.mjs"])).ok();
+    let _ = Run::of(on_host(&bed, "manager", &node).args(["--test", "test/swarm-details.test.mjs"])).ok();
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep_e2e::testbed::Testbed;
 
 use crate::browser::node;
-use crate::details_browser::Site;
+use crate::details_browser::{Site, on_host};
 use crate::needs;
 
 /// A browser that has opened the page of a swarm.
@@ -21,7 +21,7 @@ struct Page {
 impl Page {
     /// Returns `None` if this machine has no browser.
     fn open(bed: &Testbed, host: &str) -> Option<Self> {
-        let mut browser = node()?;
+        let mut browser = on_host(bed, host, &node()?);
         let mut browser =
             browser.arg("test/live.mjs").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("start node");
         let site = Site::open(bed, host);
