@@ -88,6 +88,8 @@ run(async () => {
   await update('srv-captain--app', (spec) => { spec.Env = ['A=3']; });
   const id = await container(docker, 'srv-captain--app', (spec) => spec.Env[0] === 'A=3');
   assert.strictEqual(await output(docker, id, ['sh', '-c', 'echo $A; cat /run/secrets/captain-salt']), '3\r\npepper');
+  // Process 1 ignores the signal until it has set its trap.
+  await until('the trap', async () => (await docker.getContainer(id).logs({ stdout: true })).toString().includes('started'));
   await docker.getContainer(id).kill({ signal: 'HUP' });
   await until('the signal', async () => {
     const logs = await docker.getService('srv-captain--app').logs({ tail: 100, follow: false, timestamps: true, stdout: true, stderr: true });

@@ -4,7 +4,7 @@
 const assert = require('node:assert');
 const { execSync } = require('node:child_process');
 const fs = require('node:fs');
-const { run } = require('./panel.js');
+const { run, until } = require('./panel.js');
 
 const [address, registry] = process.argv.slice(2);
 
@@ -20,11 +20,12 @@ function folder(name, files) {
   for (const [file, text] of Object.entries(files)) fs.writeFileSync(`${name}/${file}`, text);
 }
 
-function showsEverything() {
+async function showsEverything() {
   assert.match(sh('docker info'), /Swarm: active/);
   assert.strictEqual(json('docker node inspect self').Spec.Role, 'manager');
   assert.strictEqual(json('docker node ls').Self, true);
-  assert.strictEqual(json('docker service ls --filter name=app').Replicas, '1/1');
+  // After a start-first update, the old task counts until it has stopped.
+  await until('one task of app', () => json('docker service ls --filter name=app').Replicas === '1/1');
   assert.strictEqual(json('docker service ps app --filter desired-state=running').Name, 'app.1');
   sh('docker service logs app --raw --tail 10 --since 1h');
   assert.strictEqual(json('docker ps --filter volume=app-data').Image, 'busybox:latest');
@@ -35,9 +36,11 @@ function showsEverything() {
   assert.ok(JSON.stringify(json('docker system df -v').Volumes).includes('app-data'));
 }
 
-function deploysComposeFiles() {
+async function deploysComposeFiles() {
   folder('site', { 'docker-compose.yml': "{version: '3.8', services: {web: {image: busybox, command: sleep 1000}}}" });
   sh('docker stack deploy -c site/docker-compose.yml site --prune --with-registry-auth');
+  // The managers create the task after they have answered.
+  await until('the task of site', () => sh('docker service ps -q site_web'));
   assert.strictEqual(json('docker stack ps site').Name, 'site_web.1');
   sh('docker stack rm site');
 
@@ -84,8 +87,8 @@ function startsBuilders() {
 }
 
 run(async () => {
-  showsEverything();
-  deploysComposeFiles();
+  await showsEverything();
+  await deploysComposeFiles();
   connectsAndSaves();
   startsBuilders();
 });

@@ -168,7 +168,9 @@ impl Testbed {
             let begin = Instant::now();
             let (mut code, mut output) = self.run(host, &step.command);
             let is_query = QUERIES.iter().any(|query| step.command.contains(query));
-            while is_query && missing(&step.output, &output).is_some() && begin.elapsed() < LONG {
+            // A node removes a container after it has reported the end of the task.
+            let is_in_use = |output: &str| step.command.contains(" volume rm ") && output.contains("volume is in use");
+            while (is_in_use(&output) || is_query && missing(&step.output, &output).is_some()) && begin.elapsed() < LONG {
                 std::thread::sleep(Duration::from_millis(200));
                 (code, output) = self.run(host, &step.command);
             }

@@ -90,8 +90,11 @@ fn shell_opens_on_another_node_and_leaves_nothing_behind() {
         let running = execs()?;
         that(running.is_null(), running)
     });
-    let processes = bed.d(host, &format!("top {container}")).ok();
-    assert!(!processes.contains("sleep 1000"), "{processes}");
+    // The kernel sends SIGHUP to the program in the foreground only when the shell ends.
+    wait("its program to end", || {
+        let processes = bed.d(host, &format!("top {container}")).ok();
+        that(!processes.contains("sleep 1000"), processes)
+    });
 
     let mut ended = WebSocket::open(&bed, "manager", &format!("/skep/v1/shell/{id}"));
     ended.send(BINARY, b"exit 3\n");

@@ -35,9 +35,13 @@ fn follower_streams_changes_and_restarts_after_a_snapshot() {
     needs!();
     let bed = Testbed::swarm(3, 3);
     let host = follower(&bed);
-    let before = all(&bed, host);
+    // A follower answers from its own tables, which can be behind.
+    let before = wait("three nodes", || {
+        let objects = all(&bed, host);
+        that(objects["Nodes"].as_array().map(Vec::len) == Some(3), &objects)?;
+        Ok(objects)
+    });
     assert_eq!((before["Swarm"]["State"].as_str(), before["Swarm"]["Role"].as_str()), (Some("active"), Some("manager")));
-    assert_eq!(before["Nodes"].as_array().map(Vec::len), Some(3), "{before}");
     let mut stream = follow(&bed, host, &before);
     stream.until("three managers with a quorum", |line| line["Managers"]["Total"] == 3 && line["Managers"]["Quorum"] == true);
 
@@ -88,6 +92,8 @@ fn data_stays_readable_without_a_quorum() {
     let bed = Testbed::swarm(3, 3);
     let _ = bed.d("manager", "service create -d --name web --replicas 0 none:1").ok();
     let host = follower(&bed);
+    // The other two managers can commit the service without this one.
+    wait("the service on the follower", || that(row(&all(&bed, host), "Services", "web").is_some(), "not listed"));
     let mut stream = follow(&bed, host, &all(&bed, host));
     stream.until("a quorum", |line| line["Managers"]["Quorum"] == true && line["Managers"]["Leader"].is_string());
     let others = HOSTS.into_iter().filter(|other| *other != host);
