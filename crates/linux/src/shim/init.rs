@@ -27,6 +27,8 @@ pub(super) fn become_parent() -> Result<(), String> {
     let all = SigSet::all();
     // From here on no signal is lost: signals stay pending until the init waits for them.
     sigprocmask(SigmaskHow::SIG_SETMASK, Some(&all), None).map_err(|e| format!("block the signals of the init: {e}"))?;
+    // After the fork, the program could run first. Its `execve` undoes this for the child.
+    hide();
     // SAFETY: the process has one thread, so the child may run any code.
     match unsafe { fork() }.map_err(|e| format!("fork the init: {e}"))? {
         ForkResult::Child => {
@@ -37,7 +39,6 @@ pub(super) fn become_parent() -> Result<(), String> {
             Ok(())
         }
         ForkResult::Parent { child } => {
-            hide();
             let code = serve(child, &all);
             // SAFETY: ends this process at once. It is a copy of the shim, whose exit handlers must not run here and
             // whose buffers must not be flushed.
