@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use skep_e2e::testbed::Testbed;
+use skep_playground::swarm::down;
 
 use crate::needs;
 
@@ -29,7 +30,7 @@ fn tree(dir: &Path, depth: u8, out: &mut Vec<String>) {
     }
 }
 
-/// True if a line belongs to another playground than `own` (such as `t12`).
+/// True if a line belongs to another test than that of the playground `own` (such as `t12`).
 fn of_others(text: &str, own: &str) -> bool {
     let own_number = own.trim_start_matches('t');
     let other = |mark: &str| {
@@ -41,7 +42,10 @@ fn of_others(text: &str, own: &str) -> bool {
     // The playground of the `skep playground` command, and the hosts of benchmarks and of the documentation's tests.
     let apart = ["playground", "skep-docs-", "skep-peer", "skep-manager", "skep-worker", "skp88-"];
     let bridge = text.ends_with("/skep-lan");
-    bridge || apart.iter().any(|m| text.contains(m)) || ["skep-t", "skep-lan", "skp89-"].iter().any(|m| other(m))
+    // Tests without a playground use names such as `skep-test`, and mount below the temporary directory.
+    let is_temporary = text.split(' ').any(|word| Path::new(word).starts_with(std::env::temp_dir()));
+    let is_foreign = (is_temporary || text.contains("skep-t")) && !text.contains(&format!("skep-{own}"));
+    bridge || is_foreign || apart.iter().any(|m| text.contains(m)) || ["skep-t", "skep-lan", "skp89-"].iter().any(|m| other(m))
 }
 
 /// Returns what was added to the machine since `before`, except for the playgrounds of other tests.
@@ -79,7 +83,6 @@ fn look() -> BTreeSet<String> {
 fn playground_down_restores_machine() {
     needs!();
     let before = look();
-    let own = {
         let bed = Testbed::swarm(3, 3);
         bed.load_demo("ws:1.0", "1.0");
         let m = |args: &str| bed.d("manager", args);
@@ -94,8 +97,8 @@ fn playground_down_restores_machine() {
         let during = added(&before, &own);
         assert!(during.iter().any(|l| l.starts_with("process ")), "the look at processes sees none: {during:?}");
         assert!(during.iter().any(|l| l.contains("/sys/fs/cgroup")), "the look at cgroups sees none: {during:?}");
-        own
-    };
+    // Dropping the hosts would release their number, and the next test would create the same names.
+    down(&bed.playground.place).expect("removed");
     let left = added(&before, &own);
     assert!(left.is_empty(), "left behind: {left:#?}");
 }
