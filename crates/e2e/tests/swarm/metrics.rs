@@ -9,6 +9,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{that, wait, web};
 use skep_testkit::program;
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 const PORT: u16 = 9323;
@@ -81,6 +82,7 @@ fn load_of_services_is_shown_and_served_to_prometheus() {
     let used = value(&before, "container_cpu_usage_seconds_total");
     assert!(used > Some(0.0) && value(&before, "container_network_receive_bytes_total").is_some(), "{before}");
     let before = counters(&before);
+    allow_slow_restarts(&bed);
     bed.kill_daemon("worker1");
     bed.start_daemon("worker1");
     wait("the counters of the container that kept running", || {

@@ -14,6 +14,7 @@ use skep_types::moving::PassHeader;
 use skep_types::volume_call::{StorageRequest, VolumeCall, VolumeRequest};
 use skep_wire::{Credentials, Tls, VolumeClient};
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 /// Three hosts, and a service with the volume `pg` on one of the workers. Returns this worker first.
@@ -113,6 +114,7 @@ fn move_survives_the_end_of_each_daemon() {
     needs!();
     // Each step then lasts long enough to be seen.
     let Some((bed, mut nodes)) = hosts(&["skep.volume.before=sleep 1"]) else { return skip("needs the static busybox") };
+    allow_slow_restarts(&bed);
     let file = hash(&bed, nodes[0]);
     let step = || bed.api("manager", "GET", "/skep/v1/volumes/pg/move", None).unwrap_or_default()["Step"].clone();
     for (round, earlier) in [&[][..], &["copying"], &["copying", "preparing"]].into_iter().enumerate() {

@@ -12,6 +12,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, that, wait};
 use tempfile::TempDir;
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 /// A directory that all users can write to. `root` is a root file system, and `root/bin` has the allowed programs.
@@ -189,6 +190,7 @@ fn host_service_runs_on_allowing_nodes_within_its_limits() {
     needs!();
     let (bed, files) = (Testbed::swarm(3, 1), Files::new());
     let skep = |line: &str| files.skep(&bed, line);
+    allow_slow_restarts(&bed);
     files.write("@/key", "the secret\n");
     files.write(
         "@/run",

@@ -16,6 +16,7 @@ use skep_linux::host::processes_in;
 use skep_playground::lan::netns_path;
 
 use crate::authority::curl;
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
@@ -90,6 +91,7 @@ fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
     needs!();
     let bed = Testbed::swarm(3, 1);
     bed.load(images::checked("ws:1", "1"));
+    allow_slow_restarts(&bed);
     let certificate = store_certificate(&bed, NAME);
     // Clients without a cookie still get any task.
     create(&bed, "--replicas 3 --label skep.host.sticky=true --label skep.host.certificate=tls");

@@ -13,6 +13,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, images, tables, that, wait, web};
 use skep_playground::lan::netns_path;
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 const ALL: [&str; 3] = ["manager", "worker1", "worker2"];
@@ -128,6 +129,7 @@ fn gone(bed: &Testbed, teller: &str, network: &str) {
 fn all_daemons_killed_under_load_recover() {
     needs!();
     let bed = Testbed::swarm(3, 3);
+    allow_slow_restarts(&bed);
     bed.load(images::checked("ws:1.0", "1.0"));
     let _ = bed.d("manager", "network create -d overlay net").ok();
     let _ = bed.d("manager", "service create -d --name ws --replicas 4 --network net -p 80:8000 ws:1.0").ok();

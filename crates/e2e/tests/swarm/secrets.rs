@@ -8,6 +8,7 @@ use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, that, wait};
 use skep_testkit::images;
 
+use crate::faults::allow_slow_restarts;
 use crate::needs;
 
 /// A secret that must not occur in any file of a host.
@@ -91,6 +92,7 @@ fn secrets_in_tasks(client: Client) {
     d("config rm site").fails("config 'site' is in use by the following service: client");
 
     // The files survive a restart of the daemon, and no host has written them to a disk.
+    allow_slow_restarts(&bed);
     bed.kill_daemon("worker1");
     bed.start_daemon("worker1");
     assert_eq!(run(&["cat", "/run/secrets/pw"]).ok(), CANARY);
