@@ -111,6 +111,12 @@ impl Load {
         (t.answered, t.failed)
     }
 
+    /// True if a page of this version has arrived.
+    #[must_use]
+    pub fn has_seen(&self, version: &str) -> bool {
+        lock(&self.tally).versions.contains_key(version)
+    }
+
     /// Stops the clients and returns the result.
     ///
     /// # Panics

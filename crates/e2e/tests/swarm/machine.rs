@@ -83,20 +83,20 @@ fn look() -> BTreeSet<String> {
 fn playground_down_restores_machine() {
     needs!();
     let before = look();
-        let bed = Testbed::swarm(3, 3);
-        bed.load_demo("ws:1.0", "1.0");
-        let m = |args: &str| bed.d("manager", args);
-        let _ = m("network create -d overlay demo").ok();
-        let _ = m("service create -d --name ws --replicas 6 --network demo -p 80:8000 ws:1.0").ok();
-        bed.await_running("manager", "ws", 6);
-        let _ = m("run -d --name alone -p 81:8000 ws:1.0").ok();
-        // The hosts are in different states: running, without a daemon, without power.
-        bed.kill_daemon("worker1");
-        bed.power_off("worker2");
-        let own = bed.playground.place.name.clone();
-        let during = added(&before, &own);
-        assert!(during.iter().any(|l| l.starts_with("process ")), "the look at processes sees none: {during:?}");
-        assert!(during.iter().any(|l| l.contains("/sys/fs/cgroup")), "the look at cgroups sees none: {during:?}");
+    let bed = Testbed::swarm(3, 3);
+    bed.load_demo("ws:1.0", "1.0");
+    let m = |args: &str| bed.d("manager", args);
+    let _ = m("network create -d overlay demo").ok();
+    let _ = m("service create -d --name ws --replicas 6 --network demo -p 80:8000 ws:1.0").ok();
+    bed.await_running("manager", "ws", 6);
+    let _ = m("run -d --name alone -p 81:8000 ws:1.0").ok();
+    // The hosts are in different states: running, without a daemon, without power.
+    bed.kill_daemon("worker1");
+    bed.power_off("worker2");
+    let own = bed.playground.place.name.clone();
+    let during = added(&before, &own);
+    assert!(during.iter().any(|l| l.starts_with("process ")), "the look at processes sees none: {during:?}");
+    assert!(during.iter().any(|l| l.contains("/sys/fs/cgroup")), "the look at cgroups sees none: {during:?}");
     // Dropping the hosts would release their number, and the next test would create the same names.
     down(&bed.playground.place).expect("removed");
     let left = added(&before, &own);

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use skep_e2e::testbed::Testbed;
-use skep_e2e::{that, wait, web};
+use skep_e2e::{tables, that, wait, web};
 use skep_testkit::program;
 
 use crate::faults::allow_slow_restarts;
@@ -66,6 +66,7 @@ fn load_of_services_is_shown_and_served_to_prometheus() {
     bed.load_demo("web:1", "1.0");
     let _ = bed.d("manager", "service create -d --name web --mode global -p 8080:8000 web:1").ok();
     bed.await_running("manager", "web", 2);
+    tables::await_equal(&bed, &["manager", "worker1"], "manager");
 
     // The agents count the connections that clients keep open, also on the other host.
     let connect = |_| TcpStream::connect((bed.address("manager"), 8080)).expect("a connection");

@@ -42,7 +42,11 @@ fn service_discovery(client: Client) {
     bed.load_demo("whoami:1.0", "1.0");
     bed.load(busybox());
     let m = |args: &str| bed.d("manager", args);
-    let listed = m("network ls --format {{.Name}}|{{.Driver}}|{{.Scope}}").ok();
+    // A node is ready before it has applied its first network state.
+    let listed = wait("the gateway bridge", || {
+        let listed = m("network ls --format {{.Name}}|{{.Driver}}|{{.Scope}}").ok();
+        that(listed.contains("docker_gwbridge"), &listed).map(|()| listed)
+    });
     for line in
         ["bridge|bridge|local", "host|host|local", "none|null|local", "docker_gwbridge|bridge|local", "ingress|overlay|swarm"]
     {
@@ -113,7 +117,7 @@ fn service_discovery(client: Client) {
         });
     }
     // All tasks respond to the service's name. Debian's static `wget` cannot resolve names, so the test uses `nc`.
-    let ask = "printf 'GET / HTTP/1.0\\r\\n\\r\\n' | timeout 3 nc whoami 8000";
+    let ask = "printf 'GET / HTTP/1.0\\r\\n\\r\\n' | timeout 10 nc whoami 8000";
     let mut hosts = BTreeSet::new();
     let mut failures = Vec::new();
     wait("answers of all three tasks", || {

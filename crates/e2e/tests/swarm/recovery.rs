@@ -15,6 +15,15 @@ fn token(bed: &Testbed, role: &str) -> String {
     bed.docker("manager", &["swarm", "join-token", "-q", role]).ok()
 }
 
+/// Waits until all tasks of `ws` run on this host. Those of lost nodes count as running until the new leader has made its first plan.
+fn await_all_on(bed: &Testbed, host: &str, count: usize) {
+    let id = bed.node_id(host);
+    wait(&format!("{count} tasks on {host}"), || {
+        let live = bed.running(host, "ws");
+        that(live.len() == count && live.iter().all(|l| l.node == id), format!("{live:?}"))
+    });
+}
+
 #[test]
 fn join_tolerates_clock_difference_of_half_an_hour() {
     needs!();
@@ -75,9 +84,12 @@ fn partially_partitioned_managers_keep_quorum() {
     let pairs = [("manager", "worker1", "worker2"), ("manager", "worker2", "worker1"), ("worker1", "worker2", "manager")];
     for ((one, other, third), client) in pairs.into_iter().zip(Client::BOTH.into_iter().cycle()) {
         bed.cut_pair(one, other);
+        let mut attempt = 0;
         wait(&format!("writes through two managers with {one} cut from {other}"), || {
+            // A name that an earlier attempt has taken would be refused.
+            attempt += 1;
             let write = |host: &&&str| {
-                let name = format!("{one}-{other}-{host}");
+                let name = format!("{one}-{other}-{host}-{attempt}");
                 client.run(&bed, host, &["service", "create", "-d", "--name", &name, "--replicas", "0", "x"]).code == 0
             };
             let through = hosts.iter().filter(write).count();
@@ -137,9 +149,7 @@ fn force_new_cluster_recovers_from_one_manager() {
     assert_eq!(token(&bed, "worker"), old);
     bed.await_node("manager", &id, "Ready Active Leader");
     assert!(bed.d("manager", "network ls").ok().contains(" demo "));
-    bed.await_running("manager", "ws", 3);
-    let live = bed.running("manager", "ws");
-    assert!(live.iter().all(|l| l.node == id), "{live:?}");
+    await_all_on(&bed, "manager", 3);
 
     // The other hosts join as workers of the new swarm, one after the other: two of them would be a quorum of the old
     // one.
@@ -206,8 +216,7 @@ fn backup_restores_swarm_on_new_host() {
     assert_eq!(bed.docker("worker2", &["swarm", "join-token", "-q", "worker"]).ok(), token);
     let id = bed.node_id("worker2");
     bed.await_node("worker2", &id, "Ready Active Leader");
-    let live = bed.await_running("worker2", "ws", 2);
-    assert!(live.iter().all(|l| l.node == id), "{live:?}");
+    await_all_on(&bed, "worker2", 2);
     let states = bed.docker("worker2", &["node", "ls", "--format", "{{.Status}}"]).ok();
     assert_eq!(states.lines().filter(|s| *s == "Down").count(), 3, "{states}");
 

@@ -248,6 +248,8 @@ fn updates_complete_with_ten_percent_packet_loss() {
             let new = images.lines().all(|l| l.starts_with(&format!("ws:{version}|Running")));
             that(new && images.lines().count() == 3, images)
         });
+        // Lost packets can hold up both clients for longer than the next update takes.
+        wait(&format!("a page of {version}"), || that(load.has_seen(version), "none"));
     }
     for host in ALL {
         let _ = on(&bed, host, &["nft", "delete table ip loss"]).ok();

@@ -74,6 +74,9 @@ fn service_is_backed_up_at_the_times_in_its_label() {
     });
     let events = bed.skep("manager", &["events", "--swarm", "--until", "0s", "--filter", "service=db"]).ok();
     assert!(events.contains(" volume backup_fail pg ("), "{events}");
+    // Backups do not wait for the start of the task.
+    let file = bed.host("manager").data_root(&bed.playground.place).join("volumes/pg/_data/file");
+    wait("the file", || that(std::fs::read(&file).is_ok_and(|bytes| !bytes.is_empty()), "not written"));
     std::fs::create_dir(&target.directory).expect("created");
     // With new settings, the next attempt does not wait.
     let _ = bed.docker("manager", &["service", "update", "-d", "--label-add", "skep.backup.keep=7d 4w", "db"]).ok();

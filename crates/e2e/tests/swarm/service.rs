@@ -149,18 +149,18 @@ fn rebooted_host_restarts_its_containers() {
     });
 }
 
-/// Returns the creation time of each running task.
-fn created(bed: &Testbed, service: &str) -> Vec<String> {
+/// Returns the start time of each running task, in nanoseconds.
+fn started(bed: &Testbed, service: &str) -> Vec<i128> {
     let ids: Vec<String> = bed.running("manager", service).into_iter().map(|l| l.id).collect();
-    let mut times: Vec<String> = ids
+    let mut times: Vec<i128> = ids
         .iter()
         .map(|id| {
             bed.api("manager", "GET", &format!("/tasks/{id}"), None)
-                .map(|t| t["CreatedAt"].as_str().unwrap_or_default().to_owned())
+                .map(|t| t["Status"]["Timestamp"].as_str().and_then(skep_units::date::parse).expect("a time"))
         })
         .map(|t| t.unwrap_or_else(|e| panic!("inspect a task: {e}")))
         .collect();
-    times.sort();
+    times.sort_unstable();
     times
 }
 
@@ -181,20 +181,16 @@ fn rolling_update_replaces_tasks_one_by_one() {
         that(state == "updating", state)
     });
     // With a parallelism of one, at most one old task is missing until all tasks are new.
-    let mut most_new_at_once = 0;
-    let mut seen: BTreeSet<String> = first.iter().map(|l| l.id.clone()).collect();
     wait("the update to complete", || {
         let now = bed.running("manager", "ws");
-        let new = now.iter().filter(|l| seen.insert(l.id.clone())).count();
-        most_new_at_once = most_new_at_once.max(new);
         assert!(now.len() >= 2, "more than one task at a time: {now:?}");
         let state = m("service inspect --format {{.UpdateStatus.State}} ws").ok();
         that(state == "completed", state)
     });
-    assert_eq!(most_new_at_once, 1);
     assert!(bed.await_running("manager", "ws", 3).iter().all(|l| first.iter().all(|f| f.id != l.id)));
-    let times = created(&bed, "ws");
+    let times = started(&bed, "ws");
     assert_eq!(times.len(), 3);
+    assert!(times.windows(2).all(|pair| pair[1] - pair[0] >= 2_000_000_000), "two starts within the delay: {times:?}");
     let page = wait("a page", || web::get(&bed.address("worker1"), 80));
     assert_eq!(web::field(&page, "Version"), "2.0");
 

@@ -121,6 +121,8 @@ fn list_filters_match_docker() {
     assert!(scaled.contains("web2 scaled to 3") && scaled.contains("web10 scaled to 2"), "{scaled}");
     assert_eq!(scaled.matches(" converged").count(), 2, "{scaled}");
 
+    bed.await_running("manager", "all", 2);
+
     // Services are sorted naturally, with short IDs and port ranges.
     let ls = m("service ls").ok();
     let rows: Vec<Vec<&str>> = ls.lines().map(|l| l.split_whitespace().collect()).collect();

@@ -193,8 +193,8 @@ fn stack_deploy_without_detach_reports_failure() {
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:1.28"));
     let file = bed.playground.place.data.join("waits.yml");
-    let write = |command: &str| {
-        let update = "update_config: {failure_action: pause, monitor: 1s}";
+    let write = |command: &str, monitor: &str| {
+        let update = format!("update_config: {{failure_action: pause, monitor: {monitor}}}");
         let text = format!(
             "version: '3.8'\nservices:\n  web:\n    image: busybox:1.28\n    command: {command}\n    stop_grace_period: 0s\n    \
              deploy: {{replicas: 2, {update}, restart_policy: {{delay: 1s}}}}\n"
@@ -204,10 +204,11 @@ fn stack_deploy_without_detach_reports_failure() {
     for client in Client::BOTH {
         let stack = format!("by-{}", client.name());
         let deploy = format!("stack deploy --detach=false --resolve-image never -c {} {stack}", file.display());
-        write("sleep 100000");
+        write("sleep 100000", "1s");
         let _ = client.line(&bed, "manager", &deploy).ok();
         assert_eq!(bed.running("manager", &format!("{stack}_web")).len(), 2);
-        write("'false'");
+        // The report of an exit can be late. The first one ends the update.
+        write("'false'", "1m");
         let failed = client.line(&bed, "manager", &deploy);
         assert!(failed.code == 1 && failed.err.contains("update paused"), "{failed:?}");
         let _ = client.line(&bed, "manager", &format!("stack rm {stack}")).ok();

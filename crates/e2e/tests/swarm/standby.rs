@@ -15,7 +15,9 @@ use skep_testkit::{images, skip};
 use crate::needs;
 
 /// Appends the next number to two volumes. A copy of a single moment has the same numbers in both, or one more in the first.
-const PROGRAM: &str = "nc -ll -p 7000 -e cat & n=$(cat /b/lines | wc -l); echo $(cat /a/lines | wc -l) $n > /found; while true; do n=$((n+1)); \
+/// A start adds that number to the second volume, so that the differences of two failovers do not add up.
+const PROGRAM: &str = "nc -ll -p 7000 -e cat & n=$(cat /a/lines | wc -l); b=$(cat /b/lines | wc -l); echo $n $b > /found; \
+                       [ $n = $b ] || echo $n >> /b/lines; while true; do n=$((n+1)); \
                        echo $n >> /a/lines; echo $n >> /b/lines; sleep 0.05; done";
 
 /// One manager, and the service `db` with its standby on two workers.
@@ -101,7 +103,9 @@ impl Database {
 
     /// Opens a connection to the task through the manager.
     fn connect(&self) -> TcpStream {
-        let mut client = TcpStream::connect(format!("{}:7000", self.address("manager"))).expect("connected");
+        // The program writes its first lines before the routing mesh has its task.
+        let address = format!("{}:7000", self.address("manager"));
+        let mut client = wait("a connection", || TcpStream::connect(&address).map_err(|e| e.to_string()));
         client.set_read_timeout(Some(Duration::from_secs(60))).expect("set");
         client.write_all(b"x").and_then(|()| client.read_exact(&mut [0])).expect("an answer");
         client
