@@ -70,13 +70,20 @@ impl Shared {
 
     /// True if the member is this manager or has sent a message recently.
     pub(crate) fn hears(&self, raft_id: u64) -> bool {
-        let limit = if self.is_leading() { FRESH_TO_LEADER } else { FRESH };
+        self.has_heard(raft_id, if self.is_leading() { FRESH_TO_LEADER } else { FRESH })
+    }
+
+    fn has_heard(&self, raft_id: u64, limit: Duration) -> bool {
         raft_id == self.config.raft_id || self.contacts.last(raft_id).is_some_and(|at| at.elapsed() < limit)
     }
 
     pub(crate) fn quorum(&self) -> Quorum {
+        self.quorum_of(|raft_id| self.hears(raft_id))
+    }
+
+    fn quorum_of(&self, is_reachable: impl Fn(u64) -> bool) -> Quorum {
         let voters: Vec<_> = self.raft.members().into_iter().filter(|m| m.voter).collect();
-        let reachable = voters.iter().filter(|m| self.hears(m.peer.id)).count();
+        let reachable = voters.iter().filter(|m| is_reachable(m.peer.id)).count();
         Quorum { reachable, voters: voters.len() }
     }
 
@@ -84,7 +91,8 @@ impl Shared {
     /// is reliable only after this manager has missed the leader for a while.
     pub(crate) fn quorum_is_lost(&self) -> bool {
         let knows = self.is_leading() || (!*self.attached.borrow() && self.started.elapsed() > FRESH);
-        knows && !self.quorum().is_met()
+        // Calls fail because of this answer, so a leader, too, waits for a follower that only stalls.
+        knows && !self.quorum_of(|raft_id| self.has_heard(raft_id, FRESH)).is_met()
     }
 
     /// Returns the state of the managers as clients see it.

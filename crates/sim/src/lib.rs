@@ -41,7 +41,7 @@ pub use lease::{LeaseOutcome, standby_under_faults};
 pub use liar::swarm_with_lying_worker;
 pub use overdue::down_after_unread_heartbeats;
 pub use previews::previews_with_changing_leaders;
-pub use run::{Report, down_after_power_loss, run, simulate, write_after_leader_loss};
+pub use run::{Report, down_after_power_loss, run, simulate, write_after_leader_loss, write_during_stall};
 pub use schedule::Size;
 pub use shrink::shrink;
 pub use steady::numbers_under_steady_load;

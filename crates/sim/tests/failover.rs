@@ -14,6 +14,15 @@ fn write_through_other_manager_succeeds_soon_after_leader_loss() {
 }
 
 #[test]
+fn short_stall_of_the_last_follower_fails_no_call() {
+    for seed in 0..6 {
+        assert_eq!(skep_sim::write_during_stall(seed, Duration::from_millis(1500)), Ok(()), "seed {seed}");
+        let lost = skep_sim::write_during_stall(seed, Duration::from_secs(4));
+        assert!(lost.as_ref().is_err_and(|text| text.contains("(1 of 3 managers reachable)")), "seed {seed}: {lost:?}");
+    }
+}
+
+#[test]
 fn host_without_power_is_down_within_three_seconds() {
     let mut times: Vec<Duration> =
         (0..12).map(|seed| skep_sim::down_after_power_loss(seed).unwrap_or_else(|e| panic!("seed {seed}: {e}"))).collect();
