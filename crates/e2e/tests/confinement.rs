@@ -110,10 +110,12 @@ fn device_files_of_the_image_are_not_used() {
 fn directory_of_the_host_can_be_mounted_on_dev() {
     let Some(jail) = Jail::new() else { return };
     let nodes = || -> Vec<_> {
-        std::fs::read_dir("/dev").expect("there").flatten().map(|e| (e.file_name(), e.file_type().ok())).collect()
+        let all = std::fs::read_dir("/dev").expect("there").flatten().map(|e| (e.file_name(), e.file_type().ok()));
+        // The kernel adds loop devices for the disks of other tests.
+        all.filter(|(name, _)| !name.to_string_lossy().starts_with("loop")).collect()
     };
     let before = nodes();
-    let full = |options: &[&str]| jail.run(options, "busybox", "ls /dev | wc -l; stat -c %t:%T /dev/full");
+    let full = |options: &[&str]| jail.run(options, "busybox", "ls /dev | grep -vc '^loop'; stat -c %t:%T /dev/full");
     let expected = |device: &str| (0, format!("{}\n{device}\n", before.len()));
     assert_eq!(full(&["-v", "/dev:/dev:ro"]), expected("1:7"));
     assert_eq!(full(&["-v", "/dev:/dev", "--init"]), expected("1:7"));

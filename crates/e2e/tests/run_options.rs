@@ -143,8 +143,10 @@ fn namespaces(host: &Host) {
     }
     assert_ne!(host.run("--cgroupns private", "readlink /proc/self/ns/cgroup"), own("cgroup"));
     // The processes of a container end with it, also in the namespace of the host.
-    host.run("--pid host --name orphans", "sleep 98765 & echo started");
-    assert_eq!(host.run("--pid host", "ps | grep '[s]leep 98765'; true"), "");
+    // The processes of other tests are visible there, so the number is unique.
+    let seconds = 10_000_000 + std::process::id();
+    host.run("--pid host --name orphans", &format!("sleep {seconds} & echo started"));
+    assert_eq!(host.run("--pid host", &format!("ps | grep '[s]leep {seconds}'; true")), "");
     host.docker("rm -f donor closed").ok();
 }
 
