@@ -1,7 +1,7 @@
 //! The lifecycle of containers under interference: clients that disconnect, killed shims, and a daemon that is killed while
 //! several clients change containers.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -60,11 +60,21 @@ impl Api {
         self.call("POST", path, &Value::Null).map(|(status, _)| status)
     }
 
-    /// Sends a POST request and disconnects after `delay`.
-    fn abandon(&self, path: &str, body: &Value, delay: Duration) {
-        let stream = self.send("POST", path, body).expect("the daemon listens");
-        std::thread::sleep(delay);
-        drop(stream);
+    /// Sends a POST request and disconnects when `linger` returns. The daemon discards a request that it reads after that.
+    fn abandon(&self, path: &str, body: &Value, linger: impl FnOnce(&mut UnixStream)) {
+        let mut stream = self.send("POST", path, body).expect("the daemon listens");
+        stream.set_read_timeout(Some(LONG)).expect("a timeout");
+        linger(&mut stream);
+    }
+
+    /// Sends a request that stops a container, and disconnects after the stop signal.
+    fn abandon_after_signal(&self, path: &str) {
+        let now = std::time::UNIX_EPOCH.elapsed().expect("after 1970");
+        let route = format!("/events?since={}.{:09}", now.as_secs(), now.subsec_nanos());
+        let events = self.send("GET", &route, &Value::Null).expect("the daemon listens");
+        events.set_read_timeout(Some(LONG)).expect("a timeout");
+        let mut lines = BufReader::new(events).lines().map_while(Result::ok);
+        self.abandon(path, &Value::Null, |_| assert!(lines.any(|line| line.contains("\"kill\"")), "{path} sent no signal"));
     }
 
     /// Returns state and exit code of a container: `("missing", 0)` if it does not exist.
@@ -133,9 +143,16 @@ fn operations_complete_after_the_client_disconnects() {
     let (api, d) = (Api::of(&bed), |args: &[&str]| bed.docker("manager", args));
 
     // At any moment of a start.
+    let bundles = bed.host("manager").exec_root(&bed.playground.place).join("c");
+    let has_begun = || std::fs::read_dir(&bundles).is_ok_and(|mut entries| entries.next().is_some());
     for delay in [0, 1, 2, 5, 10, 20, 40, 80] {
         d(&["create", "--name", "short", "busybox", "sleep", "1000"]).ok();
-        api.abandon("/containers/short/start", &Value::Null, Duration::from_millis(delay));
+        api.abandon("/containers/short/start", &Value::Null, |_| {
+            std::thread::sleep(Duration::from_millis(delay));
+            if delay >= 20 {
+                wait("the start to begin", || that(has_begun(), "no bundle"));
+            }
+        });
         if delay >= 20 {
             api.await_state("short", "running");
         }
@@ -147,12 +164,12 @@ fn operations_complete_after_the_client_disconnects() {
     // The first process of a container ignores SIGTERM.
     d(&["run", "-d", "--name", "stubborn", "busybox", "sleep", "1000"]).ok();
     let started = d(&["inspect", "-f", "{{.State.StartedAt}}", "stubborn"]).ok();
-    api.abandon("/containers/stubborn/restart?t=1", &Value::Null, Duration::from_millis(200));
+    api.abandon_after_signal("/containers/stubborn/restart?t=1");
     wait("the restart to be completed", || {
         let now = d(&["inspect", "-f", "{{.State.StartedAt}} {{.State.Status}}", "stubborn"]).ok();
         that(now.ends_with("running") && !now.starts_with(&started), now)
     });
-    api.abandon("/containers/stubborn/stop?t=1", &Value::Null, Duration::from_millis(200));
+    api.abandon_after_signal("/containers/stubborn/stop?t=1");
     wait("the stop to be completed", || {
         let state = api.state("stubborn").expect("the daemon responds");
         that(state == ("exited".to_owned(), 137), format!("{state:?}"))
@@ -162,7 +179,9 @@ fn operations_complete_after_the_client_disconnects() {
     let command = json!({"Cmd": ["sh", "-c", "sleep 0.3; echo done > /proof; exit 4"], "AttachStdout": true});
     let (_, exec) = api.call("POST", "/containers/stubborn/exec", &command).expect("created");
     let exec = exec["Id"].as_str().expect("an ID").to_owned();
-    api.abandon(&format!("/exec/{exec}/start"), &json!({"Detach": false, "Tty": false}), Duration::from_millis(150));
+    api.abandon(&format!("/exec/{exec}/start"), &json!({"Detach": false, "Tty": false}), |stream| {
+        stream.read_exact(&mut [0]).expect("a response");
+    });
     wait("the exec to be completed", || {
         let (_, info) = api.call("GET", &format!("/exec/{exec}/json"), &Value::Null).expect("exists");
         that(info["Running"] == false && info["ExitCode"] == 4, info)

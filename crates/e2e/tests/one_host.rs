@@ -420,7 +420,14 @@ fn interrupted_commit_leaves_the_container_running() {
     d(&["exec", "base", "dd", "if=/dev/urandom", "of=/big", "bs=1M", "count=100"]).ok();
     let is_paused = || d(&["inspect", "base", "--format", "{{.State.Paused}}"]).ok() == "true";
     let mut commit = bed.start_docker("manager", "commit base image");
-    wait("the pause", || that(is_paused(), "not yet"));
+    wait("the pause", || {
+        // A whole commit can pass between two checks.
+        if let Some(status) = commit.try_wait().expect("a child") {
+            assert!(status.success(), "commit: {status}");
+            commit = bed.start_docker("manager", "commit base image");
+        }
+        that(bed.api("manager", "GET", "/containers/base/json", None)?["State"]["Paused"] == true, "not yet")
+    });
     bed.kill_daemon("manager");
     commit.wait().expect("it ends");
     bed.start_daemon("manager");

@@ -287,8 +287,9 @@ fn interrupted_pulls_leave_nothing_behind(bed: &Testbed, forward: &Forward, name
         client.kill().expect("killed");
         let _ = client.wait();
         wait("the rest of the pull to be deleted", || that(stored(bed) == 0, format!("{} files", stored(bed))));
-        forward.limit(u64::MAX);
     }
+    // Not between the pulls: the rest of one could pass the point of the next.
+    forward.limit(u64::MAX);
     let _ = d(&format!("pull {name}")).ok();
     assert_eq!(d(&format!("images -q --no-trunc {name}")).ok(), id);
 }
