@@ -347,8 +347,10 @@ fn secrets(bed: &Testbed) {
     let (data, run) = (bed.host("manager").data_root(place), bed.host("manager").exec_root(place));
     let mode = std::fs::metadata(&data).expect("there").permissions();
     assert_eq!(std::os::unix::fs::PermissionsExt::mode(&mode) & 0o007, 0, "other users cannot read the files of images");
-    let found = Run::of(Command::new("grep").args(["-rlF", "-D", "skip", value]).args([data, run]));
-    assert_eq!((found.code, found.out.as_str()), (1, ""), "{}", found.err);
+    let found = Run::of(Command::new("grep").env("LC_ALL", "C").args(["-rlF", "-D", "skip", value]).args([data, run]));
+    // The daemon may still be deleting the temporary files of the build.
+    let has_read_all = found.code > 0 && found.err.lines().all(|line| line.ends_with("No such file or directory"));
+    assert!(has_read_all && found.out.is_empty(), "{found:?}");
     assert!(!bed.log("manager").contains(value));
 }
 
@@ -416,6 +418,7 @@ fn interruptions(bed: &Testbed) {
     let failed = project.build("FROM busybox\nCOPY big /", "");
     assert!(failed.code == 1 && failed.err.contains(full), "{}{}", failed.out, failed.err);
     std::fs::remove_file(project.dir.join("big")).expect("removed");
+    gone("the space of the failed builds");
     full_disk(bed);
     project.build("FROM busybox\nRUN dd if=/dev/zero of=/most bs=1M count=7", "").ok();
     bed.stop_daemon("manager");

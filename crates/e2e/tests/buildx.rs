@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, SystemTime};
@@ -192,7 +193,7 @@ RUN --mount=type=ssh ssh-add -l > /keys
     let _ = std::fs::remove_file(&socket);
     let agent = Command::new("ssh-agent").arg("-D").arg("-a").arg(&socket).stdout(Stdio::null()).spawn().expect("an agent");
     let _agent = Process(agent);
-    wait("the agent", || that(socket.exists(), "no socket"));
+    wait("the agent", || UnixStream::connect(&socket).map(drop).map_err(|e| e.to_string()));
     let key = here.join("id");
     if !key.exists() {
         let mut generate = Command::new("ssh-keygen");

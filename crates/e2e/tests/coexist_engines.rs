@@ -141,10 +141,13 @@ fn two_daemons_serve_their_containers_in_one_network_namespace() {
     for port in [8001, 8002] {
         let script = format!("exec 3<>/dev/tcp/::1/{port}; read -r line <&3; echo $line");
         let ns = netns_path(&bed.playground.place, "manager");
+        // Between two connections, the server does not listen.
+        wait(&format!("port {port} of ::1"), || {
         let answer = Run::of(
             Command::new("nsenter").arg(format!("--net={}", ns.display())).args(["timeout", "5", "bash", "-c", &script]),
         );
-        assert!(["first\n", "second\n"].contains(&answer.out.as_str()), "{answer:?}");
+        that(["first\n", "second\n"].contains(&answer.out.as_str()), format!("{answer:?}"))
+        });
     }
     assert_eq!(bed.d("manager", "port one").ok(), "80/tcp -> 0.0.0.0:8001\n80/tcp -> [::]:8001");
 
