@@ -143,10 +143,10 @@ fn two_daemons_serve_their_containers_in_one_network_namespace() {
         let ns = netns_path(&bed.playground.place, "manager");
         // Between two connections, the server does not listen.
         wait(&format!("port {port} of ::1"), || {
-        let answer = Run::of(
-            Command::new("nsenter").arg(format!("--net={}", ns.display())).args(["timeout", "5", "bash", "-c", &script]),
-        );
-        that(["first\n", "second\n"].contains(&answer.out.as_str()), format!("{answer:?}"))
+            let answer = Run::of(
+                Command::new("nsenter").arg(format!("--net={}", ns.display())).args(["timeout", "5", "bash", "-c", &script]),
+            );
+            that(["first\n", "second\n"].contains(&answer.out.as_str()), format!("{answer:?}"))
         });
     }
     assert_eq!(bed.d("manager", "port one").ok(), "80/tcp -> 0.0.0.0:8001\n80/tcp -> [::]:8001");

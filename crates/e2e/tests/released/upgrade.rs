@@ -167,6 +167,8 @@ fn managers_are_upgraded_and_downgraded_under_load() {
     }
     let (_dir, old) = released::binary(released::PREVIOUS);
     let bed = start(&old);
+    // As in docs/operate.md. Otherwise this release replaces the tasks of a daemon whose restart takes 3 s.
+    let _ = bed.d("manager", "swarm update --dispatcher-heartbeat 100s").ok();
     under_load(&bed, || {
         check_one_new_manager(&bed);
         replace_all(&bed, &binary());
