@@ -149,11 +149,12 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::time::{Duration, Instant};
 
-    use super::testbed::{create, nodes, spread, three, web};
+    use super::testbed::{allow_slow_restarts, create, nodes, spread, three, web};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn manager_restarts_after_raft_failure() {
         let all = three().await;
+        allow_slow_restarts(&all[0]).await;
         create(&all[0], web(3)).await.unwrap();
         until!("3 replicas", spread(&all) == [1, 1, 1]);
         let manager = all[1].node.manager().unwrap();

@@ -45,8 +45,10 @@ async fn certificate_of_a_former_manager_gives_no_access() {
     let other = managers.iter().find(|n| n.node.id != former).unwrap().node.manager.clone().unwrap();
 
     set_node(&all[0], former, |spec| spec.role = Role::Worker).await.unwrap();
-    until!("the demotion", nodes(&all[0]).await.iter().any(|n| n.node.id == former && n.node.role == Role::Worker));
     for (m, client) in all.iter().zip(&clients) {
+        // Each manager checks callers with its own tables, and followers apply the demotion later than the leader.
+        let manager = m.node.manager().unwrap();
+        until!("the demotion", manager.store().node(former).is_some_and(|n| n.role == Role::Worker));
         let answer = client.control(tunnel(former), limit).await.unwrap();
         let refused = matches!(&answer, ControlAnswer::Error(e) if e.code == Code::PermissionDenied);
         assert!(refused, "{}: {answer:?}", m.host.name);

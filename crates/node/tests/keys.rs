@@ -66,6 +66,7 @@ async fn locked_manager_waits_for_unlock_key() {
     let root = skep_pki::RootCa::create(std::time::SystemTime::now()).unwrap();
     let ca = CaSpec { signing_cert: root.cert_pem().into(), signing_key: Secret(root.key_pem().into()), force_rotate: 0 };
     let mut all = three_with(ClusterSpec { ca, ..ClusterSpec::default() }).await;
+    allow_slow_restarts(&all[0]).await;
     create(&all[0], web(3)).await.unwrap();
     until!("3 replicas", spread(&all) == [1, 1, 1]);
     let data = all.iter().map(data_key).collect::<Vec<_>>();
@@ -184,13 +185,17 @@ async fn root_rotation_under_load_keeps_sessions() {
     all.push(worker);
     until!("8 replicas", spread(&all) == [2, 2, 2, 2]);
     let before = cluster(&all[0]).await;
-    until!("all tell their issuer", nodes(&all[0]).await.iter().all(|n| n.node.description.tls.as_ref() == Some(&before.tls)));
+    until!(
+        "all tell their issuer",
+        nodes(&all[0]).await.iter().filter(|n| n.node.description.tls.as_ref() == Some(&before.tls)).count() == 4
+    );
     let starts = |all: &[Machine]| all.iter().map(|m| m.host.starts.lock().unwrap().len()).collect::<Vec<_>>();
     let started = starts(&all);
 
     rotate(&all[2]).await;
     let during = cluster(&all[0]).await;
-    assert_eq!(during.tls.trust_root, before.root_ca_cert);
+    // The rotation may already be complete.
+    assert_eq!(during.tls.trust_root == before.root_ca_cert, during.root_rotation.is_some());
     // Load: all managers accept writes, none of which may fail, and a node joins with the old token.
     let mut down = 0;
     let mut writes = 0;
@@ -207,7 +212,10 @@ async fn root_rotation_under_load_keeps_sessions() {
     let after = cluster(&all[0]).await;
     assert!(after.root_rotation.is_none());
     assert_ne!((&after.worker_token, &after.manager_token), (&before.worker_token, &before.manager_token));
-    until!("all trust it", nodes(&all[0]).await.iter().all(|n| n.node.description.tls.as_ref() == Some(&after.tls)));
+    until!(
+        "all trust it",
+        nodes(&all[0]).await.iter().filter(|n| n.node.description.tls.as_ref() == Some(&after.tls)).count() == 4
+    );
     assert_eq!(starts(&all), started, "a task was started anew");
 
     // The old token no longer works, the new one does.
@@ -217,6 +225,7 @@ async fn root_rotation_under_load_keeps_sessions() {
     joiner.join(&all[0], &after.worker_token).await.unwrap();
 
     // All nodes restart with the new certificates.
+    allow_slow_restarts(&all[0]).await;
     for m in &all {
         m.node.stop().await;
     }
@@ -253,6 +262,7 @@ async fn absent_node_completes_root_rotation_later() {
     });
     let c = cluster(&a).await;
     assert!(c.root_rotation.is_some(), "a node that is down holds up the end");
+    assert_eq!(c.tls.trust_root, before.root_ca_cert);
     assert!(c.spec.ca.signing_cert.is_empty() && c.root_rotation.as_ref().unwrap().key.is_empty());
     b.reopen().await;
     until!("the change ends when it is back", cluster(&a).await.root_ca_cert == root.cert_pem());

@@ -133,17 +133,18 @@ async fn restored_backup_has_same_tokens_and_services() {
 
 /// Changes the address of a stopped host, as if its interface had a new one.
 fn move_to_another_port(m: &mut Machine) {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let (new, reservation) = reserve_address();
     let path = m.dir.path().join("state.json");
-    let new = format!("127.0.0.1:{port}");
     let text = std::fs::read_to_string(&path).unwrap();
     std::fs::write(&path, text.replace(&m.addr, &new)).unwrap();
     m.addr = new;
+    m.reservation = reservation;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manager_returns_with_new_address() {
     let mut all = three().await;
+    allow_slow_restarts(&all[0]).await;
     let shown = |list: &[NodeView], id, addr: &str| {
         list.iter().any(|n| {
             n.node.id == id

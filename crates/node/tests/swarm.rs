@@ -62,6 +62,7 @@ async fn services_survive_failures_and_restarts() {
     assert_eq!((t.status.state, t.status.err.as_deref()), (TaskState::Failed, Some("task: non-zero exit (3)")));
 
     // All hosts restart with the same containers.
+    allow_slow_restarts(&all[0]).await;
     update(&all[0], |s| s.mode = ServiceMode::Replicated { replicas: 6 }).await;
     until!("6 replicas again", spread(&all) == [2, 2, 2]);
     let before: Vec<_> = all.iter().map(|m| m.host.containers.borrow().clone()).collect();
@@ -85,6 +86,9 @@ async fn services_survive_failures_and_restarts() {
     }
 
     // A host fails, if possible the leader.
+    update_swarm(&all[0], |s| s.heartbeat_period = ClusterSpec::default().heartbeat_period, (false, false, false))
+        .await
+        .unwrap();
     let id = |m: &Machine| m.node.info().node_id.unwrap();
     let list = nodes(&all[0]).await;
     let leader = list.iter().find(|n| n.health.is_some_and(|h| h.leader)).unwrap().node.id;

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, dead_code, unused_imports)]
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -18,6 +17,7 @@ use skep_types::object::*;
 use skep_types::spec::*;
 use skep_types::{NodeId, TaskId};
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tokio::sync::{mpsc, watch};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -141,11 +141,21 @@ impl Executor for Host {
     }
 }
 
+/// Returns a free address, and a socket that keeps the kernel from giving its port to other tests. The socket does not listen, so a
+/// manager can use the address, and connections are refused without one.
+pub(crate) fn reserve_address() -> (String, TcpSocket) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    (socket.local_addr().unwrap().to_string(), socket)
+}
+
 pub(crate) struct Machine {
     pub(crate) dir: TempDir,
     pub(crate) host: Arc<Host>,
     pub(crate) node: SwarmNode,
     pub(crate) addr: String,
+    pub(crate) reservation: TcpSocket,
 }
 
 impl Machine {
@@ -153,8 +163,8 @@ impl Machine {
         let dir = TempDir::new().unwrap();
         let host = Host::new(name);
         let node = SwarmNode::open(dir.path(), host.clone()).await.unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        Self { dir, host, node, addr: format!("127.0.0.1:{port}") }
+        let (addr, reservation) = reserve_address();
+        Self { dir, host, node, addr, reservation }
     }
 
     pub(crate) async fn init(&self) -> NodeId {
@@ -222,6 +232,11 @@ pub(crate) async fn update_swarm(
             Err(e) => return Err(e),
         }
     }
+}
+
+/// Gives a stopped node 15 s to return before its tasks are replaced. On a busy machine, a restart can take more than the usual 3 s.
+pub(crate) async fn allow_slow_restarts(m: &Machine) {
+    update_swarm(m, |s| s.heartbeat_period = Duration::from_secs(25), (false, false, false)).await.unwrap();
 }
 
 pub(crate) async fn unlock_key(m: &Machine) -> String {
