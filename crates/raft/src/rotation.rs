@@ -16,7 +16,7 @@ impl Raft {
         // new key.
         self.snapshots.rekey(key.clone()).await.map_err(io)?;
         self.log.rekey(key.clone()).await.map_err(io)?;
-        // A snapshot may have been completed with the old key in the meantime.
+        // A snapshot may have been received with the old key in the meantime.
         self.snapshots.rekey(key).await.map_err(io)?;
         let used = self.keys_in_use();
         self.snapshots.forget_keys(|k| used.contains(&k.id()));

@@ -46,6 +46,8 @@ pub(crate) struct Snapshots {
     state: Mutex<State>,
     /// Number of old snapshots to keep.
     keep: AtomicUsize,
+    /// Held from choosing the key of a new snapshot until that snapshot is the current one.
+    building: tokio::sync::Mutex<()>,
     /// Held while a file replaces the current snapshot.
     installing: tokio::sync::Mutex<()>,
     stop: watch::Receiver<bool>,
@@ -83,6 +85,7 @@ impl Snapshots {
             storage,
             state: Mutex::new(state),
             keep: AtomicUsize::new(0),
+            building: tokio::sync::Mutex::default(),
             installing: tokio::sync::Mutex::default(),
             stop,
             _lock: lock,
@@ -138,6 +141,7 @@ impl Snapshots {
         let mut stop = self.stop.clone();
         loop {
             let (me, m, make) = (self.clone(), meta.clone(), make.clone());
+            let building = self.building.lock().await;
             let key = self.keys().current;
             let written = background(&self.storage, move || {
                 let mut w = SnapshotWriter::create(&*me.storage, BUILDING, &key, &m)?;
@@ -149,6 +153,7 @@ impl Snapshots {
                 Ok(()) => self.adopt(BUILDING, &meta).await,
                 Err(e) => Err(e),
             };
+            drop(building);
             let e = match r {
                 Ok(h) => return Ok(h),
                 Err(e) => e,
@@ -234,6 +239,8 @@ impl Snapshots {
                 state.keys.older.push(old);
             }
         }
+        // A snapshot that was begun with the old key must not become the current one after the caller has deleted that key.
+        drop(self.building.lock().await);
         let _turn = self.installing.lock().await;
         let (me, keys) = (self.clone(), self.keys());
         let Some(old) = self.current().filter(|h| h.key() != key.id()) else {

@@ -6,25 +6,29 @@ mod kit;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kit::{Net, config, dir, peer, start, start_with, three, until, write};
+use kit::{Lines, Net, config, dir, peer, start, start_with, three, until, write};
+use skep_raft::Raft;
+
+/// Writes enough lines for one snapshot, and waits until it is blocked.
+async fn block_a_snapshot(member: &Raft, lines: &Lines) {
+    *lines.gate.shut.lock().unwrap() = true;
+    for i in 0..60 {
+        write(&[member], &format!("{i}")).await;
+    }
+    until("the start of a snapshot", || lines.gate.waiting.load(Ordering::SeqCst)).await;
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_continue_while_a_snapshot_is_written() {
     let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
     let (one, lines) = start(&net, root.path(), 1).await;
     one.initialize(&peer(1)).await.unwrap();
-    *lines.gate.shut.lock().unwrap() = true;
-    let mut n = 0;
-    while !lines.gate.waiting.load(Ordering::SeqCst) {
-        write(&[&one], &format!("{n}")).await;
-        n += 1;
-        assert!(n < 1000, "a snapshot is begun");
-    }
+    block_a_snapshot(&one, &lines).await;
     // The snapshot is blocked, but everything else continues.
     for i in 0..100 {
         write(&[&one], &format!("meanwhile {i}")).await;
     }
-    assert_eq!(lines.count(), n + 100);
+    assert_eq!(lines.count(), 160);
     *lines.gate.shut.lock().unwrap() = false;
     lines.gate.opened.notify_all();
     until("the snapshot", || one.metrics().snapshot > 40).await;
@@ -112,4 +116,20 @@ async fn rotate_key_reencrypts_everything_during_writes() {
         assert_eq!(r.keys_in_use().into_iter().collect::<Vec<_>>(), [new.id()]);
         assert_eq!(r.metrics().key, Some(new.id()));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rotate_key_waits_for_a_snapshot_with_the_old_key() {
+    let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
+    let (one, lines) = start(&net, root.path(), 1).await;
+    one.initialize(&peer(1)).await.unwrap();
+    block_a_snapshot(&one, &lines).await;
+    let new = skep_raft::LogKey::new([9; 32]);
+    let mut rotation = std::pin::pin!(one.rotate_key(new.clone()));
+    let early = tokio::time::timeout(std::time::Duration::from_millis(200), &mut rotation).await;
+    *lines.gate.shut.lock().unwrap() = false;
+    lines.gate.opened.notify_all();
+    assert!(early.is_err(), "the rotation ended while the old key was in use");
+    rotation.await.unwrap();
+    assert_eq!(one.keys_in_use().into_iter().collect::<Vec<_>>(), [new.id()]);
 }
