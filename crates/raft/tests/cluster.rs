@@ -6,15 +6,17 @@ mod kit;
 use std::sync::Arc;
 use std::time::Instant;
 
-use kit::{Net, peer, start, three, until, write};
+use kit::{Net, find_leader, peer, start, three, until, write, write_any};
 use skep_raft::{HandleError, ProposeError, Raft};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_continues_after_leader_failure() {
     let (net, dir) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
-    let all = three(&net, dir.path()).await;
-    write(&[&all[0].0], "before").await;
-    net.cut.lock().unwrap().insert(1);
+    let mut all = three(&net, dir.path()).await;
+    write_any(&all, "before").await;
+    let (at, _) = find_leader(&all).await;
+    all.swap(0, at);
+    net.cut.lock().unwrap().insert(at as u64 + 1);
     let begin = Instant::now();
     write(&[&all[1].0, &all[2].0], "after").await;
     println!("failover to first write: {:?}", begin.elapsed());
@@ -55,7 +57,7 @@ async fn restart_of_all_members_keeps_acknowledged_entries() {
         })
     })
     .await;
-    let leader = again.iter().find(|(r, _)| r.leadership().borrow().is_leader).unwrap();
+    let leader = &again[find_leader(&again).await.0];
     leader.0.read_barrier().await.unwrap();
     assert_eq!(leader.0.metrics().members.len(), 3);
 }
@@ -95,15 +97,16 @@ async fn proposal_over_the_limit_is_rejected() {
 async fn restarted_leader_does_not_continue_its_term() {
     let (net, dir) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
     let mut all = three(&net, dir.path()).await;
-    write(&[&all[0].0], "before").await;
-    let term = all[0].0.leadership().borrow().term;
+    write_any(&all, "before").await;
+    let (at, term) = find_leader(&all).await;
+    let leader = at as u64 + 1;
     // No other member can be elected in the meantime.
-    net.cut.lock().unwrap().extend([2, 3]);
-    net.members.lock().unwrap().remove(&1);
-    let (old, _) = all.remove(0);
+    net.cut.lock().unwrap().extend((1..=3_u64).filter(|id| *id != leader));
+    net.members.lock().unwrap().remove(&leader);
+    let (old, _) = all.remove(at);
     old.shutdown().await;
     drop(old);
-    let (again, _) = start(&net, dir.path(), 1).await;
+    let (again, _) = start(&net, dir.path(), leader).await;
     net.cut.lock().unwrap().clear();
     let members = [&again, &all[0].0, &all[1].0];
     write(&members, "after").await;
@@ -116,7 +119,7 @@ async fn restarted_leader_does_not_continue_its_term() {
 async fn member_with_older_disk_receives_missing_entries() {
     let (net, dir) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
     let mut all = three(&net, dir.path()).await;
-    write(&[&all[0].0], "before").await;
+    write_any(&all, "before").await;
     until("all have it", || all.iter().all(|(_, l)| l.count() == 1)).await;
     let (disk, older) = (dir.path().join("3/log"), dir.path().join("older"));
     let copy = |from: &std::path::Path, to: &std::path::Path| {
@@ -128,7 +131,7 @@ async fn member_with_older_disk_receives_missing_entries() {
     };
     copy(&disk, &older);
     for i in 0..20 {
-        write(&[&all[0].0], &format!("{i}")).await;
+        write_any(&all, &format!("{i}")).await;
     }
     until("all have all", || all.iter().all(|(_, l)| l.count() == 21)).await;
     net.members.lock().unwrap().remove(&3);
@@ -136,9 +139,10 @@ async fn member_with_older_disk_receives_missing_entries() {
     three.shutdown().await;
     drop(three);
     copy(&older, &disk);
-    let (_three, lines) = start(&net, dir.path(), 3).await;
+    all.push(start(&net, dir.path(), 3).await);
+    let lines = &all[2].1;
     until("it has all again", || lines.count() == 21).await;
-    write(&[&all[0].0], "after").await;
+    write_any(&all, "after").await;
     until("it follows", || lines.count() == 22).await;
 }
 
@@ -150,13 +154,13 @@ async fn missing_snapshot_is_an_error() {
     for i in 0..700 {
         write(&[&one], &format!("{i}")).await;
     }
-    // No further snapshot may be due, because it would replace the deleted one.
-    let settled = |m: skep_raft::RaftMetrics| m.snapshot > 600 && m.last_applied < m.snapshot + 50;
-    until("a snapshot that replaces some of the log", || settled(one.metrics())).await;
+    until("a snapshot that replaces some of the log", || one.metrics().snapshot > 600).await;
     write(&[&one], "after").await;
     net.members.lock().unwrap().clear();
     one.shutdown().await;
     drop(one);
+    // A snapshot that is still being written would replace the deleted one. It keeps the directory locked.
+    until("the files to be closed", || kit::dir(dir.path(), 1).lock().is_ok()).await;
     std::fs::remove_file(dir.path().join("1/snapshot")).unwrap();
     let wire = Arc::new(kit::Wire::new(1, &net));
     let opened = Raft::open(kit::config(1), kit::dir(dir.path(), 1), kit::keys(), wire, Arc::new(kit::Lines::default())).await;
@@ -169,10 +173,11 @@ async fn missing_snapshot_is_an_error() {
 async fn message_in_the_name_of_another_member_is_refused() {
     let (net, dir) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
     let all = three(&net, dir.path()).await;
-    write(&[&all[0].0], "line").await;
-    let leader = all[0].0.leader().unwrap().id;
+    write_any(&all, "line").await;
+    let (at, _) = find_leader(&all).await;
+    let leader = at as u64 + 1;
     let (kind, bytes) = net.latest.lock().unwrap()[&leader].clone();
-    let follower = &all.iter().find(|(member, _)| !member.leadership().borrow().is_leader).unwrap().0;
+    let follower = &all[(at + 1) % 3].0;
     assert!(follower.handle(leader, kind, &bytes).await.is_ok());
     let refused = follower.handle(leader + 1, kind, &bytes).await.unwrap_err();
     assert!(matches!(refused, HandleError::Foreign { named, .. } if named == leader), "{refused}");

@@ -6,7 +6,7 @@ mod kit;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kit::{Lines, Net, config, dir, peer, start, start_with, three, until, write};
+use kit::{Lines, Net, add_voter, config, dir, peer, start, start_with, three, until, write, write_any};
 use skep_raft::Raft;
 
 /// Writes enough lines for one snapshot, and waits until it is blocked.
@@ -43,13 +43,10 @@ async fn interrupted_snapshot_transfer_is_resumed() {
     for i in 0..6 {
         write(&[&one], &format!("{i} {large}")).await;
     }
-    // The start of the next snapshot depends on the end of the previous one, so write until there is one.
-    let mut n = 0;
-    while one.metrics().snapshot <= 600 {
-        write(&[&one], &format!("{n}")).await;
-        n += 1;
-        assert!(n < 20_000, "a snapshot without a log before it");
+    for i in 0..650 {
+        write(&[&one], &format!("{i}")).await;
     }
+    until("a snapshot that replaces some of the log", || one.metrics().snapshot > 600).await;
     net.lose_part.store(3, Ordering::Relaxed);
     let (two, got) = start(&net, root.path(), 2).await;
     // Encrypting and decrypting the parts takes long in a debug build on a busy machine.
@@ -78,7 +75,7 @@ async fn log_stays_small_while_a_member_is_unreachable() {
     all[0].0.initialize(&peer(1)).await.unwrap();
     until("a first leader", || all[0].0.leadership().borrow().is_leader).await;
     for id in 2..=3 {
-        all[0].0.add_learner_then_voter(&peer(id)).await.unwrap();
+        add_voter(&all, id).await;
     }
     net.cut.lock().unwrap().insert(3);
     let line = "x".repeat(10_000);
@@ -97,7 +94,7 @@ async fn rotate_key_reencrypts_everything_during_writes() {
     let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
     let all = three(&net, root.path()).await;
     for i in 0..120 {
-        write(&[&all[0].0], &format!("{i}")).await;
+        write_any(&all, &format!("{i}")).await;
     }
     let new = skep_raft::LogKey::new([9; 32]);
     let writes = async {

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use skep_raft::{
-    DirStorage, KeyRing, LogKey, MemberAddress, MessageKind, Raft, RaftConfig, SnapshotFn, StateMachine, Storage, Transport,
-    TransportError,
+    DirStorage, KeyRing, LogKey, MemberAddress, MessageKind, ProposeError, Raft, RaftConfig, SnapshotFn, StateMachine, Storage,
+    Transport, TransportError,
 };
 use tokio::time::Instant;
 
@@ -198,7 +198,39 @@ pub async fn write(members: &[&Raft], line: &str) -> u64 {
     }
 }
 
-/// Starts three members; the first one is the leader.
+/// Writes through the current leader. A leader transfers leadership if its disk stalls for a second, as real disks do.
+pub async fn write_any(all: &[(Raft, Arc<Lines>)], line: &str) -> u64 {
+    let members: Vec<&Raft> = all.iter().map(|(member, _)| member).collect();
+    write(&members, line).await
+}
+
+/// Waits for a leader. Returns its position in `all` and its term.
+pub async fn find_leader(all: &[(Raft, Arc<Lines>)]) -> (usize, u64) {
+    let mut found = None;
+    until("a leader", || {
+        found = all.iter().enumerate().find_map(|(at, (member, _))| {
+            let leadership = member.leadership();
+            let now = leadership.borrow();
+            now.is_leader.then_some((at, now.term))
+        });
+        found.is_some()
+    })
+    .await;
+    found.unwrap()
+}
+
+/// Adds a voter through the current leader.
+pub async fn add_voter(all: &[(Raft, Arc<Lines>)], id: u64) {
+    let end = Instant::now() + LONG;
+    loop {
+        let (at, _) = find_leader(all).await;
+        let Err(error) = all[at].0.add_learner_then_voter(&peer(id)).await else { return };
+        let is_replaced = matches!(error, ProposeError::NotLeader { .. }) || !all[at].0.leadership().borrow().is_leader;
+        assert!(is_replaced && Instant::now() < end, "add member {id}: {error}");
+    }
+}
+
+/// Starts three members. The first one is the leader, unless its disk has stalled.
 pub async fn three_of(net: &Arc<Net>, storages: Vec<Arc<dyn Storage>>) -> Vec<(Raft, Arc<Lines>)> {
     let mut all = Vec::new();
     for (id, storage) in (1..).zip(storages) {
@@ -207,7 +239,7 @@ pub async fn three_of(net: &Arc<Net>, storages: Vec<Arc<dyn Storage>>) -> Vec<(R
     all[0].0.initialize(&peer(1)).await.unwrap();
     until("a first leader", || all[0].0.leadership().borrow().is_leader).await;
     for id in 2..=all.len() as u64 {
-        all[0].0.add_learner_then_voter(&peer(id)).await.unwrap();
+        add_voter(&all, id).await;
     }
     all
 }
