@@ -448,6 +448,7 @@ async fn overlay_drops_packets_of_outsiders() {
     send(hosts[1].socket(&Ns::Host, "0.0.0.0:0"));
     let mut answers = 0;
     let mut buf = [0; 64];
+    eventually("the first answer", || listener.peek(&mut buf).is_ok());
     while let Ok(len) = listener.recv(&mut buf) {
         assert!(buf[..len].starts_with(b"task11 "), "{:?}", &buf[..len]);
         answers += 1;

@@ -224,7 +224,8 @@ async fn sctp_reaches_the_same_backends_as_tcp() {
     assert_eq!(tasks_of(20, || two.sctp(&two.ns_of(12), "192.168.77.1:8080")), both);
 
     // An open association keeps its backend. The next one from the same port reaches a current backend.
-    let held: Vec<_> = (0..10).map(|_| bed.client_association("192.168.77.1:8080", 0)).collect();
+    // Backends are chosen at random, and at least one association must reach task 13.
+    let held: Vec<_> = (0..24).map(|_| bed.client_association("192.168.77.1:8080", 0)).collect();
     let answers: Vec<_> = held.iter().map(|a| a.open().and_then(|()| a.ask()).unwrap()).collect();
     let ended = answers.iter().position(|a| a.starts_with("task13")).unwrap();
     held[ended].end().unwrap();

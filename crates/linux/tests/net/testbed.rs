@@ -22,6 +22,8 @@ use tokio::runtime::{Builder, Runtime};
 use crate::sctp;
 
 const PATIENCE: Duration = Duration::from_secs(2);
+/// Time limit for an answer of an echo server. Unlike a handshake, it needs a thread, which a busy machine can delay for seconds.
+const ANSWER: Duration = Duration::from_secs(10);
 /// Only reached by tests that fail.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(240);
 
@@ -202,6 +204,29 @@ impl Threads {
 impl Drop for Threads {
     fn drop(&mut self) {
         self.0.take().unwrap().shutdown_background();
+    }
+}
+
+/// Detects changes of a host's namespace. Each change is reported once, so the guard of the daemon must not use the same sockets.
+pub(crate) struct Observer {
+    net: LinuxNet,
+}
+
+impl Observer {
+    pub(crate) fn new(bed: &Testbed, n: u8) -> Self {
+        let ns = File::open(format!("/run/netns/{}-{n}", bed.prefix)).unwrap();
+        Self { net: LinuxNet::with_host(ns, bed.dir.join("observer")).unwrap() }
+    }
+
+    /// True if the host's namespace may have changed since the last call.
+    pub(crate) fn may_differ(&self) -> bool {
+        self.net.may_differ(&Ns::Host, &NetnsState::default(), false)
+    }
+
+    /// True if a sysctl of the host's namespace has another value.
+    pub(crate) fn lacks_sysctl(&self, key: &str, value: &str) -> bool {
+        let sysctls = [(key.to_owned(), value.to_owned())].into();
+        self.net.may_differ(&Ns::Host, &NetnsState { sysctls, ..NetnsState::default() }, true)
     }
 }
 
@@ -390,17 +415,6 @@ impl Host {
         self.net.watch().unwrap()
     }
 
-    /// True if the host's namespace may have changed since the last call.
-    pub(crate) fn may_differ(&self) -> bool {
-        self.net.may_differ(&Ns::Host, &NetnsState::default(), false)
-    }
-
-    /// True if a sysctl of the host's namespace has another value.
-    pub(crate) fn lacks_sysctl(&self, key: &str, value: &str) -> bool {
-        let sysctls = [(key.to_owned(), value.to_owned())].into();
-        self.net.may_differ(&Ns::Host, &NetnsState { sysctls, ..NetnsState::default() }, true)
-    }
-
     pub(crate) fn links(&self) -> Vec<String> {
         self.links_of(&Ns::Host)
     }
@@ -463,7 +477,7 @@ impl Host {
 fn connect(to: &str) -> io::Result<TcpStream> {
     let addr: SocketAddr = to.parse().unwrap();
     let stream = TcpStream::connect_timeout(&addr, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(ANSWER))?;
     Ok(stream)
 }
 
@@ -484,7 +498,7 @@ fn connect_from(port: u16, to: &SocketAddr) -> io::Result<TcpStream> {
     bind(&socket, &any)?;
     connect(&socket, to)?;
     let stream = TcpStream::from(socket);
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(ANSWER))?;
     Ok(stream)
 }
 
@@ -505,7 +519,7 @@ pub(crate) fn still_alive(stream: &mut TcpStream) {
 
 fn udp(to: &str) -> io::Result<String> {
     let socket = UdpSocket::bind(if to.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" })?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(ANSWER))?;
     socket.connect(to)?;
     socket.send(b"?")?;
     let mut buf = [0; 256];

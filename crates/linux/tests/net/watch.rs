@@ -41,8 +41,9 @@ async fn unchanged_namespaces_need_not_be_read() {
     let host = Host::open(&bed, 1, true).await;
     let _ = host.command("ip link add dm0 type bridge");
     let _ = host.command("ip link set dm0 up");
-    assert!(host.may_differ(), "the first check");
-    let settle = || eventually("the namespace to be quiet", || !host.may_differ());
+    let observer = testbed::Observer::new(&bed, 1);
+    assert!(observer.may_differ(), "the first check");
+    let settle = || eventually("the namespace to be quiet", || !observer.may_differ());
     for command in [
         "ip link set dm0 mtu 1400",
         "ip address add 198.51.100.1/24 dev dm0",
@@ -58,11 +59,11 @@ async fn unchanged_namespaces_need_not_be_read() {
     ] {
         settle();
         let _ = host.command(command);
-        assert!(host.may_differ(), "{command}");
+        assert!(observer.may_differ(), "{command}");
     }
     let key = "net/ipv4/conf/dm0/route_localnet";
-    settle();
-    assert!(!host.lacks_sysctl(key, "0"));
+    // The guard may restore forwarding at any time, which also counts as a change.
+    eventually("the namespace to be quiet", || !observer.lacks_sysctl(key, "0"));
     let _ = host.command("sysctl -w net.ipv4.conf.dm0.route_localnet=1");
-    assert!(host.lacks_sysctl(key, "0"));
+    assert!(observer.lacks_sysctl(key, "0"));
 }
