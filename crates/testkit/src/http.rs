@@ -83,6 +83,16 @@ fn parse(url: &str) -> Result<(SocketAddrV4, &str), String> {
     Ok((target, path))
 }
 
+/// Returns a free port, and a socket that keeps the kernel from giving it to other tests. Sockets with `SO_REUSEADDR` can still bind it.
+#[cfg(test)]
+pub(crate) fn reserve_port() -> std::io::Result<(u16, TcpStream)> {
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    set_socket_reuseaddr(&socket, true)?;
+    bind(&socket, &SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0))?;
+    let socket = TcpStream::from(socket);
+    Ok((socket.local_addr()?.port(), socket))
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
@@ -119,8 +129,7 @@ mod tests {
 
     #[test]
     fn given_source_port_is_used() {
-        // A port that is very likely still free.
-        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let (free, _reservation) = reserve_port().unwrap();
         let port = serve("HTTP/1.1 200 OK");
         let client = Client { source_port: Some(free), ..Client::default() };
         let page = client.get(&format!("http://127.0.0.1:{port}/")).unwrap();
@@ -129,8 +138,8 @@ mod tests {
 
     #[test]
     fn timeout_and_refused_connection_are_errors() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
+        let (port, _reservation) = reserve_port().unwrap();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
         let client = Client { timeout: Duration::from_millis(50), ..Client::default() };
         assert!(client.get(&format!("http://127.0.0.1:{port}/")).is_err());
         drop(listener);

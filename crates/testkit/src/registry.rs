@@ -104,7 +104,7 @@ impl Drop for Registry {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, TcpListener};
+    use std::net::Ipv4Addr;
 
     use super::*;
     use crate::skip;
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn registry_stops_when_dropped() {
         let dir = tempfile::tempdir().unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let (port, _reservation) = http::reserve_port().unwrap();
         let address = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
         let Some(registry) = Registry::start(dir.path(), address) else { return skip("needs docker-registry") };
         assert_eq!(registry.name("a:b"), format!("127.0.0.1:{port}/a:b"));
