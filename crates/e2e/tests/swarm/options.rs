@@ -131,6 +131,10 @@ fn init_process_and_seccomp_profiles_work() {
     assert_eq!(d("logs tidy").ok(), "told");
     let killed = sh("run --rm --init", "kill -9 $$");
     assert_eq!(killed.code, 137, "{killed:?}");
+    // Real-time signals are forwarded, and one that ends an orphan does not end the container.
+    assert_eq!(sh("run --rm --init", "kill -37 1; sleep 60; exit 1").code, 128 + 37);
+    let orphan = "pid=$(sleep 60 > /dev/null & echo $!); kill -37 $pid; while [ -e /proc/$pid ]; do sleep 0.1; done; exit 5";
+    assert_eq!(sh("run --rm --init", orphan).code, 5);
     assert_eq!(sh("run --rm --init -u 1000", "id -u; exit 3").code, 3);
     assert_eq!(d("run --rm --init busybox:1.28 no-such-program").code, 127);
     let terminal = sh("run --rm --init -t", "tty; exit 4");

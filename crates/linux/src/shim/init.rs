@@ -3,10 +3,10 @@
 //! file in the container. It must not hold any descriptor except the standard streams, and processes in the container
 //! must not be able to inspect it.
 
-use nix::errno::Errno;
-use nix::sys::signal::{SigSet, SigmaskHow, Signal, kill, sigprocmask};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::sys::signal::{SigSet, SigmaskHow, sigprocmask};
 use nix::unistd::{ForkResult, Pid, fork, setpgid};
+use rustix::io::Errno;
+use rustix::process::{WaitOptions, WaitStatus, wait};
 
 /// Exit code if that of the program is unknown.
 const LOST: i32 = 255;
@@ -54,22 +54,25 @@ fn hide() {
     let _ = nix::sys::prctl::set_name(c"docker-init");
 }
 
-/// Forwards signals to the child and reaps processes until the child has ended. Returns its exit code, or 128 + n after
-/// signal n.
+/// Forwards signals to the child and reaps processes until the child has ended. Returns its exit code.
+#[allow(unsafe_code)]
 fn serve(child: Pid, all: &SigSet) -> i32 {
     loop {
-        match all.wait() {
-            Ok(Signal::SIGCHLD) => {
+        // The types of `nix` have no real-time signals, such as the one that stops systemd.
+        // SAFETY: the set is initialised, and no details of the signal are requested.
+        match unsafe { libc::sigwaitinfo(all.as_ref(), std::ptr::null_mut()) } {
+            libc::SIGCHLD => {
                 if let Some(code) = reap(child) {
                     return code;
                 }
             }
             // These signals concern only a process that reads from or writes to the terminal itself.
-            Ok(Signal::SIGTTIN | Signal::SIGTTOU) => {}
+            libc::SIGTTIN | libc::SIGTTOU => {}
+            // The wait was interrupted, for example by a pause of the container.
+            -1 => {}
             // The child may have ended already. SIGCHLD reports that.
-            Ok(signal) => _ = kill(child, signal),
-            // A real-time signal, which has no name here; programs that need them do not run under an init.
-            Err(_) => {}
+            // SAFETY: the call takes only numbers.
+            signal => _ = unsafe { libc::kill(child.as_raw(), signal) },
         }
     }
 }
@@ -78,13 +81,17 @@ fn serve(child: Pid, all: &SigSet) -> i32 {
 fn reap(child: Pid) -> Option<i32> {
     let mut code = None;
     loop {
-        match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::Exited(pid, c)) if pid == child => code = Some(c),
-            Ok(WaitStatus::Signaled(pid, signal, _)) if pid == child => code = Some(128 + signal as i32),
-            Ok(WaitStatus::StillAlive) => return code,
-            Ok(_) | Err(Errno::EINTR) => {}
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some((pid, status))) if pid.as_raw_nonzero().get() == child.as_raw() => code = Some(exit_code(status)),
+            Ok(None) => return code,
+            Ok(Some(_)) | Err(Errno::INTR) => {}
             // No child is left.
             Err(_) => return code.or(Some(LOST)),
         }
     }
+}
+
+/// Returns the exit code of a process, or 128 + n after signal n.
+pub(super) fn exit_code(status: WaitStatus) -> i32 {
+    status.exit_status().or_else(|| status.terminating_signal().map(|signal| 128 + signal)).unwrap_or(LOST)
 }

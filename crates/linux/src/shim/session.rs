@@ -99,10 +99,7 @@ impl ProcessSession {
             return;
         }
         match rustix::process::waitpid(Pid::from_raw(self.pid), WaitOptions::NOHANG) {
-            Ok(Some((_, status))) => {
-                let code = status.exit_status().or_else(|| status.terminating_signal().map(|s| 128 + s)).unwrap_or(255);
-                self.exited = Some((code, Instant::now()));
-            }
+            Ok(Some((_, status))) => self.exited = Some((super::init::exit_code(status), Instant::now())),
             Ok(None) => {}
             // It is no longer a child of this process: it has ended, and its exit code is unknown.
             Err(_) => self.exited = Some((255, Instant::now())),
