@@ -137,6 +137,12 @@ fn init_process_and_seccomp_profiles_work() {
     assert_eq!(sh("run --rm --init", orphan).code, 5);
     assert_eq!(sh("run --rm --init -u 1000", "id -u; exit 3").code, 3);
     assert_eq!(d("run --rm --init busybox:1.28 no-such-program").code, 127);
+    // With the line ends of Windows, the interpreter of a script is not found.
+    let _ = sh("run --rm -v scripts:/s", r"printf '#!/bin/sh\r\n' > /s/start; chmod +x /s/start").ok();
+    for init in ["", "--init"] {
+        let run = d(&format!("run --rm {init} -v scripts:/s busybox:1.28 /s/start"));
+        assert!(run.code == 255 && run.err.contains("exec /s/start: ENOENT"), "{run:?}");
+    }
     let terminal = sh("run --rm --init -t", "tty; exit 4");
     assert_eq!((terminal.code, terminal.out.trim_end()), (4, "/dev/pts/0"), "{terminal:?}");
 

@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::CString;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -111,6 +111,11 @@ impl Workload {
         Self { host_program, ..self }
     }
 
+    /// True for the first process of a container, false for an exec.
+    fn is_first(&self) -> bool {
+        self.late.is_some()
+    }
+
     fn program(&self, spec: &Spec) -> Result<(PathBuf, Vec<String>), String> {
         let process = spec.process().as_ref().ok_or("no process in the configuration")?;
         let args = process.args().clone().unwrap_or_default();
@@ -130,7 +135,7 @@ impl Workload {
         }
         let process = spec.process().as_ref().ok_or("no process in the configuration")?;
         match &self.namespace {
-            Some(namespace) => namespace.enter(process.user(), self.late.is_some()),
+            Some(namespace) => namespace.enter(process.user(), self.is_first()),
             None => give_streams(process.user().uid()).map_err(|e| format!("change the owner of the standard streams: {e}")),
         }
     }
@@ -164,6 +169,14 @@ pub(super) fn give_streams(owner: u32) -> std::io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Ends the first process with an error in the container's log. After the start, the library passes on no error.
+#[allow(unsafe_code)]
+fn exit_with(error: &str) -> ! {
+    let _ = writeln!(std::io::stderr(), "{error}");
+    // SAFETY: ends this copy of the shim without running its exit handlers or flushing its buffers.
+    unsafe { libc::_exit(255) }
 }
 
 /// Restores the signal state that programs expect. This process ignores SIGPIPE, as all Rust programs do, and the signals that
@@ -235,7 +248,11 @@ impl Executor for Workload {
         let variables = spec.process().as_ref().and_then(|process| process.env().as_ref()).into_iter().flatten();
         let env = variables.map(|variable| text(variable)).collect::<Result<Vec<_>, _>>()?;
         let Err(e) = nix::unistd::execve(&path, &argv, &env);
-        Err(ExecutorError::Other(format!("exec {}: {e}", file.display())))
+        let text = format!("exec {}: {e}", file.display());
+        if self.is_first() {
+            exit_with(&text);
+        }
+        Err(ExecutorError::Other(text))
     }
 
     /// Does nothing, because `exec` passes all variables at once, in the order of the configuration. Setting one after the other takes
