@@ -112,7 +112,7 @@ fn second_certificate_for_a_host_name_is_rejected() {
     assert_eq!(check(&store, &with("m", "m.test", "new"), Some(ServiceId(1))), Ok(()), "a renewal");
     let expected =
         "m.test: it has the certificate old, not new of service api: give its services the same label skep.host.certificate";
-    assert_eq!(warnings(&store), [expected]);
+    assert_eq!(warnings(&store), ["m.test/: the secret old was removed: create it again", expected]);
 }
 
 fn warnings(store: &Store) -> Vec<String> {
@@ -247,6 +247,12 @@ fn secrets_and_configs_of_rules_are_checked() {
     let users = secret("x", "anna:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=".to_owned());
     store.apply(3, &Transaction::new(Time(1), vec![], vec![Op::DeleteFile(FileId(9)), users])).unwrap();
     assert_eq!(check(&store, &with(hosts::AUTH, "x"), None), Ok(()));
+}
+
+#[test]
+fn status_names_a_removed_secret() {
+    let store = store(&[spec("web", &[(hosts::HOST, "a.test"), (hosts::PORT, "80"), (hosts::AUTH, "pw")], &[])]);
+    assert_eq!(warnings(&store), ["a.test/: the secret pw was removed: create it again"]);
 }
 
 #[test]

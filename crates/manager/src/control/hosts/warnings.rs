@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use skep_options::hosts::CERTIFICATE;
+use skep_options::hosts::{CERTIFICATE, PAUSE};
 use skep_state::Store;
 use skep_types::Feature;
 use skep_types::entry::PathMatch;
+use skep_types::file::FileKind;
 use skep_types::hosts::{HostOptions, HostPath};
 use skep_types::object::Service;
 
@@ -94,6 +95,13 @@ impl<'a> Warnings<'a> {
             warnings.push(format!(
                 "{host}: it has the certificate {used}, not {own} of service {service}: give its services the same label {CERTIFICATE}"
             ));
+        }
+        // An automatic rollback can restore a label whose secret was removed during the update.
+        let secrets = options.certificate.iter().chain(&options.rules.auth).map(|secret| (FileKind::Secret, secret));
+        for (kind, file) in secrets.chain(service.spec.labels.get(PAUSE).map(|config| (FileKind::Config, config))) {
+            if self.store.file_by_name(kind, file).is_none() {
+                warnings.push(format!("{name}: the {} {file} was removed: create it again", kind.as_str()));
+            }
         }
         if let Some(Err(why)) = options.rules.forward.as_ref().map(|forward| auth_route(self.store, service, forward)) {
             warnings.push(format!("{name}: all requests get status 503, because forward auth is not possible: {why}"));
