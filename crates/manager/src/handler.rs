@@ -184,8 +184,10 @@ impl Shared {
                 ControlAnswer::Error(_) if lost => return Err(answer_lost()),
                 other => return Ok(other),
             }
-            // Without a quorum there can be no leader, so do not wait for a manager that may be off.
+            // Without a quorum there can be no leader, so do not wait for a manager that may be off. A leader whose followers
+            // answer late tries again itself.
             if !self.quorum_is_lost()
+                && !self.is_leading()
                 && let Some(addr) = self.target()
             {
                 let left = end.saturating_duration_since(tokio::time::Instant::now());

@@ -116,14 +116,14 @@ pub fn write_after_leader_loss(seed: u64) -> Result<Duration, String> {
     })
 }
 
-/// Writes through the leader while one of three managers is off and the other one stalls for this time.
+/// Creates a network through the leader while one of three managers is off and the other one stalls for this time.
 ///
 /// # Errors
 /// A description of the operation that failed.
 ///
 /// # Panics
 /// If the runtime cannot be created.
-pub fn write_during_stall(seed: u64, stall: Duration) -> Result<(), String> {
+pub fn write_during_stall(seed: u64, name: &str, stall: Duration) -> Result<(), String> {
     simulated(seed, async {
         let size = Size { managers: 3, hosts: 3, ..Size::default() };
         let world = World::new(seed, size, Instant::now());
@@ -132,7 +132,7 @@ pub fn write_during_stall(seed: u64, stall: Duration) -> Result<(), String> {
         kill(&world, (leader + 1) % size.hosts, true);
         tokio::time::sleep(Duration::from_millis(5_000 + seed * 37 % 250)).await;
         world.hosts[(leader + 2) % size.hosts].gate.stall(stall);
-        let spec = NetworkSpec { name: "meanwhile".into(), ..NetworkSpec::default() };
+        let spec = NetworkSpec { name: name.into(), ..NetworkSpec::default() };
         let answer = world.leader().ok_or("there is no leader")?.call(ControlRequest::CreateNetwork { spec }).await;
         world.hosts.iter().for_each(|h| h.kill(true));
         answer.map(drop).map_err(|e| e.message)

@@ -16,8 +16,10 @@ fn write_through_other_manager_succeeds_soon_after_leader_loss() {
 #[test]
 fn short_stall_of_the_last_follower_fails_no_call() {
     for seed in 0..6 {
-        assert_eq!(skep_sim::write_during_stall(seed, Duration::from_millis(1500)), Ok(()), "seed {seed}");
-        let lost = skep_sim::write_during_stall(seed, Duration::from_secs(4));
+        assert_eq!(skep_sim::write_during_stall(seed, "new", Duration::from_millis(1500)), Ok(()), "seed {seed}");
+        let refused = skep_sim::write_during_stall(seed, "ingress", Duration::from_millis(1500));
+        assert!(refused.as_ref().is_err_and(|text| text.contains("ingress")), "seed {seed}: {refused:?}");
+        let lost = skep_sim::write_during_stall(seed, "new", Duration::from_secs(4));
         assert!(lost.as_ref().is_err_and(|text| text.contains("(1 of 3 managers reachable)")), "seed {seed}: {lost:?}");
     }
 }
