@@ -96,8 +96,7 @@ pub(crate) async fn change_leaders(world: &Arc<World>, seed: u64) {
 
 /// Changes the leader in the way that `turn` selects. Returns false if there is none.
 pub(crate) async fn change_leader(world: &Arc<World>, turn: u64) -> bool {
-    let leads = |i: &usize| world.hosts[*i].manager().is_some_and(|m| m.is_leading());
-    let Some(leader) = (0..world.hosts.len()).find(leads) else { return false };
+    let Some(leader) = world.leading_host() else { return false };
     match (turn % 3, world.hosts[leader].manager()) {
         (0, Some(manager)) => manager.hand_over().await,
         (1, _) => {

@@ -111,7 +111,7 @@ async fn simulation(world: &Arc<World>) -> Result<[Duration; 2], String> {
     settle(world, None).await?;
     check_observers(world).await?;
     lose(world, OBSERVERS[0], false).await?;
-    let leader = world.hosts.iter().position(|host| host.manager().is_some_and(|m| m.is_leading()));
+    let leader = world.leading_host();
     lose(world, leader.ok_or("there is no leader")?, false).await?;
     let slow = lose(world, WORKER, false).await?;
     lose(world, 1, true).await?;

@@ -104,7 +104,7 @@ pub fn write_after_leader_loss(seed: u64) -> Result<Duration, String> {
         form(&world, size).await?;
         // The leader is lost at any point between two of its heartbeats.
         tokio::time::sleep(Duration::from_millis(5_000 + seed * 37 % 250)).await;
-        let leader = leading_host(&world)?;
+        let leader = world.leading_host().ok_or("there is no leader")?;
         let other = world.hosts[(leader + 1) % size.hosts].manager().ok_or("a manager is not running")?;
         world.isolate(leader, true);
         let begin = Instant::now();
@@ -128,7 +128,7 @@ pub fn write_during_stall(seed: u64, name: &str, stall: Duration) -> Result<(), 
         let size = Size { managers: 3, hosts: 3, ..Size::default() };
         let world = World::new(seed, size, Instant::now());
         form(&world, size).await?;
-        let leader = leading_host(&world)?;
+        let leader = world.leading_host().ok_or("there is no leader")?;
         kill(&world, (leader + 1) % size.hosts, true);
         tokio::time::sleep(Duration::from_millis(5_000 + seed * 37 % 250)).await;
         world.hosts[(leader + 2) % size.hosts].gate.stall(stall);
@@ -137,10 +137,6 @@ pub fn write_during_stall(seed: u64, name: &str, stall: Duration) -> Result<(), 
         world.hosts.iter().for_each(|h| h.kill(true));
         answer.map(drop).map_err(|e| e.message)
     })
-}
-
-fn leading_host(world: &World) -> Result<usize, &'static str> {
-    world.hosts.iter().position(|host| host.manager().is_some_and(|m| m.is_leading())).ok_or("there is no leader")
 }
 
 /// Measures how long a node is ready after its host has lost power in an idle swarm. The host is a worker or a manager.
@@ -157,7 +153,7 @@ pub fn down_after_power_loss(seed: u64) -> Result<Duration, String> {
         form(&world, size).await?;
         // The host is lost at any point between two of its heartbeats.
         tokio::time::sleep(Duration::from_millis(30_000 + seed * 37 % 500)).await;
-        let leader = leading_host(&world)?;
+        let leader = world.leading_host().ok_or("there is no leader")?;
         let lost = if seed.is_multiple_of(2) { 3 } else { (leader + 1) % size.managers };
         let (leader, node) =
             (world.leader().ok_or("there is no leader")?, world.hosts[lost].node().ok_or("the host is no node")?);

@@ -52,8 +52,7 @@ pub fn database_after_power_loss(seed: u64, away: Duration) -> Result<DatabaseOu
         apply_event(&world, &Event::PowerOff(lost));
         let begin = Instant::now();
         tokio::time::sleep(Duration::from_secs(5 + seed % 20)).await;
-        let leads = |i: &usize| world.hosts[*i].manager().is_some_and(|m| m.is_leading());
-        let leader = (0..size.hosts).find(leads).ok_or("there is no leader")?;
+        let leader = world.leading_host().ok_or("there is no leader")?;
         apply_event(&world, &Event::PowerOff(leader));
         let returning = world.clone();
         tokio::spawn(async move {

@@ -80,6 +80,11 @@ impl World {
         (!up.is_empty()).then(|| up[(which % up.len() as u64) as usize].clone())
     }
 
+    /// Returns the index of the leader's host, if there is a leader.
+    pub(crate) fn leading_host(&self) -> Option<usize> {
+        self.hosts.iter().position(|host| host.manager().is_some_and(|m| m.is_leading()))
+    }
+
     /// Returns the leader, if there is one.
     pub(crate) fn leader(&self) -> Option<Arc<skep_manager::Manager>> {
         self.hosts.iter().filter_map(Host::manager).find(|m| m.is_leading())

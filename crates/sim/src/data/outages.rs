@@ -28,7 +28,7 @@ impl Scene {
             Target::Holder => holder,
             Target::Standby => standby().unwrap_or(other(0)),
             Target::Former => newest.and_then(|newest| newest.former).unwrap_or(other(1)),
-            Target::Leader => world.hosts.iter().position(|host| host.manager().is_some_and(|m| m.is_leading())).unwrap_or(0),
+            Target::Leader => world.leading_host().unwrap_or(0),
             Target::Other(which) => other(which),
         }
     }
