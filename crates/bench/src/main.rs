@@ -3,25 +3,16 @@
 
 #![deny(unsafe_code)]
 
-#[cfg(feature = "control")]
 mod child;
-#[cfg(feature = "control")]
 mod control;
-#[cfg(feature = "control")]
 mod files;
-#[cfg(feature = "control")]
 mod load;
-#[cfg(feature = "control")]
 mod member;
-#[cfg(feature = "control")]
 mod net;
 mod numbers;
 mod plan;
-#[cfg(feature = "control")]
 mod tables;
-#[cfg(feature = "control")]
 mod transport;
-#[cfg(feature = "control")]
 mod watch;
 
 use std::process::ExitCode;
@@ -34,22 +25,15 @@ fn main() -> ExitCode {
     let words: Vec<&str> = args.iter().map(String::as_str).collect();
     let result = match words.as_slice() {
         ["plan", options @ ..] => plan::run(options),
-        #[cfg(feature = "control")]
         ["control", dir, options @ ..] => control::run(dir.as_ref(), options),
-        #[cfg(feature = "control")]
         ["tables", dir, options @ ..] => tables::run(dir.as_ref(), options),
-        #[cfg(feature = "control")]
         ["net", options @ ..] => net::bench(options),
-        #[cfg(feature = "control")]
         ["watch", options @ ..] => watch::run(options),
         // Started for encrypted networks on kernels without WireGuard.
-        #[cfg(feature = "control")]
         ["wireguard", ..] => return ExitCode::from(u8::from(skep_linux::wireguard::main(&args[1..]) != 0)),
         // Started by the `net` benchmark.
-        #[cfg(feature = "control")]
         ["entry", ..] => return ExitCode::from(u8::from(skep_entry::main(&args[1..], skep_linux::entry_filter::apply) != 0)),
         // Started by the `control` benchmark.
-        #[cfg(feature = "control")]
         ["member", dir, number] => member::run(dir.as_ref(), number),
         _ => Err(USAGE.to_owned()),
     };

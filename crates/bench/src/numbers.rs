@@ -7,7 +7,6 @@ pub(crate) fn quantile(sorted: &[u64], part: f64) -> u64 {
 }
 
 /// Formats durations in milliseconds as a table row.
-#[cfg(feature = "control")]
 pub(crate) fn times(what: &str, mut millis: Vec<u64>) -> String {
     millis.sort_unstable();
     let q = |p| quantile(&millis, p);

@@ -1,4 +1,4 @@
-//! The binaries and data of earlier releases. Each folder of `tests/released` is named after the commit that wrote it.
+//! The binaries and data of earlier releases. Each folder of `crates/e2e/released` is named after the commit that wrote it.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ pub const PREVIOUS: &str = "ef26a38";
 /// Returns the folder of a release.
 #[must_use]
 pub fn folder(release: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release)
 }
 
 /// Unpacks the binary of a release into a temporary directory. Returns the directory and the binary.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use ring::hmac;
-use ring::rand::SystemRandom;
 use skep_types::htpasswd::{self, PasswordHash};
 
 /// Max length of a password in bytes, as in `htpasswd`. The time for [`apr1`] grows with it.

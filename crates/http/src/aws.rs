@@ -1,6 +1,6 @@
 //! Signs requests with AWS Signature Version 4 (see AWS's reference "Authenticating Requests"), and names the domains of regions. Pure.
 
-use ring::{digest, hmac};
+use aws_lc_rs::{digest, hmac};
 
 /// Access keys.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,10 +1,10 @@
-//! SHA-256 digests. `ring` has the fastest code for each processor.
+//! SHA-256 digests. `aws-lc-rs` has the fastest code for each processor.
 
 use std::io::{self, Read, Write};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
-use ring::digest::{Context, SHA256, digest};
+use aws_lc_rs::digest::{Context, SHA256, digest};
 
 /// Bytes that are hashed at once: enough to make the change of threads cheap, and few enough to stay in the processor's cache.
 const PIECE: usize = 256 << 10;

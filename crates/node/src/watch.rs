@@ -140,7 +140,7 @@ async fn take(shared: &Arc<NodeContext>, event: AgentEvent) {
 }
 
 #[cfg(test)]
-#[path = "../tests/testbed/mod.rs"]
+#[path = "../tests/it/testbed.rs"]
 #[macro_use]
 mod testbed;
 

@@ -124,6 +124,8 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    // As a trait object, so that tokio's code for tasks is compiled for each result type instead of twice for each future.
+    let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
     match GATE.try_with(Arc::clone) {
         Ok(gate) => tokio::spawn(gate.run(future)),
         Err(_) => tokio::spawn(future),

@@ -11,7 +11,6 @@ mod config;
 mod dir_storage;
 mod error;
 mod facade;
-#[cfg(any(test, feature = "sim"))]
 pub mod gate;
 mod handover;
 mod incoming;
@@ -27,7 +26,6 @@ mod probe;
 pub mod repair;
 mod rotation;
 mod runtime;
-#[cfg(any(test, feature = "sim"))]
 pub mod sim_disk;
 mod snapshot_file;
 mod snapshots;
@@ -37,15 +35,11 @@ mod timer;
 mod turns;
 mod views;
 
-#[cfg(any(test, feature = "sim"))]
-pub use gate::spawn;
-#[cfg(not(any(test, feature = "sim")))]
-pub use tokio::spawn;
-
 pub use config::{MAX_PROPOSAL_BYTES, RaftConfig};
 pub use dir_storage::DirStorage;
 pub use error::{HandleError, OpenError, ProposeError, TransportError};
 pub use facade::Raft;
+pub use gate::spawn;
 pub use keys::{KeyId, KeyRing, LogKey};
 pub use log::LogError;
 pub use machine::{SnapshotFn, StateMachine};

@@ -3,13 +3,13 @@
 use std::io::Read;
 use std::sync::OnceLock;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use hyper::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, VARY,
 };
 use hyper::{Response, StatusCode};
-use ring::digest::{SHA256, digest};
 
 use crate::headers::{ResponseKind, protect};
 use crate::server::{Content, full, message};

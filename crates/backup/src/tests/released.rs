@@ -1,6 +1,6 @@
 //! Backups that a released program has written. `backups.tar.gz` is its target, and `backup.key` a key only for this test.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use super::*;
 

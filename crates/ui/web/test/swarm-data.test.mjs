@@ -1,4 +1,4 @@
-// Host names, jobs and volumes of a real swarm. `crates/e2e/tests/page/data_browser.rs` creates it and passes a link to its page.
+// Host names, jobs and volumes of a real swarm. `crates/e2e/tests/it/page/data_browser.rs` creates it and passes a link to its page.
 //
 // `db` prints its file when it starts; the file has lost its rows after the time SKEP_GOOD_BACKUP. `report` is a job with a schedule, and
 // `wiki` sleeps. The volumes of all three are on worker1.

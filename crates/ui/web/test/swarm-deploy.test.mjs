@@ -1,4 +1,4 @@
-// A failed deploy and a missing certificate in a real swarm. `crates/e2e/tests/page/deploy_browser.rs` creates it and passes its links.
+// A failed deploy and a missing certificate in a real swarm. `crates/e2e/tests/it/page/deploy_browser.rs` creates it and passes its links.
 //
 // The second deploy of `shop` has updated `web`, which does not return on its own, and then its migration has failed. Nothing listens
 // at the address of the certificate authority.

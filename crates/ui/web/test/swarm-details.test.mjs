@@ -1,4 +1,4 @@
-// Services, logs and shells of a real swarm. `crates/e2e/tests/page/details_browser.rs` creates it and passes a link to its page.
+// Services, logs and shells of a real swarm. `crates/e2e/tests/it/page/details_browser.rs` creates it and passes a link to its page.
 //
 // The service `talk` has two tasks that print the name of their node again and again.
 import assert from "node:assert/strict";

@@ -1,0 +1,154 @@
+//! Runs the commands that the documentation shows, as they are printed there.
+//!
+//! Each page is one test with its own hosts. A command that fails is reported with its page and line.
+
+pub(crate) mod mirror;
+mod oracle;
+pub(crate) mod page;
+pub(crate) mod servers;
+pub(crate) mod ssh;
+
+use page::{Step, steps};
+use servers::Testbed;
+
+/// Ends the test if hosts cannot be created here.
+macro_rules! needs {
+    () => {
+        if let Some(why) = skep_e2e::missing() {
+            return skep_testkit::skip(why);
+        }
+    };
+}
+
+/// Returns the text of a page.
+fn text(page: &str) -> String {
+    let path = format!("{}/../../{page}", env!("CARGO_MANIFEST_DIR"));
+    std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("read {path}: {e}"))
+}
+
+/// Returns the commands of a page.
+fn read(page: &str) -> Vec<Step> {
+    steps(page, &text(page))
+}
+
+/// Installs Skep on a host, with the commands of the README.
+fn install(bed: &mut Testbed, host: &str) {
+    let steps = read("README.md");
+    let find = |text: &str| steps.iter().position(|s| s.command.contains(text)).expect("README.md installs Skep");
+    let own = steps[find("cargo xtask package")..=find("dpkg --install")].iter();
+    let own = own.map(|s| Step { host: host.to_owned(), ..s.clone() });
+    bed.follow(&own.collect::<Vec<_>>());
+}
+
+#[test]
+fn readme() {
+    needs!();
+    let mut bed = Testbed::new("README.md", 1);
+    if mirror::start(&mut bed, &["nginx:latest"]).is_none() {
+        return skep_testkit::skip("needs nginx and docker-registry");
+    }
+    bed.follow(&read("README.md"));
+}
+
+#[test]
+fn installation() {
+    needs!();
+    let mut bed = Testbed::new("docs/install.md", 1);
+    bed.follow(&read("docs/install.md"));
+}
+
+#[test]
+fn cluster() {
+    needs!();
+    let mut bed = Testbed::new("docs/cluster.md", 4);
+    if ssh::start(&mut bed, "node1", &["node2", "node3"]).is_none() {
+        return skep_testkit::skip("needs openssh-server");
+    }
+    for host in ["node1", "node4"] {
+        install(&mut bed, host);
+    }
+    bed.follow(&read("docs/cluster.md"));
+}
+
+#[test]
+fn services_and_stacks() {
+    needs!();
+    let mut bed = Testbed::new("docs/services.md", 1);
+    if mirror::start(&mut bed, &["nginx:1.27", "nginx:1.28", "wordpress:6", "mysql:8.4"]).is_none() {
+        return skep_testkit::skip("needs nginx, wordpress, mariadb and docker-registry");
+    }
+    install(&mut bed, "node1");
+    bed.follow(&read("docs/services.md"));
+}
+
+#[test]
+fn tutorial() {
+    needs!();
+    let mut bed = Testbed::new("docs/tutorial.md", 3);
+    if mirror::start(&mut bed, &["nginx:1.27", "redis:7"])
+        .and_then(|()| ssh::start(&mut bed, "node1", &["node2", "node3"]))
+        .is_none()
+    {
+        return skep_testkit::skip("needs nginx, redis, docker-registry and openssh-server");
+    }
+    install(&mut bed, "node1");
+    // Tests never contact Let's Encrypt. Those of certificates have an authority of their own.
+    let steps = read("docs/tutorial.md").into_iter().filter(|step| !step.command.contains("entry set"));
+    bed.follow(&steps.collect::<Vec<_>>());
+}
+
+#[test]
+fn playground() {
+    needs!();
+    let mut bed = Testbed::new("docs/playground.md", 1);
+    install(&mut bed, "node1");
+    // The rules are for hosts whose firewall drops forwarded packets.
+    let steps = read("docs/playground.md").into_iter().filter(|step| !step.command.contains("iptables"));
+    bed.follow(&steps.collect::<Vec<_>>());
+}
+
+/// A value for each option of `skep create` that the reference may call unsupported.
+const SAMPLES: [(&str, &str); 16] = [
+    ("--blkio-weight", "100"),
+    ("--cgroup-parent", "/other"),
+    ("--cpu-period", "20000"),
+    ("--cpu-quota", "20000"),
+    ("--cpuset-cpus", "0"),
+    ("--cpuset-mems", "0"),
+    ("--link", "other:alias"),
+    ("--memory-reservation", "32m"),
+    ("--memory-swap", "256m --memory 128m"),
+    ("--oom-kill-disable", "--memory 128m"),
+    ("--pid", "host"),
+    ("--runtime", "runc"),
+    ("--storage-opt", "size=1g"),
+    ("--userns", "host"),
+    ("--uts", "host"),
+    ("--volumes-from", "other"),
+];
+
+#[test]
+fn unsupported_container_options_are_those_of_the_reference() {
+    needs!();
+    let mut bed = Testbed::new("docs/reference.md", 1);
+    if mirror::start(&mut bed, &["busybox:latest"]).is_none() {
+        return skep_testkit::skip("needs busybox and docker-registry");
+    }
+    install(&mut bed, "node1");
+    let page = text("docs/reference.md");
+    let (code, output) = bed.run("node1", "skep create --name other busybox");
+    assert_eq!(code, 0, "{output}");
+    let mut wrong = Vec::new();
+    for (option, value) in SAMPLES {
+        // Options without a row are in the list of those that work as in Docker.
+        let names_it = |line: &&str| line.contains(&format!("`{option}`"));
+        let mut lines = page.lines().filter(|line| line.starts_with("| `--") || line.starts_with("`--")).filter(names_it);
+        let row = lines.next().unwrap_or_else(|| panic!("docs/reference.md does not contain {option}"));
+        let listed = row.starts_with('`') || row.split('|').nth(2).is_some_and(|works| works.trim() != "no");
+        let (code, output) = bed.run("node1", &format!("skep create {option} {value} busybox"));
+        if listed != (code == 0) {
+            wrong.push(format!("{option} {value}: exit code {code}, but the page says {row}\n{output}"));
+        }
+    }
+    assert!(wrong.is_empty(), "correct docs/reference.md:\n{}", wrong.join("\n"));
+}

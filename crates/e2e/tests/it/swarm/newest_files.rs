@@ -1,0 +1,120 @@
+//! A service starts only with the newest files of its volumes, whatever a user does to it. If it cannot, the advice of `skep why` helps.
+
+use std::path::PathBuf;
+
+use skep_e2e::testbed::Testbed;
+use skep_e2e::{Run, that, wait};
+use skep_testkit::{images, skip};
+
+use crate::swarm::needs;
+use crate::swarm::up::up;
+
+/// Two services that share a volume. Each start adds a line to a file of its own.
+const FILE: &str = r#"
+name: shop
+x-both: &both
+  image: busybox:latest
+  stop_grace_period: 0s
+  deploy: {placement: {constraints: [node.labels.db == 1]}, restart_policy: {delay: 0s}}
+services:
+  db:
+    <<: *both
+    command: sh -c 'echo start >> /data/db; exec sleep 100000'
+    volumes: ["data:/data"]
+  worker:
+    <<: *both
+    command: sh -c 'echo start >> /data/worker; exec sleep 100000'
+    volumes: ["data:/data"]
+volumes: {data: {}}
+"#;
+const WORKERS: [&str; 2] = ["worker1", "worker2"];
+
+struct Shop(Testbed);
+
+impl Shop {
+    fn skep(&self, line: &str) -> Run {
+        self.0.skep("manager", &line.split_whitespace().collect::<Vec<_>>())
+    }
+
+    fn volume(&self, host: &str) -> PathBuf {
+        self.0.host(host).data_root(&self.0.playground.place).join("volumes/shop_data")
+    }
+
+    /// Waits until both services run on one worker, with files that this many starts of each have written. Returns that worker, then the
+    /// other one.
+    fn runs(&self, starts: usize) -> [&'static str; 2] {
+        wait(&format!("both services with the files of {starts} starts"), || {
+            let has_all = |host: &&str| {
+                ["db", "worker"].iter().all(|name| {
+                    let lines = std::fs::read_to_string(self.volume(host).join("_data").join(name)).unwrap_or_default();
+                    let tasks = self.0.running("manager", &format!("shop_{name}"));
+                    lines.lines().count() == starts && matches!(&tasks[..], [task] if task.node == self.0.node_id(host))
+                })
+            };
+            let found = WORKERS.iter().position(has_all).ok_or_else(|| self.skep("why shop_db").out)?;
+            Ok([WORKERS[found], WORKERS[1 - found]])
+        })
+    }
+
+    /// Waits for a reason in `skep why`, and runs the first command that it names.
+    fn follow_advice(&self, reason: &str) {
+        let command = wait(reason, || {
+            let why = self.skep("why shop_db").out;
+            let command = why.lines().find_map(|line| Some(line.split_once(": skep ")?.1.to_owned()));
+            command.filter(|_| why.contains(reason)).ok_or(why)
+        });
+        let _ = self.skep(&command).ok();
+    }
+}
+
+#[test]
+fn stack_keeps_its_files_through_down_constraints_and_drains() {
+    needs!();
+    let Some(busybox) = images::busybox() else { return skip("no busybox") };
+    let shop = Shop(Testbed::swarm(3, 1));
+    shop.0.load(images::archive(&busybox, "busybox:latest"));
+    let directory = shop.0.scratch().join("shop");
+    std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(directory.join("compose.yaml"), FILE)).expect("written");
+    let label = |change: &str, host: &str| shop.skep(&format!("node update --label-{change} {host}"));
+    WORKERS.iter().for_each(|host| drop(label("add db=1", host).ok()));
+    let _ = up(&shop.0, &directory, &[]).ok();
+    let [first, second] = shop.runs(1);
+
+    // The record outlives the stack, although its node is the busiest one by then.
+    let _ = up(&shop.0, &directory, &["--down"]).ok();
+    let busy = format!("service create -d --name busy --replicas 3 --constraint node.hostname=={first} busybox sleep 100000");
+    let _ = shop.skep(&busy).ok();
+    let _ = up(&shop.0, &directory, &[]).ok();
+    assert_eq!(shop.runs(2)[0], first);
+    let _ = shop.skep("service rm busy").ok();
+
+    // The files follow a constraint.
+    let removed = label("rm db", first);
+    assert!(removed.err.contains("shop_data moves"), "{removed:?}");
+    assert_eq!(shop.runs(3)[0], second);
+    let why = shop.skep("why shop_db").ok();
+    assert!(!why.contains("its volumes move"), "{why}");
+    let _ = label("add db=1", first).ok();
+
+    // Both users move before a drain, or wait and move after it.
+    let _ = shop.skep(&format!("node update --availability drain --volumes move {second}")).ok();
+    assert_eq!(shop.runs(4)[0], first);
+    let _ = shop.skep(&format!("node update --availability active {second}")).ok();
+    let drained = shop.skep(&format!("node update --availability drain {first}"));
+    assert!(drained.err.contains("stop and wait") && drained.err.contains("shop_db: shop_data"), "{drained:?}");
+    shop.follow_advice("which has its volume shop_data and is drained");
+    assert_eq!(shop.runs(5)[0], second);
+    let _ = shop.skep(&format!("node update --availability active {first}")).ok();
+    let records = shop.0.api("manager", "GET", "/skep/v1/swarm-volumes", None).expect("the records");
+    assert!(records[0]["NodeID"] == shop.0.node_id(second) && records[0]["Generation"] == 4, "{records}");
+
+    // A replaced disk is no reason for an empty start.
+    shop.0.power_off(second);
+    std::fs::remove_dir_all(shop.volume(second)).expect("deleted");
+    shop.0.power_on(second);
+    let reason = format!("waiting for the files of its volume shop_data, which {second} no longer has");
+    wait("the reason", || that(shop.skep("why shop_db").out.contains(&reason), shop.skep("why shop_db").out));
+    assert!(!shop.volume(second).exists());
+    shop.follow_advice(&reason);
+    shop.runs(1);
+}

@@ -1,0 +1,10 @@
+//! Nodes with real sockets and logs.
+
+#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
+
+mod former;
+mod keys;
+mod quorum;
+mod repair;
+mod swarm;
+mod testbed;

@@ -1,0 +1,12 @@
+//! Scenarios in the simulator.
+
+mod alerts;
+mod certificates;
+mod data;
+mod failover;
+mod lease;
+mod liar;
+mod load;
+mod previews;
+mod seeds;
+mod volumes;
