@@ -116,7 +116,7 @@ fn start(shared: &Shared, store: &Store, stack: &str, order: &DeployOrder, now: 
 
 /// Checks that each transaction of a deploy fits into an entry of the log.
 fn check_size(store: &Store, steps: &[DeployStep]) -> Result<(), String> {
-    let size = |spec: &ServiceSpec| skep_msgpack::to_vec(spec).map_or(0, |bytes| bytes.len());
+    let size = |spec: &ServiceSpec| skep_state::encode_specs(&[spec]).len();
     let larger_spec = |step: &DeployStep| {
         let old = store.service_by_name(&step.service).filter(|_| step.change != StepChange::Keep).map(|old| &old.spec);
         old.into_iter().chain(step.spec.as_deref()).map(size).max().unwrap_or(0)

@@ -14,7 +14,7 @@ use std::io;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use read::Reader;
+use read::Reader;
 
 /// Error for input that does not match the type, or for a value that cannot be serialized.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +51,26 @@ pub fn write<T: Serialize + ?Sized>(mut out: impl io::Write, value: &T) -> io::R
 /// # Errors
 /// Returns [`Error`] if the bytes do not match the type.
 pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    T::deserialize(&mut Reader::new(bytes))
+    decode(bytes).map(|decoded| decoded.value)
+}
+
+/// The result of [`decode`].
+#[derive(Debug)]
+pub struct Decoded<T> {
+    /// The fields that the type has.
+    pub value: T,
+    /// The input has further fields, at any depth.
+    pub has_unknown: bool,
+}
+
+/// Deserializes like [`from_slice`], and reports whether it has ignored fields.
+///
+/// # Errors
+/// Returns [`Error`] if the bytes do not match the type.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<Decoded<T>, Error> {
+    let mut reader = Reader::new(bytes);
+    let value = T::deserialize(&mut reader)?;
+    Ok(Decoded { value, has_unknown: reader.has_skipped })
 }
 
 /// Deserializes a value from a stream. This is for values that do not fit in memory as bytes; it takes longer to

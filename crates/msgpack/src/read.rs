@@ -1,4 +1,7 @@
 //! The deserializer. It accepts only the encoding that the requested type needs.
+//!
+//! The functions for compound values are never inlined. An optimised crate then calls the instances that its dependencies have
+//! compiled, instead of compiling its own.
 
 use serde::Deserializer;
 use serde::de::value::BorrowedStrDeserializer;
@@ -12,17 +15,18 @@ const DEPTH: u8 = 128;
 
 /// Deserializes consecutive values from a byte slice.
 #[derive(Debug)]
-pub struct Reader<'de> {
+pub(crate) struct Reader<'de> {
     rest: &'de [u8],
     /// Remaining number of nesting levels.
     depth: u8,
+    /// A value was skipped, because the type has no field for it.
+    pub(crate) has_skipped: bool,
 }
 
 impl<'de> Reader<'de> {
     /// Creates a reader for the beginning of `bytes`.
-    #[must_use]
-    pub fn new(bytes: &'de [u8]) -> Self {
-        Self { rest: bytes, depth: DEPTH }
+    pub(crate) fn new(bytes: &'de [u8]) -> Self {
+        Self { rest: bytes, depth: DEPTH, has_skipped: false }
     }
 
     fn next(&mut self) -> Result<Token<'de>, Error> {
@@ -41,6 +45,7 @@ impl<'de> Reader<'de> {
         if left == 0 { Ok(()) } else { Err(Error(format!("{left} more elements than expected"))) }
     }
 
+    #[inline(never)]
     fn list<V: Visitor<'de>>(&mut self, n: u32, visitor: V) -> Result<V::Value, Error> {
         self.down()?;
         let mut parts = Parts { reader: self, left: n };
@@ -50,6 +55,7 @@ impl<'de> Reader<'de> {
         Ok(value)
     }
 
+    #[inline(never)]
     fn map<V: Visitor<'de>>(&mut self, n: u32, visitor: V) -> Result<V::Value, Error> {
         self.down()?;
         let mut parts = Parts { reader: self, left: n };
@@ -139,6 +145,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         token::skip(&mut self.rest)?;
+        self.has_skipped = true;
         visitor.visit_unit()
     }
 
@@ -193,6 +200,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     /// A variant without content is encoded as its name, any other as a map from its name to its content.
+    #[inline(never)]
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &'static str,

@@ -6,9 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rmpv::Value;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use skep_msgpack::Decoded;
+use skep_types::decode::Decode;
+use skep_types::spec::ServiceSpec;
 
+use crate::timeline::RecordedEvent;
 use crate::{ObjectKey, Op, Store, Transaction};
 
 /// The data cannot be read by this release.
@@ -143,19 +146,40 @@ fn blob<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<u8>, D::Error> {
 }
 
 /// Deserializes a value and collects the fields that this release does not know.
-fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<(T, Option<Unknown>), Unreadable> {
-    let mut ignored = false;
-    let mut reader = skep_msgpack::Reader::new(bytes);
-    // A trait object, so that shared code is not compiled once for each type.
-    let note: &mut dyn FnMut(serde_ignored::Path<'_>) = &mut |_| ignored = true;
-    let value: T = serde_ignored::deserialize(&mut reader, note).map_err(unreadable)?;
-    let unknown = if ignored { Unknown::between(&tree(bytes)?, &tree(&encode(&value)?)?) } else { None };
+fn decode<T: Serialize + Decode>(bytes: &[u8]) -> Result<(T, Option<Unknown>), Unreadable> {
+    let Decoded { value, has_unknown } = T::from_msgpack(bytes).map_err(unreadable)?;
+    let unknown = if has_unknown { Unknown::between(&tree(bytes)?, &tree(&encode(&value)?)?) } else { None };
     Ok((value, unknown))
 }
 
 /// Deserializes a value after fields that another release had stored separately were inserted.
-fn decode_tree<T: Serialize + DeserializeOwned>(all: &Value) -> Result<(T, Option<Unknown>), Unreadable> {
+fn decode_tree<T: Serialize + Decode>(all: &Value) -> Result<(T, Option<Unknown>), Unreadable> {
     decode(&bytes(all)?)
+}
+
+/// Serializes specs. Callers in other crates would compile the writer of a spec again.
+#[must_use]
+pub fn encode_specs(specs: &[&ServiceSpec]) -> Vec<u8> {
+    // Cannot fail: all types can be serialized, and the output is memory.
+    encode(&specs).unwrap_or_default()
+}
+
+/// Returns the number of bytes that operations take in a transaction.
+#[must_use]
+pub fn encoded_size(ops: &[Op]) -> usize {
+    encode(&ops).map_or(0, |bytes| bytes.len())
+}
+
+impl Decode for Transaction {
+    fn from_msgpack(bytes: &[u8]) -> Result<Decoded<Self>, skep_msgpack::Error> {
+        skep_msgpack::decode(bytes)
+    }
+}
+
+impl Decode for RecordedEvent {
+    fn from_msgpack(bytes: &[u8]) -> Result<Decoded<Self>, skep_msgpack::Error> {
+        skep_msgpack::decode(bytes)
+    }
 }
 
 impl Transaction {
@@ -259,7 +283,7 @@ impl<T> From<&Arc<T>> for SnapshotRecord<T> {
     }
 }
 
-impl<T: Serialize + DeserializeOwned> SnapshotRecord<T> {
+impl<T: Serialize + Decode> SnapshotRecord<T> {
     /// Returns the object and the fields that this release does not know. `kept` returns the fields that the writer of
     /// the snapshot did not know.
     pub(crate) fn read(self, kept: impl Fn(&T) -> Option<Unknown>) -> Result<(Arc<T>, Option<Unknown>), Unreadable> {
@@ -289,6 +313,24 @@ impl<T: Serialize> Serialize for SnapshotRecord<T> {
 impl<'de, T> Deserialize<'de> for SnapshotRecord<T> {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         blob(d).map(Self::Bytes)
+    }
+}
+
+/// An object that a snapshot contains as a value instead of as bytes. It passes through a tree, so that its reader and writer are not
+/// compiled a second time for streams.
+#[derive(Debug, Clone)]
+pub(crate) struct Inline<T>(pub(crate) Arc<T>);
+
+impl<T: Serialize> Serialize for Inline<T> {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        encode(&*self.0).and_then(|bytes| tree(&bytes)).map_err(serde::ser::Error::custom)?.serialize(s)
+    }
+}
+
+impl<'de, T: Decode> Deserialize<'de> for Inline<T> {
+    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        let bytes = bytes(&Value::deserialize(d)?).map_err(serde::de::Error::custom)?;
+        T::from_msgpack(&bytes).map(|decoded| Self(Arc::new(decoded.value))).map_err(serde::de::Error::custom)
     }
 }
 

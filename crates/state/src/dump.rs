@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use skep_options::ServiceOptions;
 use skep_types::ServiceId;
 use skep_types::alert::Alerts;
+use skep_types::decode::Decode;
 use skep_types::deploy::Deploy;
 use skep_types::file::StoredFile;
 use skep_types::history::ServiceHistory;
@@ -17,7 +17,7 @@ use skep_types::object::{Cluster, Network, Node, Service, Task};
 use skep_types::site::{Issuer, Site};
 use skep_types::spec::TaskSpec;
 
-use crate::codec::{SnapshotRecord, Unknown, Unreadable, unreadable};
+use crate::codec::{Inline, SnapshotRecord, Unknown, Unreadable, unreadable};
 use crate::timeline::RecordedEvent;
 use crate::{ObjectKey, Rejection, Store};
 
@@ -34,17 +34,17 @@ pub struct Dump {
     #[serde(default)]
     files: Vec<SnapshotRecord<StoredFile>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    histories: Vec<Arc<ServiceHistory>>,
+    histories: Vec<Inline<ServiceHistory>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    deploys: Vec<Arc<Deploy>>,
+    deploys: Vec<Inline<Deploy>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    alerts: Option<Arc<Alerts>>,
+    alerts: Option<Inline<Alerts>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    issuer: Option<Arc<Issuer>>,
+    issuer: Option<Inline<Issuer>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    sites: Vec<Arc<Site>>,
+    sites: Vec<Inline<Site>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    timeline: Vec<Arc<RecordedEvent>>,
+    timeline: Vec<Inline<RecordedEvent>>,
     /// Fields that the writing release did not know.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     unknown: Vec<(ObjectKey, Unknown)>,
@@ -97,7 +97,7 @@ struct UnknownFields {
 }
 
 impl UnknownFields {
-    fn read<T: Serialize + DeserializeOwned>(
+    fn read<T: Serialize + Decode>(
         &mut self,
         r: SnapshotRecord<T>,
         key: impl Fn(&T) -> ObjectKey,
@@ -121,12 +121,12 @@ impl Store {
             revisions: self.revisions.iter().map(|((s, r), t)| (*s, *r, SnapshotRecord::from(t))).collect(),
             tasks: self.tasks.values().map(SnapshotRecord::from).collect(),
             files: self.files.values().map(SnapshotRecord::from).collect(),
-            histories: self.histories.values().cloned().collect(),
-            deploys: self.deploys.values().cloned().collect(),
-            alerts: self.alerts.clone(),
-            issuer: self.issuer.clone(),
-            sites: self.sites.values().cloned().collect(),
-            timeline: self.timeline.since(0),
+            histories: self.histories.values().cloned().map(Inline).collect(),
+            deploys: self.deploys.values().cloned().map(Inline).collect(),
+            alerts: self.alerts.clone().map(Inline),
+            issuer: self.issuer.clone().map(Inline),
+            sites: self.sites.values().cloned().map(Inline).collect(),
+            timeline: self.timeline.since(0).into_iter().map(Inline).collect(),
             unknown: self.unknown.iter().map(|(key, fields)| (*key, (**fields).clone())).collect(),
         }
     }
@@ -174,12 +174,12 @@ impl Store {
             store.index.add_file(&f);
             store.files.insert(f.id, f);
         }
-        store.histories = dump.histories.into_iter().map(|history| (history.id, history)).collect();
-        store.deploys = dump.deploys.into_iter().map(|deploy| (deploy.stack.clone(), deploy)).collect();
-        store.alerts = dump.alerts;
-        store.issuer = dump.issuer;
-        store.sites = dump.sites.into_iter().map(|site| (site.name.clone(), site)).collect();
-        store.timeline = dump.timeline.into_iter().collect();
+        store.histories = dump.histories.into_iter().map(|Inline(history)| (history.id, history)).collect();
+        store.deploys = dump.deploys.into_iter().map(|Inline(deploy)| (deploy.stack.clone(), deploy)).collect();
+        store.alerts = dump.alerts.map(|Inline(alerts)| alerts);
+        store.issuer = dump.issuer.map(|Inline(issuer)| issuer);
+        store.sites = dump.sites.into_iter().map(|Inline(site)| (site.name.clone(), site)).collect();
+        store.timeline = dump.timeline.into_iter().map(|Inline(event)| event).collect();
         store.unknown = fields.left.into_iter().map(|(key, fields)| (key, Arc::new(fields))).collect();
         Ok(store)
     }

@@ -15,6 +15,7 @@ pub mod clock;
 pub mod container;
 pub mod control;
 pub mod dataplane;
+pub mod decode;
 pub mod deploy;
 pub mod devices;
 pub mod digest;

@@ -47,7 +47,10 @@ impl<T: Serialize> Encoder for MessagePackHalf<T> {
     type Error = Status;
 
     fn encode(&mut self, item: T, dst: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        skep_msgpack::write(dst.writer(), &item).map_err(|e| Status::internal(format!("encode message: {e}")))
+        // Writing to `dst` directly would compile every type for a second writer.
+        let bytes = skep_msgpack::to_vec(&item).map_err(|e| Status::internal(format!("encode message: {e}")))?;
+        dst.put_slice(&bytes);
+        Ok(())
     }
 }
 

@@ -45,8 +45,8 @@ fn plain(spec: &ServiceSpec) -> ServiceSpec {
 fn pack(changes: &[ChangeWithSpec]) -> Bytes {
     let specs: Vec<&ServiceSpec> = changes.iter().map(|(_, spec)| spec).collect();
     let mut out = DeflateEncoder::new(Vec::new(), Compression::default());
-    // Cannot fail: all types can be serialized, and the output is memory.
-    let _ = out.write_all(&skep_msgpack::to_vec(&specs).unwrap_or_default());
+    // Cannot fail: the output is memory.
+    let _ = out.write_all(&skep_state::encode_specs(&specs));
     out.finish().unwrap_or_default().into()
 }
 

@@ -47,7 +47,7 @@ impl<'a> Batch<'a> {
         let mut tables = store.clone();
         ops.iter().try_for_each(|op| tables.stage(op, now)).map_err(|e| rpc(Code::FailedPrecondition, e))?;
         self.tables = tables;
-        self.bytes += skep_msgpack::to_vec(&ops).map_or(0, |bytes| bytes.len());
+        self.bytes += skep_state::encoded_size(&ops);
         self.transaction.reads.extend(reads);
         self.transaction.ops.extend(ops);
         Ok(())
