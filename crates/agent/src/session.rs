@@ -26,6 +26,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_types::NodeId;
+use skep_types::backoff::Backoff;
 use skep_types::control::StatusReport;
 use skep_types::edits::EDITS_FORMAT;
 use skep_types::load::LoadReport;
@@ -51,9 +52,9 @@ const ANSWER_WITHIN: f64 = 1.25;
 /// Min time in heartbeat periods between a heartbeat and an answer. The manager's heartbeats that have piled up during a stall then get one
 /// answer.
 const ANSWER_AFTER: f64 = 0.125;
-const MIN_PAUSE: Duration = Duration::from_millis(50);
-/// Short enough that, together with a search, a manager is found before the leader considers this node down.
-const MAX_PAUSE: Duration = Duration::from_millis(800);
+/// Pause between two attempts to open a session. Short enough that, together with a search, a manager is found before the leader
+/// considers this node down.
+const PAUSE: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_millis(800) };
 /// Max messages buffered for the manager: one batch of reports, and the heartbeats and confirmations of several seconds. The
 /// manager on the same host reads them from here, without the buffers of a connection.
 const OUT: usize = 64;
@@ -105,7 +106,7 @@ struct AcceptedSession {
 
 /// Keeps a session open until the agent stops.
 pub(crate) async fn run(inner: Arc<AgentState>, mut worker: Worker) {
-    let mut pause = MIN_PAUSE;
+    let mut pause = PAUSE.first;
     let mut stop = inner.stop.subscribe();
     let mut moved = None;
     loop {
@@ -119,7 +120,7 @@ pub(crate) async fn run(inner: Arc<AgentState>, mut worker: Worker) {
                 };
                 match found {
                     Ok(Some(open)) => {
-                        pause = MIN_PAUSE;
+                        pause = PAUSE.first;
                         inner.connected.send_replace(true);
                         inner.has_announced.send_replace(open.description.stop.is_some());
                         worker.plane.set_online(true);
@@ -150,7 +151,7 @@ pub(crate) async fn run(inner: Arc<AgentState>, mut worker: Worker) {
             () = is_set(&mut stop) => return,
             () = tokio::time::sleep(pause / 2 + spread.mul_f64(inner.config.clock.fraction())) => {}
         }
-        pause = (pause * 2).min(MAX_PAUSE);
+        pause = PAUSE.after(pause);
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::net::sockopt::set_ipv6_v6only;
+use skep_types::backoff::Backoff;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 
@@ -16,7 +17,7 @@ use crate::server::Server;
 
 /// First and longest delay before the next attempt. The delay doubles each time. The first ones are short, because an entry of
 /// another release closes its ports only moments before.
-const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(30));
+const RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(30) };
 /// Delay from which on errors are reported. Until then, an entry of another release may still have the port.
 const REPORTED: Duration = Duration::from_millis(500);
 /// Max connections that wait to be accepted. The kernel reduces it to its own limit.
@@ -84,7 +85,7 @@ fn open(ports: &watch::Sender<Ports>, port: u16) -> io::Result<TcpListener> {
 /// Serves a port until the server stops.
 pub(crate) async fn serve(server: Arc<Server>, port: u16, is_encrypted: bool, ports: watch::Sender<Ports>) {
     let mut changes = ports.subscribe();
-    let mut delay = RETRY.0;
+    let mut delay = RETRY.first;
     let listener = loop {
         let known = received(&changes.borrow_and_update(), port);
         let is_known = known.is_some();
@@ -96,7 +97,7 @@ pub(crate) async fn serve(server: Arc<Server>, port: u16, is_encrypted: bool, po
             ports.send_if_modified(|ports| ports.errors.insert(port, error.clone()).as_ref() != Some(&error));
         }
         tokio::select! {
-            () = tokio::time::sleep(delay) => delay = (delay * 2).min(RETRY.1),
+            () = tokio::time::sleep(delay) => delay = RETRY.after(delay),
             _ = changes.wait_for(|ports| ports.sockets.contains_key(&port)), if !is_known => {}
             () = server.stopping() => return,
         }

@@ -21,6 +21,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex as StdMutex, MutexGuard};
 use std::time::Duration;
 
+use skep_types::backoff::Backoff;
 use skep_types::edits::EDITS_FORMAT;
 use skep_types::entry::{EntryFiles, EntryView};
 use skep_types::host::{LogOptions, LogRecord};
@@ -39,7 +40,7 @@ use crate::successor::{FormerProcess, Predecessor, Reports};
 /// Name of the control socket.
 const SOCKET: &str = "control.sock";
 /// First and longest delay before the process is started again. The delay doubles until the process has applied a configuration.
-const RESTART: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+const RESTART: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(10) };
 /// Timeout for the first message of the process, which it sends as soon as it runs.
 const GREETING: Duration = Duration::from_secs(10);
 
@@ -211,7 +212,7 @@ impl Supervisor {
                 continue;
             }
             self.pause(delay).await;
-            delay = (delay * 2).clamp(RESTART.0, RESTART.1);
+            delay = RESTART.after(delay);
             if let Err(e) = self.start() {
                 tracing::warn!(error = %e, "entry: cannot start the process, retrying");
                 let failure = format!("the entry cannot be started: {e}");

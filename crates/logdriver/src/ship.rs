@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use skep_types::backoff::Backoff;
 use skep_types::control::{Code, ControlError};
 use skep_types::sync::lock;
 use tokio::sync::watch;
@@ -22,10 +23,8 @@ use crate::Result;
 const POSITION_FILE: &str = "shipped.json";
 /// Size of a batch in bytes.
 const BATCH: u64 = 64 << 10;
-/// Minimum interval between checks for new records.
-const FIRST_POLL: Duration = Duration::from_millis(50);
-/// Maximum interval between checks, for a log without new records.
-const LAST_POLL: Duration = Duration::from_millis(400);
+/// Interval between checks for new records. It grows while there are none.
+const POLL: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_millis(400) };
 /// Maximum delay before a reconnection.
 const MAX_RETRY: Duration = Duration::from_secs(30);
 /// Interval for storing the position. Records sent since then are sent again after a crash.
@@ -147,7 +146,7 @@ struct ShippingWork {
 
 impl ShippingWork {
     async fn run(mut self, running: impl Fn() -> bool) {
-        let (mut poll, mut saved, mut ended) = (FIRST_POLL, Instant::now(), None::<Instant>);
+        let (mut poll, mut saved, mut ended) = (POLL.first, Instant::now(), None::<Instant>);
         while !*self.stopped.borrow() {
             // Check this first, so that records written just before the end are read.
             let more = running();
@@ -159,7 +158,7 @@ impl ShippingWork {
                 }
             };
             if !lines.is_empty() {
-                poll = FIRST_POLL;
+                poll = POLL.first;
                 if !self.deliver(&lines, &running, &mut ended).await {
                     break;
                 }
@@ -175,7 +174,7 @@ impl ShippingWork {
             }
             self.save();
             self.pause(poll).await;
-            poll = (poll * 2).min(LAST_POLL);
+            poll = POLL.after(poll);
         }
         self.save();
     }
@@ -235,7 +234,7 @@ impl ShippingWork {
                 return false;
             }
             self.pause(wait).await;
-            wait = (wait * 2).min(MAX_RETRY);
+            wait = Backoff { first: remote.retry, max: MAX_RETRY }.after(wait);
             if *self.stopped.borrow() {
                 return false;
             }

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use skep_pki::Identity;
 use skep_raft::{Leadership, Member, MemberAddress, MessageKind, ProposeError, TransportError};
 use skep_types::NodeId;
+use skep_types::backoff::Backoff;
 use skep_types::control::{CertificateRequest, Code, ControlError, ControlRequest, IssuedCertificate};
 use skep_types::object::{ManagerStatus, Node};
 use skep_types::session::ManagerMessage;
@@ -30,7 +31,7 @@ use crate::{ca, callers, client, control, dispatch, presence, reads, statuses};
 const REACHABLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// First and maximum delay before a call without a leader is retried.
-const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+const RETRY_DELAY: Backoff = Backoff { first: Duration::from_millis(5), max: Duration::from_millis(100) };
 
 /// Time that a replaced leader has to answer. One that is still running learns about its successor within milliseconds.
 const LAST_ANSWER: Duration = Duration::from_millis(50);
@@ -176,7 +177,7 @@ impl Shared {
             matches!(&call, ControlCall::Request(r) | ControlCall::ClientRequest { request: r, .. } if control::writes(r));
         let mut lost = false;
         let mut leadership = self.raft.leadership();
-        let mut pause = RETRY_DELAY.0;
+        let mut pause = RETRY_DELAY.first;
         loop {
             leadership.mark_unchanged();
             match self.answer(call.clone()).await {
@@ -207,8 +208,8 @@ impl Shared {
             }
             tokio::select! {
                 biased;
-                Ok(()) = leadership.changed() => pause = RETRY_DELAY.0,
-                () = tokio::time::sleep(pause) => pause = (pause * 2).min(RETRY_DELAY.1),
+                Ok(()) = leadership.changed() => pause = RETRY_DELAY.first,
+                () = tokio::time::sleep(pause) => pause = RETRY_DELAY.after(pause),
             }
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use skep_types::backoff::Backoff;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
@@ -18,14 +19,14 @@ use crate::{
 
 /// First and maximum delay after a failed barrier. For about a millisecond after an election, the new leader does not
 /// accept entries yet.
-const RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+const RETRY: Backoff = Backoff { first: Duration::from_millis(2), max: Duration::from_millis(50) };
 /// A leader that receives no answers from a quorum for this long pauses its tasks.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(1000);
 
 pub(crate) async fn run(shared: Arc<Shared>) {
     let mut leadership = shared.raft.leadership();
     let mut stop = shared.stop.subscribe();
-    let mut pause = RETRY.0;
+    let mut pause = RETRY.first;
     loop {
         let term = tokio::select! {
             biased;
@@ -41,10 +42,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
         if let Err(e) = shared.write_ops(vec![]).await {
             tracing::debug!(error = %e, "leader: not caught up yet");
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY.1);
+            pause = RETRY.after(pause);
             continue;
         }
-        pause = RETRY.0;
+        pause = RETRY.first;
         tracing::info!(term, "this manager is now the leader");
         liveness::begin(&shared);
         shared.tables.all_dirty();

@@ -4,6 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use sha2::{Digest, Sha256};
+use skep_types::backoff::Backoff;
 
 use crate::root::BACKDATE;
 use crate::{PkiError, validity};
@@ -26,8 +27,7 @@ pub fn renew_at(der: &[u8]) -> Result<SystemTime, PkiError> {
 /// Returns the pause after a number of failed renewals (starting at 1): 5 s, doubled each time, up to an hour.
 #[must_use]
 pub fn renew_pause(failures: u32) -> Duration {
-    let first = Duration::from_secs(5);
-    first.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(Duration::from_secs(3600))
+    Backoff { first: Duration::from_secs(5), max: Duration::from_secs(3600) }.nth(failures.saturating_sub(1))
 }
 
 #[cfg(test)]

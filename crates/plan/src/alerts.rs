@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use skep_types::Time;
 use skep_types::alert::{AlertFailure, AlertLine, AlertMessage, Alerts, KnownProblem};
+use skep_types::backoff::Backoff;
 
 pub use incidents::report_incidents;
 pub use problems::{Problem, problems};
@@ -37,7 +38,7 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 pub const SEND_TIMEOUT: Duration = Duration::from_secs(8);
 /// Delay after the first and after later attempts. It is longer than an attempt with the report of its result, so a new leader does not repeat
 /// a message that the former one still delivers.
-const RETRY: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(300));
+const RETRY: Backoff = Backoff { first: Duration::from_secs(20), max: Duration::from_secs(300) };
 
 /// Updates the known problems, and creates a message if there is something to report.
 #[must_use]
@@ -111,11 +112,11 @@ fn message(alerts: &mut Alerts, found: &[Problem], delay: Duration, now: Time) -
 pub fn begin_attempt(alerts: &mut Alerts, now: Time) -> Option<AlertMessage> {
     let message = alerts.message.as_mut()?;
     // A time that is too far ahead comes from a wrong clock. Only a server that has refused the message can have requested a long delay.
-    let longest = if message.error.is_empty() { RETRY.1 } else { MAX_RETRY_AFTER };
+    let longest = if message.error.is_empty() { RETRY.max } else { MAX_RETRY_AFTER };
     if message.next_attempt > now && message.next_attempt <= now.after(longest) {
         return None;
     }
-    let pause = RETRY.0.saturating_mul(1 << message.attempts.min(8)).min(RETRY.1);
+    let pause = RETRY.nth(message.attempts);
     message.attempts = message.attempts.saturating_add(1);
     message.next_attempt = now.after(pause);
     Some(message.clone())

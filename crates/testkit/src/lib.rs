@@ -1,11 +1,10 @@
-//! Helpers for end-to-end tests: images that are built from the distribution's packages, the docker client, a registry,
+//! Helpers for end-to-end tests: images that are built from the distribution's packages, a registry,
 //! an HTTP client, and functions that wait for a condition.
 //!
 //! The helpers panic with a description of what failed. Only tests use this crate.
 
 #![forbid(unsafe_code)]
 
-pub mod docker;
 pub mod http;
 pub mod images;
 pub mod linear;
@@ -79,21 +78,6 @@ pub fn program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let usual = ["/usr/sbin", "/sbin", "/bin"].map(PathBuf::from);
     std::env::split_paths(&path).chain(usual).map(|dir| dir.join(name)).find(|p| p.is_file())
-}
-
-/// Returns the path of the skep binary under test: `SKEP_BIN`, or the one that was built together with this test.
-///
-/// # Panics
-/// Panics if there is none.
-#[must_use]
-pub fn skep_binary() -> PathBuf {
-    if let Some(given) = std::env::var_os("SKEP_BIN") {
-        return given.into();
-    }
-    let test = std::env::current_exe().unwrap_or_else(|e| panic!("find this test's own binary: {e}"));
-    // Tests are in target/PROFILE/deps, the binary is one level above.
-    let beside = test.ancestors().skip(1).map(|dir| dir.join("skep")).find(|p| p.is_file());
-    beside.unwrap_or_else(|| panic!("no skep binary near {}: build it, or set SKEP_BIN", test.display()))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@
 
 pub mod alert;
 pub mod attach;
+pub mod backoff;
 pub mod backup;
 pub mod certificate;
 pub mod clock;

@@ -8,6 +8,7 @@ use axum::response::IntoResponse;
 use skep_engine_api::{BackupTarget, S3Access};
 use skep_own_api::backups::{Backup, BackupBody, BackupWork, VolumeUser};
 use skep_types::Time;
+use skep_types::backoff::Backoff;
 use skep_types::backup::BackupAccess;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::moving::OrderState;
@@ -24,7 +25,7 @@ use crate::swarm::cluster::unexpected;
 use crate::swarm::nodes;
 
 /// First and longest interval between two queries. A list takes milliseconds, a check can take hours.
-const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const POLL: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_secs(1) };
 /// Time for which the managers or the node may be unable to answer, for example during an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -135,7 +136,7 @@ async fn complete(app: &ApiState, mut request: BackupRequest) -> Handled<BackupA
         BackupGoal::Make(_) => None,
         BackupGoal::Release(_) | BackupGoal::Restore(_) => return Ok(answer),
     };
-    let (mut interval, mut answered) = (POLL.0, Instant::now());
+    let (mut interval, mut answered) = (POLL.first, Instant::now());
     loop {
         match answer.report.state {
             OrderState::Complete => return Ok(answer),
@@ -145,7 +146,7 @@ async fn complete(app: &ApiState, mut request: BackupRequest) -> Handled<BackupA
         if let BackupGoal::Make(mark) = &mut request.goal {
             *mark = answer.mark;
         }
-        interval = (interval * 2).min(POLL.1);
+        interval = POLL.after(interval);
         match call(app, &request).await {
             Ok(next) => (answer, answered) = (next, Instant::now()),
             Err(error) if error.0.code == Code::Unavailable && answered.elapsed() < PATIENCE => {}

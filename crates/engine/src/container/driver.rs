@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use skep_host_api::shim::Exit;
+use skep_types::backoff::Backoff;
 use skep_types::container::ContainerState;
 use skep_types::file::Bytes;
 use skep_types::swarm_host::is_swarm_container;
@@ -34,11 +35,9 @@ use crate::shim_client::ShimConnection;
 const QUEUE: usize = 16;
 /// Callers get an error if the process still exists after this number of SIGKILLs, which takes 30 s.
 const MAX_KILLS: u32 = 4;
-/// First delay before another attempt of an automatic start, by the restart policy or with the daemon. It doubles with each
-/// failure of any kind: a full disk, a port in use, or a network that is not available yet.
-const FIRST_RETRY: Duration = Duration::from_millis(250);
-/// Max delay between these attempts, and thereby between two messages in the log.
-const MAX_RETRY: Duration = Duration::from_secs(60);
+/// Delay before another attempt of an automatic start, by the restart policy or with the daemon, and thereby between two messages in the
+/// log. It doubles with each failure of any kind: a full disk, a port in use, or a network that is not available yet.
+const RETRY: Backoff = Backoff { first: Duration::from_millis(250), max: Duration::from_secs(60) };
 
 /// A request to the owner of a container.
 #[derive(Debug)]
@@ -126,7 +125,7 @@ impl ContainerDriver {
             restarting: false,
             kills: 0,
             // A start that the record demands has no client that waits for its result.
-            retry: Some(FIRST_RETRY),
+            retry: Some(RETRY.first),
             waiters: Vec::new(),
         };
         if let (ProcessState::Running, Some(connection)) = (driver.lifecycle.process(), connection) {
@@ -407,7 +406,7 @@ impl ContainerDriver {
         } else if self.retry.is_some() {
             tracing::warn!(container = %id, %error, "container could not be started automatically");
         }
-        self.retry = retry.map(|delay| (delay * 2).min(MAX_RETRY));
+        self.retry = retry.map(|delay| RETRY.after(delay));
         self.lifecycle.start_failed(retry.map(|delay| self.now() + delay), before.host.auto_remove);
         let intent = self.lifecycle.intent();
         let stored = self.container.update(false, |r| {
@@ -466,7 +465,7 @@ impl ContainerDriver {
         };
         let delay = self.engine.record_exit(&self.container, exit, state, intent).await;
         let delay = if state == ContainerState::Restarting { delay } else { Duration::ZERO };
-        self.retry = (state == ContainerState::Restarting).then_some(FIRST_RETRY);
+        self.retry = (state == ContainerState::Restarting).then_some(RETRY.first);
         self.lifecycle.finished(intent, self.now() + delay);
         if matches!(by_user, Some(Intent::Stop(ending) | Intent::Restart(ending)) if ending.signal != SIGKILL) {
             self.engine.container_event(&self.container, "stop", []);

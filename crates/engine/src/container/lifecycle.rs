@@ -22,16 +22,15 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use skep_types::backoff::Backoff;
 use skep_types::container::{ContainerState, EngineRestart};
 
 /// The signal that no process can ignore.
 pub(crate) const SIGKILL: i32 = 9;
 /// Interval between SIGKILLs. The first one may have no effect on a container that is being paused at the same time.
 const KILL_INTERVAL: Duration = Duration::from_secs(10);
-/// First delay of a restart policy. It doubles with each attempt.
-const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// Max delay of a restart policy.
-const MAX_DELAY: Duration = Duration::from_secs(60);
+/// Delay of a restart policy.
+const DELAY: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(60) };
 /// After running this long, a container restarts with the first delay again.
 const STABLE_RUN: Duration = Duration::from_secs(10);
 
@@ -341,7 +340,7 @@ pub(crate) fn restarts(policy: &EngineRestart, exit_code: i32, restart_count: u3
 /// Returns the delay before the next start of the restart policy.
 pub(crate) fn restart_delay(ran: Duration, restart_count: u32) -> Duration {
     let attempt = if ran >= STABLE_RUN { 0 } else { restart_count };
-    FIRST_DELAY.saturating_mul(1 << attempt.min(16)).min(MAX_DELAY)
+    DELAY.nth(attempt)
 }
 
 #[cfg(test)]

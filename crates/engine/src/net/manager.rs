@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use skep_host_api::net::NetHost;
 use skep_types::NodeId;
+use skep_types::backoff::Backoff;
 use skep_types::dataplane::DataPlane;
 use skep_types::sync::lock;
 use skep_types::wireguard::PublicKey;
@@ -28,7 +29,7 @@ const SHORT_ID: usize = 12;
 const PLANE_WAIT: Duration = Duration::from_secs(10);
 /// Minimum and maximum delay before failed changes are retried. The minimum suits a port that is released shortly; the
 /// maximum limits the number of log messages.
-const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+const RETRY: Backoff = Backoff { first: Duration::from_millis(500), max: Duration::from_secs(60) };
 /// Interval for looking for failed changes that were not announced.
 const LOOK: Duration = Duration::from_secs(30);
 
@@ -435,14 +436,14 @@ impl Core {
 
 /// Retries failed changes until the network manager is dropped.
 async fn catch_up(core: Weak<Mutex<Core>>, failed: Arc<Notify>) {
-    let mut pause = RETRY.0;
+    let mut pause = RETRY.first;
     loop {
         tokio::time::sleep(pause).await;
         let Some(core) = core.upgrade() else { return };
         if with(core, |core| Ok(core.catch_up())).await.unwrap_or(true) {
-            pause = (pause * 2).min(RETRY.1);
+            pause = RETRY.after(pause);
         } else {
-            pause = RETRY.0;
+            pause = RETRY.first;
             // After a timeout, check again for failed changes.
             let _ = tokio::time::timeout(LOOK, failed.notified()).await;
         }

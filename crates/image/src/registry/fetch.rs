@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_RANGE, HeaderMap, RANGE};
+use skep_types::backoff::Backoff;
 use skep_types::host::Progress;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -21,7 +22,7 @@ use crate::neighbours::Neighbours;
 /// Default for the max number of attempts in a row that yield no data, as in Docker.
 const MAX_ATTEMPTS: u32 = 5;
 /// First and max pause between two attempts. It doubles with each attempt, so five of them outlast the restart of a registry.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
+const PAUSE: Backoff = Backoff { first: Duration::from_millis(250), max: Duration::from_secs(10) };
 /// Max chunks that wait to be written to disk. A chunk has up to 400 KB.
 const WAITING: usize = 8;
 /// Minimum number of bytes that must arrive within a period. A slower download would take months.
@@ -30,7 +31,7 @@ const PERIOD: Duration = Duration::from_secs(300);
 
 /// Returns the pause before an attempt, from 1.
 pub(super) fn pause(attempt: u32) -> Duration {
-    PAUSE.0.saturating_mul(2u32.saturating_pow(attempt)).min(PAUSE.1)
+    PAUSE.nth(attempt)
 }
 
 /// A blob on its way from the network to the disk.

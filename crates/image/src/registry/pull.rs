@@ -40,20 +40,11 @@ pub struct PendingPull {
     manifest: Option<RawManifest>,
     /// Requested platform; `None` means that of this host.
     platform: Option<Platform>,
-    /// Another image may have the name.
-    is_variant: bool,
     /// Other nodes of the swarm send or receive the image at the same time.
     is_shared: bool,
 }
 
 impl PendingPull {
-    /// Leaves the name to the image that has it. Only [`ImageStore::get_for`] then finds the pulled image under the name.
-    /// Builds for other platforms need this: containers of this host must not get the image.
-    #[must_use]
-    pub fn as_variant(self) -> Self {
-        Self { is_variant: true, ..self }
-    }
-
     /// Gets large layers from other nodes of the swarm, and passes them on. Only images with a digest are the same everywhere.
     pub(crate) fn shared(self) -> Self {
         Self { is_shared: self.name.digest.is_some(), ..self }
@@ -138,7 +129,6 @@ impl ImageStore {
                         digest,
                         manifest,
                         platform: platform.cloned(),
-                        is_variant: false,
                         is_shared: false,
                     });
                 }
@@ -189,11 +179,6 @@ impl ImageStore {
             let name = &found.name;
             report(progress, name.identifier(), &format!("Pulling from {}", name.repository), None).await;
             let (id, known) = match &found.manifest {
-                None if found.is_variant => {
-                    let id = self.get(&format!("{}@{}", name.name(), found.digest))?.id;
-                    self.name_variant(&id, name, &found.digest)?;
-                    (id, true)
-                }
                 None => (self.name_known(name, &found.digest)?, true),
                 Some(top) => {
                     let lease = Arc::new(self.lease());
@@ -236,11 +221,6 @@ impl ImageStore {
         self.blobs.put(&raw.bytes, lease)?;
         // An index proves to other nodes that the image belongs to its digest.
         self.blobs.put(&top.bytes, lease)?;
-        if found.is_variant {
-            let id = self.adopt(&manifest, &raw.digest, &raw.media_type, &[], None)?;
-            self.name_variant(&id, &found.name, &found.digest)?;
-            return Ok((id, known));
-        }
         let names = std::slice::from_ref(&found.name);
         let id = self.adopt(&manifest, &raw.digest, &raw.media_type, names, Some(&found.digest))?;
         Ok((id, known))

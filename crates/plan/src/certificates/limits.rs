@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use skep_types::Time;
+use skep_types::backoff::Backoff;
 use skep_types::site::{Issuer, Site};
 
 use super::{DAY, HOUR, renewal, valid_certificate};
@@ -103,7 +104,7 @@ pub(super) fn max_delay(site: &Site, now: Time) -> Duration {
 pub(super) fn doubtful_wait(issuer: &Issuer, site: &Site, now: Time) -> Option<Wait> {
     // With a DNS hook, the order does not depend on the check, so the usual delays apply.
     if site.failures > 0 && issuer.dns_hook.is_empty() {
-        let delay = (HOUR * (1 << (site.failures - 1).min(5))).min(max_delay(site, now));
+        let delay = Backoff { first: HOUR, max: max_delay(site, now) }.nth((site.failures - 1).min(5));
         let end = site.ordered_at.after(delay);
         if end > now && end.since(now) <= DAY {
             return Some((end, Limit::Backoff));

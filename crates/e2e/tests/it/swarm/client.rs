@@ -1,18 +1,18 @@
 //! Runs a swarm and a service with `skep` alone, and compares its output with that of `docker`.
 
 use std::io::{BufRead, BufReader, Read};
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use skep_e2e::client::Client;
 use skep_e2e::testbed::Testbed;
-use skep_e2e::{that, wait};
-use skep_testkit::docker::{Output, docker, skep};
+use skep_e2e::{Run, that, wait};
 
 use crate::swarm::needs;
 
 /// Runs a `skep` command line on a host.
-fn s(bed: &Testbed, host: &str, args: &str) -> Output {
-    let words: Vec<&str> = args.split_whitespace().collect();
-    skep(&bed.playground.place.binary, "skep", &bed.host(host).socket(&bed.playground.place), &words)
+fn s(bed: &Testbed, host: &str, args: &str) -> Run {
+    Client::Skep.line(bed, host, args)
 }
 
 /// Replaces ages, which change between two commands.
@@ -32,10 +32,10 @@ fn without_ages(text: &str) -> String {
 
 /// Compares output, errors and exit codes of both clients.
 fn same(bed: &Testbed, host: &str, args: &[&str]) {
-    let socket = bed.host(host).socket(&bed.playground.place);
     wait(&format!("the same from both: {args:?}"), || {
-        let (theirs, ours) = (docker(&socket, args), skep(&bed.playground.place.binary, "docker", &socket, args));
-        let all = |o: &Output| format!("exit {}\n{}\n{}", o.status, without_ages(&o.stdout), without_ages(&o.stderr));
+        let theirs = Client::Docker.run(bed, host, args);
+        let ours = Run::of(bed.skep_command(host, args).arg0("docker"));
+        let all = |o: &Run| format!("exit {}\n{}\n{}", o.code, without_ages(&o.out), without_ages(&o.err));
         that(all(&theirs) == all(&ours), format!("docker:\n{}\nskep:\n{}", all(&theirs), all(&ours)))
     });
 }
@@ -54,7 +54,7 @@ fn skep_runs_a_swarm_and_a_service() {
     let join = init.lines().find_map(|l| l.trim().strip_prefix("skep ")).unwrap().to_owned();
     assert_eq!(s(&bed, "worker1", &join).ok(), "This node joined a swarm as a worker.");
     wait("both nodes to be ready", || {
-        let ls = m("node ls --format {{.Status}}").stdout;
+        let ls = m("node ls --format {{.Status}}").out;
         that(ls == "Ready\nReady", ls.clone())
     });
     let ls = m("node ls").ok();
@@ -62,7 +62,7 @@ fn skep_runs_a_swarm_and_a_service() {
 
     bed.load_demo("ws:1.0", "1.0");
     let made = m("service create --replicas 3 --name ws -p 80:8000 ws:1.0");
-    assert_eq!(made.stderr, "", "no registry is needed");
+    assert_eq!(made.err, "", "no registry is needed");
     let text = made.ok();
     assert!(text.contains("overall progress: 3 out of 3 tasks") && text.ends_with(" converged"), "{text}");
     bed.await_running("manager", "ws", 3);
@@ -109,7 +109,7 @@ fn skep_runs_a_swarm_and_a_service() {
         if args[0] == "run" {
             // The cause comes from the registry; the client only formats it.
             let run = m(&args.join(" "));
-            assert_eq!(run.status, 125, "{run:?}");
+            assert_eq!(run.code, 125, "{run:?}");
             continue;
         }
         same(&bed, "manager", args);
@@ -130,7 +130,7 @@ fn skep_runs_a_swarm_and_a_service() {
         .spawn()
         .unwrap();
     wait("why to tell the reason", || {
-        let why = m("why ws").stdout;
+        let why = m("why ws").out;
         that(why.contains("waiting for a node: no suitable node"), why.clone())
     });
     // The client handles the signal only while it shows the progress.
@@ -165,19 +165,19 @@ fn skep_runs_a_container() {
     let program = bed.playground.place.binary.display().to_string();
     let run = m(&format!("run --rm --entrypoint {program} box:1 --version"));
     assert!(run.ok().starts_with("skep version "));
-    assert_eq!(m(&format!("run --rm --entrypoint {program} box:1 frobnicate")).status, 1);
+    assert_eq!(m(&format!("run --rm --entrypoint {program} box:1 frobnicate")).code, 1);
     let missing = m("run --rm --entrypoint /nothing box:1");
-    assert_eq!(missing.status, 127, "{missing:?}");
+    assert_eq!(missing.code, 127, "{missing:?}");
     assert!(
-        missing.stderr.starts_with("skep: Error response from daemon: ")
-            && missing.stderr.ends_with("Run 'skep run --help' for more information")
+        missing.err.starts_with("skep: Error response from daemon: ")
+            && missing.err.trim_end().ends_with("Run 'skep run --help' for more information")
     );
     let id = m("run -d --name one -e VERSION=7 -l a=b box:1").ok();
     assert_eq!(id.len(), 64, "{id}");
     assert!(m(&format!("exec one {program} --version")).ok().starts_with("skep version "));
-    assert_eq!(m("exec one /nothing").status, 127);
+    assert_eq!(m("exec one /nothing").code, 127);
     wait("its first line", || {
-        let logs = m("logs one").stdout;
+        let logs = m("logs one").out;
         that(logs.contains("listening on port"), logs.clone())
     });
     for args in [&["ps"][..], &["inspect", "one"], &["logs", "one"], &["container", "ls", "--filter", "label=a=b", "-q"]] {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use skep_engine_api::VolumeLink;
 use skep_task::lease::{HEARTBEAT, LEASE, PrimaryLease};
 use skep_types::MoveId;
+use skep_types::backoff::Backoff;
 use skep_types::standby::{StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use tokio::sync::{Notify, watch};
@@ -248,8 +249,8 @@ impl Primary {
                 }
                 Err(error) => {
                     let error = error.message;
-                    let doublings = if last.is_some() { 0 } else { failures.min(16) };
-                    due = self.now() + RETRY.saturating_mul(1 << doublings).min(times.interval);
+                    let doublings = if last.is_some() { 0 } else { failures };
+                    due = self.now() + Backoff { first: RETRY, max: times.interval }.nth(doublings);
                     failures = failures.saturating_add(1);
                     if failures.is_power_of_two() {
                         tracing::warn!(
