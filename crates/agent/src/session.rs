@@ -20,7 +20,7 @@
 //! connection, never for the executor, the disk or a lock that is held during system calls.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -96,10 +96,6 @@ struct AcceptedSession {
     heartbeat: Duration,
     /// Pace for which the connection was opened. Its pings cannot change later.
     pace: Pace,
-    /// The manager accepts the load of tasks.
-    supports_loads: bool,
-    /// The manager accepts lists of images.
-    supports_images: bool,
     tx: mpsc::Sender<AgentMessage>,
     stream: SessionStream,
 }
@@ -220,16 +216,13 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
     let pace = inner.pace();
     let mut stream = inner.config.uplink.session(&addr, rx, pace.period()).await.map_err(lost)?;
     match next(&mut stream).await? {
-        ManagerMessage::Welcome { heartbeat, loads, images } => Ok(AcceptedSession {
-            addr,
-            description: hello.description,
-            heartbeat,
-            pace,
-            supports_loads: loads,
-            supports_images: images,
-            tx,
-            stream,
-        }),
+        ManagerMessage::Welcome { images: false, .. } => {
+            warn_outdated(&addr);
+            Err(EndReason::Lost(format!("{addr} is outdated")))
+        }
+        ManagerMessage::Welcome { heartbeat, .. } => {
+            Ok(AcceptedSession { addr, description: hello.description, heartbeat, pace, tx, stream })
+        }
         ManagerMessage::Redirect { leader } => {
             // The leader may be a manager that this agent does not know yet.
             if let Some(leader) = leader {
@@ -245,6 +238,12 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
     }
 }
 
+/// Logs that a manager is outdated. It does so only once, because a session can be attempted several times a second.
+fn warn_outdated(addr: &str) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| tracing::warn!("agent: the manager at {addr} {}", skep_types::migrations::outdated_notice()));
+}
+
 /// An open session: its connection and the state that belongs to it.
 struct ManagerSession<'a> {
     inner: &'a Arc<AgentState>,
@@ -253,8 +252,8 @@ struct ManagerSession<'a> {
     heartbeat: Duration,
     /// Pace for which the connection was opened.
     pace: Pace,
-    supports_loads: bool,
-    supports_images: bool,
+    /// The manager has sent its advice. Only an outdated one sends a heartbeat first.
+    has_advice: bool,
     tx: mpsc::Sender<AgentMessage>,
     stream: SessionStream,
     /// Time of the last message from the manager.
@@ -271,19 +270,14 @@ struct ManagerSession<'a> {
 
 impl<'a> ManagerSession<'a> {
     fn new(inner: &'a Arc<AgentState>, worker: &'a mut Worker, open: AcceptedSession) -> Self {
-        let AcceptedSession { addr, description, heartbeat, pace, supports_loads, supports_images, tx, stream } = open;
-        if Pace::from(heartbeat) < pace {
-            // A manager of an earlier release sends no advice.
-            inner.advice.send_modify(|advice| Arc::make_mut(advice).pace = heartbeat.into());
-        }
+        let AcceptedSession { addr, description, heartbeat, pace, tx, stream } = open;
         Self {
             inner,
             worker,
             addr,
             heartbeat: if heartbeat.is_zero() { HEARTBEAT } else { heartbeat },
             pace,
-            supports_loads,
-            supports_images,
+            has_advice: false,
             tx,
             stream,
             last_message: Instant::now(),
@@ -317,16 +311,16 @@ impl<'a> ManagerSession<'a> {
         let mut reports = std::pin::pin!(reporter.updated.notified());
         let mut attachments = std::pin::pin!(inner.attachments.next());
         let mut applied = std::pin::pin!(plane.next_confirmation());
-        let mut loads = std::pin::pin!(next_report(self.supports_loads.then(|| inner.loads.subscribe())));
-        let held = inner.config.executor.images().filter(|_| self.supports_images).map(|images| images.held());
+        let mut loads = std::pin::pin!(next_change(inner.loads.subscribe()));
+        let held = inner.config.executor.images().map(|images| images.held());
         // The manager has no list yet.
         let held = held.map(|mut held| {
             held.mark_changed();
             held
         });
         let mut images = std::pin::pin!(next_report(held));
-        let mut ports = std::pin::pin!(next_report(self.supports_loads.then(|| inner.ports.subscribe())));
-        let mut services = std::pin::pin!(next_report(self.supports_loads.then(|| inner.services.subscribe())));
+        let mut ports = std::pin::pin!(next_change(inner.ports.subscribe()));
+        let mut services = std::pin::pin!(next_change(inner.services.subscribe()));
         let mut returning = FuturesUnordered::new();
         // Reports that were not acknowledged in an earlier session.
         reporter.updated.notify_one();
@@ -374,7 +368,7 @@ impl<'a> ManagerSession<'a> {
                 }
                 changes = loads.as_mut() => {
                     let latest = changes.borrow().clone();
-                    loads.set(next_report(Some(changes)));
+                    loads.set(next_change(changes));
                     load::messages(&latest, inner.config.clock.now()).try_for_each(|message| self.send(message))?;
                 }
                 changes = images.as_mut() => {
@@ -384,12 +378,12 @@ impl<'a> ManagerSession<'a> {
                 }
                 changes = ports.as_mut() => {
                     let latest = changes.borrow().clone();
-                    ports.set(next_report(Some(changes)));
+                    ports.set(next_change(changes));
                     self.send(AgentMessage::Load(LoadReport { ports: latest, ..LoadReport::default() }))?;
                 }
                 changes = services.as_mut() => {
                     let latest = changes.borrow().clone();
-                    services.set(next_report(Some(changes)));
+                    services.set(next_change(changes));
                     self.send(AgentMessage::Load(LoadReport { services: latest, ..LoadReport::default() }))?;
                 }
                 Some(attempt) = returning.next(), if !returning.is_empty() => {
@@ -429,6 +423,7 @@ impl<'a> ManagerSession<'a> {
     }
 
     fn follow_advice(&mut self, advice: Arc<SessionAdvice>) {
+        self.has_advice = true;
         self.heartbeat = advice.pace.period();
         self.inner.advice.send_replace(advice);
     }
@@ -533,6 +528,7 @@ impl<'a> ManagerSession<'a> {
             }
             ManagerMessage::Roots { pem } => inner.emit(AgentEvent::Roots(pem)),
             ManagerMessage::RenewCertificate => inner.emit(AgentEvent::Renew),
+            ManagerMessage::Heartbeat if !self.has_advice => warn_outdated(&self.addr),
             ManagerMessage::Welcome { .. } | ManagerMessage::Heartbeat => {}
         }
         Ok(())
@@ -547,7 +543,7 @@ async fn next_change<T>(mut changes: watch::Receiver<T>) -> watch::Receiver<T> {
     }
 }
 
-/// Waits for the next change of a report. Never completes if the manager does not accept the report.
+/// Waits for the next change of a report. Never completes if the host has no such report.
 async fn next_report<T>(changes: Option<watch::Receiver<T>>) -> watch::Receiver<T> {
     match changes {
         Some(changes) => next_change(changes).await,

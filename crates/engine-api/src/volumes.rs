@@ -54,7 +54,7 @@ pub struct BackupTarget {
     pub location: String,
     /// Text from which the key of the backups is derived.
     pub key: Secret,
-    /// Other keys that the previous release took from the same file. Backups that were made with one of them keep it.
+    /// Other keys that version 0.1.0 took from the same file. Backups that were made with one of them keep it.
     pub former_keys: Vec<Secret>,
     /// Access to the object store.
     pub s3: S3Access,

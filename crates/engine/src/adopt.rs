@@ -15,7 +15,7 @@ use skep_types::container::ContainerState;
 
 use crate::container::{
     Container, ContainerDriver, ContainerRecord, DEFAULT_STOP_TIMEOUT, ExecTable, FoundProcess, RECORD_FILE, relocate,
-    sync_docker_paths, upgrade,
+    sync_docker_paths,
 };
 use crate::exec_root::{make_dirs, reach_shim};
 use crate::files::{read_json, read_with_copy};
@@ -85,7 +85,7 @@ impl Engine {
             let dir = entry.path();
             match read_with_copy::<ContainerRecord>(&dir.join(RECORD_FILE)) {
                 Ok(mut record) if record.info.id.len() == 64 => {
-                    upgrade(&mut record);
+                    skep_types::migrations::container(&mut record.format, &mut record.info.host);
                     relocate(&mut record, &config.data_root);
                     let bundle = config.exec_root.join("c").join(&record.info.id[..24]);
                     let (container, calls) = Container::new(record, dir, bundle);

@@ -35,7 +35,6 @@ mod start_error;
 mod step;
 mod stop;
 mod top;
-mod upgrade;
 mod usage;
 mod userns;
 mod volumes;
@@ -62,7 +61,6 @@ pub(crate) use lifecycle::{FoundProcess, Intent};
 pub use log::has_readable_log;
 pub(crate) use network::request_of;
 pub(crate) use relocate::relocate;
-pub(crate) use upgrade::upgrade;
 
 use crate::attachments::OverlayAddress;
 use crate::error::{Result, internal};
@@ -75,7 +73,7 @@ pub(crate) const RECORD_FILE: &str = "container.json";
 /// Persistent record of a container.
 #[derive(Debug, Clone, Serialize, Deserialize, Default)]
 pub struct ContainerRecord {
-    /// Number of the record's format: [`upgrade::FORMAT`].
+    /// Number of the record's format: [`skep_types::migrations::CONTAINER_FORMAT`].
     #[serde(default)]
     pub format: u8,
     /// The values that `inspect` shows.

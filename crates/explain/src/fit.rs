@@ -170,8 +170,6 @@ fn node(node: &Value) -> Node {
         plugins: items(node, "/Description/Engine/Plugins")
             .map(|p| (text(p, "/Type").to_owned(), text(p, "/Name").to_owned()))
             .collect(),
-        // The API does not show it. The status of the task names nodes of older releases.
-        form: skep_types::object::OBJECT_FORMAT,
         ..NodeDescription::default()
     };
     out

@@ -88,7 +88,7 @@ pub(crate) fn lines(service: &Value, running: &[&Value], nodes: &[Value], names:
                 lines.extend(quorum(&task, standby, nodes, names));
             }
             None if running.iter().any(|task| task["Slot"] == slot) => lines.push(format!(
-                "  {task} has no standby: it needs a second node that is ready, runs this release, has room for the task, and has no \
+                "  {task} has no standby: it needs a second node that is ready, has room for the task, and has no \
                  other files under the names of its volumes (skep volume ls --swarm)"
             )),
             None => {}

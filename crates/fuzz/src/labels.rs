@@ -59,7 +59,7 @@ fn run(bytes: &[u8]) {
         assert!(options.priority.is_some() && options.port.is_some(), "{options:?}");
         assert!(
             options.rules.pause.is_some() || !options.rules.needs_recent_nodes(),
-            "open for the previous release: {options:?}"
+            "not as version 0.2.0 stores it: {options:?}"
         );
     }
 }

@@ -9,15 +9,14 @@ use async_trait::async_trait;
 use skep_plan::alerts::{SEND_TIMEOUT, begin_attempt, end_attempt, judge, problems, report_incidents};
 use skep_raft::spawn;
 use skep_state::{Op, Store};
+use skep_types::NodeId;
 use skep_types::alert::{
     AlertFailure, AlertFormat, AlertMessage, AlertRequest, Alerts, DEFAULT_DELAY, DELAYS, Webhook, check_url,
 };
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
-use skep_types::{Feature, NodeId};
 use skep_wire::ControlCall;
 use tokio::time::Instant;
 
-use crate::control::require_managers;
 use crate::error::{WriteError, invalid, rpc};
 use crate::shared::Shared;
 use crate::{ingress, leader};
@@ -37,11 +36,6 @@ pub trait AlertSender: Send + Sync + 'static {
     /// # Errors
     /// The server cannot be reached, or refuses the message.
     async fn send(&self, webhook: &Webhook, message: &AlertMessage) -> Result<(), AlertFailure>;
-}
-
-/// Checks that each manager supports alerts.
-pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::Alerts)
 }
 
 /// Applies new settings.
@@ -105,6 +99,8 @@ impl Shared {
         let full = ingress::full_network(store);
         let mut notices: BTreeMap<NodeId, String> =
             store.nodes().filter_map(|node| Some((node.id, format!("has {}", ingress::message(node, full?)?)))).collect();
+        let outdated = store.nodes().filter(|node| node.description.is_outdated());
+        notices.extend(outdated.map(|node| (node.id, skep_types::migrations::outdated_notice())));
         let members = self.raft.members();
         let lost = members.iter().filter(|member| !member.reachable);
         let lost = lost.filter_map(|member| member.peer.node_id.parse().ok());
@@ -117,7 +113,6 @@ impl Shared {
 
 /// Answers a request on the leader.
 pub(crate) async fn answer(shared: &Shared, request: AlertRequest) -> Result<ControlResponse, ControlError> {
-    require_support(&shared.store())?;
     match request {
         AlertRequest::Get => {}
         AlertRequest::Configure { url, format, delay } => {
@@ -179,7 +174,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
         let interval = webhook.as_ref().map_or(INTERVAL.1, |webhook| (webhook.delay / 4).clamp(INTERVAL.0, INTERVAL.1));
         tokio::time::sleep_until(shared.next_turn(interval).max(Instant::now() + took * SHARE)).await;
         let store = shared.store();
-        if webhook.is_none() || require_support(&store).is_err() {
+        if webhook.is_none() {
             continue;
         }
         let (begin, now, notices) = (Instant::now(), shared.clock.now(), shared.notices(&store));

@@ -9,14 +9,12 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_plan::backups::{BackupResult, advance, attempts, finish, has_container, is_being_replaced, pending, sources};
 use skep_state::Store;
-use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand, NODE};
+use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand};
 use skep_types::control::{Code, ControlError};
-use skep_types::file::FileKind;
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
 use skep_types::object::{NodeState, Service};
 use skep_types::stored_backup::StoredBackup;
-use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
-use skep_units::key_file::former_secret_key;
+use skep_types::{MoveId, NodeId, ServiceId, Time};
 use tokio::time::Instant;
 
 use crate::control::{backup_access, backup_keeper};
@@ -168,14 +166,9 @@ async fn ask(
 /// Sends an order to a node. Returns `None` as long as there is no result.
 async fn send_order(shared: &Shared, connection: &mut Connection, order: VolumeOrder) -> Option<BackupResult> {
     let host = shared.store().node(connection.node).map(|node| node.description.hostname.clone()).unwrap_or_default();
-    let volume = order.volumes.first().cloned().unwrap_or_default();
     match connection.send(shared, order).await {
-        Ok(VolumeReport { state, size, sent, backups, .. }) => match state {
+        Ok(VolumeReport { state, backups, .. }) => match state {
             OrderState::Working => None,
-            // The previous release makes one backup, and reports only its numbers.
-            OrderState::Complete if backups.is_empty() => {
-                Some(BackupResult::Complete(vec![StoredBackup { volume, size, sent, ..StoredBackup::default() }]))
-            }
             OrderState::Complete => Some(BackupResult::Complete(backups)),
             OrderState::Failed(text) => Some(BackupResult::Failed(format!("{host}: {text}"))),
             OrderState::Impossible(text) => Some(BackupResult::Impossible(format!("{host}: {text}"))),
@@ -204,19 +197,12 @@ fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAtte
         return Err(BackupResult::Failed("its node was lost during the backup".to_owned()));
     };
     let host = &node.description.hostname;
+    if node.description.is_outdated() {
+        return Err(BackupResult::Failed(format!("{host} {}", skep_types::migrations::outdated_notice())));
+    }
     let settings = store.options(service.id).backup().cloned();
     let settings = settings.ok_or_else(|| BackupResult::Impossible("the service has no scheduled backups".to_owned()))?;
-    let is_recent = settings.lock.is_some() || settings.to.starts_with(NODE);
-    if node.description.form < if is_recent { Feature::NodeBackups.since() } else { Feature::Backups.since() } {
-        let text = format!("{host} runs a release of Skep without such scheduled backups: update it");
-        return Err(BackupResult::Impossible(text));
-    }
-    let mut access = backup_access(store, &settings).map_err(BackupResult::Impossible)?;
-    if !node.description.supports(Feature::Restores) {
-        // Such a node tries only one key, and its earlier backups have the one that its release took from the secret.
-        let secret = store.file_by_name(FileKind::Secret, &settings.secret);
-        access.key = secret.and_then(|secret| former_secret_key(&secret.spec.data.0)).map_or(access.key, Into::into);
-    }
+    let access = backup_access(store, &settings).map_err(BackupResult::Impossible)?;
     let keeper = match backup_keeper(store, &settings).map_err(BackupResult::Impossible)? {
         None => None,
         Some(keeper) if keeper.id == node.id => {

@@ -18,10 +18,10 @@ use skep_types::control::{ControlError, ControlResponse};
 use skep_types::file::{FileKind, FileSpec, StoredFile};
 use skep_types::object::Meta;
 use skep_types::site::{EntryRequest, Issuer, MANAGED, Site, SiteCertificate, SiteOrder, own_answer};
-use skep_types::{ClusterId, Feature, FileId, Time};
+use skep_types::{ClusterId, FileId, Time};
 
 use crate::ca;
-use crate::control::{entry_status, needs_dns_hook, require_managers};
+use crate::control::{entry_status, needs_dns_hook};
 use crate::error::WriteError;
 use crate::shared::Shared;
 use crate::topics::Topic;
@@ -376,20 +376,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     }
 }
 
-/// Checks that each manager supports a request. A leader of an earlier release would ignore unknown settings.
-pub(crate) fn require_support(store: &Store, request: &EntryRequest) -> Result<(), ControlError> {
-    let feature = match request {
-        EntryRequest::Configure { binding: Some(_), .. } => Feature::AccountBinding,
-        EntryRequest::Configure { nodes: Some(_), .. } => Feature::SelectedEntries,
-        EntryRequest::Renew(_) => Feature::Renewals,
-        EntryRequest::Get | EntryRequest::Configure { .. } => Feature::HostNames,
-    };
-    require_managers(store, feature)
-}
-
 /// Answers a request on the leader.
 pub(crate) async fn answer(shared: &Shared, request: EntryRequest) -> Result<ControlResponse, ControlError> {
-    require_support(&shared.store(), &request)?;
     if request != EntryRequest::Get {
         let _turn = shared.certifying.lock().await;
         let change = |store: &Store| settings::change(store, &request, shared.clock.now()).map(|transaction| (transaction, ()));

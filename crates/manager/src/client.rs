@@ -1,12 +1,10 @@
 //! The name of the client for whom this manager carries out a request. It is part of the request's transactions, from which the timeline of the
 //! swarm follows. The name belongs to the asynchronous task, so functions that decide about changes need not pass it on.
 
-use skep_state::Store;
-use skep_types::Feature;
 use skep_types::control::ControlRequest;
 use skep_wire::ControlCall;
 
-use crate::control::{require_managers, writes};
+use crate::control::writes;
 
 /// Max length of a name in characters.
 const MAX_NAME: usize = 100;
@@ -25,10 +23,10 @@ pub(crate) fn name() -> String {
     CLIENT.try_with(Clone::clone).unwrap_or_default()
 }
 
-/// Returns the call for a request. `host` is the manager that has received it. Leaders of earlier releases get the request without the name.
-pub(crate) fn call(store: &Store, request: ControlRequest, client: &str, host: &str) -> ControlCall {
+/// Returns the call for a request. `host` is the manager that has received it.
+pub(crate) fn call(request: ControlRequest, client: &str, host: &str) -> ControlCall {
     let request = Box::new(request);
-    if client.is_empty() || !writes(&request) || require_managers(store, Feature::ClientNames).is_err() {
+    if client.is_empty() || !writes(&request) {
         return ControlCall::Request(request);
     }
     let name = client.chars().filter(|c| !c.is_control()).take(MAX_NAME);

@@ -31,17 +31,16 @@ mod volume;
 
 pub(crate) use backup::{access as backup_access, keeper as backup_keeper};
 pub use cluster::shown;
-pub(crate) use history::{remove as record_removal, require_histories};
+pub(crate) use history::remove as record_removal;
 pub(crate) use hosts::{needs_dns_hook, own_certificates, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;
 pub(crate) use node::removal as node_removal;
 pub(crate) use service::{DecisionError, add as add_service, replace_spec};
-pub(crate) use validate::{reads_of_files, require_managers};
+pub(crate) use validate::reads_of_files;
 
 use std::iter::once;
 
-use skep_state::Store;
 use skep_types::alert::AlertRequest;
 use skep_types::control::{ControlError, ControlRequest, ControlResponse, TaskSelection};
 use skep_types::deploy::DeployRequest;
@@ -49,7 +48,6 @@ use skep_types::moving::MoveRequest;
 use skep_types::page::PageRequest;
 use skep_types::restore::BackupGoal;
 use skep_types::site::EntryRequest;
-use skep_types::{Feature, NetworkId};
 
 use crate::alerts;
 use crate::certificates;
@@ -123,7 +121,9 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::CreateNetwork { spec } => network::create(shared, &spec).await,
         ControlRequest::ListNetworks => Ok(ControlResponse::Networks(store.networks().cloned().collect())),
         ControlRequest::GetNetwork { target } => lookup::network(&store, &target).map(|n| ControlResponse::Networks(vec![n])),
-        ControlRequest::GetNetworkAddresses { network } => Ok(addresses(&store, network)),
+        ControlRequest::GetNetworkAddresses { network } => {
+            Ok(ControlResponse::Addresses(store.used_addresses(network).collect()))
+        }
         ControlRequest::RemoveNetwork { target } => network::remove(shared, &target).await,
         ControlRequest::CreateFile { spec } => file::create(shared, &spec).await,
         ControlRequest::ListFiles { kind } => Ok(file::list(&store, kind)),
@@ -149,31 +149,6 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::Alerts(request) => alerts::answer(shared, request).await,
         ControlRequest::Entry(request) => certificates::answer(shared, request).await,
     }
-}
-
-/// Checks that each manager knows the options of a service. A leader of an earlier release would reject them without the reason.
-pub(crate) fn require_options(store: &Store, request: &ControlRequest) -> Result<(), ControlError> {
-    match request {
-        ControlRequest::CreateService { spec } | ControlRequest::UpdateService { spec, rollback: false, .. } => {
-            validate::require_features(store, spec)?;
-            hosts::require_support(store, spec)
-        }
-        ControlRequest::UseVolume { accept_age: Some(_), .. } => standby::require_support(store),
-        ControlRequest::UseVolume { empty, .. } => volume::require_choice(store, *empty),
-        ControlRequest::UpdateNode { target, spec, .. } => node::require_support(store, target, spec),
-        ControlRequest::MoveVolume(_) => moving::require_support(store),
-        ControlRequest::Backups(request) => restore::require_support(store, request),
-        ControlRequest::GetScaleHistory { .. } => require_managers(store, Feature::ScaleHistory),
-        ControlRequest::Deploy { .. } => require_managers(store, Feature::Deploys),
-        ControlRequest::ChangeJob(..) => require_managers(store, Feature::SwarmHost),
-        ControlRequest::RebalanceService { .. } => rebalance::require_support(store),
-        _ => Ok(()),
-    }
-}
-
-/// Returns the addresses of a network that are in use.
-pub(crate) fn addresses(store: &Store, network: NetworkId) -> ControlResponse {
-    ControlResponse::Addresses(store.used_addresses(network).collect())
 }
 
 /// Whether a request can change the tables.

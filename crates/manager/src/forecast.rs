@@ -3,14 +3,14 @@
 use skep_options::DRAIN;
 use skep_plan::Baseline;
 use skep_state::{Op, Store, Transaction};
+use skep_types::Time;
 use skep_types::control::{Code, ControlError};
 use skep_types::forecast::{ForecastRequest, ServiceChange, TaskForecast};
 use skep_types::object::{Node, NodeState};
 use skep_types::spec::{ServiceMode, ServiceSpec};
-use skep_types::{Feature, Time};
 
 use crate::Manager;
-use crate::control::{add_service, find_node, find_service, node_removal, replace_spec, require_managers};
+use crate::control::{add_service, find_node, find_service, node_removal, replace_spec};
 use crate::error::rpc;
 use crate::images::Images;
 use crate::zones::TimeZones;
@@ -74,7 +74,6 @@ fn operations(store: &Store, zones: &dyn TimeZones, request: &ForecastRequest, n
             let mut node = Node::clone(&*find_node(store, node)?);
             node.spec.availability = *availability;
             if *returns {
-                require_managers(store, Feature::ReturningNodes)?;
                 node.spec.labels.insert(DRAIN.to_owned(), "return".to_owned());
             }
             Ok(vec![Op::PutNode(Box::new(node))])

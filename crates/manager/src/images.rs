@@ -13,16 +13,15 @@ use std::sync::{Arc, Mutex};
 
 use skep_plan::transfers::Fetches;
 use skep_state::Store;
+use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::image::{HeldImage, ImageHolder, ImagePin, MAX_REPORTED};
 use skep_types::object::{Node, NodeState, Service, TaskState};
 use skep_types::reference::{Reference, is_same_image};
 use skep_types::spec::TaskSpec;
 use skep_types::sync::lock;
-use skep_types::{Feature, NodeId};
 use skep_wire::{ControlAnswer, ControlCall, FindImages};
 
-use crate::control::require_managers;
 use crate::dispatch::keep_within;
 use crate::error::rpc;
 use crate::shared::Shared;
@@ -170,10 +169,6 @@ impl Images {
     /// another build.
     pub(crate) fn pin(&self, store: &Store, old: Option<&Service>, task: &mut TaskSpec) {
         let requested = task.image_pin.take();
-        if require_managers(store, Feature::NodeImages).is_err() {
-            // A manager of an earlier release would not pass the image on to the nodes.
-            return;
-        }
         let image = &task.container.image;
         if skep_types::program::is_program(image) {
             return;
@@ -239,10 +234,8 @@ impl Manager {
     /// large image of a registry.
     ///
     /// # Errors
-    /// [`ControlError`] if there is no quorum, or the leader runs an earlier release.
+    /// [`ControlError`] if there is no quorum.
     pub async fn find_images(&self, request: FindImages) -> Result<Vec<ImageHolder>, ControlError> {
-        // A leader of an earlier release could not read the request.
-        require_managers(&self.shared.store(), Feature::NodeImages)?;
         match self.shared.call(ControlCall::FindImages(request)).await? {
             ControlAnswer::Images(found) => Ok(found),
             ControlAnswer::Error(e) => Err(e),

@@ -32,6 +32,7 @@ mod manager;
 mod moving;
 mod objects;
 mod observer;
+mod outdated;
 mod pace;
 mod page_access;
 mod planner;

@@ -14,12 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::{Change, ObjectKey, Op, Store, Transaction};
-use skep_types::object::{DaemonStop, Node, NodeState, Task};
+use skep_types::object::{DaemonStop, Node, NodeState};
 pub(crate) use skep_types::pace::HEARTBEAT;
 use skep_types::pace::Pace;
 use skep_types::spec::ClusterSpec;
 use skep_types::sync::lock;
-use skep_types::volume::on_node;
 use skep_types::{NodeId, Time};
 use tokio::time::Instant;
 
@@ -39,8 +38,6 @@ pub(crate) const SILENCE: Duration = Duration::from_millis(3000);
 const FAILURE: &str = "heartbeat failure";
 /// Time for which the tasks of a node that is down are not replaced, if its daemon has left them running.
 const RESTART: Duration = Duration::from_secs(60);
-/// Object format of the first release that announces its stops.
-const ANNOUNCES: u32 = 12;
 /// Message of a busy node.
 const BUSY: &str = "overloaded: it sends no heartbeats, but its connections are alive; it gets no new tasks until it recovers";
 /// Minimum and maximum time between two checks. While all nodes send messages, checks are only needed to notice that this
@@ -57,22 +54,17 @@ fn silence_limit(period: Duration) -> Duration {
     SILENCE.mul_f64((period.as_secs_f64() / ClusterSpec::default().heartbeat_period.as_secs_f64()).max(1.0))
 }
 
-/// True if the daemon of a silent node is expected to return to its containers. A stop of an earlier release looks like a failure, so it is
-/// assumed to be an upgrade if a replacement could lose files.
-fn is_restarting(store: &Store, node: &Node) -> bool {
-    let has_volumes = |task: &Arc<Task>| {
-        let spec = store.revision(task.service, task.revision).filter(|_| task.is_desired());
-        spec.is_some_and(|spec| on_node(&spec.container).next().is_some())
-    };
-    node.description.stop == Some(DaemonStop::KeepsContainers)
-        || (node.description.form < ANNOUNCES && store.tasks_of_node(node.id).any(has_volumes))
+/// True if the daemon of a silent node is expected to return to its containers. An outdated daemon did not announce its stop, and is
+/// assumed to be stopped for its upgrade.
+fn is_restarting(node: &Node) -> bool {
+    node.description.stop == Some(DaemonStop::KeepsContainers) || node.description.is_outdated()
 }
 
 /// Returns the reason why the tasks of a node that is down are replaced later.
-pub(crate) fn reason_of_delay(store: &Store, node: &Node) -> &'static str {
+pub(crate) fn reason_of_delay(node: &Node) -> &'static str {
     match node.description.stop {
         Some(DaemonStop::KeepsContainers) => "its daemon was stopped while its containers keep running",
-        _ if is_restarting(store, node) => "its daemon may be restarting for an upgrade",
+        _ if is_restarting(node) => "its daemon may be restarting for an upgrade",
         _ => "more than half of the nodes are silent",
     }
 }
@@ -221,7 +213,7 @@ impl<'a> LivenessView<'a> {
             (after != before).then_some((node, after))
         });
         let judged: Vec<_> = judged.take(MAX_CHANGES).collect();
-        let is_paced = |n: &&Arc<Node>| n.replace_at.is_some_and(|at| at > time) && !is_restarting(self.store, n);
+        let is_paced = |n: &&Arc<Node>| n.replace_at.is_some_and(|at| at > time) && !is_restarting(n);
         let delayed: Vec<_> = self.watched().filter(is_paced).collect();
         if judged.is_empty() && delayed.is_empty() {
             return Vec::new();
@@ -239,7 +231,7 @@ impl<'a> LivenessView<'a> {
 
     /// Returns the nodes in their new conditions.
     fn apply(&self, judged: &[(&Arc<Node>, Condition)], time: Time, is_mass_failure: bool) -> Vec<Node> {
-        let lost = || self.watched().filter(|n| Self::condition(n) == Some(Condition::Down) && !is_restarting(self.store, n));
+        let lost = || self.watched().filter(|n| Self::condition(n) == Some(Condition::Down) && !is_restarting(n));
         let (mut down, mut last) = (lost().count(), lost().map(|n| n.replace_at.unwrap_or(n.state_since)).max());
         let mut changed = Vec::with_capacity(judged.len());
         for (node, after) in judged {
@@ -253,7 +245,7 @@ impl<'a> LivenessView<'a> {
             (new.state, new.message) = (state, message.into());
             // A node without tasks does not delay others.
             if *after == Condition::Down && self.store.tasks_of_node(node.id).any(|task| task.is_desired()) {
-                if is_restarting(self.store, node) {
+                if is_restarting(node) {
                     new.replace_at = Some(time.after(RESTART));
                 } else {
                     down += 1;
@@ -276,14 +268,14 @@ impl<'a> LivenessView<'a> {
 }
 
 /// Records changes in the log of this process.
-fn log(store: &Store, changed: &[Node]) {
+fn log(changed: &[Node]) {
     for node in changed {
         let (id, hostname) = (node.id, &node.description.hostname);
         match node.state {
             NodeState::Down => match node.replace_at {
                 Some(at) => tracing::warn!(
                     node = %id, hostname, at = at.rfc3339(),
-                    "node is down: {FAILURE}; its tasks are replaced later, because {}", reason_of_delay(store, node)
+                    "node is down: {FAILURE}; its tasks are replaced later, because {}", reason_of_delay(node)
                 ),
                 None => tracing::info!(node = %id, hostname, "node is down: {FAILURE}"),
             },
@@ -338,7 +330,7 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
             continue;
         }
         match write(shared, &checks, now).await {
-            Ok(changed) => log(&store, &changed),
+            Ok(changed) => log(&changed),
             Err(e) => tracing::warn!(error = %e, "liveness: write failed"),
         }
         // A slow write does not make the next check late.

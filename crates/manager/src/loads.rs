@@ -7,14 +7,12 @@ use std::time::Duration;
 
 use skep_plan::Dirty;
 use skep_state::{ServiceTag, Store};
-use skep_types::control::ControlError;
 use skep_types::load::{LoadReadings, LoadReport, MAX_REPORTED, SourceReading, TaskLoad};
 use skep_types::object::TaskState;
 use skep_types::spec::Protocol;
 use skep_types::sync::lock;
-use skep_types::{Feature, NodeId, ServiceId, TaskId, Time};
+use skep_types::{NodeId, ServiceId, TaskId, Time};
 
-use crate::control::require_managers;
 use crate::shared::Shared;
 
 /// Max readings that wait for the leader. This is what it accepts within the ten seconds after which agents send new ones. Older
@@ -47,11 +45,6 @@ pub(crate) struct Loads {
     /// Services without tasks for which requests wait, for the leader.
     waiting_services: Mutex<BTreeSet<ServiceId>>,
     leader: Mutex<LeaderReadings>,
-}
-
-/// Checks that each manager keeps the load of tasks.
-pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::Loads)
 }
 
 /// True if a task may use resources.

@@ -35,7 +35,7 @@ use crate::topics::Topic;
 use crate::zones::TimeZones;
 use crate::{
     AlertSender, CertificateAuthority, ManagerError, Observer, SecretDrivers, ca, leader, logs, reachability, reads, statuses,
-    tokens, tunnel,
+    tunnel,
 };
 
 /// Everything that a manager needs to start.
@@ -348,40 +348,13 @@ impl Manager {
     /// See [`Manager::call`].
     #[boxed]
     pub async fn call_for(&self, client: &str, request: ControlRequest) -> Result<ControlResponse, ControlError> {
-        if matches!(request, ControlRequest::CreateJoinToken { .. }) {
-            // A leader of an earlier release could not read the request.
-            let store = reads::current_store(&self.shared).await?;
-            tokens::require_support(&store)?;
-        }
-        if let ControlRequest::PageAccess(request) = &request {
-            let store = reads::current_store(&self.shared).await?;
-            crate::page_access::require_support(&store, request)?;
-        }
-        if let ControlRequest::GetNetworkAddresses { network } = &request {
-            // Each manager has the tables, and a leader of an earlier release could not read the request.
-            let store = reads::current_store(&self.shared).await?;
-            return Ok(crate::control::addresses(&store, *network));
-        }
-        if matches!(request, ControlRequest::GetStackHistory { .. }) {
-            crate::control::require_histories(&self.shared.store())?;
-        }
-        if matches!(request, ControlRequest::GetLoads | ControlRequest::TryScale { .. }) {
-            // A leader of an earlier release could not read the request.
-            crate::loads::require_support(&self.shared.store())?;
-        }
-        if matches!(request, ControlRequest::Alerts(_)) {
-            crate::alerts::require_support(&self.shared.store())?;
-        }
-        if let ControlRequest::Entry(request) = &request {
-            crate::certificates::require_support(&self.shared.store(), request)?;
-        }
-        crate::control::require_options(&self.shared.store(), &request)?;
-        if let Some(response) = reads::answer(&self.shared, &request).await? {
+        let explain = |error| crate::outdated::explain(&self.shared.store(), self.shared.config.node, error);
+        if let Some(response) = reads::answer(&self.shared, &request).await.map_err(explain)? {
             return Ok(response);
         }
-        let call = crate::client::call(&self.shared.store(), request, client, &self.shared.hostname());
-        match self.shared.call(call).await? {
-            ControlAnswer::Response(r) => Ok(crate::control::lists::with_node_tasks(&self.shared, *r)),
+        let call = crate::client::call(request, client, &self.shared.hostname());
+        match self.shared.call(call).await.map_err(explain)? {
+            ControlAnswer::Response(r) => Ok(*r),
             ControlAnswer::Error(e) => Err(e),
             _ => Err(rpc(Code::Internal, "unexpected answer from the leader")),
         }

@@ -3,21 +3,15 @@
 use std::sync::Arc;
 
 use skep_state::Store;
-use skep_types::Feature;
-use skep_types::object::NodeDescription;
 use skep_types::pace::{HEARTBEAT, Pace};
 use skep_types::session::{ManagerMessage, SessionAdvice};
 use tokio::time::Instant;
 
-use crate::control::require_managers;
 use crate::shared::Shared;
 
-/// Returns the pace of a swarm. A manager of an earlier release may become the leader, and would take slower nodes for dead.
+/// Returns the pace of a swarm.
 pub(crate) fn of(store: &Store) -> Pace {
-    match require_managers(store, Feature::LargeSwarms) {
-        Ok(()) => Pace::for_nodes(store.node_counts().1),
-        Err(_) => Pace::FASTEST,
-    }
+    Pace::for_nodes(store.node_counts().1)
 }
 
 impl Shared {
@@ -41,21 +35,18 @@ impl Shared {
 pub(crate) struct Heartbeats {
     /// The pace that the agent has received.
     pub(crate) pace: Pace,
-    /// Agents of earlier releases keep the fastest pace.
-    supports_advice: bool,
     sent: Option<Arc<SessionAdvice>>,
 }
 
 impl Heartbeats {
-    pub(crate) fn new(shared: &Shared, node: &NodeDescription) -> Self {
-        let supports_advice = node.supports(Feature::LargeSwarms);
-        Self { pace: if supports_advice { shared.pace() } else { Pace::FASTEST }, supports_advice, sent: None }
+    pub(crate) fn new(shared: &Shared) -> Self {
+        Self { pace: shared.pace(), sent: None }
     }
 
     /// Returns the advice if the agent does not have it yet.
     pub(crate) fn advice(&mut self, shared: &Shared) -> Option<ManagerMessage> {
         let advice = shared.advice.borrow();
-        if !self.supports_advice || self.sent.as_ref() == Some(&*advice) {
+        if self.sent.as_ref() == Some(&*advice) {
             return None;
         }
         self.pace = advice.pace;

@@ -1,27 +1,18 @@
 //! Access of a team to the web page. Links and sessions are part of the cluster object, so all managers accept them.
 
 use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::Time;
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Cluster;
 use skep_types::page::{MAX_LIFETIME, PageAccess, PageRequest, PageRole, PageSession};
-use skep_types::{Feature, Time};
 
-use crate::control::{DecisionError, require_managers};
+use crate::control::DecisionError;
 use crate::error::rpc;
 use crate::shared::Shared;
 use crate::tokens::same;
 
 /// Max links and sessions. They are part of the cluster object, which is written whenever a link is opened.
 const MAX_ACCESS: usize = 200;
-
-/// Checks that each manager supports the request. A manager without support would reject links to the web page as soon as it
-/// leads, or let them outlive the session in which they were created.
-pub(crate) fn require_support(store: &Store, request: &PageRequest) -> Result<(), ControlError> {
-    match request {
-        PageRequest::CreateLink { creator, .. } if !creator.is_empty() => require_managers(store, Feature::LinksFromPage),
-        _ => require_managers(store, Feature::PageLinks),
-    }
-}
 
 /// Removes an access, and all links and sessions that were created in it, directly or indirectly.
 fn remove_with_created(all: &mut Vec<PageAccess>, id: &str) {
@@ -98,7 +89,6 @@ fn apply(
 pub(crate) async fn answer(shared: &Shared, request: PageRequest) -> Result<ControlResponse, ControlError> {
     let random = shared.clock.random();
     let decision = shared.decide(|store| -> Result<_, DecisionError> {
-        require_support(store, &request)?;
         let c = store.cluster().ok_or_else(|| rpc(Code::Internal, "the swarm is not set up yet"))?;
         let now = shared.clock.now();
         let mut new = Cluster::clone(c);

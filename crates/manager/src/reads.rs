@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::Feature;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_wire::{ControlAnswer, ControlCall};
 use tokio::time::timeout;
 
-use crate::control::{self, lists, require_managers};
+use crate::control::{self, lists};
 use crate::error::rpc;
 use crate::shared::{CALL_TIMEOUT, Shared};
 
@@ -26,6 +25,7 @@ fn is_local(shared: &Shared, request: &ControlRequest) -> bool {
         | ControlRequest::CountTasks
         | ControlRequest::SelectTasks(_)
         | ControlRequest::ListNetworks
+        | ControlRequest::GetNetworkAddresses { .. }
         | ControlRequest::ListFiles { .. } => true,
         ControlRequest::GetCluster
         | ControlRequest::GetService { .. }
@@ -37,23 +37,14 @@ fn is_local(shared: &Shared, request: &ControlRequest) -> bool {
     }
 }
 
-/// True if a manager may run an earlier release. The tables of a new manager are still empty.
-fn may_be_mixed(store: &Store) -> bool {
-    store.cluster().is_none() || require_managers(store, Feature::LargeSwarms).is_err()
-}
-
 /// Answers a read. Returns `None` if the request must be passed to the leader.
 pub(crate) async fn answer(shared: &Shared, request: &ControlRequest) -> Result<Option<ControlResponse>, ControlError> {
     if !is_local(shared, request) {
         return Ok(None);
     }
     let patience = shared.pace().stretch(CATCH_UP);
-    let is_mixed = may_be_mixed(&shared.store());
-    if is_mixed && matches!(request, ControlRequest::SelectTasks(_) | ControlRequest::CountTasks) {
-        // A leader of an earlier release could not read these requests.
-        return from_tables(shared, request, CALL_TIMEOUT).await?.ok_or_else(|| behind("list tasks")).map(Some);
-    }
-    if is_mixed || shared.is_leading() || shared.disk_trouble().is_some() {
+    // The tables of a new manager are still empty.
+    if shared.store().cluster().is_none() || shared.is_leading() || shared.disk_trouble().is_some() {
         return Ok(None);
     }
     if !matches!(request, ControlRequest::ListNodes) {

@@ -99,7 +99,7 @@ async fn deliver_group(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) ->
 
 /// Writes reports to the tables, on the leader.
 pub(crate) async fn write(shared: &Shared, reports: Vec<(NodeId, StatusReport)>) -> Result<(), ControlError> {
-    // A manager of the previous release has not limited them.
+    // Each group fits into one transaction.
     for chunk in status_groups(reports, shared.clock.now()).into_iter().filter(|group| !group.is_empty()) {
         let created = starting(&shared.store(), chunk.iter().map(|(_, report)| report));
         let ops = chunk.into_iter().map(|(node, report)| Op::Status { node, report }).collect();

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use skep_pki::{JoinToken, token_digest};
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{ObjectKey, Op, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Cluster;
 use skep_types::spec::Role;
 use skep_types::token::{DEFAULT_LIFETIME, LimitedToken};
-use skep_types::{Feature, Secret, Time};
+use skep_types::{Secret, Time};
 
-use crate::control::{DecisionError, require_managers};
+use crate::control::DecisionError;
 use crate::error::{invalid, rpc};
 use crate::shared::Shared;
 
@@ -117,11 +117,6 @@ fn add(c: &Cluster, token: LimitedToken, now: Time) -> Result<Cluster, ControlEr
     Ok(new)
 }
 
-/// Checks that each manager supports tokens with limits. Any other manager would reject them as soon as it leads.
-pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::LimitedTokens)
-}
-
 /// Creates a join token that expires after `lifetime`, and with which at most `uses` nodes can join.
 pub(crate) async fn create(
     shared: &Shared,
@@ -134,7 +129,6 @@ pub(crate) async fn create(
     }
     let secret = shared.clock.random();
     let decision = shared.decide(|store| -> Result<_, DecisionError> {
-        require_support(store)?;
         let c = store.cluster().ok_or_else(|| rpc(Code::Internal, "the swarm is not set up yet"))?;
         let now = shared.clock.now();
         let text = JoinToken::new(&c.root_ca_cert, secret).map_err(|e| rpc(Code::Internal, e))?.to_string();
@@ -152,9 +146,6 @@ mod tests {
     use super::*;
     use crate::rotation::tests::cluster;
     use proptest::prelude::*;
-    use skep_types::NodeId;
-    use skep_types::object::Node;
-    use skep_types::spec::Availability;
 
     const SECOND: i64 = 1_000_000_000;
 
@@ -185,7 +176,6 @@ mod tests {
         assert_eq!(join(&mut c, "once", Time(10)), refused("has expired"));
         assert_eq!(join(&mut c, "many", Time(19)), Ok(Role::Worker));
         assert_eq!(join(&mut c, "manager", Time(99)), Ok(Role::Manager));
-        // A leader of an earlier release replaces only the permanent token.
         c.worker_token = "new".into();
         assert_eq!(join(&mut c, "many", Time(3)), refused("was revoked when the join tokens of the swarm were replaced"));
         assert!(join(&mut c, "worker", Time(3)).unwrap_err().ends_with("A valid join token is necessary to join this cluster"));
@@ -205,26 +195,6 @@ mod tests {
         let refused = add(&c, more.clone(), Time(1)).unwrap_err().message;
         assert!(refused.contains("already 100 join tokens") && refused.contains("--rotate worker"), "{refused}");
         assert_eq!(add(&c, more, Time(2000).after(REMEMBERED)).unwrap().limited_tokens.len(), 1);
-    }
-
-    #[test]
-    fn old_managers_are_named() {
-        let mut store = Store::default();
-        let node = |id, role, form| {
-            let mut node = Node::new(NodeId(id), role, Availability::Active);
-            node.description.hostname = format!("host{id}");
-            node.description.engine_version = "0.1.0".into();
-            node.description.form = form;
-            Op::PutNode(Box::new(node))
-        };
-        let nodes = vec![node(1, Role::Manager, 5), node(2, Role::Worker, 4)];
-        store.apply(1, &Transaction::new(Time(1), vec![], nodes)).unwrap();
-        assert_eq!(require_support(&store), Ok(()));
-        let nodes = vec![node(3, Role::Manager, 4), node(4, Role::Manager, 0)];
-        store.apply(2, &Transaction::new(Time(1), vec![], nodes)).unwrap();
-        let refused = require_support(&store).unwrap_err().message;
-        assert!(refused.contains("host3 (") && refused.contains("host4 ("), "{refused}");
-        assert!(!refused.contains("host1") && !refused.contains("host2"), "{refused}");
     }
 
     #[derive(Debug, Clone)]

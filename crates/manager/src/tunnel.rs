@@ -79,8 +79,7 @@ pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStr
         network: false,
         containers: false,
     };
-    let timeout_text =
-        || format!("node {node} did not open a tunnel to task {}: it may be busy, or run an older release of Skep", task.id);
+    let timeout_text = || format!("node {node} did not open a tunnel to task {}: it may be busy", task.id);
     open_stream(shared, node, request, timeout_text).await.map_err(|why| rpc(Code::Unavailable, why))
 }
 

@@ -141,8 +141,6 @@ fn explain(addr: Ipv4Addr, error: WireError) -> ControlError {
             tracing::debug!(%addr, cause, "images: no connection to a node");
             unavailable(format!("TCP port {PORT} of {addr} is not reachable"))
         }
-        // Nodes of earlier releases do not know the call, and answer without a text.
-        WireError::Failed { message, .. } if message.is_empty() => unavailable("it runs a release that cannot send images"),
         WireError::Denied { message, .. } | WireError::Failed { message, .. } => unavailable(message),
         other => unavailable(other.to_string()),
     }

@@ -9,9 +9,9 @@ mod fields;
 use std::hash::Hasher;
 use std::time::Duration;
 
+use skep_types::Time;
 use skep_types::digest::Fnv;
 use skep_types::schedule::OffsetChange;
-use skep_types::{Feature, Time};
 use skep_units::cron::{self, MIN_INTERVAL};
 use skep_units::duration;
 
@@ -159,12 +159,6 @@ impl Calendar {
         };
         periods.iter().filter(|p| p.end > now + 1).find_map(first).map(time)
     }
-}
-
-/// Returns what managers need for an expression, if not all that support schedules can read it.
-#[must_use]
-pub fn required_feature(text: &str) -> Option<Feature> {
-    fields::has_later_syntax(text).then_some(Feature::CronForms)
 }
 
 /// Returns a number that depends only on a name and a purpose.

@@ -19,9 +19,8 @@ pub mod volume;
 
 use std::borrow::Cow;
 
-use skep_types::Feature;
 use skep_types::hosts::HostOptions;
-use skep_types::spec::{Labels, ServiceSpec};
+use skep_types::spec::ServiceSpec;
 
 use self::backup::Backup;
 pub use self::labels::*;
@@ -125,39 +124,10 @@ impl ServiceOptions {
     }
 }
 
-/// Returns what all managers must support for the labels of a service, each with its name for errors. `old` are the labels before an update.
-#[must_use]
-pub fn features(labels: &Labels, old: Option<&Labels>) -> Vec<(Feature, String)> {
-    let mut all = Vec::new();
-    for label in [SCHEDULE, backup::BACKUP] {
-        if let Some(times) = labels.get(label) {
-            all.extend(calendar::required_feature(times).map(|feature| (feature, format!("the times {times:?} in {label}"))));
-        }
-    }
-    let groups = [
-        (SCHEDULE, Feature::Schedules),
-        (backup::BACKUP, Feature::Backups),
-        (VOLUME_WAIT, Feature::VolumeWait),
-        (VOLUME_SHARED, Feature::SharedVolumes),
-        (GROUP, Feature::Groups),
-        (VOLUME_BEFORE, Feature::VolumeCommand),
-        (REBALANCE, Feature::Rebalancing),
-        (SCALE, Feature::Autoscaling),
-        (standby::COPIES, Feature::Standbys),
-        (EXPIRES, Feature::Previews),
-        (USERNS, Feature::UserNamespaces),
-        (STOP_LAST, Feature::BusyTasks),
-    ];
-    let used = groups.into_iter().filter(|(start, _)| labels.keys().any(|key| key.starts_with(start)));
-    all.extend(used.map(|(_, feature)| (feature, feature.name().to_owned())));
-    // A value that the service already has must not prevent other changes.
-    let new = spelling::unusual(labels).filter(|(key, text)| old.and_then(|old| old.get(*key)) != Some(text));
-    all.extend(new.map(|(key, text)| (Feature::Spellings, format!("{key}={text} instead of {}", spelling::of(key, text)))));
-    all
-}
-
 #[cfg(test)]
 mod tests {
+    use skep_types::spec::Labels;
+
     use super::*;
 
     fn labels(pairs: &[(&str, &str)]) -> Labels {
@@ -182,13 +152,5 @@ mod tests {
         assert_eq!((options.hosts()[0].names[0].host.as_str(), options.scale()), ("a.test", None));
         let named: Vec<_> = options.errors().filter_map(|error| error.split(':').next()).collect();
         assert_eq!(named, ["label skep.scale.max=many", "label skep.update.deadline=soon"]);
-    }
-
-    #[test]
-    fn new_spellings_need_managers_that_read_them() {
-        let typed = labels(&[(REBALANCE, "yes"), (standby::COPIES, "2"), (EXPIRES, "2026-12-23T21:00:00Z")]);
-        let needed = |old| features(&typed, old).into_iter().map(|(feature, _)| feature).collect::<Vec<_>>();
-        assert_eq!(needed(None), [Feature::Rebalancing, Feature::Standbys, Feature::Previews, Feature::Spellings]);
-        assert_eq!(needed(Some(&typed)), [Feature::Rebalancing, Feature::Standbys, Feature::Previews]);
     }
 }

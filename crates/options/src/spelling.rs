@@ -30,7 +30,7 @@ pub(crate) fn of<'a>(key: &str, text: &'a str) -> Cow<'a, str> {
 }
 
 /// Returns the labels that have another spelling than the usual one.
-pub(crate) fn unusual(labels: &Labels) -> impl Iterator<Item = (&String, &String)> {
+fn unusual(labels: &Labels) -> impl Iterator<Item = (&String, &String)> {
     labels.iter().filter(|(key, text)| matches!(of(key, text), Cow::Owned(_)))
 }
 

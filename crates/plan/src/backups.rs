@@ -27,7 +27,7 @@ use skep_types::object::{NodeState, Service, Task};
 use skep_types::schedule::OffsetChange;
 use skep_types::spec::{Labels, ServiceMode};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
-use skep_types::{Feature, MoveId, ServiceId, Time};
+use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, volume};
@@ -243,8 +243,7 @@ fn begin(
         is_free.then_some(((item.failures, item.due), name, source, node))
     };
     let Some((_, name, source, node)) = state.items.iter().filter_map(can_begin).min_by_key(|ready| ready.0) else { return };
-    let knows_groups = node.description.supports(Feature::Restores);
-    let together: Vec<String> = source.group.iter().filter(|other| knows_groups && *other != name).cloned().collect();
+    let together: Vec<String> = source.group.iter().filter(|other| *other != name).cloned().collect();
     for (name, source) in together.iter().chain([name]).filter_map(|name| sources.get_key_value(name)) {
         state.items.entry(name.clone()).or_default().unchanged = idle_generation(store, service, name, source);
     }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 
 use skep_state::Store;
+use skep_types::NodeId;
 use skep_types::digest::{Fnv, mix};
 use skep_types::image::ImagePin;
 use skep_types::object::{Node, NodeState};
 use skep_types::reference::Reference;
 use skep_types::spec::Role;
-use skep_types::{Feature, NodeId};
 
 /// Number of copies of each image, besides those of the nodes that run it.
 pub const COPIES: usize = 2;
@@ -27,8 +27,7 @@ fn score(node: NodeId, image: &str) -> u64 {
 /// Returns the managers that keep a copy of an image.
 #[must_use]
 pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
-    let may_keep =
-        |n: &Node| n.role == Role::Manager && n.state == NodeState::Ready && n.description.supports(Feature::NodeImages);
+    let may_keep = |n: &Node| n.role == Role::Manager && n.state == NodeState::Ready;
     let mut all: Vec<NodeId> = store.managers().filter(|n| may_keep(n)).map(|n| n.id).collect();
     all.sort_by_key(|id| (std::cmp::Reverse(score(*id, image)), *id));
     all.truncate(COPIES);
@@ -79,7 +78,7 @@ mod tests {
     fn tables(services: u128) -> Store {
         let node = |id| {
             let mut node = Node::new(NodeId(id), if id < 6 { Role::Manager } else { Role::Worker }, Availability::Active);
-            (node.state, node.description.form) = (NodeState::Ready, Feature::NodeImages.since());
+            node.state = NodeState::Ready;
             Op::PutNode(Box::new(node))
         };
         let service = |id: u128| {

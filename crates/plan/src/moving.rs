@@ -23,7 +23,7 @@ use skep_types::spec::ServiceSpec;
 use skep_types::stamp::{ClaimedFiles, VolumeClaim};
 use skep_types::volume::on_node;
 use skep_types::volume_record::{Remedy, VolumeRecord, slot_name};
-use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
+use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
 use crate::volume::{self, Ties, is_held};
@@ -141,8 +141,7 @@ fn replaced(store: &Store, service: &Service, state: &VolumeMove, record: &Volum
 pub(crate) fn installed(store: &Store, record: &VolumeRecord, id: MoveId, node: NodeId, now: Time) -> VolumeRecord {
     let reported = || Some(store.node(record.holder)?.volume(&record.claim.name)?.files?.stamp.origin);
     let origin = record.claim.files.origin().or_else(reported).unwrap_or_default();
-    let knows_stamps = store.node(node).is_some_and(|node| node.description.supports(Feature::VolumeRecords));
-    record.next(node, if knows_stamps { ClaimedFiles::Installed { id, origin } } else { ClaimedFiles::Any }, now)
+    record.next(node, ClaimedFiles::Installed { id, origin }, now)
 }
 
 /// Returns the moves whose step fits, with their services.
@@ -393,8 +392,7 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
         }
     };
     let mut reads = vec![(ObjectKey::Service(service.id), service.meta.version)];
-    let returns_to_volumes = service.returns_to_volumes || step == MoveStep::Stopping;
-    let mut service = Service { volume_move: Some(Box::new(next)), returns_to_volumes, ..service.clone() };
+    let mut service = Service { volume_move: Some(Box::new(next)), ..service.clone() };
     let mut ops = Vec::new();
     let pins = match step {
         _ if !state.repin || step == state.step => None,

@@ -15,7 +15,7 @@ use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, Vol
 use skep_types::spec::Availability;
 use skep_types::standby::{CopyAge, Failover, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::volume_record::VolumeRecord;
-use skep_types::{Feature, MoveId, NodeId, Time, backup};
+use skep_types::{MoveId, NodeId, Time, backup};
 
 use crate::constraint::admits;
 use crate::moving::{desired_task, image_order, in_progress, installed, name, slot_volumes};
@@ -90,14 +90,13 @@ fn has_lost_files(store: &Store, standby: &Standby) -> bool {
     records(store, standby).any(|record| volume::is_missing(store, record))
 }
 
-/// True if the tasks must leave a primary that is ready, and the standby can detect that it has all changes.
+/// True if the tasks must leave a primary that is ready.
 fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let Some(node) = store.node(standby.node) else { return false };
     let ties = volume::tied(store, standby.volumes.iter().cloned());
     let is_drained = primary.spec.availability == Availability::Drain && !is_returning(primary);
     let is_excluded = |user: &User| user.excludes(primary).is_some() && user.tasks(store).any(|task| task.node.is_none());
-    primary.description.form.min(node.description.form) >= Feature::VolumeRecords.since()
-        && (is_drained || (ties.fit(node) && ties.users.iter().any(is_excluded)))
+    is_drained || (ties.fit(node) && ties.users.iter().any(is_excluded))
 }
 
 /// Returns the state of a standby's primary.
@@ -129,7 +128,7 @@ pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
 /// True if a node could run the next task of a service now.
 #[must_use]
 pub fn could_run(store: &Store, service: &Service, node: &Node) -> bool {
-    node.accepts_tasks() && node.description.supports(Feature::Standbys) && can_run(store, service, node)
+    node.accepts_tasks() && can_run(store, service, node)
 }
 
 /// True if the slot of a standby needs a node, and could run on the one with the copy.
@@ -241,10 +240,7 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
     let runs =
         |task: &&Arc<Task>| task.status.state == TaskState::Running && is_current(task) && !volume::is_displaced(store, task);
     let task = desired_task(store, service, slot).filter(runs)?;
-    let primary = store
-        .node(task.node?)
-        .filter(|node| node.state == NodeState::Ready && node.description.supports(Feature::Standbys))?
-        .id;
+    let primary = store.node(task.node?).filter(|node| node.state == NodeState::Ready)?.id;
     if shared(store, service, slot).is_some() {
         return None;
     }

@@ -8,6 +8,7 @@
 //! destroy their files in that case.
 
 mod locate;
+mod migrations;
 mod records;
 mod ties;
 
@@ -27,8 +28,9 @@ use crate::draft::Draft;
 use crate::moving;
 pub(crate) use locate::{Location, has_intact, has_unrelated_files, locate};
 pub use locate::{has_files, is_disputed, is_missing};
+pub(crate) use migrations::adopt_stopped;
 pub use records::record_at;
-pub(crate) use records::{adopt, adopt_stopped, claim, follow_reports, forget_left, is_displaced, record_found};
+pub(crate) use records::{adopt, claim, follow_reports, forget_left, is_displaced, record_found};
 pub use ties::{Ties, User, names, tied, users};
 pub(crate) use ties::{is_held, names_of, wait};
 

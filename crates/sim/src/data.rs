@@ -33,8 +33,6 @@ const DATABASE: &str = "db";
 const VOLUMES: [&str; 2] = ["tables", "wal"];
 /// Interval between two rows of a container, and between two heartbeats of a primary.
 const TICK: Duration = skep_task::lease::HEARTBEAT;
-/// Label of a service that the tables store as an earlier release did; see `check::entries`.
-pub(crate) const EARLIER_RELEASE: &str = "sim.earlier-release";
 
 /// The result of a sequence.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +57,17 @@ struct Scene {
 impl Scene {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
         lock(&self.ledger)
+    }
+
+    /// Upgrades all hosts together, and gives them time to report their volumes.
+    async fn upgrade(&self) {
+        for host in &self.world.hosts {
+            host.executor.with_disk(|disk| {
+                disk.is_earlier_release = false;
+                disk.announce();
+            });
+        }
+        tokio::time::sleep(Duration::from_secs(5)).await;
     }
 
     /// Lets the containers write and the daemons work on their standbys, until the simulation ends.
@@ -104,6 +113,9 @@ pub fn run(seed: u64, setup: Setup, steps: &[Step]) -> Outcome {
         };
         check.check(Invariant::Convergence, formed.await);
         user.settle(Then::Wait).await;
+        if setup.database == Database::OfEarlierRelease {
+            scene.upgrade().await;
+        }
         let mut begun = 0;
         for Step { action, then, .. } in steps.iter().take_while(|_| check.violation().is_none()) {
             begun += 1;

@@ -88,7 +88,7 @@ pub(crate) struct Disk {
     pub(crate) reports: watch::Sender<Option<NodeVolumes>>,
     /// Number of the last empty directory. Each host has its own range.
     births: u64,
-    /// The daemon knows no stamps. The next one does.
+    /// The daemon creates volumes without stamps, as version 0.1.0 did.
     pub(crate) is_earlier_release: bool,
 }
 
@@ -116,7 +116,7 @@ impl Disk {
 
     /// Forgets the work of a daemon that has ended.
     pub(crate) fn end_daemon(&mut self) {
-        (self.memory, self.is_earlier_release) = (Memory::default(), false);
+        self.memory = Memory::default();
     }
 
     /// Loses everything, as with a new disk.

@@ -237,10 +237,7 @@ impl Executor for SimExecutor {
             nano_cpus: NANO_CPUS,
             memory: MEMORY,
             engine_version: "sim".into(),
-            form: match self.with_disk(|disk| disk.is_earlier_release) {
-                true => skep_types::Feature::VolumeRecords.since() - 1,
-                false => skep_types::object::OBJECT_FORMAT,
-            },
+            form: skep_types::object::OBJECT_FORMAT,
             volumes: self.with_disk(|disk| disk.report()),
             has_full_disk: self.lock().has_full_disk,
             has_standbys: self.with_disk(|disk| disk.has_standbys()),

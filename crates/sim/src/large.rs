@@ -1,5 +1,5 @@
-//! A swarm with observers and with enough nodes for a slower pace. It loses an observer, its leader and a worker, and then a manager
-//! returns to an earlier release. No host that runs may ever be down.
+//! A swarm with observers and with enough nodes for a slower pace. It loses an observer, its leader and a worker. No host that runs may
+//! ever be down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,6 @@ use crate::world::World;
 
 const SIZE: Size = Size { managers: 3, hosts: 10, seconds: 0, spread: 1, only_load: false };
 const OBSERVERS: [usize; 2] = [3, 4];
-/// This worker runs an earlier release.
-const OLD_WORKER: usize = 8;
 const WORKER: usize = 9;
 /// Nodes that have left. They count for the pace, and cost no time.
 const FORMER_NODES: usize = 250;
@@ -68,10 +66,9 @@ async fn settle(world: &World, lost: Option<usize>) -> Result<Option<Duration>, 
 }
 
 /// Turns a host off and on again. Returns the time until it was down.
-async fn lose(world: &Arc<World>, host: usize, returns_earlier_release: bool) -> Result<Duration, String> {
+async fn lose(world: &Arc<World>, host: usize) -> Result<Duration, String> {
     apply_event(world, &Event::PowerOff(host));
     let took = settle(world, Some(host)).await?.ok_or_else(|| format!("host {host} is never down"))?;
-    world.hosts[host].executor.with_disk(|disk| disk.is_earlier_release = returns_earlier_release);
     apply_event(world, &Event::Start(host));
     settle(world, Some(host)).await?;
     Ok(took)
@@ -80,8 +77,8 @@ async fn lose(world: &Arc<World>, host: usize, returns_earlier_release: bool) ->
 /// Checks that the voters have almost no sessions, and that an observer lists the same nodes as the leader.
 async fn check_observers(world: &World) -> Result<(), String> {
     let sessions: usize = world.hosts[..SIZE.managers].iter().filter_map(|host| Some(host.manager()?.sessions())).sum();
-    // Their own agents, and the one that gets no advice.
-    if sessions > SIZE.managers + 1 {
+    // Their own agents.
+    if sessions > SIZE.managers {
         return Err(format!("the voters have {sessions} sessions"));
     }
     let rows = |response| match response {
@@ -96,39 +93,30 @@ async fn check_observers(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-async fn simulation(world: &Arc<World>) -> Result<[Duration; 2], String> {
-    world.hosts[OLD_WORKER].executor.with_disk(|disk| disk.is_earlier_release = true);
+async fn simulation(world: &Arc<World>) -> Result<Duration, String> {
     form(world, SIZE).await?;
     for _ in 0..FORMER_NODES {
         add_former_node(world).await.ok_or("a node cannot join")?;
-    }
-    if make_observer(world, OLD_WORKER).await.is_ok() {
-        return Err("a node of an earlier release has become an observer".into());
     }
     for host in OBSERVERS {
         make_observer(world, host).await?;
     }
     settle(world, None).await?;
     check_observers(world).await?;
-    lose(world, OBSERVERS[0], false).await?;
+    lose(world, OBSERVERS[0]).await?;
     let leader = world.leading_host();
-    lose(world, leader.ok_or("there is no leader")?, false).await?;
-    let slow = lose(world, WORKER, false).await?;
-    lose(world, 1, true).await?;
-    if make_observer(world, WORKER).await.is_ok() {
-        return Err("a node has become an observer beside a manager of an earlier release".into());
-    }
-    Ok([slow, lose(world, WORKER, false).await?])
+    lose(world, leader.ok_or("there is no leader")?).await?;
+    lose(world, WORKER).await
 }
 
-/// Returns the time until a worker without power is down: at the slower pace, and beside a manager of an earlier release.
+/// Returns the time until a worker without power is down.
 ///
 /// # Errors
 /// A description of the step that failed.
 ///
 /// # Panics
 /// If the runtime cannot be created.
-pub fn large_swarm_with_observers(seed: u64) -> Result<[Duration; 2], String> {
+pub fn large_swarm_with_observers(seed: u64) -> Result<Duration, String> {
     simulated(seed, async {
         let world = World::new(seed, SIZE, Instant::now());
         let result = simulation(&world).await;

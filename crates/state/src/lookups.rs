@@ -27,8 +27,6 @@ pub enum NodeTag {
     Label(String, String),
     /// Its key for encrypted networks.
     Key(PublicKey),
-    /// The object format of its release. A node that is still joining has none.
-    Format(u32),
     /// It has to renew its certificate.
     Renewing,
     /// Its availability is `drain`.
@@ -47,7 +45,6 @@ impl NodeTag {
             Some(Self::Name(host.hostname.to_lowercase())),
             node.spec.name.as_ref().map(|name| Self::Name(name.to_lowercase())),
             host.wireguard.map(Self::Key),
-            (!host.engine_version.is_empty()).then_some(Self::Format(host.form)),
             node.renew.then_some(Self::Renewing),
             (node.spec.availability == Availability::Drain).then_some(Self::Drained),
             host.has_standbys.then_some(Self::Standbys),
@@ -148,12 +145,6 @@ impl Store {
     /// The nodes with [`NodeTag::Manager`].
     pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes_with(NodeTag::Manager)
-    }
-
-    /// The nodes whose release has an earlier object format, oldest first.
-    pub fn nodes_before(&self, format: u32) -> impl Iterator<Item = &Arc<Node>> {
-        let range = (NodeTag::Format(0), NodeId(0))..(NodeTag::Format(format), NodeId(0));
-        self.index.node_tags.range(range).filter_map(|(_, id)| self.nodes.get(id))
     }
 
     /// The services with a property, ordered by id.

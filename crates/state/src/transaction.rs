@@ -123,8 +123,7 @@ pub struct Transaction {
     /// Name of the client that requested the change, for the timeline. Empty if the managers made it on their own.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub client: String,
-    /// Deploys to write or to delete, by the name of their stack. They are not operations, because version 0.1.0 skips unknown fields, but
-    /// could not read an unknown operation in its log after a downgrade.
+    /// Deploys to write or to delete, by the name of their stack.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deploys: Vec<(String, Option<Arc<Deploy>>)>,
 }

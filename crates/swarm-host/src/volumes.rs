@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use skep_engine_api::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, Result, Volumes};
 use skep_state::Store;
-use skep_types::Feature;
 use skep_types::container::{HostConfig, VolumeInfo};
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::digest::Fnv;
@@ -33,12 +32,8 @@ const MAX_NODES: usize = 100;
 /// Volumes with the same value begin on the same node, because the containers of a project often mount several of them.
 const PROJECT: &str = "com.docker.compose.project";
 
-fn serves(store: &Store, node: NodeId) -> bool {
-    is_ready(store, node) && store.node(node).is_some_and(|node| node.description.supports(Feature::SwarmHost))
-}
-
 fn defining_nodes(store: &Store) -> impl Iterator<Item = NodeId> {
-    store.nodes().map(|node| node.id).filter(|node| serves(store, *node)).take(MAX_NODES)
+    store.nodes().map(|node| node.id).filter(|node| is_ready(store, *node)).take(MAX_NODES)
 }
 
 /// Chooses the node for a definition. Concurrent requests for one name get the same node.
@@ -109,7 +104,7 @@ impl SwarmHost {
         let mut nodes: BTreeSet<NodeId> = skep_types::sync::lock(&self.links).keys().copied().collect();
         let store = self.store()?;
         nodes.extend(defining_nodes(&store).chain(store.nodes_with_volume(name).map(|(node, _)| node.id)));
-        nodes.retain(|node| serves(&store, *node));
+        nodes.retain(|node| is_ready(&store, *node));
         drop(store);
         let answers = join_all(nodes.iter().map(|node| self.call_volume(*node, call.clone()))).await;
         let store = self.store()?;

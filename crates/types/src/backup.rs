@@ -36,8 +36,7 @@ pub struct BackupItem {
     /// The present attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<BackupAttempt>,
-    /// The other backups that the attempt makes at the same moment. They have no attempt of their own, so a leader of the previous release
-    /// makes them afterwards.
+    /// The other backups that the attempt makes at the same moment. They have no attempt of their own.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub together: Vec<String>,
     /// The generation of the files, if no task has used them since the latest attempt began. 0 without a record.
@@ -167,7 +166,7 @@ pub struct ContainerCommand {
 pub struct BackupAccess {
     /// Text from which the key of the backups is derived.
     pub key: Secret,
-    /// Other keys that the previous release took from the same secret. Backups that were made with one of them keep it.
+    /// Other keys that version 0.1.0 took from the same secret. Backups that were made with one of them keep it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_keys: Vec<Secret>,
     /// URL of the object store. Empty means that of AWS.

@@ -318,8 +318,8 @@ pub struct IngressBackend {
     pub addr: Ipv4Addr,
     /// Node that runs the task.
     pub node: NodeId,
-    /// Id of the task. It distinguishes the task from an earlier one with the same address. `None` if the manager runs
-    /// the previous release.
+    /// Id of the task. It distinguishes the task from an earlier one with the same address. `None` in data planes that early
+    /// releases have stored.
     #[serde(default)]
     pub task: Option<TaskId>,
 }

@@ -175,8 +175,8 @@ pub struct Rules {
 impl Rules {
     /// Returns the file with the page that all requests get.
     ///
-    /// Routes with a redirect or forward auth are paused with [`NO_FILE`]. An entry of the previous release ignores both rules, so it
-    /// keeps the route closed. It gets such routes also from a current daemon, until it is replaced.
+    /// Routes with a redirect or forward auth are paused with [`NO_FILE`]. The entry of version 0.1.0 outlives the upgrade of its daemon
+    /// until it is replaced. It ignores both rules, so it must keep the route closed.
     #[must_use]
     pub fn page(&self) -> Option<FileId> {
         let has_recent_rule = self.redirect.is_some() || self.forward.is_some();

@@ -32,7 +32,7 @@ impl Gossip {
 enum Holder<'a> {
     /// Container name. For a task, it contains the task id.
     Named(&'a str),
-    /// Task id. `None` if the manager runs the previous release, which does not send it.
+    /// Task id. `None` in data planes that early releases have stored.
     Task(Option<TaskId>),
 }
 

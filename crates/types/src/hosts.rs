@@ -49,7 +49,7 @@ pub struct HostOptions {
     /// Rules for requests, applied before a task gets them.
     #[serde(default)]
     pub rules: HostRules,
-    /// Priority of Traefik's router. `None` for Skep's own labels, and if the previous release has read the labels.
+    /// Priority of Traefik's router. `None` for Skep's own labels, and if version 0.1.0 has read the labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<i64>,
 }
@@ -83,7 +83,7 @@ pub struct HostRules {
 }
 
 impl HostRules {
-    /// True if only nodes with [`crate::Feature::HostRules`] may serve the host names.
+    /// True if the host names must stay closed in an entry that lacks these rules; see [`crate::entry::Rules::page`].
     #[must_use]
     pub fn needs_recent_nodes(&self) -> bool {
         self.redirect.is_some() || self.forward.is_some()

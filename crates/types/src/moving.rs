@@ -170,7 +170,7 @@ pub enum VolumeAction {
     Retire,
     /// Forget the move, or cancel the backup. The volumes stay as they are.
     Release,
-    /// Make a backup of each volume, all of one moment. Nodes before [`crate::Feature::Restores`] accept only one volume.
+    /// Make a backup of each volume, all of one moment.
     BackUp(Box<BackupOrder>),
     /// Download a backup of each volume as received files. When that is complete, `Install`, `Discard` and `Release` apply to them.
     Fetch(Box<FetchOrder>),

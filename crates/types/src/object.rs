@@ -180,11 +180,11 @@ pub struct NodeDescription {
     /// Validity of the node's certificate: start and end.
     #[serde(default)]
     pub certificate: Option<(Time, Time)>,
-    /// Public key for encrypted networks. `None` if the node runs a release without encrypted networks.
+    /// Public key for encrypted networks. `None` if the node has none.
     #[serde(default)]
     pub wireguard: Option<PublicKey>,
     /// IPv6 addresses of the host that other nodes may use to reach it, at most 16. `None` if containers cannot have
-    /// IPv6 on this node, because the kernel or the release does not support it.
+    /// IPv6 on this node, because the kernel does not support it.
     #[serde(default)]
     pub ipv6: Option<Vec<Ipv6Addr>>,
     /// Newest object format that the node can read; see [`OBJECT_FORMAT`]. 0 if the node's release does not report one.
@@ -199,7 +199,7 @@ pub struct NodeDescription {
     /// The node has a part in a standby, which may have ended while the node was away.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_standbys: bool,
-    /// The named volumes on the node's disks. `None` if the node, or the manager of its session, runs a release without stamps.
+    /// The named volumes on the node's disks. `None` if the node has not reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<NodeVolumes>,
     /// The devices of the host. `None` if they are unknown.
@@ -224,35 +224,7 @@ pub enum DaemonStop {
 /// An unknown field is no problem: older releases store it unchanged next to the object. An unknown value of a known
 /// field makes the object unreadable for them, and some new fields change behaviour that they would silently get wrong.
 /// Such objects are therefore written only if every node reports a sufficient format in [`NodeDescription::form`].
-///
-/// - 1: [`crate::spec::Protocol::Sctp`]
-/// - 2: encrypted ingress network ([`crate::dataplane::IngressView::encrypted`])
-/// - 3: node-local networks ([`crate::spec::NodeLocalDriver`]), overlay networks with equal subnets, and reserved
-///   addresses ([`crate::spec::NetworkSpec::auxiliary`])
-/// - 4: [`crate::spec::MountKind::Image`], further options of mounts, limits of swap, and options
-///   of interfaces ([`crate::spec::NetworkAttachmentSpec::driver_opts`]), overlay networks with several subnets, ranges for IPv6
-///   addresses, and attachable node-local networks ([`crate::attach::HeldAddress::each_host`])
-/// - 5: join tokens with limits ([`Cluster::limited_tokens`]), which only managers need
-/// - 6: histories of stacks ([`crate::history::ServiceHistory`]) and links to the web page
-///   ([`Cluster::page_access`]), which only managers need
-/// - 7: links that end with the session in which they were created ([`crate::page::PageAccess::creator`]), which only managers need
-/// - 8: schedules of jobs ([`Service::schedule`]), which only managers need
-/// - 9: the load of tasks ([`crate::control::ControlRequest::GetLoads`]), autoscaling ([`Service::scale`]), rebalancing
-///   ([`Service::rebalance`]), scheduled backups ([`Service::backup`]) and tasks that return to their volumes
-///   ([`Service::returns_to_volumes`]), which only managers need; alerts ([`crate::alert::Alerts`]), the names of the clients
-///   that make changes, images that no registry has ([`crate::spec::TaskSpec::image_pin`]), host names of services with their
-///   certificates ([`skep_options::hosts`], [`crate::site`]), logs of their requests ([`crate::logs::LogTarget::Requests`]), and moves of
-///   volumes ([`Service::volume_move`]), which the two nodes must support, too
-/// - 10: standbys of volumes ([`Service::standbys`]) and backups on other nodes ([`crate::backup::NODE`]), which their two nodes must support, too
-/// - 11: selected nodes for host names ([`Cluster::entry_nodes`]) and renewals on request ([`crate::site::Site::is_renewal_requested`]), which
-///   only managers need
-/// - 12: records of volumes and stamps of their files ([`crate::stamp`]), backups of several volumes at one moment, restores that the
-///   managers carry out, announced stops of daemons, further rules of host names ([`crate::Feature::HostRules`]), and external account binding
-///   ([`crate::site::AccountBinding`])
-/// - 13: other spellings of values in labels, which only managers need
-/// - 14: settings of standalone containers in services ([`crate::spec::HostSettings`]), which the managers and the nodes of their tasks
-///   must support, IPv6 addresses of published ports ([`crate::spec::PortConfig::host_ip`]), deploys, groups and user namespaces
-/// - 15: the functions that [`crate::Feature::since`] lists with this number
+/// [`crate::migrations::RELEASES`] lists the released formats.
 pub const OBJECT_FORMAT: u32 = 15;
 
 /// Availability of a node as the managers see it.
@@ -387,7 +359,10 @@ impl Node {
     /// Returns true if new tasks may be scheduled on the node.
     #[must_use]
     pub fn accepts_tasks(&self) -> bool {
-        self.state == NodeState::Ready && !self.busy && self.spec.availability == Availability::Active
+        self.state == NodeState::Ready
+            && !self.busy
+            && self.spec.availability == Availability::Active
+            && !self.description.is_outdated()
     }
 }
 

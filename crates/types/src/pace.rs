@@ -17,7 +17,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// The pace of small swarms, and of releases that have no other.
+    /// The pace of small swarms.
     pub const FASTEST: Self = Self { doublings: 0 };
 
     /// Returns the pace of a swarm with this number of nodes.

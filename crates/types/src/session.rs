@@ -37,15 +37,13 @@ pub enum AgentMessage {
         /// Secrets and configs that the agent has.
         #[serde(default)]
         files: Vec<FileId>,
-        /// The agent supports [`ManagerMessage::Tunnel`]. Agents of older releases would end the session when they
-        /// receive this message.
+        /// Always true. Without it, managers of version 0.2.0 send no [`ManagerMessage::Tunnel`].
         #[serde(default)]
         tunnels: bool,
-        /// The agent supports [`ManagerMessage::FileRefused`]. Agents of older releases do not get this message; their
-        /// tasks wait until a timeout.
+        /// Always true. Without it, managers of version 0.2.0 send no [`ManagerMessage::FileRefused`].
         #[serde(default)]
         refusals: bool,
-        /// The agent's [`crate::edits::EDITS_FORMAT`]. 0 for older releases, which do not support [`ManagerMessage::Edits`].
+        /// The agent's [`crate::edits::EDITS_FORMAT`]. Only a manager with the same one sends [`ManagerMessage::Edits`].
         #[serde(default)]
         edits: u32,
     },
@@ -71,11 +69,9 @@ pub enum AgentMessage {
     /// Overlay addresses that the node needs for its standalone containers. The manager responds with
     /// [`ManagerMessage::Attached`].
     Attach(AttachmentRequests),
-    /// Load of the node's tasks, sent every ten seconds. Only for managers that report support for it in
-    /// [`ManagerMessage::Welcome`].
+    /// Load of the node's tasks, sent every ten seconds.
     Load(LoadReport),
-    /// Complete list of the node's images that no registry has, at most [`crate::image::MAX_REPORTED`]. Sent after each change, only
-    /// to managers that report support for it in [`ManagerMessage::Welcome`].
+    /// Complete list of the node's images that no registry has, at most [`crate::image::MAX_REPORTED`]. Sent after each change.
     Images(Vec<HeldImage>),
 }
 
@@ -95,11 +91,10 @@ pub enum ManagerMessage {
     Welcome {
         /// Interval at which the agent must send messages.
         heartbeat: Duration,
-        /// The manager supports [`AgentMessage::Load`]. Managers of older releases would end the session when they receive
-        /// this message.
+        /// Always true. Without it, agents of version 0.2.0 send no [`AgentMessage::Load`].
         #[serde(default)]
         loads: bool,
-        /// The manager supports [`AgentMessage::Images`].
+        /// Always true. Without it, agents of version 0.2.0 send no [`AgentMessage::Images`].
         #[serde(default)]
         images: bool,
     },
@@ -155,7 +150,7 @@ pub enum ManagerMessage {
     },
     /// Sign of life.
     Heartbeat,
-    /// Sent before the first heartbeat, and after changes. Only for nodes with [`crate::Feature::LargeSwarms`].
+    /// Sent before the first heartbeat, and after changes.
     Advice(Arc<SessionAdvice>),
     /// The node was removed from the swarm. The agent must stop.
     Removed,
@@ -168,11 +163,9 @@ pub enum ManagerMessage {
     RenewCertificate,
     /// Response to [`AgentMessage::Attach`].
     Attached(AttachmentResponse),
-    /// Request to open a tunnel to a task's container. Only for agents that report support for it in
-    /// [`AgentMessage::Hello`].
+    /// Request to open a tunnel to a task's container.
     Tunnel(Box<crate::tunnel::TunnelRequest>),
-    /// The driver of a secret cannot provide its content for a task. Only for agents that report support for it in
-    /// [`AgentMessage::Hello`].
+    /// The driver of a secret cannot provide its content for a task.
     FileRefused {
         /// Id of the task.
         task: TaskId,

@@ -90,7 +90,7 @@ pub struct NodeSpec {
     pub role: Role,
     /// Whether tasks may run on the node.
     pub availability: Availability,
-    /// As a manager, the node has no vote. This is not a [`Role`], because earlier releases could not read one more.
+    /// As a manager, the node has no vote.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observer: bool,
 }
@@ -508,8 +508,7 @@ pub enum Protocol {
     Tcp,
     /// UDP.
     Udp,
-    /// SCTP. Releases without SCTP support cannot read objects that contain this value; see
-    /// [`crate::object::OBJECT_FORMAT`].
+    /// SCTP.
     Sctp,
 }
 

@@ -22,6 +22,6 @@ pub struct LimitedToken {
     /// Number of nodes that may still join with the token. `None` means any number.
     pub remaining: Option<u32>,
     /// SHA-256 of the permanent token for the same role at the time of creation. This token is valid only as long as that
-    /// one. So a rotation also revokes it if the leader runs a release that does not know tokens with limits.
+    /// one. So a rotation also revokes it.
     pub permanent: [u8; 32],
 }

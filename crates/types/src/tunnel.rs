@@ -16,8 +16,7 @@ pub struct TunnelRequest {
     pub manager: String,
     /// Task to connect to. Ignored if [`TunnelRequest::network`] is set.
     pub task: TaskId,
-    /// Connect to the node's network diagnostics instead of a task. Older releases ignore this field and answer that
-    /// there is no such task.
+    /// Connect to the node's network diagnostics instead of a task.
     #[serde(default)]
     pub network: bool,
     /// Connect to the node's containers of the [swarm socket](crate::swarm_host) instead of a task.

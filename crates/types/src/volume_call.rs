@@ -25,7 +25,7 @@ pub struct VolumeCall {
 pub enum VolumeRequest {
     /// Renew the lease.
     Heartbeat,
-    /// Sent in place of heartbeats by a daemon that stops, and needs no more lease. Releases before object format 12 reject it.
+    /// Sent in place of heartbeats by a daemon that stops, and needs no more lease.
     Release,
     /// Return a piece of the list of a copy's files with their hashes. The next pass is based on this list.
     List {

@@ -1,7 +1,7 @@
 //! The managers' records of volumes: which node has the files that tasks must use. A record belongs to its volume, and outlives the
 //! services that mount it.
 //!
-//! Records are stored with their nodes, because the previous release keeps unknown fields of a node but cannot read a new table.
+//! Records are stored with their nodes.
 
 use std::collections::BTreeSet;
 

@@ -2,10 +2,12 @@
 //!
 //! It contains only the key, or lines such as `SKEP_BACKUP_KEY=…` and `AWS_ACCESS_KEY_ID=…` as a shell or an editor on Windows writes them.
 
+mod migrations;
+
+pub use migrations::former_file_key;
+
 /// Min length of a key in characters, as in the crate `backup`.
 const MIN_KEY: usize = 32;
-/// Number of bytes of a file that the previous release used as the key.
-const FORMER_LENGTH: usize = 4096;
 const KEY: &str = "SKEP_BACKUP_KEY";
 
 /// The content of a key file. Missing settings are empty. It has no `Debug`, so that it cannot reach a log.
@@ -71,37 +73,6 @@ impl KeyFile {
             _ => Ok(file),
         }
     }
-
-    /// Returns the other keys that the previous release took from the same file. They open the backups that it has made.
-    #[must_use]
-    pub fn former_keys(&self, content: &[u8]) -> Vec<String> {
-        let mut keys: Vec<String> = former_secret_key(content).into_iter().chain(former_file_key(content)).collect();
-        keys.dedup();
-        keys.retain(|key| *key != self.key);
-        keys
-    }
-}
-
-/// Returns the key that `--key` of the previous release took from a file: all of its text.
-#[must_use]
-pub fn former_file_key(content: &[u8]) -> Option<String> {
-    let text = std::str::from_utf8(&content[..content.len().min(FORMER_LENGTH)]).ok()?.trim();
-    (text.len() >= MIN_KEY).then(|| text.to_owned())
-}
-
-/// Returns the key that the previous release took from a secret. Quotes around a single line, `export`, a byte order mark and comments
-/// after the key were a part of it.
-#[must_use]
-pub fn former_secret_key(content: &[u8]) -> Option<String> {
-    let lines = std::str::from_utf8(content).ok()?.lines().map(str::trim);
-    let lines: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-    let named = lines.iter().rev().filter_map(|line| line.split_once('=')).find(|(name, _)| name.trim() == KEY);
-    let key = match (named, &lines[..]) {
-        (Some((_, value)), _) => unquoted(value.trim()),
-        (None, [line]) => line,
-        (None, _) => return None,
-    };
-    (key.len() >= MIN_KEY).then(|| key.to_owned())
 }
 
 /// Decodes UTF-8 or, after its byte order mark, UTF-16, which `>` writes in Windows PowerShell.
@@ -188,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_the_previous_release_are_remembered() {
+    fn keys_of_version_0_1_are_remembered() {
         let former = |text: &str| KeyFile::read(text.as_bytes()).unwrap_or_default().former_keys(text.as_bytes());
         assert_eq!(former(&format!("{TEXT}\n")), [""; 0]);
         for text in [format!("'{TEXT}'"), format!("\u{feff}{TEXT}"), format!("SKEP_BACKUP_KEY={TEXT}\nAWS_REGION=x")] {

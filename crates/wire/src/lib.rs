@@ -55,8 +55,7 @@ pub(crate) const SERVED: KeepAlive = KeepAlive { interval: Duration::from_secs(5
 /// For logs, tunnels and joins. The response to a ping may queue behind megabytes of data on a busy host, and nothing is
 /// gained by giving up early. The session detects a failed node sooner.
 pub(crate) const PATIENT: KeepAlive = KeepAlive { interval: Duration::from_secs(2), timeout: Duration::from_secs(15) };
-/// Protocol name (ALPN) of connections for logs and tunnels, which selects the longer timeouts on the server. A server
-/// of the previous release ignores it.
+/// Protocol name (ALPN) of connections for logs and tunnels, which selects the longer timeouts on the server.
 pub(crate) const PATIENT_PROTOCOL: &[u8] = b"skep-stream";
 /// Max size of a message. Responses of control calls can contain whole tables; raft messages are smaller than 4 MiB.
 pub const MAX_MESSAGE: usize = 32 * 1024 * 1024;

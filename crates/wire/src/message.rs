@@ -132,10 +132,10 @@ pub enum ControlCall {
         /// Index of the last transaction that the networks of all these nodes have applied.
         #[serde(default)]
         follows: u64,
-        /// New readings of the load of these nodes' tasks. Leaders of older releases ignore them.
+        /// New readings of the load of these nodes' tasks.
         #[serde(default)]
         loads: LoadReport,
-        /// The images of nodes whose reports the leader lacks. Leaders of older releases ignore them.
+        /// The images of nodes whose reports the leader lacks.
         #[serde(default)]
         images: Vec<(NodeId, Vec<HeldImage>)>,
     },
@@ -165,18 +165,18 @@ pub enum ControlCall {
         /// Complete list of requested attachments.
         list: AttachmentRequests,
     },
-    /// Like `Request`, with the name of the client. Only for leaders that support it.
+    /// Like `Request`, with the name of the client.
     ClientRequest {
         /// Name of the client and of the manager that it has called: `ann@m1`.
         client: String,
         /// The request.
         request: Box<ControlRequest>,
     },
-    /// Request for the nodes that have an image. Leaders of older releases do not answer it.
+    /// Request for the nodes that have an image.
     FindImages(FindImages),
-    /// Request for the images that no registry has. Leaders of older releases do not answer it.
+    /// Request for the images that no registry has.
     ListImages,
-    /// Request for the part of the list of nodes that is not in the tables. Leaders of older releases do not answer it.
+    /// Request for the part of the list of nodes that is not in the tables.
     GetNodeHealth,
 }
 

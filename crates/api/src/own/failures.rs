@@ -49,7 +49,6 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
 
 /// Returns the services whose image only one ready node has, with its host name. `pins` are the IDs of the images that no registry has.
 async fn sole_images(app: &ApiState, pins: &[(ServiceId, &str)]) -> BTreeMap<String, String> {
-    // Managers of an earlier release have neither a list nor such images.
     let images = if pins.is_empty() { Vec::new() } else { app.cluster.images().await.unwrap_or_default() };
     let mut sole = BTreeMap::new();
     for (service, id) in pins {
@@ -63,7 +62,6 @@ async fn sole_images(app: &ApiState, pins: &[(ServiceId, &str)]) -> BTreeMap<Str
 
 /// Returns the ID of the only node that accepts requests for host names.
 async fn sole_entry(app: &ApiState) -> Option<String> {
-    // Managers of an earlier release have no host names.
     let status = entry::call(app, EntryRequest::Get).await.ok().filter(|status| !status.hosts.is_empty())?;
     let mut working = status.nodes.iter().filter(|node| node.error.is_empty());
     let (first, second) = (working.next()?, working.next());

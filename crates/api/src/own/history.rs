@@ -1,20 +1,23 @@
 //! `/skep/v1/stacks/{name}/history`: the deploys of a stack. Docker's clients deploy a stack with one call for each service, so
 //! changes that are close in time count as one deploy, unless they belong to a deploy of the managers.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod migrations;
+
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use skep_own_api::history::{ChangedService, HistoryEntry};
 use skep_types::Time;
 use skep_types::control::{Code, ControlRequest, ControlResponse};
 use skep_types::deploy::{DeployRecord, DeployState};
-use skep_types::file::{FileKind, StoredFile};
-use skep_types::history::{ChangeKind, STACK_LABEL, StackChange};
+use skep_types::file::FileKind;
+use skep_types::history::{ChangeKind, StackChange};
 
+use self::migrations::{StoredDeploy, older_changes};
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
 use crate::swarm::cluster::unexpected;
@@ -23,8 +26,6 @@ use crate::swarm::spec_write;
 
 /// Max time between two changes of a deploy. Docker's client asks the registry for the digest of each image in between.
 const GAP: Duration = Duration::from_secs(30);
-/// Label of the configs in which `skep stack deploy` of older releases stored its deploys. Its value is the number of the deploy.
-const DEPLOY: &str = "com.skep.stack.deploy";
 
 /// A change of a service.
 #[derive(Debug, Clone, PartialEq)]
@@ -51,67 +52,6 @@ impl From<StackChange> for ServiceChange {
             deploy: change.deploy,
         }
     }
-}
-
-/// A deploy that an older release has stored in a config: the request bodies of all services of the Compose file.
-struct StoredDeploy {
-    number: u64,
-    time: Time,
-    services: Map<String, Value>,
-}
-
-impl StoredDeploy {
-    fn read(file: &StoredFile, stack: &str) -> Option<Self> {
-        let labels = &file.spec.labels;
-        let number = labels.get(DEPLOY).filter(|_| labels.get(STACK_LABEL).is_some_and(|s| s == stack))?.parse().ok()?;
-        let mut data: Value = serde_json::from_slice(&file.spec.data.0).ok()?;
-        let Value::Object(services) = data["Services"].take() else { return None };
-        Some(Self { number, time: file.meta.created_at, services })
-    }
-}
-
-/// Returns the changes that only the records of older releases contain. `known` are those that the managers have recorded, without
-/// gaps since the first one of each service.
-fn older_changes(records: &[StoredDeploy], known: &[ServiceChange]) -> Vec<ServiceChange> {
-    let change = |time, name: &str, kind, spec: &Value| ServiceChange {
-        time,
-        id: String::new(),
-        name: name.to_owned(),
-        kind,
-        spec: spec.clone(),
-        deploy: None,
-    };
-    let first = records.first().map(|record| record.number);
-    let changes_before = |record: &StoredDeploy| record.number > 1 && Some(record.number) == first;
-    let mut changes = Vec::new();
-    let mut state: BTreeMap<&str, &Value> = BTreeMap::new();
-    for record in records {
-        let mut add = |name: &str, kind, spec: &Value| changes.push(change(record.time, name, kind, spec));
-        let is_known = |name: &str| known.iter().any(|change| change.name == name && change.time <= record.time);
-        state.retain(|name, spec| {
-            let is_gone = !record.services.contains_key(*name) && !is_known(name);
-            if is_gone {
-                add(name, ChangeKind::Removed, spec);
-            }
-            !is_gone
-        });
-        for (name, spec) in record.services.iter().filter(|(name, _)| !is_known(name)) {
-            match state.insert(name, spec) {
-                Some(old) if old == spec => {}
-                Some(_) => add(name, ChangeKind::Updated, spec),
-                // Records before the oldest remaining one have been removed.
-                None if changes_before(record) => add(name, ChangeKind::Updated, spec),
-                None => add(name, ChangeKind::Created, spec),
-            }
-        }
-    }
-    // Services that the managers have never known were removed after the last record, at an unknown time.
-    let end = Time(records.last().map_or(0, |record| record.time.0 + 1));
-    let is_gone = |name: &str| known.iter().all(|change| change.name != name);
-    changes.extend(
-        state.into_iter().filter(|(name, _)| is_gone(name)).map(|(name, spec)| change(end, name, ChangeKind::Removed, spec)),
-    );
-    changes
 }
 
 /// Groups changes into deploys, oldest first. A deploy of a client changes each service only once.
@@ -304,8 +244,10 @@ mod tests {
 
     #[test]
     fn configs_of_users_are_no_records() {
+        use super::migrations::DEPLOY;
         use skep_types::FileId;
-        use skep_types::file::FileSpec;
+        use skep_types::file::{FileSpec, StoredFile};
+        use skep_types::history::STACK_LABEL;
         let file = |labels: &[(&str, &str)], data: &str| {
             let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
             let (name, data) = ("shop.deploy.7".to_owned(), data.as_bytes().to_vec().into());

@@ -103,7 +103,7 @@ async fn run(
     let created = control.call(Method::POST, "/containers/task/exec", &create).await?;
     let exec = created["Id"].as_str().unwrap_or_default().to_owned();
     let start = json!({"Detach": false, "Tty": true, "ConsoleSize": size});
-    // Without `hangup`, the shell would keep running when the browser disconnects. Older releases ignore the parameter.
+    // Without `hangup`, the shell would keep running when the browser disconnects.
     let stream = connect(app, client, target).await?.upgrade(&format!("/exec/{exec}/start?hangup=1"), &start).await?;
     let (output, input) = tokio::io::split(stream);
     let is_over = tokio::select! {

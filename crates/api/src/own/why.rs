@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use serde_json::{Value, json};
 use skep_explain::{Names, Swarm};
 use skep_types::clock;
-use skep_types::control::{Code, ControlRequest, ControlResponse, NodeView, TaskSelection, TaskSubset, TaskView};
+use skep_types::control::{Code, ControlRequest, ControlResponse, TaskSelection, TaskSubset, TaskView};
 use skep_types::object::{Service, TaskState};
 
 use crate::error::{ApiError, Handled};
@@ -38,10 +38,10 @@ pub(crate) async fn find(app: &ApiState, target: &str) -> Handled<(Option<Arc<Se
 }
 
 /// Returns the tasks of a service together with those that may occupy the nodes for which it waits.
-async fn occupants(app: &ApiState, own: &[TaskView], nodes: &[NodeView]) -> Handled<Vec<TaskView>> {
+async fn occupants(app: &ApiState, own: &[TaskView]) -> Handled<Vec<TaskView>> {
     let waiting = own.iter().find(|view| view.task.is_desired() && view.task.status.state == TaskState::Pending);
     let Some(service) = waiting.map(|view| view.task.service) else { return Ok(Vec::new()) };
-    let only = nodes.iter().all(|view| view.tasks.is_some()).then_some(TaskSubset::Exclusive);
+    let only = Some(TaskSubset::Exclusive);
     let mut all = tasks::fetch(app, ControlRequest::SelectTasks(TaskSelection { only, ..TaskSelection::default() })).await?;
     all.retain(|view| view.task.service != service);
     all.extend(tasks::of_service(app, service).await?);
@@ -55,7 +55,7 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
         _ => task.iter().cloned().collect(),
     };
     let nodes = nodes::fetch(&app, ControlRequest::ListNodes).await?;
-    let others = occupants(&app, &own, &nodes).await?;
+    let others = occupants(&app, &own).await?;
     let explain = move || {
         let shown = |all: &[TaskView]| all.iter().map(|view| tasks::shown(view, &BTreeMap::new())).collect::<Vec<_>>();
         let nodes: Vec<Value> = nodes.iter().map(nodes::with_status).collect();

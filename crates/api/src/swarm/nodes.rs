@@ -93,10 +93,8 @@ pub(crate) struct ListQuery {
 /// Returns a node with the sums over its tasks.
 pub(crate) fn with_status(view: &NodeView) -> Value {
     let mut out = shown(view);
-    if let Some(tasks) = view.tasks {
-        out["RunningTasks"] = tasks.running.into();
-        out["Reserved"] = json!({"NanoCPUs": tasks.nano_cpus, "MemoryBytes": tasks.memory});
-    }
+    out["RunningTasks"] = view.tasks.running.into();
+    out["Reserved"] = json!({"NanoCPUs": view.tasks.nano_cpus, "MemoryBytes": view.tasks.memory});
     out
 }
 

@@ -200,7 +200,7 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let path = query("/nodes", &[("filters", &filters), ("status", if loaded { "1" } else { "" })]);
     let nodes = client.call("GET", &path, None).await?.as_array_mut().map(std::mem::take).unwrap_or_default();
     let info = if quiet || nodes.is_empty() { Value::Null } else { client.call("GET", "/info", None).await? };
-    // Docker and earlier releases do not count the tasks.
+    // Docker does not count the tasks.
     let tasks = if loaded && nodes.iter().any(|node| node["RunningTasks"].is_null()) {
         let filters = options::filter("desired-state", &["running"]);
         client.call("GET", &query("/tasks", &[("filters", &filters)]), None).await?
@@ -450,7 +450,7 @@ async fn lacks_vote(client: &Client, id: &str) -> bool {
     status["Managers"].as_array().into_iter().flatten().any(|manager| manager["NodeID"] == id && manager["Voter"] == false)
 }
 
-/// True if a daemon is no longer a manager. Nodes with an older release refuse the call.
+/// True if a daemon is no longer a manager. A refused call counts as that.
 async fn is_worker(client: &Client) -> bool {
     match client.call("GET", "/info", None).await {
         Ok(info) => info["Swarm"]["ControlAvailable"] != true,

@@ -97,9 +97,7 @@ async fn top(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 // Not a manager, or not Skep: the name can only mean a container.
                 (Err(ClientError::Refused { status: 404 | 503, .. }), Some(e)) => return Err(e.into()),
                 (Err(ClientError::Refused { status: 404, .. }), None) => {
-                    return Err(Failure::new(
-                        "this daemon does not report the load of services: it runs Docker or an older Skep",
-                    ));
+                    return Err(Failure::new("this daemon does not report the load of services: it runs Docker"));
                 }
                 (Err(e), _) => return Err(e.into()),
             };

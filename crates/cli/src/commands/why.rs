@@ -1,5 +1,5 @@
 //! `why`: explains why a service or task is not running, and lists the latest errors, or all problems of the swarm. The explanation is
-//! computed here from the API's responses, so the command also works with daemons of older releases and with Docker.
+//! computed here from the API's responses, so the command also works with Docker.
 
 mod others;
 

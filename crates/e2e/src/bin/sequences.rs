@@ -41,7 +41,7 @@ fn options() -> Result<Options, String> {
 
 /// Prints the result of a sequence, and saves its transcript. After a finding, it also saves the logs of the daemons.
 fn show(seed: u64, report: &Report, began: Instant) -> std::io::Result<()> {
-    let dir = std::env::temp_dir().join(format!("skep-sequences-{}", std::process::id()));
+    let dir = std::path::Path::new("target/sequences");
     let transcript = dir.join(format!("{seed}.txt"));
     let summary = format!("seed {seed}: {} actions in {} s", report.actions.len(), began.elapsed().as_secs());
     match &report.finding {
@@ -54,7 +54,7 @@ fn show(seed: u64, report: &Report, began: Instant) -> std::io::Result<()> {
             );
         }
     }
-    std::fs::create_dir_all(&dir)?;
+    std::fs::create_dir_all(dir)?;
     std::fs::write(transcript, &report.transcript)?;
     let mut logs = report.logs.iter().filter(|_| report.finding.is_some());
     logs.try_for_each(|(host, log)| std::fs::write(dir.join(format!("{seed}-{host}.log")), log))
@@ -68,13 +68,16 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let (_dir, previous) = released::binary(released::PREVIOUS);
+    let previous = released::previous();
+    if previous.is_none() {
+        eprintln!("sequences: downgrades are left out, because SKEP_PREVIOUS is not set");
+    }
     let (began, next, reports) = (Instant::now(), AtomicU64::new(0), Mutex::new(Vec::new()));
     let work = || {
         while let Some(number) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < options.count) {
             let (seed, began) = (options.seed.wrapping_add(number), Instant::now());
             let actions = options.actions.clone().unwrap_or_else(|| Action::generate(seed, options.length));
-            let report = sequences::run(seed, &actions, Some(&previous));
+            let report = sequences::run(seed, &actions, previous.as_deref());
             if let Err(error) = show(seed, &report, began) {
                 eprintln!("sequences: save the transcript of seed {seed}: {error}");
             }

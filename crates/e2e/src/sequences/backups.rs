@@ -152,10 +152,9 @@ impl Sequence {
         self.swarm.must(&format!("service scale -d {SERVICE}=0"))?;
         self.await_unused()?;
         self.losses.is_accepted = true;
-        // The two backups are from different moments. Earlier releases always restore a single volume.
-        let alone = if self.swarm.query("volume restore --help")?.contains("--alone") { "--alone" } else { "" };
+        // The two backups are from different moments.
         for Backup { store, volume, time, rows, .. } in [first, second] {
-            let line = format!("volume restore {alone} {} --from {store} --key key --at {time}", name(volume));
+            let line = format!("volume restore --alone {} --from {store} --key key --at {time}", name(volume));
             // The container of a reader may still be stopping.
             until("the restore", || {
                 let run = self.swarm.run_on(self.holder(), &line);

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use super::action::Kind;
 use super::swarm::{HOSTS, until};
-use super::user::WAIT;
-use super::{Action, Finding, Outcome, SERVICE, Sequence};
+use super::{Action, Finding, Outcome, Sequence};
 use crate::that;
 
 /// Time after which the managers have noticed that a host is missing.
@@ -158,9 +157,6 @@ impl Sequence {
     pub(super) fn downgrade(&mut self, action: Action) -> Result<Outcome, Finding> {
         let Some(previous) = self.previous.clone() else { return Ok(Outcome::Skipped) };
         self.choose_host(action)?;
-        // The previous release needs the label, and moves only the task that it was asked to move.
-        until("the label", || that(self.add_labels(&[(WAIT, "forever")]), format!("{SERVICE} was not updated")))?;
-        self.remove_readers()?;
         let hosts = if action.choice(3) == 0 { vec![self.holder()] } else { HOSTS.to_vec() };
         for host in &hosts {
             self.install(host, &previous)?;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::action::Kind;
 use super::swarm::{LIMIT, POLL, until};
 use super::{Finding, SERVICE, Sequence};
 use crate::rows::{self, Event, Start};
@@ -117,14 +116,11 @@ impl Sequence {
             let is_empty = start.found.iter().any(Vec::is_empty);
             return crate::that(self.losses.may_be_empty || !is_empty, format!("the user has chosen other files, but {start}"));
         }
-        // The previous release loses the last seconds if a daemon with a standby takes long to restart, and reports too few of them.
-        let is_downgrade = self.action.is_some_and(|action| action.kind == Kind::Downgrade);
-        if !self.is_fault() && !is_downgrade {
+        if !self.is_fault() {
             return Err(format!("a planned action has lost rows: {start}"));
         }
         let reported = self.reported_loss(true)?;
-        let tolerance = if is_downgrade { 5.0 + TOLERANCE } else { TOLERANCE };
-        if reported == 0.0 || start.missing_seconds() > reported + tolerance || start.found[0].is_empty() {
+        if reported == 0.0 || start.missing_seconds() > reported + TOLERANCE || start.found[0].is_empty() {
             return Err(format!("Skep reports a loss of {reported:.1} s, but {start}"));
         }
         self.count("losses that Skep reported");

@@ -1,10 +1,10 @@
-//! Data that earlier releases wrote. Each folder of `tests/released` is named after the commit that wrote it, and has a data root
-//! and the API's responses for its objects.
+//! Earlier releases: the data that they wrote, and swarms with the previous one. Each folder of `crates/e2e/released` is named after a
+//! commit, and has its data roots and the API's responses for their objects.
 
+mod data;
 mod databases;
-mod images;
-mod previous;
-mod upgrade;
+mod format15;
+mod mixed;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,8 +16,32 @@ use skep_e2e::{Run, missing, that, wait, web};
 use skep_testkit::skip;
 
 const HOST: &str = "manager";
-/// The first release.
-const FIRST: &str = "c32f792";
+
+/// The data of a release.
+#[derive(Clone, Copy)]
+struct Release {
+    commit: &'static str,
+    /// A time shortly after they were written, in seconds since 1970. The daemon's clock starts here, so that previews, tokens and
+    /// certificates never expire, and no job is due.
+    written: u64,
+}
+
+const FORMAT_3: Release = Release { commit: "c32f792", written: 1_797_728_400 };
+const FORMAT_6: Release = Release { commit: "b285c94", written: 1_797_807_600 };
+const FORMAT_11: Release = Release { commit: "ef26a38", written: 1_798_282_800 };
+const FORMAT_15: Release = Release { commit: "549df71", written: 1_798_506_000 };
+
+impl Release {
+    /// Starts the daemon at the time of the data. Returns `None` if this machine cannot do that.
+    fn start_daemon(self, bed: &Testbed) -> Option<()> {
+        let now = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
+        let started = bed.start_daemon_with_clock(HOST, (self.written.cast_signed() - now.cast_signed()) / 60);
+        if started.is_none() {
+            skip("needs libfaketime");
+        }
+        started
+    }
+}
 
 /// Values that change over time, such as states and addresses of running containers.
 const MOMENTARY: &[&str] = &[
@@ -80,11 +104,23 @@ fn unpack(archive: &Path, dir: &Path, options: &[&str]) {
     let _ = Run::of(&mut tar).ok();
 }
 
+/// Reads a file with responses, whose data root was /var/lib/x. The files of the host stay there.
+fn read_moved(bed: &Testbed, file: &Path) -> Value {
+    let root = bed.host(HOST).data_root(&bed.playground.place);
+    let mut text = std::fs::read_to_string(file).expect("a file");
+    for dir in ["containers", "image", "overlay", "volumes"] {
+        text = text.replace(&format!("/var/lib/x/{dir}"), &root.join(dir).to_string_lossy());
+    }
+    serde_json::from_str(&text).expect("JSON")
+}
+
 /// Compares each object with the response that the earlier release gave. `expected` has a file for each kind.
 fn compare_objects(bed: &Testbed, expected: &Path) {
-    let root = bed.host(HOST).data_root(&bed.playground.place);
-    // The data root was moved from /var/lib/x.
-    let moved = |text: String| text.replace("/var/lib/x/", &format!("{}/", root.display()));
+    // Until then, the tables have the description of the earlier release.
+    wait("the node to report", || {
+        let node = bed.api(HOST, "GET", "/nodes", None)?[0].take();
+        that(node["Status"]["State"] == "ready" && node["Description"]["Hostname"] == HOST, node)
+    });
     let kinds = [
         ("container", "/containers/{}/json"),
         ("service", "/services/{}?insertDefaults=true"),
@@ -97,9 +133,12 @@ fn compare_objects(bed: &Testbed, expected: &Path) {
     ];
     let mut differences = Vec::new();
     for (kind, route) in kinds {
-        let text = std::fs::read_to_string(expected.join(format!("{kind}.json"))).expect("a file");
-        let all: Vec<Value> = serde_json::from_str(&moved(text)).expect("JSON");
-        for old in &all {
+        let mut all = read_moved(bed, &expected.join(format!("{kind}.json")));
+        for old in all.as_array_mut().expect("a list") {
+            if old["Name"] == "fleet-net" {
+                // Its only container does not start again.
+                old["Peers"] = Value::Null;
+            }
             let id = ["Id", "ID", "Name"].iter().find_map(|key| old[key].as_str()).expect("an ID");
             // The managers need a moment to elect a leader.
             let new = wait(&format!("{kind} {id}"), || bed.api(HOST, "GET", &route.replace("{}", id), None));
@@ -117,9 +156,9 @@ fn data_root_of_first_release_opens_completely() {
         return skip(why);
     }
     let bed = Testbed::bare(1, &[]);
-    unpack(&folder(FIRST).join("data-root.tar.xz"), &empty_data_root(&bed, HOST), &[]);
-    bed.start_daemon(HOST);
-    compare_objects(&bed, &folder(FIRST));
+    unpack(&folder(FORMAT_3.commit).join("data-root.tar.xz"), &empty_data_root(&bed, HOST), &[]);
+    let Some(()) = FORMAT_3.start_daemon(&bed) else { return };
+    compare_objects(&bed, &folder(FORMAT_3.commit));
 
     // Older releases stored the history of stacks in configs.
     let history = bed.skep(HOST, &["stack", "history", "--format", "{{.Deploy}}={{.Changed}}", "shop"]);
@@ -137,6 +176,6 @@ fn data_root_of_first_release_opens_completely() {
     }
     assert_eq!(
         bed.d(HOST, "logs ended").ok(),
-        std::fs::read_to_string(folder(FIRST).join("ended.log")).expect("a log").trim_end()
+        std::fs::read_to_string(folder(FORMAT_3.commit).join("ended.log")).expect("a log").trim_end()
     );
 }

@@ -166,7 +166,7 @@ impl Engine {
             ..ContainerInfo::default()
         };
         Ok(ContainerRecord {
-            format: super::upgrade::FORMAT,
+            format: skep_types::migrations::CONTAINER_FORMAT,
             info,
             lower,
             networks: request.networks.clone(),

@@ -17,8 +17,7 @@ use super::store::NetworkStore;
 
 const MEMBER: &str = "member.json";
 const JOURNAL: &str = "member.journal";
-/// Below this size in bytes, the complete version is written each time. That takes a fraction of a millisecond, and older releases
-/// read only this file.
+/// Below this size in bytes, the complete version is written each time. That takes a fraction of a millisecond.
 const SMALL: u64 = 64 * 1024;
 
 /// Stored form of [`SwarmMember`].

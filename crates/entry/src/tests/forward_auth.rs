@@ -158,7 +158,7 @@ async fn request_is_refused_without_a_complete_permission() {
     let auth = Recorder::start(PERMITTED).await;
     refuses(protected(&[&auth.task], &app, rules(|auth| auth.route = None)).await, "/", 503, "was not found").await;
     refuses(protected(&[&auth.task], &app, rules(|_| {})).await, "/public/..%2fadmin", 400, "ambiguous").await;
-    // A daemon of the previous release has dropped the rule.
+    // A daemon of version 0.1.0 has dropped the rule.
     refuses(protected(&[&auth.task], &app, Rules { forward: None, ..rules(|_| {}) }).await, "/", 503, "paused").await;
 
     let mut uncertified = Entry::start().await;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep_cli::commands::node::{DRAIN, set_field};
 
 use super::member::Members;
-use super::remove::{await_empty, change, set};
+use super::remove::{await_empty, change};
 use super::session::SshSession;
 use super::wait_until;
 
@@ -62,11 +62,7 @@ async fn drain(members: &Members<'_>, node: &Value) -> Result<(), String> {
         set_field(spec, "Availability", "drain");
         true
     };
-    match change(members, node, edit).await {
-        // The leader runs an older release, in which no task waits. The user has been asked about the services at risk.
-        Err(e) if e.contains(DRAIN) => set(members, node, "Availability", "drain").await,
-        result => result,
-    }
+    change(members, node, edit).await
 }
 
 /// Sets or removes the label that controls how a node is drained.

@@ -10,6 +10,7 @@ use skep_cli::app::{App, BUILD, Failure};
 use skep_cli::commands::node::volumes::{Policy, may_drain};
 use skep_cli::grammar::Matches;
 use skep_cli::output::{print, warn};
+use skep_types::migrations::{is_outdated_version, outdated_notice};
 
 use super::member::{self, Members};
 use super::program::OwnBinary;
@@ -58,6 +59,17 @@ fn quorum_risk(nodes: &[Value], next: &Value) -> Option<String> {
     Some(format!("the swarm would lose its quorum, because these managers are unreachable: {}", down.join(", ")))
 }
 
+/// Returns a running node that would have to work beside this version, but cannot. Workers are upgraded first, so the chosen ones may skip a
+/// release.
+fn outdated<'a>(nodes: &'a [Value], chosen: &[Value]) -> Option<&'a Value> {
+    nodes.iter().find(|node| {
+        let is_upgraded_first = node["ManagerStatus"].is_null() && chosen.contains(node);
+        is_outdated_version(text(&node["Description"]["Engine"]["EngineVersion"]))
+            && node["Status"]["State"] != "down"
+            && !is_upgraded_first
+    })
+}
+
 /// Returns the containers that were running before and have not ended normally since.
 fn lost(before: &[Value], after: &[Value]) -> Vec<String> {
     let is_fine = |id: &Value| {
@@ -91,6 +103,9 @@ pub(super) async fn upgrade(app: &App, matches: &Matches) -> Result<u8, Failure>
             return Err(Failure::new(text));
         }
         warn(&text);
+    }
+    if let Some(node) = outdated(&members.nodes, &chosen) {
+        return Err(Failure::new(format!("No host was upgraded, because {} {}", member::name(node), outdated_notice())));
     }
     let with_reboot = matches.on("reboot");
     if let Some(local) = chosen.iter().find(|node| with_reboot && members.is_local(node)) {
@@ -217,6 +232,21 @@ mod tests {
         let nodes = [manager("a", "reachable", true), manager("b", "reachable", false), worker("c"), worker("d")];
         let names: Vec<&str> = order(&nodes).into_iter().map(member::name).collect();
         assert_eq!(names, ["c", "d", "b", "a"]);
+    }
+
+    #[test]
+    fn only_chosen_workers_may_skip_a_release() {
+        let with = |mut node: Value, version: &str| {
+            node["Description"]["Engine"] = json!({"EngineVersion": version});
+            node
+        };
+        let mut nodes = [with(manager("a", "reachable", true), "0.2.0"), with(worker("b"), "0.1.0")];
+        assert_eq!(outdated(&nodes, &nodes), None);
+        assert_eq!(outdated(&nodes, &nodes[..1]), Some(&nodes[1]));
+        nodes[1]["Status"] = json!({"State": "down"});
+        assert_eq!(outdated(&nodes, &nodes[..1]), None);
+        nodes[0] = with(manager("a", "reachable", true), "0.1.0");
+        assert_eq!(outdated(&nodes, &nodes), Some(&nodes[0]));
     }
 
     #[test]

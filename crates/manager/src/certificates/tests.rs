@@ -150,18 +150,6 @@ fn selected_nodes_must_exist_and_are_named_in_advice() {
 }
 
 #[test]
-fn manager_of_an_earlier_release_prevents_only_the_new_requests() {
-    let mut store = store();
-    let mut old = Node::clone(store.node(NodeId(2)).unwrap());
-    (old.description.form, old.description.engine_version) = (Feature::SelectedEntries.since() - 1, "0.1.0".into());
-    store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(old))])).unwrap();
-    assert_eq!(require_support(&store, &EntryRequest::Get), Ok(()));
-    for request in [select("node.role==manager"), EntryRequest::Renew(Vec::new())] {
-        assert!(require_support(&store, &request).unwrap_err().message.contains("node2"), "{request:?}");
-    }
-}
-
-#[test]
 fn only_certificates_of_the_swarm_are_renewed() {
     let mut store = store();
     let labels = [(hosts::HOST.to_owned(), "a.test,b.test,own.test".to_owned())].into();
@@ -236,11 +224,6 @@ fn binding_belongs_to_one_authority_and_its_key_is_never_shown() {
     assert!(!format!("{request:?} {status:?} {:?}", store.issuer()).contains(key));
     apply(&mut store, &bind(Some("https://other/dir"), None)).unwrap();
     assert_eq!(store.issuer().unwrap().binding, None);
-
-    let mut old = Node::clone(store.node(NodeId(2)).unwrap());
-    (old.description.form, old.description.engine_version) = (Feature::AccountBinding.since() - 1, "0.1.0".into());
-    store.apply(store.applied() + 1, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(old))])).unwrap();
-    assert!(require_support(&store, &request).is_err(), "this manager would ignore the binding");
 }
 
 /// The entry of node 1 gets the answers at this time, if ever. A firewall hides node 2.

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use skep_options::backup::{Backup, SECRET, TO, ZONE};
 use skep_plan::backups;
 use skep_state::Store;
+use skep_types::Time;
 use skep_types::backup::{BackupAccess, BackupItem, NODE};
 use skep_types::control::ControlError;
 use skep_types::file::FileKind;
 use skep_types::object::{Node, Service};
-use skep_types::{Feature, Time};
 
 use super::lookup;
-use super::validate::require_managers;
 use crate::error::invalid;
 use crate::zones::{TimeZones, changes_of};
 
@@ -40,12 +39,8 @@ pub(crate) fn access(store: &Store, settings: &Backup) -> Result<BackupAccess, S
 /// Returns a text that names the label and what is wrong with the node.
 pub(crate) fn keeper(store: &Store, settings: &Backup) -> Result<Option<Arc<Node>>, String> {
     let Some(name) = settings.to.strip_prefix(NODE) else { return Ok(None) };
-    let wrong = |cause: &str| format!("label {TO}={}: {cause}", settings.to);
-    let node = lookup::node(store, name).map_err(|_| wrong("this is not the name of one node: see docker node ls"))?;
-    match !node.description.supports(Feature::NodeBackups) {
-        true => Err(wrong("the node runs a release of Skep that cannot keep backups: update it")),
-        false => Ok(Some(node)),
-    }
+    let wrong = |_| format!("label {TO}={}: this is not the name of one node: see docker node ls", settings.to);
+    lookup::node(store, name).map(Some).map_err(wrong)
 }
 
 /// Rejects another key for a target that has backups of the service. It would neither read those nor add any.
@@ -79,14 +74,9 @@ pub(super) fn set(
         Some(settings) => {
             let keys = access(store, settings).map_err(invalid)?;
             old.map_or(Ok(()), |old| check_key(store, old, settings, &keys)).map_err(invalid)?;
-            if settings.lock.is_some() {
-                require_managers(store, Feature::BackupLocks)?;
-            }
             // A service can still be changed after the node with its backups was removed.
-            if old.is_none_or(|old| old.spec.labels.get(TO) != service.spec.labels.get(TO))
-                && keeper(store, settings).map_err(invalid)?.is_some()
-            {
-                require_managers(store, Feature::NodeBackups)?;
+            if old.is_none_or(|old| old.spec.labels.get(TO) != service.spec.labels.get(TO)) {
+                keeper(store, settings).map_err(invalid)?;
             }
             changes_of(zones, ZONE, settings.zone(), now)?
         }

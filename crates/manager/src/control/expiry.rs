@@ -4,27 +4,17 @@ use std::time::Duration;
 
 use skep_options::{EXPIRES, expires};
 use skep_plan::expiry::MAX_LIFETIME;
-use skep_state::Store;
+use skep_types::Time;
 use skep_types::control::ControlError;
 use skep_types::spec::Labels;
-use skep_types::{Feature, Time};
 
-use super::validate::require_managers;
 use crate::error::invalid;
 
 /// Clients calculate the time with the clock of the manager that they use, which may be ahead of the leader's.
 const CLOCK_DIFFERENCE: Duration = Duration::from_secs(3600);
 
-/// Checks the label of a network, secret or config. For a service, the managers' support is checked with that of all its labels.
-pub(super) fn check(store: &Store, labels: &Labels, old: Option<&Labels>, now: Time) -> Result<(), ControlError> {
-    if labels.contains_key(EXPIRES) {
-        require_managers(store, Feature::Previews)?;
-    }
-    check_time(labels, old, now)
-}
-
 /// Checks the time at which a new or changed object ends. `old` are the labels before an update.
-pub(super) fn check_time(labels: &Labels, old: Option<&Labels>, now: Time) -> Result<(), ControlError> {
+pub(super) fn check(labels: &Labels, old: Option<&Labels>, now: Time) -> Result<(), ControlError> {
     let Some(text) = labels.get(EXPIRES) else { return Ok(()) };
     if old.and_then(|old| old.get(EXPIRES)) == Some(text) {
         return Ok(());
@@ -49,7 +39,7 @@ mod tests {
         let check = |text: &str, old: Option<&str>| {
             let labels = |text: &str| Labels::from([(EXPIRES.to_owned(), text.to_owned())]);
             let now = Time::default().after(Duration::from_secs(86_400));
-            check(&Store::default(), &labels(text), old.map(labels).as_ref(), now).map_err(|error| error.message)
+            check(&labels(text), old.map(labels).as_ref(), now).map_err(|error| error.message)
         };
         assert_eq!(check("1970-01-31T00:00:00Z", None), Ok(()));
         for (text, why) in [

@@ -70,7 +70,7 @@ pub(crate) async fn create(shared: &Shared, spec: &FileSpec) -> Result<ControlRe
     shared
         .decide(|store| -> Result<_, DecisionError> {
             check(spec)?;
-            expiry::check(store, &spec.labels, None, shared.clock.now())?;
+            expiry::check(&spec.labels, None, shared.clock.now())?;
             if store.file_by_name(spec.kind, &spec.name).is_some() {
                 let text = format!("{} {} already exists", spec.kind.as_str(), spec.name);
                 return Err(rpc(Code::AlreadyExists, text).into());
@@ -103,7 +103,7 @@ pub(crate) async fn update(
                 return Err(out_of_sequence().into());
             }
             own_labels(&spec.labels)?;
-            expiry::check(store, &spec.labels, Some(&old.spec.labels), shared.clock.now())?;
+            expiry::check(&spec.labels, Some(&old.spec.labels), shared.clock.now())?;
             let new = FileSpec { labels: spec.labels.clone(), ..old.spec.clone() };
             if spec.name.is_empty() {
                 let text = format!("Name is missing: send the current spec of {} with the new Labels", old.spec.name);

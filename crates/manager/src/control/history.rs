@@ -11,15 +11,13 @@ use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use skep_state::{Op, ServiceTag, Store};
-use skep_types::control::{ControlError, ControlResponse};
+use skep_types::Time;
+use skep_types::control::ControlResponse;
 use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::file::Bytes;
 use skep_types::history::{ChangeKind, RecordedChange, STACK_LABEL, ServiceHistory, StackChange};
 use skep_types::object::Service;
 use skep_types::spec::{ServiceMode, ServiceSpec, TaskSpec};
-use skep_types::{Feature, Time};
-
-use super::validate::require_managers;
 
 /// Changes that are kept for a service: the current spec and five earlier ones.
 const MAX_CHANGES: usize = 6;
@@ -123,16 +121,11 @@ fn is_scaling(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     is_replicated(old) && is_replicated(new) && ServiceSpec { mode: old.mode.clone(), ..new.clone() } == *old
 }
 
-/// Checks that each manager supports histories. Any other manager cannot read the request for them.
-pub(crate) fn require_histories(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::Histories)
-}
-
 /// Returns the operation that records a new spec of a service.
 pub(super) fn update(store: &Store, old: &Service, new: &ServiceSpec, now: Time) -> Option<Op> {
     let stack = stack(new)?;
     let (old_spec, spec) = (plain(&old.spec), plain(new));
-    if spec == old_spec || require_managers(store, Feature::Histories).is_err() {
+    if spec == old_spec {
         return None;
     }
     let mut changes = current(store, old);
@@ -159,9 +152,6 @@ pub(crate) fn remove(store: &Store, old: &Service, now: Time) -> Vec<Op> {
     if sibling(store, old).is_none() {
         let own = store.history(old.id).map(|history| history.id);
         return removed.iter().map(|history| history.id).chain(own).map(Op::DeleteHistory).collect();
-    }
-    if require_managers(store, Feature::Histories).is_err() {
-        return Vec::new();
     }
     removed.sort_by_key(|history| history.changes.last().map(|change| change.time));
     let surplus = (removed.len() + 1).saturating_sub(MAX_REMOVED);

@@ -17,28 +17,15 @@ use skep_types::hosts::{HostOptions, HostPath};
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::site::{EntryNode, EntryStatus, HostStatus, Issuer};
 use skep_types::spec::{PortConfig, Protocol, ServiceSpec};
-use skep_types::{Feature, ServiceId, Time, htpasswd};
+use skep_types::{ServiceId, Time, htpasswd};
 
 use self::sharing::SharedHosts;
 pub(crate) use self::sharing::own_certificates;
 use self::warnings::Warnings;
 use super::traefik::Translator;
-use super::validate::require_managers;
 use crate::ca;
 use crate::dispatch::{accepts_requests, has_entry};
 use crate::error::invalid;
-
-/// Checks that each manager knows host names. Another one would not pass them on to the nodes when it leads.
-pub(super) fn require_support(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    require_features(store, &hosts::of(spec).map_err(invalid)?)
-}
-
-fn require_features(store: &Store, groups: &[HostOptions]) -> Result<(), ControlError> {
-    if groups.iter().any(|options| options.rules.needs_recent_nodes()) {
-        require_managers(store, Feature::HostRules)?;
-    }
-    if groups.is_empty() { Ok(()) } else { require_managers(store, Feature::HostNames) }
-}
 
 /// Returns the first wildcard for which the swarm has to request a certificate.
 fn wildcard(options: &HostOptions) -> Option<&HostPath> {
@@ -81,7 +68,6 @@ pub(super) fn check(
             None => Ok(()),
         };
     };
-    require_features(store, groups)?;
     if let Some(old) = id.and_then(|id| store.service(id)) {
         check_protection(&old.spec, spec, groups).map_err(invalid)?;
     }
@@ -198,8 +184,8 @@ fn check_certificate(store: &Store, secret: &str, names: &[HostPath]) -> Result<
 fn node_error(node: &Node) -> String {
     if node.state != NodeState::Ready {
         "it does not answer: remove its address from DNS if it stays away".to_owned()
-    } else if !node.description.supports(Feature::HostNames) {
-        "its release of Skep does not support host names: update it".to_owned()
+    } else if node.description.is_outdated() {
+        format!("it {}", skep_types::migrations::outdated_notice())
     } else {
         node.description.entry_error.clone()
     }

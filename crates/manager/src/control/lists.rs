@@ -13,6 +13,7 @@ use skep_types::{NodeId, ServiceId, TaskId, Time};
 use skep_wire::NodeHealth;
 
 use crate::ingress;
+use crate::outdated;
 use crate::shared::Shared;
 
 /// Returns the state of nodes that only the leader has.
@@ -47,34 +48,25 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
         Arc::make_mut(&mut node).state = NodeState::Unknown;
     }
     if node.state == NodeState::Ready
-        && let Some(message) =
-            full.and_then(|full| ingress::message(n, full)).or_else(|| full_disk(n)).or_else(|| ingress::missing(store))
+        && let Some(message) = outdated::message(n)
+            .or_else(|| ingress::message(n, full?))
+            .or_else(|| full_disk(n))
+            .or_else(|| ingress::missing(store))
     {
         Arc::make_mut(&mut node).message = message;
     }
     if let Some(at) = n.replace_at.filter(|at| *at > now) {
-        let reason = crate::liveness::reason_of_delay(store, n);
+        let reason = crate::liveness::reason_of_delay(n);
         Arc::make_mut(&mut node).message =
             format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
     }
-    let tasks = Some(node_tasks(store, n.id));
+    let tasks = node_tasks(store, n.id);
     NodeView { node, tasks, health: if n.manager.is_some() { health.managers.get(&n.id).copied() } else { None } }
 }
 
 fn node_tasks(store: &Store, node: NodeId) -> NodeTasks {
     let reserved = store.load(node);
     NodeTasks { running: store.running_on(node), nano_cpus: reserved.nano_cpus, memory: reserved.memory }
-}
-
-/// Adds the sums over the tasks of each node, which a leader of an earlier release leaves out.
-pub(crate) fn with_node_tasks(shared: &Shared, mut response: ControlResponse) -> ControlResponse {
-    if let ControlResponse::Nodes(views) = &mut response {
-        let store = shared.store();
-        for view in views {
-            view.tasks.get_or_insert_with(|| node_tasks(&store, view.node.id));
-        }
-    }
-    response
 }
 
 /// The message of a node whose disk is full.

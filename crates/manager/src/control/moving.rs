@@ -14,12 +14,11 @@ use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAct
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
 use skep_types::spec::MountKind;
 use skep_types::volume::on_node;
-use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
+use skep_types::{MoveId, NodeId, ServiceId, Time};
 use tokio::time::Instant;
 
 use super::lookup;
 use super::service::DecisionError;
-use super::validate::require_managers;
 use crate::error::{invalid, refused, rpc};
 use crate::moving;
 use crate::shared::Shared;
@@ -32,11 +31,6 @@ const POLL: Duration = Duration::from_millis(50);
 fn is_ending(store: &Store, service: ServiceId) -> bool {
     let state = store.service(service).and_then(|service| service.volume_move.as_deref());
     state.is_some_and(|state| state.step.is_final() && !state.is_confirmed)
-}
-
-/// Checks that each manager can read the request.
-pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::Moves)
 }
 
 /// Answers a request.
@@ -154,9 +148,8 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
         )));
     }
     for node in [&source, &target] {
-        if !node.description.supports(Feature::Moves) {
-            let name = &node.description.hostname;
-            return Err(refused(format!("{name} runs a release of Skep that cannot move volumes: update it first")));
+        if node.description.is_outdated() {
+            return Err(refused(format!("{} {}", node.description.hostname, skep_types::migrations::outdated_notice())));
         }
     }
     // Nodes that are down cannot confirm it.

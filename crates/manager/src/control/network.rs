@@ -87,7 +87,7 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
                 return Err(invalid("name must be provided").into());
             }
             check_name(spec)?;
-            expiry::check(store, &spec.labels, None, shared.clock.now())?;
+            expiry::check(&spec.labels, None, shared.clock.now())?;
             if store.network_by_name(&spec.name).is_some() {
                 let text = format!("network with name {} already exists", spec.name);
                 return Err(ControlError::new(Code::AlreadyExists, text).into());
@@ -100,14 +100,7 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
             {
                 return Err(rpc(Code::AlreadyExists, format!("ingress network ({}) is already present", other.id)).into());
             }
-            if spec.ingress && spec.is_encrypted() {
-                validate::require_support(store, 2, "", "encrypted ingress networks")?;
-            }
             if spec.each_host.is_some() {
-                validate::require_support(store, 3, "", "swarm-scoped networks of other drivers")?;
-                if spec.attachable {
-                    validate::require_support(store, 4, "", "attachable networks of other drivers")?;
-                }
                 let ops = vec![Op::PutNetwork(Box::new(Network::node_local(id, spec.clone())))];
                 return Ok((Transaction::new(shared.clock.now(), vec![], ops), ()));
             }
@@ -121,7 +114,6 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
             let gateway = gateway(subnet, spec.gateway, spec.ip_range, &spec.auxiliary)?;
             if !spec.more_subnets.is_empty() {
                 check_more(subnet, spec)?;
-                validate::require_support(store, 4, "", "networks with several subnets")?;
             }
             let more = spec.more_subnets.iter().map(|other| other.auxiliary.len()).sum::<usize>();
             if spec.auxiliary.len() + spec.auxiliary6.len() + more > MAX_AUXILIARY {
@@ -129,12 +121,6 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
                     "more than {MAX_AUXILIARY} auxiliary addresses: reserve a range with --ip-range instead"
                 ))
                 .into());
-            }
-            if spec.ip_range.is_some() || !spec.auxiliary.is_empty() {
-                validate::require_support(store, 3, "", "IP ranges and auxiliary addresses")?;
-            }
-            if spec.ip_range6.is_some() || !spec.auxiliary6.is_empty() {
-                validate::require_support(store, 4, "", "IPv6 ranges and auxiliary IPv6 addresses")?;
             }
             // The ingress network always supports IPv4 and IPv6, so that published ports accept both.
             let spec = NetworkSpec { ipv6: spec.ipv6 || spec.ingress, ..spec.clone() };
@@ -156,9 +142,6 @@ pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<Contro
             };
             let vni = allocate::vni(store).map_err(exhausted)?;
             let n = Network { id, meta: Meta::default(), spec, subnet, gateway, vni, v6 };
-            if store.networks().any(|o| o.overlaps(&n)) {
-                validate::require_support(store, 3, "", "several networks with the same subnet")?;
-            }
             let ops = vec![Op::PutNetwork(Box::new(n))];
             Ok((Transaction::new(shared.clock.now(), vec![], ops), ()))
         })

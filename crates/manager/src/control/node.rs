@@ -5,32 +5,14 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Node, NodeDescription, NodeState, Version};
 use skep_types::spec::{NodeSpec, Role};
-use skep_types::{Feature, NodeId, Time};
+use skep_types::{NodeId, Time};
 
+use super::lookup;
 use super::service::{DecisionError, check_version};
-use super::{lookup, require_managers};
 use crate::ca;
 use crate::error::{invalid, rpc};
 use crate::quorum::remains_without;
 use crate::shared::Shared;
-
-/// Checks that all managers, including this node, support observers if the node becomes one or gets its vote back. A leader of an earlier
-/// release would ignore the change.
-pub(super) fn require_support(store: &Store, target: &str, spec: &NodeSpec) -> Result<(), ControlError> {
-    // Only the leader can report that a node does not exist.
-    let node = lookup::node(store, target).ok();
-    if spec.role == Role::Worker || spec.observer == node.as_ref().is_some_and(|node| node.spec.is_observer()) {
-        return Ok(());
-    }
-    require_managers(store, Feature::Observers)?;
-    match node.as_ref().map(|node| &node.description) {
-        Some(host) if !host.supports(Feature::Observers) && !host.engine_version.is_empty() => Err(rpc(
-            Code::FailedPrecondition,
-            format!("node {} runs a release of Skep that does not support observers: update it first", host.hostname),
-        )),
-        _ => Ok(()),
-    }
-}
 
 /// Checks whether a manager can give up its vote. `role` is its new role.
 fn may_lose_vote(shared: &Shared, store: &Store, node: NodeId, role: Role) -> Result<(), ControlError> {
@@ -61,7 +43,6 @@ pub(crate) async fn update(
             let old = lookup::node(store, target)?;
             skep_options::check_node(&skep_options::without_kept(&spec.labels, &old.spec.labels)).map_err(invalid)?;
             check_version(shared, ObjectKey::Node(old.id), old.meta.version, version)?;
-            require_support(store, target, spec)?;
             if old.spec.is_voter() && !spec.is_voter() {
                 may_lose_vote(shared, store, old.id, spec.role)?;
             }

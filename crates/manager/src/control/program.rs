@@ -1,21 +1,16 @@
 //! Checks services that run a program without an image. Each node decides which host programs it allows.
 
 use skep_options::EXPIRES;
-use skep_state::Store;
-use skep_types::Feature;
 use skep_types::container::HostConfig;
 use skep_types::control::ControlError;
 use skep_types::program::{HostPrograms, Program, reaches_host};
 use skep_types::spec::ServiceSpec;
 
-use super::validate::require_managers;
 use crate::error::invalid;
 
-pub(super) fn check(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+pub(super) fn check(spec: &ServiceSpec) -> Result<(), ControlError> {
     let container = &spec.task.container;
     let Some(program) = Program::of(&container.image) else { return Ok(()) };
-    // Workers of older releases get no such tasks.
-    require_managers(store, Feature::Programs)?;
     if container.command.is_empty() && container.args.is_empty() {
         return Err(invalid(format!("ContainerSpec: {program} has no default command: add the path of the program")));
     }

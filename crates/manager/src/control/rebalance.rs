@@ -1,21 +1,14 @@
 //! Rebalancing: checks the label of a service, and records that a user wants its tasks to be spread over the nodes again.
 
 use skep_plan::rebalance::check;
-use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::Feature;
+use skep_state::{ObjectKey, Op, Transaction};
 use skep_types::control::{ControlError, ControlResponse};
 use skep_types::object::Service;
 
 use super::lookup;
 use super::service::DecisionError;
-use super::validate::require_managers;
 use crate::error::invalid;
 use crate::shared::Shared;
-
-/// Checks that each manager can rebalance services. Another one could not read the request, and would ignore the label when it leads.
-pub(crate) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::Rebalancing)
-}
 
 /// Requests that the tasks of a service are spread over the nodes again. The planner removes the request when that is done.
 pub(super) async fn request(shared: &Shared, target: &str) -> Result<ControlResponse, ControlError> {

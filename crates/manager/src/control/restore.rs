@@ -13,21 +13,14 @@ use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeR
 use skep_types::object::{Node, NodeState, Service};
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, Restore, RestoreSource};
 use skep_types::stored_backup::{Reading, StoredBackup};
-use skep_types::{Feature, MoveId, NodeId, ServiceId, Time};
+use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use super::lookup;
 use super::moving::with_move;
 use super::service::DecisionError;
-use super::validate::require_managers;
 use crate::error::{invalid, refused, rpc};
 use crate::restore::{Download, Orders};
 use crate::shared::Shared;
-
-/// Checks that each manager can read the request. Another leader would take a restore for a move.
-pub(super) fn require_support(store: &Store, request: &BackupRequest) -> Result<(), ControlError> {
-    let is_backup = matches!(request.goal, BackupGoal::Make(_));
-    require_managers(store, if is_backup { Feature::RequestedBackups } else { Feature::Restores })
-}
 
 /// The volumes of a request, and the node for its work.
 struct Job {
@@ -74,7 +67,7 @@ fn default_node(store: &Store, request: &BackupRequest, home: Option<NodeId>, ti
     let ranked = store.ranked().filter_map(|(_, id)| store.node(id)).chain(store.nodes());
     let rank = |node: &&Arc<Node>| {
         let is_unsuitable = |repin| home.is_some_and(|from| restore::unsuitable(store, ties, (from, node.id), repin).is_some());
-        (!node.description.supports(Feature::Restores), is_unsuitable(request.repin), is_unsuitable(true))
+        (node.description.is_outdated(), is_unsuitable(request.repin), is_unsuitable(true))
     };
     ranked.filter(is_ready).min_by_key(rank).cloned().ok_or_else(|| refused("no node is ready".to_owned()))
 }
@@ -98,11 +91,8 @@ impl Job {
         if node.state != NodeState::Ready {
             return Err(refused(format!("{host} is {}: choose another node with --node", node.state.as_str())));
         }
-        if !node.description.supports(Feature::Restores) {
-            return Err(refused(format!(
-                "{host} runs a release of Skep that the managers cannot use for this: update it, or run the command there with --from \
-                 and --key"
-            )));
+        if node.description.is_outdated() {
+            return Err(refused(format!("{host} {}", skep_types::migrations::outdated_notice())));
         }
         let mut volumes = vec![volume.clone()];
         let is_for_all = matches!(request.goal, BackupGoal::Read(Reading::Choose, _) | BackupGoal::Restore(_));
@@ -196,10 +186,7 @@ async fn note_check(shared: &Shared, service: ServiceId, volume: &str, node: Nod
             // Only the node that makes the backups must reach their target.
             Some(_) if scheduled(store, volume, "--from").ok()?.1 != Some(node) => None,
             Some(cause) => backups::after_failed_check(old, volume, cause),
-            None if require_managers(store, Feature::RequestedBackups).is_ok() => {
-                backups::with_check(old, volume, &report.listed, shared.clock.now())
-            }
-            None => backups::after_check(old, volume, &report.listed),
+            None => backups::with_check(old, volume, &report.listed, shared.clock.now()),
         }
     };
     if changed(&shared.store()).is_none() {

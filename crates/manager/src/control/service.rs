@@ -102,7 +102,7 @@ pub(crate) fn add(
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
     let spec = with_task_options(spec, None)?;
     let options = validate::service(store, &spec, None)?;
-    expiry::check_time(&spec.labels, None, now)?;
+    expiry::check(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
         let text = format!("name conflicts with an existing object: service {} already exists", spec.name);
         return Err(rpc(Code::AlreadyExists, text));
@@ -198,7 +198,7 @@ pub(crate) fn replace_spec(
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
     let requested = &with_task_options(requested, Some(&old.spec))?;
     let options = validate::service(store, requested, Some(old.id))?;
-    expiry::check_time(&requested.labels, Some(&old.spec.labels), now)?;
+    expiry::check(&requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, &options, rollback, now);
     ops.extend(revision);
     options::apply(store, zones, &options, Some(old), &mut service, rollback, now)?;

@@ -1,19 +1,14 @@
 //! Checks the settings of services that Docker lacks: those of standalone containers, and the addresses of published ports.
 
 use skep_options::{EXPIRES, hosts};
-use skep_state::Store;
-use skep_types::Feature;
 use skep_types::control::ControlError;
 use skep_types::spec::{PublishMode, ServiceSpec};
 
-use super::validate::{require_managers, require_support};
 use crate::error::invalid;
 
-pub(super) fn check(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    addresses(store, spec)?;
+pub(super) fn check(spec: &ServiceSpec) -> Result<(), ControlError> {
+    addresses(spec)?;
     let Some(settings) = &spec.task.container.settings else { return Ok(()) };
-    // Workers of older releases get no such tasks.
-    require_managers(store, Feature::HostSettings)?;
     settings.check(spec).map_err(|why| invalid(format!("ContainerSpec: {why}")))?;
     if settings.has_no_network() && hosts::has_host(spec) {
         return Err(invalid("a service with the NetworkMode none cannot have a host name: use an overlay network"));
@@ -29,25 +24,20 @@ pub(super) fn check(store: &Store, spec: &ServiceSpec) -> Result<(), ControlErro
     Ok(())
 }
 
-fn addresses(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+fn addresses(spec: &ServiceSpec) -> Result<(), ControlError> {
     for port in &spec.endpoint.ports {
         let Some(address) = port.host_ip.filter(std::net::IpAddr::is_ipv6) else { continue };
         if port.mode == PublishMode::Ingress {
             let next = "use an IPv4 address, or publish the port with mode=host";
             return Err(invalid(format!("EndpointSpec: an ingress port cannot have the host IP {address}: {next}")));
         }
-        // Older releases cannot read this value.
-        require_support(store, Feature::Ipv6HostPorts.since(), "EndpointSpec: ", Feature::Ipv6HostPorts.name())?;
     }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use skep_state::{Op, Transaction};
-    use skep_types::object::Node;
-    use skep_types::spec::{Availability, HostSettings, PortConfig, Protocol, Role};
-    use skep_types::{NodeId, Time};
+    use skep_types::spec::{HostSettings, PortConfig, Protocol};
 
     use super::*;
 
@@ -62,51 +52,37 @@ mod tests {
         PortConfig { name: String::new(), protocol: Protocol::Tcp, target: 80, published: 80, mode, host_ip }
     }
 
-    fn swarm_with_old(role: Role) -> Store {
-        let mut node = Node::new(NodeId(7), role, Availability::Active);
-        (node.description.form, node.description.engine_version) = (Feature::HostSettings.since() - 1, "0.1.0".to_owned());
-        let mut store = Store::default();
-        store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))])).expect("applied");
-        store
-    }
-
     #[track_caller]
-    fn assert_refused(store: &Store, spec: &ServiceSpec, text: &str) {
-        let message = check(store, spec).expect_err("refused").message;
+    fn assert_refused(spec: &ServiceSpec, text: &str) {
+        let message = check(spec).expect_err("refused").message;
         assert!(message.contains(text), "{message}");
     }
 
     #[test]
-    fn settings_need_current_managers_and_ipv6_addresses_current_nodes() {
-        let spec = with(|settings| settings.host.shm_size = 1 << 20);
-        assert_refused(&swarm_with_old(Role::Manager), &spec, "update them first");
-        let old_worker = swarm_with_old(Role::Worker);
-        assert_eq!(check(&old_worker, &spec), Ok(()));
+    fn only_host_ports_have_ipv6_addresses() {
         let mut spec = ServiceSpec::default();
         spec.endpoint.ports = vec![published(PublishMode::Host, "127.0.0.1")];
-        assert_eq!(check(&old_worker, &spec), Ok(()));
+        assert_eq!(check(&spec), Ok(()));
         spec.endpoint.ports = vec![published(PublishMode::Host, "::1")];
-        assert_refused(&old_worker, &spec, "does not support IPv6 addresses of published ports");
-        assert_eq!(check(&Store::default(), &spec), Ok(()));
+        assert_eq!(check(&spec), Ok(()));
         spec.endpoint.ports = vec![published(PublishMode::Ingress, "::1")];
-        assert_refused(&Store::default(), &spec, "an ingress port cannot have the host IP ::1");
+        assert_refused(&spec, "an ingress port cannot have the host IP ::1");
     }
 
     #[test]
     fn settings_that_every_engine_refuses_are_refused_at_once() {
-        let store = Store::default();
-        assert_refused(&store, &with(|settings| settings.host.limits.cpuset_cpus = "x".to_owned()), "invalid format: x");
-        assert_eq!(check(&store, &with(|settings| settings.host.limits.cpuset_cpus = "4000".to_owned())), Ok(()));
+        assert_refused(&with(|settings| settings.host.limits.cpuset_cpus = "x".to_owned()), "invalid format: x");
+        assert_eq!(check(&with(|settings| settings.host.limits.cpuset_cpus = "4000".to_owned())), Ok(()));
         let mut spec = with(|settings| settings.host.limits.cpu_quota = 5000);
         spec.task.resources.limit_nano_cpus = 1_000_000_000;
-        assert_refused(&store, &spec, "Nano CPUs and CPU Quota cannot both be set");
+        assert_refused(&spec, "Nano CPUs and CPU Quota cannot both be set");
         let mut spec = with(|settings| settings.host.sharing.uts = "host".to_owned());
         spec.task.container.hostname = "own".to_owned();
-        assert_refused(&store, &spec, "hostname and the UTS mode");
+        assert_refused(&spec, "hostname and the UTS mode");
         let mut spec = with(|settings| settings.host.network_mode = "none".to_owned());
-        assert_eq!(check(&store, &spec), Ok(()));
+        assert_eq!(check(&spec), Ok(()));
         spec.endpoint.ports = vec![published(PublishMode::Host, "")];
-        assert_refused(&store, &spec, "cannot join networks or publish ports");
+        assert_refused(&spec, "cannot join networks or publish ports");
     }
 
     #[test]
@@ -116,9 +92,9 @@ mod tests {
             spec
         };
         let reaching = with(|settings| (settings.host.privileged, settings.host.sharing.pid) = (true, "host".to_owned()));
-        assert_eq!(check(&Store::default(), &reaching), Ok(()));
-        assert_refused(&Store::default(), &preview(reaching), "remove PidMode, Privileged");
+        assert_eq!(check(&reaching), Ok(()));
+        assert_refused(&preview(reaching), "remove PidMode, Privileged");
         let harmless = with(|settings| (settings.host.shm_size, settings.host.no_new_privileges) = (1 << 20, Some(true)));
-        assert_eq!(check(&Store::default(), &preview(harmless)), Ok(()));
+        assert_eq!(check(&preview(harmless)), Ok(()));
     }
 }

@@ -6,22 +6,15 @@ use skep_options::standby::span;
 use skep_plan::moving::desired_task;
 use skep_plan::standby::{PrimaryState, could_run, enter, primary_state};
 use skep_state::{ObjectKey, Op, Store, Transaction};
-use skep_types::Feature;
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::Service;
 use skep_types::standby::{Standby, StandbyStep};
 
 use super::lookup;
 use super::service::DecisionError;
-use super::validate::require_managers;
 use crate::error::rpc;
 use crate::shared::Shared;
 use crate::standby::TAKEOVER;
-
-/// Checks that each manager knows standbys. Another one would not follow them while it leads.
-pub(super) fn require_support(store: &Store) -> Result<(), ControlError> {
-    require_managers(store, Feature::Standbys)
-}
 
 /// Lets a standby take over although it is outdated, or its copy is older than the service permits.
 pub(super) async fn take_over(

@@ -12,10 +12,9 @@ use skep_types::hosts::HostOptions;
 use skep_types::object::Meta;
 use skep_types::site::{MANAGED, USERS};
 use skep_types::spec::ServiceSpec;
-use skep_types::{Feature, FileId, ServiceId};
+use skep_types::{FileId, ServiceId};
 
 use super::hosts::only_scales;
-use super::validate::require_managers;
 use crate::error::invalid;
 
 /// Reads the labels of services with the middlewares of all others.
@@ -78,9 +77,6 @@ pub(super) fn translate(
     let translator = Translator::new(store, id);
     let (traefik, secrets) =
         if translator.applies_to(spec) { translator.read(spec).map_err(invalid)? } else { Default::default() };
-    if !traefik.is_empty() {
-        require_managers(store, Feature::TraefikLabels)?;
-    }
     // Also secrets that exist: they could be removed at the same moment.
     let ops = secrets.into_iter().map(|secret| Op::PutFile(Box::new(secret))).collect();
     Ok((ServiceSpec { traefik, ..spec.clone() }, ops))

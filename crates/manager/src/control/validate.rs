@@ -8,14 +8,11 @@ use skep_plan::constraint::Constraint;
 use skep_state::{ObjectKey, ServiceTag, Store};
 use skep_types::control::{Code, ControlError};
 use skep_types::file::{FileKind, FileRef};
-use skep_types::object::{Network, Node, Version};
+use skep_types::object::{Network, Version};
 use skep_types::program::Program;
 use skep_types::reference::Reference;
-use skep_types::spec::{
-    BindOptions, ContainerSpec, EndpointMode, Labels, Mount, MountKind, Protocol, PublishMode, Resources, Role, ServiceSpec,
-    UpdateConfig,
-};
-use skep_types::{Feature, ServiceId, limits, template};
+use skep_types::spec::{ContainerSpec, EndpointMode, Labels, PublishMode, Resources, ServiceSpec, UpdateConfig};
+use skep_types::{ServiceId, limits, template};
 
 use super::{hosts, settings};
 use crate::error::{invalid, rpc};
@@ -49,7 +46,6 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
         }
         None => skep_options::check_service(&spec.labels).map_err(invalid)?,
     }
-    require_features(store, spec)?;
     skep_plan::rebalance::check_label(spec).map_err(invalid)?;
     resources(&spec.task.resources)?;
     constraints(store, spec, id)?;
@@ -62,9 +58,8 @@ pub(crate) fn service(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) 
         update(u)?;
     }
     endpoint(spec)?;
-    readable(store, spec)?;
-    settings::check(store, spec)?;
-    super::program::check(store, spec)?;
+    settings::check(spec)?;
+    super::program::check(spec)?;
     super::group::check(store, spec).map_err(invalid)?;
     super::container::check_apart(store, spec)?;
     let publishes = spec.endpoint.ports.iter().any(|p| p.mode == PublishMode::Ingress);
@@ -213,67 +208,6 @@ fn endpoint(spec: &ServiceSpec) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// An older release cannot read a protocol or a type of mount that it does not know: its managers could not apply the log, and
-/// its workers would lose their managers. Unknown options would be ignored.
-fn readable(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    if spec.endpoint.ports.iter().any(|p| p.protocol == Protocol::Sctp) {
-        require_support(store, 1, "EndpointSpec: ", "SCTP ports")?;
-    }
-    let has_options = |m: &Mount| !m.subpath.is_empty() || !m.tmpfs_options.is_empty() || m.bind != BindOptions::default();
-    if spec.task.container.mounts.iter().any(|m| m.kind == MountKind::Image || has_options(m)) {
-        require_support(store, 4, "ContainerSpec: ", "these options of mounts")?;
-    }
-    if spec.task.resources.limit_swap.is_some() || spec.task.resources.swappiness.is_some() {
-        require_support(store, 4, "Resources: ", "limits of swap")?;
-    }
-    if spec.task.networks.iter().any(|n| !n.driver_opts.is_empty()) {
-        require_support(store, 4, "TaskSpec: ", "driver options of a service's networks")?;
-    }
-    Ok(())
-}
-
-/// Checks that every node can read objects of this format ([`skep_types::object::OBJECT_FORMAT`]). Nodes that are still joining
-/// have not reported their format and are ignored.
-pub(super) fn require_support(store: &Store, form: u32, about: &str, what: &str) -> Result<(), ControlError> {
-    match store.nodes_before(form).next() {
-        Some(n) => Err(rpc(
-            Code::FailedPrecondition,
-            format!(
-                "{about}node {} ({}) runs a release of Skep that does not support {what}: update it, or remove the node from \
-                 the swarm",
-                n.description.hostname, n.id
-            ),
-        )),
-        None => Ok(()),
-    }
-}
-
-/// Checks that every manager supports the labels of a service. Another one would ignore or misread them while it leads.
-pub(super) fn require_features(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    let old = store.service_by_name(&spec.name).map(|old| &old.spec.labels);
-    let features = skep_options::features(&spec.labels, old);
-    features.iter().try_for_each(|(feature, what)| require_managers_for(store, *feature, what))
-}
-
-/// Checks that every manager has a function that does not involve workers.
-pub(crate) fn require_managers(store: &Store, feature: Feature) -> Result<(), ControlError> {
-    require_managers_for(store, feature, feature.name())
-}
-
-fn require_managers_for(store: &Store, feature: Feature, what: &str) -> Result<(), ControlError> {
-    let is_old = |n: &&Arc<Node>| {
-        n.spec.role == Role::Manager && !n.description.supports(feature) && !n.description.engine_version.is_empty()
-    };
-    let old: Vec<String> = store.managers().filter(is_old).map(|n| format!("{} ({})", n.description.hostname, n.id)).collect();
-    if old.is_empty() {
-        return Ok(());
-    }
-    Err(rpc(
-        Code::FailedPrecondition,
-        format!("these managers run a release of Skep that does not support {what}: {}: update them first", old.join(", ")),
-    ))
-}
-
 /// Checks that no other service publishes one of the ports. An ingress port conflicts with ingress and host ports.
 pub(super) fn ports_are_free(store: &Store, spec: &ServiceSpec, id: Option<ServiceId>) -> Result<(), ControlError> {
     for p in spec.endpoint.ports.iter().filter(|p| p.published != 0) {
@@ -312,9 +246,9 @@ mod tests {
     use super::*;
     use skep_state::{Op, Transaction};
     use skep_types::file::{FileSpec, StoredFile};
-    use skep_types::object::{Meta, OBJECT_FORMAT, Service};
-    use skep_types::spec::{Availability, EndpointSpec, PortConfig, ServiceMode, TaskSpec};
-    use skep_types::{FileId, NodeId, Time};
+    use skep_types::object::{Meta, Service};
+    use skep_types::spec::{ServiceMode, TaskSpec};
+    use skep_types::{FileId, Time};
 
     fn spec_with(container: ContainerSpec) -> ServiceSpec {
         let container = ContainerSpec { image: "i".into(), ..container };
@@ -368,45 +302,5 @@ mod tests {
         store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutService(Box::new(old))])).unwrap();
         assert_eq!(service(&store, &misspelt, Some(ServiceId(1))), Ok(ServiceOptions::NONE));
         assert!(service(&store, &constraint("node.roll==worker"), Some(ServiceId(1))).is_err());
-    }
-
-    #[test]
-    fn sctp_ports_require_support_on_every_node() {
-        let port = |protocol| PortConfig {
-            name: String::new(),
-            protocol,
-            target: 9999,
-            published: 9999,
-            mode: PublishMode::Host,
-            host_ip: None,
-        };
-        let spec = |protocol| ServiceSpec {
-            name: "web".into(),
-            mode: ServiceMode::Global,
-            task: TaskSpec { container: ContainerSpec { image: "i".into(), ..Default::default() }, ..Default::default() },
-            endpoint: EndpointSpec { ports: vec![port(protocol)], ..Default::default() },
-            ..ServiceSpec::default()
-        };
-        let with = |version: &str, form| {
-            let mut node = Node::new(NodeId(7), Role::Worker, Availability::Active);
-            node.description.hostname = "old".into();
-            node.description.engine_version = version.into();
-            node.description.form = form;
-            let mut store = Store::default();
-            store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))])).unwrap();
-            store
-        };
-        let refused = service(&with("0.1.0", 0), &spec(Protocol::Sctp), None).unwrap_err();
-        assert!(
-            refused.message.contains("node old (") && refused.message.contains("does not support SCTP ports"),
-            "{refused:?}"
-        );
-        assert_eq!(service(&with("0.1.0", 0), &spec(Protocol::Udp), None), Ok(ServiceOptions::NONE));
-        assert_eq!(service(&with("0.1.0", OBJECT_FORMAT), &spec(Protocol::Sctp), None), Ok(ServiceOptions::NONE));
-        assert_eq!(
-            service(&with("", 0), &spec(Protocol::Sctp), None),
-            Ok(ServiceOptions::NONE),
-            "the node has not reported its release yet"
-        );
     }
 }

@@ -13,21 +13,12 @@ use skep_types::moving::{MoveStep, VolumeMove};
 use skep_types::object::{Node, NodeState, Service, Task, VolumeHome};
 use skep_types::stamp::MAX_VOLUMES;
 use skep_types::volume_record::VolumeRecord;
-use skep_types::{Feature, NodeId, Time};
+use skep_types::{NodeId, Time};
 
 use super::lookup;
 use super::service::DecisionError;
-use super::validate::require_managers;
 use crate::error::{invalid, refused, rpc};
 use crate::shared::Shared;
-
-/// Checks that each manager can read the request.
-pub(super) fn require_choice(store: &Store, empty: bool) -> Result<(), ControlError> {
-    match empty {
-        true => require_managers(store, Feature::VolumeRecords),
-        false => require_managers(store, Feature::VolumeChoice),
-    }
-}
 
 /// Lets the users of a volume continue with the files that a node has. With `empty`, it may lack them.
 pub(super) async fn choose(shared: &Shared, volume: &str, node: &str, empty: bool) -> Result<ControlResponse, ControlError> {

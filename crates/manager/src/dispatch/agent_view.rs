@@ -228,14 +228,12 @@ impl AgentView {
         std::mem::take(&mut self.pending)
     }
 
-    /// Returns the message for the agent after a driver's answer. `refusals` is true if the agent supports error
-    /// messages.
+    /// Returns the message for the agent after a driver's answer.
     pub(crate) fn secret(
         &mut self,
         store: &Store,
         (task, file): (TaskId, FileId),
         answer: Result<SecretDriverResponse, String>,
-        refusals: bool,
     ) -> Option<ManagerMessage> {
         if !self.requested.contains(&(task, file)) {
             // The task has ended in the meantime.
@@ -249,7 +247,7 @@ impl AgentView {
                 let spec = FileSpec { data, ..stored.spec.clone() };
                 new.then(|| ManagerMessage::File(Arc::new(StoredFile { id, spec, ..(**stored).clone() })))
             }
-            Err(why) => refusals.then_some(ManagerMessage::FileRefused { task, file, why }),
+            Err(why) => Some(ManagerMessage::FileRefused { task, file, why }),
         }
     }
 

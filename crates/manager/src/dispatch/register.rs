@@ -22,6 +22,9 @@ pub(crate) async fn register(shared: &Shared, r: &Registration) -> ControlAnswer
     limit_description(&mut description);
     let message = correct(&store, node, &mut description, shared.known_nodes.contains(r.node));
     drop(store);
+    if description.is_outdated() {
+        tracing::warn!(node = %r.node, hostname = description.hostname, "session: the node {}", skep_types::migrations::outdated_notice());
+    }
     shared.heard.note(r.node);
     let written = shared
         .edit_node(r.node, |n| {

@@ -11,8 +11,10 @@
 //!
 //! `Redirect` tells the agent to connect to another manager. In the first two states it is also sent if there is no leader.
 //! A session never continues after this manager has lost the leader or the node was removed.
+//! An outdated node does not become active; see [`hold`].
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,10 +116,6 @@ struct AgentSession<'a> {
     outbox: Outbox<'a>,
     agent: AgentView,
     mailbox: Mailbox<'a>,
-    /// The agent can open tunnels. Agents of older releases cannot.
-    supports_tunnels: bool,
-    /// The agent accepts errors of secret drivers. Agents of older releases do not.
-    supports_refusals: bool,
     /// True for the agent of this host, whose messages cannot be lost. Its heartbeats are answered, and nothing else is sent or
     /// checked regularly, so that an idle manager wakes up less often.
     is_local: bool,
@@ -151,19 +149,11 @@ impl<'a> AgentSession<'a> {
         if tokio::time::timeout(CATCH_UP, becomes(&mut attached, true)).await.is_err() {
             return Err(outbox.end(redirect()).await);
         }
-        let (mut description, addr, known, plane, files, supports_tunnels, supports_refusals, edits) =
+        let (mut description, addr, known, plane, files, edits) =
             match tokio::time::timeout(HELLO_TIMEOUT, incoming.next()).await {
-                Ok(Some(AgentMessage::Hello {
-                    description,
-                    addr,
-                    availability: _,
-                    known,
-                    plane,
-                    files,
-                    tunnels,
-                    refusals,
-                    edits,
-                })) => (description, addr, known, plane, files, tunnels, refusals, edits),
+                Ok(Some(AgentMessage::Hello { description, addr, known, plane, files, edits, .. })) => {
+                    (description, addr, known, plane, files, edits)
+                }
                 Ok(Some(AgentMessage::Goodbye)) => {
                     // The node has a certificate but could not join.
                     leave(shared, node).await;
@@ -171,7 +161,8 @@ impl<'a> AgentSession<'a> {
                 }
                 _ => return Err(Ended),
             };
-        let heartbeats = Heartbeats::new(shared, &description);
+        let heartbeats = Heartbeats::new(shared);
+        let is_outdated = description.is_outdated();
         let addr = address(&shared.store(), node, addr, peer.ip());
         limit_description(&mut description);
         let registration = ControlCall::Register(Box::new(Registration { node, description, addr }));
@@ -183,6 +174,10 @@ impl<'a> AgentSession<'a> {
                 return Err(outbox.end(redirect()).await);
             }
         };
+        if is_outdated {
+            let Err(ended) = hold(shared, node, incoming, &outbox).await;
+            return Err(ended);
+        }
         // The agent must not receive an older state than it already has.
         if tokio::time::timeout(shared.pace().stretch(CATCH_UP), shared.mailboxes.reached(applied)).await.is_err() {
             return Err(outbox.end(redirect()).await);
@@ -205,8 +200,6 @@ impl<'a> AgentSession<'a> {
             outbox,
             agent,
             mailbox,
-            supports_tunnels,
-            supports_refusals,
             is_local: node == shared.config.node,
             heard: Instant::now(),
             heartbeats,
@@ -354,9 +347,7 @@ impl<'a> AgentSession<'a> {
         Ok(())
     }
 
-    async fn send_all(&mut self, messages: Vec<ManagerMessage>, mut requests: Vec<ManagerMessage>) -> Result<(), Ended> {
-        // Without support for tunnels, the client's request times out.
-        requests.retain(|request| self.supports_tunnels || !matches!(request, ManagerMessage::Tunnel(_)));
+    async fn send_all(&mut self, messages: Vec<ManagerMessage>, requests: Vec<ManagerMessage>) -> Result<(), Ended> {
         for message in messages.into_iter().chain(requests) {
             self.outbox.send(message).await?;
         }
@@ -372,11 +363,44 @@ impl<'a> AgentSession<'a> {
 
     async fn send_secret(&mut self, (request, answer): SecretAnswer) -> Result<(), Ended> {
         let store = self.shared.tables.snapshot();
-        match self.agent.secret(&store, request, answer, self.supports_refusals) {
+        match self.agent.secret(&store, request, answer) {
             Some(message) => self.outbox.send(message).await,
             None => Ok(()),
         }
     }
+}
+
+/// Keeps an outdated node ready, but sends it no tasks or networks, which it could misread. A refused node would be down, and its tasks
+/// would start a second time elsewhere while their containers still run.
+async fn hold(
+    shared: &Arc<Shared>,
+    node: NodeId,
+    incoming: &mut AgentStream,
+    outbox: &Outbox<'_>,
+) -> Result<Infallible, Ended> {
+    outbox.send(ManagerMessage::Welcome { heartbeat: HEARTBEAT, loads: true, images: true }).await?;
+    let (committed, mut commits) = mpsc::channel(MAX_ACKNOWLEDGEMENTS);
+    let mut heartbeats = tokio::time::interval(HEARTBEAT);
+    let mut heard = Instant::now();
+    while *shared.attached.borrow() && !*shared.stop.borrow() && heard.elapsed() < MAX_SILENCE {
+        tokio::select! {
+            biased;
+            _ = heartbeats.tick() => {
+                if crate::ca::is_removed(&shared.store(), node) {
+                    return Err(outbox.end(ManagerMessage::Removed).await);
+                }
+                outbox.send(ManagerMessage::Heartbeat).await?;
+            }
+            Some(batch) = commits.recv() => outbox.send(ManagerMessage::Acknowledged { batch }).await?,
+            message = incoming.next() => {
+                let message = message.ok_or(Ended)?;
+                shared.sessions.note(node);
+                handle(shared, node, message, committed.clone()).await?;
+                heard = Instant::now();
+            }
+        }
+    }
+    Err(Ended)
 }
 
 /// Waits until the work is complete. Never completes if there is none.

@@ -248,10 +248,9 @@ fn secret_driver_is_asked_per_task_unless_secret_is_reusable() {
         _ => None,
     };
     let own = StoredFile::id_for(FileId(9), TaskId(1));
-    assert_eq!(given(told.secret(&store, pair(1), answer(true), true)), Some(own));
-    let refused = told.secret(&store, pair(2), Err("sealed".into()), true);
+    assert_eq!(given(told.secret(&store, pair(1), answer(true))), Some(own));
+    let refused = told.secret(&store, pair(2), Err("sealed".into()));
     assert!(matches!(refused, Some(ManagerMessage::FileRefused { task: TaskId(2), file: FileId(9), .. })));
-    assert!(told.secret(&store, pair(2), Err("sealed".into()), false).is_none(), "an older agent");
     // A task's own copy is removed with the task. A shared one is not requested again.
     let mut next = |told: &mut AgentView, ops: Vec<Op>| {
         let all = messages_after(told, &mut store, &mut kept, ops);
@@ -262,7 +261,7 @@ fn secret_driver_is_asked_per_task_unless_secret_is_reusable() {
     assert_eq!((forgotten, asks), (vec![own], vec![]));
     let (_, asks, now) = next(&mut told, vec![starting(4)]);
     assert_eq!(asks, [pair(4)]);
-    assert_eq!(given(told.secret(&now, pair(4), answer(false), true)), Some(FileId(9)));
+    assert_eq!(given(told.secret(&now, pair(4), answer(false))), Some(FileId(9)));
     let (_, asks, _) = next(&mut told, vec![starting(5)]);
     assert!(asks.is_empty());
     // If the agent already has the secret, a new session does not request it.

@@ -16,7 +16,7 @@ use skep_types::edits::PlaneEdits;
 use skep_types::entry::EntryView;
 use skep_types::list::{Keyed, List};
 use skep_types::object::{Network, Node, Service, Task};
-use skep_types::{Feature, FileId, NetworkId, NodeId, ServiceId, TaskId};
+use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId};
 
 use super::{dataplane, entry};
 
@@ -339,8 +339,8 @@ impl Views {
             overlays.filter_map(|parts| parts.view.clone().zip(parts.object.clone())).unzip();
         shown.extend(object);
         let node = self.store.node(id);
-        // Other nodes, including workers of an earlier release, do not need the private keys.
-        let has_entry = node.is_some_and(|n| n.description.supports(Feature::HostNames) && entry::has_entry(&self.store, n));
+        // Other nodes do not need the private keys.
+        let has_entry = node.is_some_and(|n| entry::has_entry(&self.store, n));
         DataPlane {
             node: Some(id),
             addr: node.and_then(|n| n.addr),

@@ -5,18 +5,17 @@ use std::sync::Arc;
 
 use skep_plan::copies;
 use skep_state::Store;
+use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::image::{HeldImage, ImageSource, SwarmImage};
 use skep_types::object::NodeState;
 use skep_types::reference::{Reference, familiar};
-use skep_types::{Feature, NodeId};
 use skep_wire::{ControlAnswer, ControlCall};
 
 use super::sources::nodes_with_image;
 use super::{Images, lock};
 use crate::Manager;
 use crate::callers::is_manager;
-use crate::control::require_managers;
 use crate::error::rpc;
 
 /// Max images in a list. With 1,000 nodes that all have them, the list has about 20 MB, less than a message may have.
@@ -106,11 +105,9 @@ impl Manager {
     /// Returns the images that no registry has, and those that services got from registries.
     ///
     /// # Errors
-    /// [`ControlError`] if there is no quorum, or a manager runs an earlier release.
+    /// [`ControlError`] if there is no quorum.
     pub async fn images(&self) -> Result<Vec<SwarmImage>, ControlError> {
         let store = self.shared.store();
-        // A leader of an earlier release could not read the request.
-        require_managers(&store, Feature::ImageLists)?;
         match self.shared.call(ControlCall::ListImages).await? {
             ControlAnswer::ImageList(built) => Ok([built, of_registries(&store)].concat()),
             ControlAnswer::Error(e) => Err(e),
@@ -137,7 +134,7 @@ mod tests {
         let node = |id: u128| {
             let mut node = Node::new(NodeId(id), if id < 4 { Role::Manager } else { Role::Worker }, Availability::Active);
             node.state = if id == 3 { NodeState::Down } else { NodeState::Ready };
-            (node.description.form, node.description.hostname) = (Feature::NodeImages.since(), format!("node{id}"));
+            node.description.hostname = format!("node{id}");
             Op::PutNode(Box::new(node))
         };
         let mut store = Store::default();

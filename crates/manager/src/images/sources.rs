@@ -7,7 +7,7 @@ use skep_state::{ServiceTag, Store};
 use skep_types::image::{HeldImage, ImageHolder};
 use skep_types::object::{NodeState, TaskState};
 use skep_types::spec::TaskSpec;
-use skep_types::{Feature, NodeId, ServiceId, Time};
+use skep_types::{NodeId, ServiceId, Time};
 use skep_wire::ImageFetcher;
 
 use super::{Images, holder, lock};
@@ -62,11 +62,7 @@ impl Images {
                 fetches.remove(&oldest);
             }
         }
-        let can_send = |id| {
-            store
-                .node(id)
-                .is_some_and(|n| n.state == NodeState::Ready && n.description.supports(Feature::NodeImages) && n.addr.is_some())
-        };
+        let can_send = |id| store.node(id).is_some_and(|n| n.state == NodeState::Ready && n.addr.is_some());
         let request = SourceRequest { node: fetcher.node, failed: &fetcher.failed, complete: &complete, now };
         let chosen = fetches.entry(digest.to_owned()).or_default().assign(request, can_send);
         let image = HeldImage { id: digest.to_owned(), ..HeldImage::default() };

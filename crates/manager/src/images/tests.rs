@@ -18,8 +18,7 @@ const WORKER: NodeId = NodeId(2);
 fn tables() -> Store {
     let node = |id, role| {
         let mut node = Node::new(id, role, Availability::Active);
-        (node.state, node.description.form, node.description.engine_version) =
-            (NodeState::Ready, Feature::NodeImages.since(), "1".to_owned());
+        node.state = NodeState::Ready;
         Op::PutNode(Box::new(node))
     };
     let mut store = Store::default();
@@ -90,16 +89,6 @@ fn newest_of_the_request_and_the_reports_is_used() {
         task.image_pin = Some(ImagePin { id: "requested".to_owned(), node: BUILDER, named: Time(named) });
         assert_eq!(pinned(&images, &store, None, task).as_deref(), Some(expected));
     }
-}
-
-#[test]
-fn images_are_not_pinned_while_a_manager_runs_an_earlier_release() {
-    let (mut store, images) = (tables(), Images::default());
-    images.take(&store, vec![(BUILDER, vec![held("one", &["api:1"], 1)])]);
-    let mut node = (**store.node(BUILDER).unwrap()).clone();
-    node.description.form = Feature::NodeImages.since() - 1;
-    store.apply(2, &Transaction::new(Time(2), vec![], vec![Op::PutNode(Box::new(node))])).unwrap();
-    assert_eq!(pinned(&images, &store, None, spec("api:1", 0)), None);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use skep_types::host::LogOptions;
 use skep_types::logs::{LogItem, LogRequest, LogTarget, requests_of};
 use skep_types::object::{NodeState, Task, TaskState, TaskStatus};
 use skep_types::task::SlotKey;
-use skep_types::{Feature, NodeId, ServiceId, StreamId, TaskId, Time};
+use skep_types::{NodeId, ServiceId, StreamId, TaskId, Time};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -60,11 +60,7 @@ impl LogSource {
             Self::Slot(service, slot, since) => {
                 store.tasks_of_slot(service, slot).filter(|t| t.meta.created_at >= since).cloned().collect()
             }
-            Self::Requests => store
-                .nodes()
-                .filter(|node| node.description.supports(Feature::HostNames))
-                .map(|node| Arc::new(log_of(node.id)))
-                .collect(),
+            Self::Requests => store.nodes().map(|node| Arc::new(log_of(node.id))).collect(),
         }
     }
 }

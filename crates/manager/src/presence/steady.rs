@@ -148,7 +148,7 @@ mod tests {
         let now = Instant::now();
         let take = |changes: &SteadyChanges| leader.take(MANAGER, Some(changes), &heard, QUIET, now);
         let (ages, changes) = report(&mut list, &[]);
-        assert_eq!(ages.len(), 10_000, "a leader of an earlier release reads only these");
+        assert_eq!(ages.len(), 10_000, "the first report names all nodes");
         assert!(take(&changes) && take(&changes), "a repeated report does no harm");
 
         let (ages, changes) = report(&mut list, &[7]);

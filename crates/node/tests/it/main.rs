@@ -4,6 +4,7 @@
 
 mod former;
 mod keys;
+mod outdated;
 mod quorum;
 mod repair;
 mod swarm;

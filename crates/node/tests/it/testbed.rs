@@ -33,6 +33,8 @@ pub(crate) struct Host {
     pub(crate) starts: Mutex<BTreeMap<TaskId, usize>>,
     pub(crate) plane: Mutex<DataPlane>,
     pub(crate) name: String,
+    /// The object format that its daemon reports.
+    pub(crate) format: Mutex<u32>,
 }
 
 impl Host {
@@ -42,6 +44,7 @@ impl Host {
             starts: Mutex::default(),
             plane: Mutex::default(),
             name: name.into(),
+            format: Mutex::new(OBJECT_FORMAT),
         })
     }
 
@@ -72,7 +75,8 @@ impl Executor for Host {
             os: "linux".into(),
             nano_cpus: 4_000_000_000,
             memory: 8 << 30,
-            form: skep_types::object::OBJECT_FORMAT,
+            engine_version: "test".into(),
+            form: *self.format.lock().unwrap(),
             ..Default::default()
         }
     }

@@ -107,14 +107,6 @@ impl Field {
     }
 }
 
-/// True if the fields contain `?`, or a step of a whole hour or day.
-pub(super) fn has_later_syntax(text: &str) -> bool {
-    let has_whole_step = |(text, field): (&str, Field)| {
-        text.split(',').filter_map(|part| part.split_once('/')).any(|(_, step)| step.parse() == Ok(field.count))
-    };
-    text.contains('?') || text.split_whitespace().zip([MINUTE, HOUR]).any(has_whole_step)
-}
-
 fn has(set: u64, value: i64) -> bool {
     set >> value & 1 == 1
 }

@@ -81,17 +81,17 @@ fn expressions_are_read_like_a_crontab() {
 #[test]
 fn forms_of_other_schedulers_have_their_meaning() {
     let week = |text| due(text, &[], "2026-12-26", "2027-01-02");
-    for (text, same, format) in [
-        ("0 3 * * ?", "0 3 * * *", Some(12)),
-        ("0 3 ? * mon", "0 3 * * mon", Some(12)),
-        ("*/60 * * * *", "0 * * * *", Some(12)),
-        ("0 */24 * * *", "0 0 * * *", Some(12)),
-        ("*/24 3 * * *", "0,24,48 3 * * *", None),
-        ("0 3 * * 5/2", "0 3 * * fri", None),
-        ("0 3 * * 7/2", "0 3 * * sun", None),
-        ("0 3 * * 5-7/2", "0 3 * * fri,sun", None),
+    for (text, same) in [
+        ("0 3 * * ?", "0 3 * * *"),
+        ("0 3 ? * mon", "0 3 * * mon"),
+        ("*/60 * * * *", "0 * * * *"),
+        ("0 */24 * * *", "0 0 * * *"),
+        ("*/24 3 * * *", "0,24,48 3 * * *"),
+        ("0 3 * * 5/2", "0 3 * * fri"),
+        ("0 3 * * 7/2", "0 3 * * sun"),
+        ("0 3 * * 5-7/2", "0 3 * * fri,sun"),
     ] {
-        assert_eq!((week(text), required_feature(text).map(Feature::since)), (week(same), format), "{text}");
+        assert_eq!(week(text), week(same), "{text}");
     }
     assert_eq!(week("0 3 1-31/2 * 1")[..2], ["2026-12-27 03:00", "2026-12-28 03:00"]);
 }

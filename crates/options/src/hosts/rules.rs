@@ -19,8 +19,7 @@ pub const STICKY: &str = "skep.host.sticky";
 pub const TIMEOUT: &str = "skep.host.timeout";
 /// Service option: addresses of the clients that are permitted.
 pub const ALLOW: &str = "skep.host.allow";
-/// Service option: secret with the users and their passwords, or the address of a service that permits each request. To a manager of
-/// the previous release, an address is a missing secret, so it does not serve the host name.
+/// Service option: secret with the users and their passwords, or the address of a service that permits each request.
 pub const AUTH: &str = "skep.host.auth";
 /// Service option: headers in the answer of that service that the tasks get.
 pub const AUTH_HEADERS: &str = "skep.host.auth.headers";
@@ -31,7 +30,8 @@ pub const PAUSE: &str = "skep.host.pause";
 /// Service option: requests that the entries log.
 pub const LOG: &str = "skep.host.log";
 
-/// Name that no config has. Stored rules that a manager of the previous release would ignore are paused with it.
+/// Name that no config has. In object format 15, stored rules with a redirect or forward auth are paused with it. Without it, managers
+/// would report that the meaning of the labels has changed.
 pub const NO_CONFIG: &str = "/";
 
 /// Time until a response begins, unless the user sets another one. Browsers stop waiting after a few minutes, and a request that

@@ -40,7 +40,6 @@ impl Tables {
         for id in 1..=3 {
             let mut node = Node::new(NodeId(id), Role::Worker, Availability::Active);
             (node.state, node.description.hostname) = (NodeState::Ready, format!("node{id}"));
-            node.description.form = Feature::Restores.since();
             tables.write(vec![Op::PutNode(Box::new(node))]);
         }
         tables
@@ -178,16 +177,6 @@ fn volumes_of_a_task_and_of_its_companions_are_backed_up_at_one_moment() {
     tables.decide(3 * HOUR + 60);
     tables.complete(3 * HOUR + 61);
     assert!(pending(&tables.store, at(4 * HOUR)).is_empty() && tables.problem(1).is_none());
-
-    // The previous release accepts one volume in an order.
-    let mut node = Node::clone(tables.store.node(NodeId(1)).expect("exists"));
-    node.description.form = Feature::Restores.since() - 1;
-    tables.write(vec![Op::PutNode(Box::new(node))]);
-    for name in ["data", "old", "wal"] {
-        tables.decide(DAY + 3 * HOUR);
-        assert_eq!(tables.names(), [name]);
-        tables.complete(DAY + 3 * HOUR);
-    }
 }
 
 #[test]

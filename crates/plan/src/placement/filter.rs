@@ -28,8 +28,6 @@ pub(super) enum Filter {
     HostPort,
     MaxReplicas,
     Members,
-    Release,
-    Settings,
 }
 
 impl Filter {
@@ -46,8 +44,6 @@ impl Filter {
             Self::Platform => format!("unsupported platform on {nodes}"),
             Self::HostPort => format!("host-mode port already in use on {nodes}"),
             Self::MaxReplicas => "max replicas per node limit exceed".to_owned(),
-            Self::Release => format!("{nodes} with a release that cannot get images from other nodes"),
-            Self::Settings => format!("{nodes} with a release that would ignore settings of the container"),
         }
     }
 }

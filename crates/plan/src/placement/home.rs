@@ -162,7 +162,7 @@ fn follow_files(draft: &mut Draft<'_>, task: Arc<Task>) -> Arc<Task> {
         return task;
     }
     volume::record_found(draft, &task, &names);
-    // A leader of the previous release would start such a task on the target of a move before its files are there.
+    // The target of a move does not have the files yet.
     let is_early = task.desired > TaskState::Ready && moving::holds(&draft.tables, &task);
     match volume::locate(&draft.tables, &task, &names) {
         Location::At(node) if !is_early && task.home.as_ref().is_none_or(|home| home.node != node) => {

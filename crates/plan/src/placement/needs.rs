@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use skep_types::Feature;
 use skep_types::object::Node;
-use skep_types::program::is_program;
 use skep_types::spec::{GenericResource, Protocol, TaskSpec};
 use skep_types::userns;
 
@@ -115,14 +113,6 @@ impl Needs {
         self.spec.container.settings.as_ref()?.host.runtime.other_name()
     }
 
-    fn features(&self) -> impl Iterator<Item = Feature> {
-        let program = is_program(&self.spec.container.image).then_some(Feature::Programs);
-        program
-            .into_iter()
-            .chain(self.spec.can_be_busy.then_some(Feature::BusyTasks))
-            .chain(self.spec.is_container.then_some(Feature::SwarmHost))
-    }
-
     fn has_userns(&self) -> bool {
         userns::size(self.spec.userns_mode()).is_some()
     }
@@ -164,15 +154,6 @@ impl Needs {
             && let Some(device) = devices.lacks(&settings.host)
         {
             found(Filter::Device, &|| format!("has no {device}"))?;
-        }
-        if self.spec.image_pin.is_some() && !node.description.supports(Feature::NodeImages) {
-            found(Filter::Release, &|| "runs a release that cannot get images from other nodes: update it".to_owned())?;
-        }
-        if self.spec.container.settings.is_some() && !node.description.supports(Feature::HostSettings) {
-            found(Filter::Settings, &|| "runs a release that would ignore settings of the container: update it".to_owned())?;
-        }
-        for feature in self.features().filter(|feature| !node_has.supports(*feature)) {
-            found(Filter::Settings, &|| format!("runs a release that does not support {}: update it", feature.name()))?;
         }
         for (protocol, port) in self.host_ports.iter().copied().filter(|(protocol, port)| here.uses_port(*protocol, *port)) {
             found(Filter::HostPort, &|| {

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use skep_state::Store;
+use skep_types::NodeId;
 use skep_types::object::{Node, NodeState};
 use skep_types::spec::Availability;
 use skep_types::standby::{Standby, StandbyStep};
 use skep_types::volume_record::Remedy;
-use skep_types::{Feature, NodeId};
 
 use super::filter::Group;
 use super::home::Cause;
@@ -53,7 +53,7 @@ pub(super) fn remedies(store: &Store, group: &Group, names: &BTreeSet<String>, i
     }
 }
 
-/// True unless a node reports that it has no files of these volumes. Nodes of the previous release report nothing.
+/// True unless a node reports that it has no files of these volumes.
 fn may_have_files(node: &Node, volumes: &BTreeSet<String>) -> bool {
     volumes.iter().any(|name| node.volume(name).is_none_or(|volume| has_files(&volume)))
 }
@@ -89,7 +89,6 @@ impl Waiting<'_> {
         let is_possible = volumes.contains(volume)
             && holder.id != node.id
             && holder.state == NodeState::Ready
-            && holder.description.form.min(node.description.form) >= Feature::Moves.since()
             && self.can_run(node)
             && self.ties.fit(node)
             && volumes.iter().all(|name| has_intact(self.store, name))

@@ -11,15 +11,9 @@ fn container(bed: &mut Testbed, id: u128) -> Arc<Task> {
     bed.store.tasks_of_service(ServiceId(id)).next().unwrap().clone()
 }
 
-fn swarm() -> Testbed {
-    let mut bed = Testbed::new(3);
-    (1..=3).for_each(|id| bed.node(id, |node| node.description.form = skep_types::Feature::SwarmHost.since()));
-    bed
-}
-
 #[test]
 fn consecutive_containers_use_all_nodes_and_leave_nothing() {
-    let (mut bed, mut nodes) = (swarm(), BTreeSet::new());
+    let (mut bed, mut nodes) = (Testbed::new(3), BTreeSet::new());
     for (id, end) in (1..).zip([TaskState::Complete, TaskState::Failed, TaskState::Rejected]) {
         let task = container(&mut bed, id);
         nodes.extend(task.node);
@@ -35,7 +29,7 @@ fn consecutive_containers_use_all_nodes_and_leave_nothing() {
 
 #[test]
 fn container_survives_a_drain_and_a_restart_but_is_never_replaced() {
-    let mut bed = swarm();
+    let mut bed = Testbed::new(3);
     let task = container(&mut bed, 1);
     let (node, later) = (task.node.unwrap().0, bed.now.after(std::time::Duration::from_secs(30)));
     bed.node(node, |node| node.spec.availability = skep_types::spec::Availability::Drain);
@@ -54,9 +48,9 @@ fn container_survives_a_drain_and_a_restart_but_is_never_replaced() {
 }
 
 #[test]
-fn container_avoids_older_nodes_and_is_deleted_if_abandoned() {
-    let mut bed = swarm();
-    (1..=3).for_each(|id| bed.node(id, |node| node.description.form -= 1));
+fn container_avoids_outdated_nodes_and_is_deleted_if_abandoned() {
+    let mut bed = Testbed::new(3);
+    (1..=3).for_each(|id| bed.node(id, |node| (node.description.form, node.description.engine_version) = (11, "0.1.0".into())));
     assert_eq!(container(&mut bed, 1).node, None);
     bed.now = bed.now.after(std::time::Duration::from_secs(3600));
     bed.dirty = Dirty::all();

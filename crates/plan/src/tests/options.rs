@@ -306,15 +306,12 @@ fn tasks_run_on_nodes_with_required_drivers() {
 }
 
 #[test]
-fn tasks_with_settings_need_a_current_release_and_their_runtime() {
-    let since = skep_types::Feature::HostSettings.since();
+fn tasks_with_settings_need_their_runtime() {
     let mut w = Testbed::new(3);
-    w.node(1, |n| n.description.form = since - 1);
-    w.node(2, |n| n.description.form = since);
-    w.node(3, |n| (n.description.form, n.description.plugins) = (since, vec![("Runtime".into(), "crun".into())]));
+    w.node(3, |n| n.description.plugins = vec![("Runtime".into(), "crun".into())]);
     w.service(4, |s| s.task.container.settings.get_or_insert_default().host.privileged = true);
     w.settle();
-    assert_eq!((on(&w, 1), on(&w, 2), on(&w, 3)), (0, 2, 2));
+    assert_eq!((on(&w, 1).min(on(&w, 2)).min(on(&w, 3)), w.running().len()), (1, 4));
     w.update(|s| s.task.container.settings.get_or_insert_default().host.runtime.name = "crun".into());
     w.pass(120);
     assert_eq!((on(&w, 3), w.running().len()), (4, 4));

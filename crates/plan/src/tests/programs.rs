@@ -1,18 +1,8 @@
 //! Tests of programs without an image, and of busy tasks.
 
-use skep_types::Feature;
 use skep_types::program::HostPrograms;
 
 use super::*;
-
-/// Returns three nodes, of which the last runs an older release.
-fn mixed() -> Testbed {
-    let mut bed = Testbed::new(3);
-    for id in 1..=3 {
-        bed.node(id, |node| node.description.form = Feature::Programs.since() - u32::from(id == 3));
-    }
-    bed
-}
 
 fn allow(bed: &mut Testbed, id: u128, path: &str) {
     let allowed = HostPrograms { users: vec!["root".into()], paths: vec![path.into()] };
@@ -33,7 +23,7 @@ fn set_busy(bed: &mut Testbed, task: &Task, is_busy: bool) {
 #[test]
 fn host_programs_follow_the_settings_of_nodes() {
     for mode in [ServiceMode::Global, ServiceMode::Replicated { replicas: 1 }] {
-        let mut bed = mixed();
+        let mut bed = Testbed::new(3);
         bed.service(1, |spec| {
             (spec.mode, spec.task.container.image, spec.task.container.args) = (mode, "host:".into(), vec!["/opt/run".into()]);
         });
@@ -44,16 +34,6 @@ fn host_programs_follow_the_settings_of_nodes() {
         allow(&mut bed, 1, "/opt/run");
         allow(&mut bed, 2, "/srv/*");
         assert_eq!(nodes(&mut bed), [1]);
-    }
-}
-
-#[test]
-fn older_nodes_get_neither_programs_nor_tasks_that_can_be_busy() {
-    for (image, can_be_busy) in [("dir:/srv/app", false), ("agent", true)] {
-        let mut bed = mixed();
-        bed.service(4, |spec| (spec.task.container.image, spec.task.can_be_busy) = (image.into(), can_be_busy));
-        assert!(!nodes(&mut bed).contains(&3));
-        assert_eq!(bed.per_node(), [2, 2]);
     }
 }
 

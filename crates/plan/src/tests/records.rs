@@ -12,7 +12,7 @@ use skep_types::stamp::{Admission, NodeVolume, NodeVolumes, Stamp, VolumeFiles};
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 use skep_types::stored_backup::StoredBackup;
 use skep_types::volume_record::Remedy;
-use skep_types::{Feature, MoveId, OriginId};
+use skep_types::{MoveId, OriginId};
 
 use super::*;
 use crate::alerts::report_incidents;
@@ -44,7 +44,7 @@ impl Swarm {
         let mut w = Testbed::new(nodes);
         for id in 1..=nodes {
             w.node(id, |n| {
-                (n.addr, n.description.form) = (Some([10, 9, 0, id as u8].into()), Feature::VolumeRecords.since());
+                n.addr = Some([10, 9, 0, id as u8].into());
                 n.description.volumes = Some(NodeVolumes::default());
             });
         }
@@ -385,7 +385,7 @@ fn files_of_earlier_releases_are_found_or_a_user_chooses() {
 }
 
 #[test]
-fn records_follow_what_a_leader_of_the_previous_release_has_done() {
+fn records_follow_what_version_0_1_has_done() {
     let (mut swarm, home) = Swarm::database(FOREVER);
     let (old, other) = (swarm.task(S), home % 3 + 1);
     swarm.0.now = swarm.0.now.after(Duration::from_secs(1));

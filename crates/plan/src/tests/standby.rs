@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use skep_options::ServiceOptions;
 use skep_options::standby::{COPIES, FREEZE, INTERVAL, MAX_AGE};
-use skep_types::Feature;
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
 use super::*;
@@ -19,9 +18,7 @@ impl Testbed {
     /// A database on one of some nodes, whose standby is current.
     fn protected(nodes: u128) -> Self {
         let mut w = Self::new(nodes);
-        (1..=nodes).for_each(|id| {
-            w.node(id, |n| (n.addr, n.description.form) = (Some([10, 9, 0, id as u8].into()), Feature::Standbys.since()))
-        });
+        (1..=nodes).for_each(|id| w.node(id, |n| n.addr = Some([10, 9, 0, id as u8].into())));
         w.service(1, |spec| with_standby(spec, "pg"));
         w.settle();
         w.follow(&StandbyReports::new());
@@ -151,7 +148,7 @@ fn lost_standby_is_replaced_only_if_another_copy_can_be_made() {
 }
 
 #[test]
-fn each_slot_gets_a_standby_on_a_node_of_this_release() {
+fn each_slot_gets_a_standby_on_a_node_that_is_not_outdated() {
     let mut w = Testbed::protected(3);
     w.update(|spec| {
         with_standby(spec, "pg{{.Task.Slot}}");
@@ -160,7 +157,7 @@ fn each_slot_gets_a_standby_on_a_node_of_this_release() {
     w.pass(60);
     let used: Vec<_> = w.running().iter().map(|task| task.node.unwrap().0).collect();
     let spare = (1..=3).find(|id| !used.contains(id)).unwrap();
-    w.node(spare, |n| n.description.form = Feature::Standbys.since() - 1);
+    w.node(spare, |n| (n.description.form, n.description.engine_version) = (11, "0.1.0".into()));
     (0..2).for_each(|_| w.follow(&StandbyReports::new()));
     let mut all: Vec<_> = w.standbys().into_iter().map(|standby| (standby.volumes, standby.node.0)).collect();
     all.sort();

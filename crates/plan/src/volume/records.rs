@@ -16,8 +16,9 @@ use skep_types::volume::on_node;
 use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord};
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
-use super::locate::{Location, expected, generation, is_missing, locate, search};
-use super::ties::{names, names_of, other_users};
+use super::locate::{Location, expected, generation, is_missing, locate};
+use super::migrations::adopt_choice;
+use super::ties::{names_of, other_users};
 use crate::draft::Draft;
 use crate::moving;
 
@@ -44,7 +45,7 @@ fn edit<T>(draft: &mut Draft<'_>, change: impl FnOnce(&mut VolumeChanges<'_>) ->
 }
 
 /// Writes a record. Returns its claim, or `None` if its holder has too many: the task then only returns to its node.
-fn put(draft: &mut Draft<'_>, record: VolumeRecord) -> Option<VolumeClaim> {
+pub(super) fn put(draft: &mut Draft<'_>, record: VolumeRecord) -> Option<VolumeClaim> {
     let claim = record.claim.clone();
     edit(draft, |changes| changes.put(record)).then_some(claim)
 }
@@ -114,40 +115,15 @@ pub(crate) fn record_found(draft: &mut Draft<'_>, task: &Task, names: &BTreeSet<
 }
 
 /// Creates the record of a volume that has none, if a node reports files of it.
-fn record_files(draft: &mut Draft<'_>, name: &str, node: NodeId) {
+pub(super) fn record_files(draft: &mut Draft<'_>, name: &str, node: NodeId) {
     let has_files = draft.tables.node(node).and_then(|node| node.volume(name)?.files).is_some();
     if has_files && draft.tables.volume(name).is_none() {
         put(draft, record_at(&draft.tables, name, node, draft.now));
     }
 }
 
-/// Records the volumes of a service's slots that an earlier release has scaled down. The homes of such slots follow their records, because
-/// a leader of that release would only look at the homes.
-pub(crate) fn adopt_stopped(draft: &mut Draft<'_>, service: &Service) {
-    let mut homes = service.volume_nodes.clone();
-    for (slot, home) in &mut homes {
-        if draft.tables.tasks_of_slot(service.id, SlotKey::number(*slot)).next().is_some() {
-            continue;
-        }
-        // Several slots have had their own files under a name that they share.
-        let is_only = service.spec.mode.replicas() == 0 && service.volume_nodes.len() == 1;
-        let shared = if is_only { BTreeSet::new() } else { names(&draft.tables, service, slot.saturating_add(1)) };
-        for name in &names(&draft.tables, service, *slot) - &shared {
-            if draft.tables.volume(&name).is_none()
-                && let Location::At(node) = search(&draft.tables, &name, Some(*home), &[])
-            {
-                record_files(draft, &name, node);
-            }
-            *home = draft.tables.volume(&name).map_or(*home, |record| record.holder);
-        }
-    }
-    if let Some(stored) = draft.tables.service(service.id).filter(|_| homes != service.volume_nodes) {
-        draft.put_service(Service { volume_nodes: homes, ..Service::clone(stored) });
-    }
-}
-
 /// Brings the records in line with the latest task of a slot that has used its files. That task has no claims, or newer ones than the
-/// records, if a leader of an earlier release has placed or moved it, or if its service had several tasks. Returns true if the task
+/// records, if version 0.1.0 has placed or moved it, or if its service had several tasks. Returns true if the task
 /// has changed.
 pub(crate) fn adopt(draft: &mut Draft<'_>, service: &Service, key: SlotKey) -> bool {
     if !super::has_volumes(service) || service.spec.mode.is_global() {
@@ -183,29 +159,10 @@ pub(crate) fn adopt(draft: &mut Draft<'_>, service: &Service, key: SlotKey) -> b
         claims.retain(|claim| adopted.iter().all(|new| new.name != claim.name));
         claims.extend(adopted);
     });
-    if let Some(service) = draft.tables.service(service.id).filter(|service| !service.returns_to_volumes) {
-        draft.put_service(Service { returns_to_volumes: true, ..Service::clone(service) });
-    }
     true
 }
 
-/// Follows a failover or a user's choice for which a leader of the previous release has only changed the home of a task.
-fn adopt_choice(draft: &mut Draft<'_>, service: &Service, key: SlotKey) {
-    let chosen =
-        |task: &Arc<Task>| Some((Arc::clone(task), *task.home.as_deref().filter(|home| home.is_chosen && is_live(task))?));
-    let Some((task, home)) = draft.tables.tasks_of_slot(service.id, key).find_map(chosen) else { return };
-    // The swarm has made a later choice if the task is displaced.
-    if moving::holds(&draft.tables, &task) || is_displaced(&draft.tables, &task) {
-        return;
-    }
-    for name in names_of(&draft.tables, &task) {
-        if draft.tables.volume(&name).is_some_and(|record| record.holder != home.node && record.since <= home.since) {
-            put(draft, record_at(&draft.tables, &name, home.node, draft.now));
-        }
-    }
-}
-
-fn is_live(task: &Task) -> bool {
+pub(super) fn is_live(task: &Task) -> bool {
     task.is_desired() && !task.status.state.is_terminal()
 }
 

@@ -3,11 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use skep_state::{Op, Transaction, Unreadable};
-use skep_types::object::Version;
+use skep_state::{Transaction, Unreadable};
 use skep_types::sync::lock;
-
-use crate::data::EARLIER_RELEASE;
 
 /// Number of entries that are kept. A manager that restarts reads at most a few hundred after its last snapshot.
 const KEPT: usize = 1024;
@@ -19,19 +16,6 @@ type Entry = (Vec<u8>, Arc<Transaction>);
 #[derive(Debug, Default)]
 pub(super) struct Entries(Mutex<BTreeMap<u64, Entry>>);
 
-/// Removes what an earlier release did not store from the new services that stand for its data.
-fn as_written_earlier(mut transaction: Transaction) -> Transaction {
-    for op in &mut transaction.ops {
-        if let Op::PutService(service) = op
-            && service.meta.version == Version::default()
-            && service.spec.labels.contains_key(EARLIER_RELEASE)
-        {
-            service.returns_to_volumes = false;
-        }
-    }
-    transaction
-}
-
 impl Entries {
     /// Returns the transaction of an entry. Different bytes at the same index are never confused.
     pub(super) fn decode(&self, index: u64, bytes: &[u8]) -> Result<Arc<Transaction>, Unreadable> {
@@ -39,7 +23,7 @@ impl Entries {
         if let Some((_, transaction)) = known.get(&index).filter(|(read, _)| read == bytes) {
             return Ok(transaction.clone());
         }
-        let transaction = Arc::new(as_written_earlier(Transaction::decode(bytes)?));
+        let transaction = Arc::new(Transaction::decode(bytes)?);
         known.insert(index, (bytes.to_vec(), transaction.clone()));
         if known.len() > KEPT {
             known.pop_first();

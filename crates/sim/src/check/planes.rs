@@ -1,4 +1,4 @@
-//! Checks the data planes of the agents, and lets some agents behave like those of the previous release.
+//! Checks the data planes of the agents, and lets some agents have another format of edits.
 
 use skep_types::dataplane::DataPlane;
 use skep_types::edits::PlaneEdits;
@@ -11,15 +11,15 @@ const FORGETFUL: usize = 13;
 /// It loses one of this many in a session.
 const LOST_EDITS: u32 = 10;
 
-/// True if the agent of a host does not support edits.
-fn is_older(host: usize) -> bool {
+/// True if the agent of a host has another format of edits.
+fn has_other_format(host: usize) -> bool {
     host % 4 == 2
 }
 
 /// Returns a message as the release of this host would have sent it.
 pub(crate) fn as_sent_by(host: usize, mut message: AgentMessage) -> AgentMessage {
     if let AgentMessage::Hello { edits, .. } = &mut message
-        && is_older(host)
+        && has_other_format(host)
     {
         *edits = 0;
     }
@@ -39,7 +39,9 @@ impl SessionPlane {
     pub(crate) fn pass(&mut self, host: usize, message: &mut ManagerMessage) -> Result<(), String> {
         match message {
             ManagerMessage::DataPlane(plane) => self.plane = Some((**plane).clone()),
-            ManagerMessage::Edits(..) if is_older(host) => return Err(format!("host {host} gets edits, but cannot read them")),
+            ManagerMessage::Edits(..) if has_other_format(host) => {
+                return Err(format!("host {host} gets edits, but cannot read them"));
+            }
             ManagerMessage::Edits(edits, digest) => {
                 let Some(base) = self.plane.take() else {
                     // A new node starts from the empty data plane.

@@ -11,7 +11,7 @@ const STEPS: usize = 30;
 pub enum Database {
     /// Without labels.
     Plain,
-    /// By a release whose tasks did not return to their volumes. Each worker knows no stamps until its daemon restarts.
+    /// By a release without stamps. All hosts are upgraded before the first action.
     OfEarlierRelease,
     /// With `skep.volume.wait=forever`.
     WaitsForever,

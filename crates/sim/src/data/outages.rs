@@ -64,15 +64,13 @@ impl Scene {
             Outage::Reboot | Outage::PowerLoss | Outage::LoseVolumes => (vec![Event::PowerOff(host)], vec![Event::Start(host)]),
             Outage::Cut | Outage::CutExceptStandby | Outage::CutFromStandby => (cut(true), cut(false)),
         };
-        // Without stamps, nothing distinguishes a lost volume from one that was never created.
-        let has_stamps = !world.hosts[host].executor.with_disk(|disk| disk.is_earlier_release);
         if let Some(stop) = stop {
             world.check.healthy.note(&Event::Kill(host), world.hosts.len());
             world.hosts[host].stop(&world, stop).await;
             self.ledger().note_outage(host, (now, world.now().after(time)), true);
         }
         begin.iter().for_each(|event| apply_event(&world, event));
-        if outage == Outage::LoseVolumes && has_stamps {
+        if outage == Outage::LoseVolumes {
             world.hosts[host].executor.with_disk(Disk::wipe);
         }
         tokio::spawn(async move {

@@ -12,7 +12,7 @@ use skep_types::restore::{BackupGoal, BackupRequest};
 use skep_types::spec::*;
 use skep_types::stored_backup::Reading;
 
-use super::{Action, DATABASE, Database, EARLIER_RELEASE, Scene, TICK, Target, VOLUMES};
+use super::{Action, DATABASE, Database, Scene, TICK, Target, VOLUMES};
 use crate::executor::SHORT_JOB;
 use crate::rng::Rng;
 
@@ -77,7 +77,6 @@ impl User {
         let label = match database {
             Database::WaitsForever => Some((VOLUME_WAIT, "forever")),
             Database::BackedUpWithShortWait => Some((VOLUME_WAIT, "1m")),
-            Database::OfEarlierRelease => Some((EARLIER_RELEASE, "")),
             _ => None,
         };
         file.labels.extend(label.map(|(key, value)| (key.into(), value.into())));
@@ -128,7 +127,6 @@ impl User {
         self.call_latest(|store| {
             let service = store.service_by_name(name)?;
             let mut spec = Box::new(service.spec.clone());
-            spec.labels.remove(EARLIER_RELEASE);
             change(&mut spec);
             Some(ControlRequest::UpdateService { target: name.into(), version: service.meta.version, spec, rollback: false })
         })
@@ -165,7 +163,6 @@ impl User {
         self.call(ControlRequest::CreateFile { spec }).await.map_err(|error| error.message)?;
         self.open_nodes().await;
         self.deploy().await.map_err(|error| error.message)?;
-        self.file.labels.remove(EARLIER_RELEASE);
         Ok(())
     }
 

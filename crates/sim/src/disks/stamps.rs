@@ -52,9 +52,7 @@ impl Disk {
         for name in received.keys() {
             let origin = OriginId(self.empty_files().birth.into());
             let replaced = self.kept.get(&(id, name.clone())).filter(|kept| kept.files.last.is_some()).map(|kept| kept.stamp);
-            if let Some(volume) = self.volumes.get_mut(name).filter(|volume| Some(volume.stamp) == replaced)
-                && !self.is_earlier_release
-            {
+            if let Some(volume) = self.volumes.get_mut(name).filter(|volume| Some(volume.stamp) == replaced) {
                 volume.stamp.origin = origin;
             }
         }
@@ -68,7 +66,7 @@ impl Disk {
     /// Notes that a user removes or replaces files.
     pub(super) fn discard(&mut self, name: &str, volume: &Volume) {
         let is_newer = self.discarded.get(name).is_some_and(|known| known.stamp.generation > volume.stamp.generation);
-        if !is_newer && !self.is_earlier_release {
+        if !is_newer {
             self.discarded.insert(name.to_owned(), volume.stamped());
         }
     }

@@ -43,7 +43,7 @@ fn no_manager_takes_unread_heartbeats_for_silence() {
 #[test]
 fn large_swarm_with_observers_loses_only_hosts_without_power() {
     for seed in 0..2 {
-        let [slow, mixed] = skep_sim::large_swarm_with_observers(seed).unwrap_or_else(|e| panic!("seed {seed}: {e}"));
-        assert!((5000..=6200).contains(&slow.as_millis()) && mixed.as_millis() <= 3100, "seed {seed}: {slow:?}, {mixed:?}");
+        let slow = skep_sim::large_swarm_with_observers(seed).unwrap_or_else(|e| panic!("seed {seed}: {e}"));
+        assert!((5000..=6200).contains(&slow.as_millis()), "seed {seed}: {slow:?}");
     }
 }

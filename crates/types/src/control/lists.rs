@@ -38,9 +38,9 @@ pub struct NodeView {
     pub node: Arc<Node>,
     /// State as a manager. `None` for workers.
     pub health: Option<ManagerHealth>,
-    /// Sums over its tasks. `None` from a leader of an earlier release.
+    /// Sums over its tasks.
     #[serde(default)]
-    pub tasks: Option<NodeTasks>,
+    pub tasks: NodeTasks,
 }
 
 /// Sums over the tasks of a node.
@@ -83,7 +83,7 @@ pub struct TaskSelection {
     pub services: BTreeSet<ServiceId>,
     /// Only tasks on these nodes. Empty for all.
     pub nodes: BTreeSet<NodeId>,
-    /// Only this part. A leader of an earlier release ignores it.
+    /// Only this part.
     #[serde(default)]
     pub only: Option<TaskSubset>,
     /// Last task of the previous page.

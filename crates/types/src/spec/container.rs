@@ -218,7 +218,7 @@ pub enum MountKind {
     /// A volume of the node.
     #[default]
     Volume,
-    /// The files of an image. Older releases cannot read this value; see [`crate::object::OBJECT_FORMAT`].
+    /// The files of an image.
     Image,
     /// A temporary filesystem in memory.
     Tmpfs,

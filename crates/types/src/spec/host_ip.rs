@@ -1,4 +1,4 @@
-//! The stored form of a published port's address. IPv4 addresses keep the form that older releases read. IPv6 addresses are texts.
+//! The stored form of a published port's address. IPv4 addresses keep the form of the first release. IPv6 addresses are texts.
 
 use std::net::IpAddr;
 

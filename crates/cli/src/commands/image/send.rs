@@ -94,7 +94,7 @@ pub(crate) async fn send(engine: &App, app: &App, image: &str) -> Result<String,
     let exported = ExportedImage::from_engine(source, &name).await?;
     transfer(app.unversioned(), &name, &exported).await.map_err(|error| match error {
         TransferError::Daemon(ClientError::Refused { status: 404, .. }) => {
-            let next = "it needs a newer release of Skep. Update it, or use `save` and `load`";
+            let next = "its daemon does not support this. Use `save` and `load`";
             Failure::new(format!("cannot send {name} to {}: {next}", target.host()))
         }
         TransferError::Daemon(error @ ClientError::Refused { .. }) => error.into(),

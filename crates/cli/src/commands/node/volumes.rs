@@ -69,7 +69,7 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let services = services.as_array().into_iter().flatten().map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"])));
         let names = Names::new(services, &[]);
-        // Docker and older releases have no forecasts.
+        // Docker has no forecasts.
         let forecast =
             app.unversioned().post_as::<Forecast>("/skep/v1/forecast", &ForecastBody::drain(id, will_return)).await.ok();
         let host = text(&node["Description"]["Hostname"]);
@@ -156,7 +156,7 @@ pub(super) async fn warn_about_labels(app: &App, node: &Value, labels: &Value) {
     if changed.is_empty() || app.program == "docker" {
         return;
     }
-    // Docker and older releases have no records, and the labels change anyway.
+    // Docker has no records, and the labels change anyway.
     let Ok(records) = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await else { return };
     let host = node["Description"]["Hostname"].as_str().unwrap_or_default();
     for record in records.iter().filter(|record| record.node_id == node["ID"]) {

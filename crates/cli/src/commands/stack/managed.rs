@@ -39,7 +39,7 @@ pub(crate) enum DeployAnswer {
     Found(DeployView),
     /// The stack has none.
     None,
-    /// The daemon, or one of the managers, has a version without deploys.
+    /// The daemon has no deploys: it is Docker.
     Unsupported,
 }
 
@@ -62,7 +62,7 @@ impl<'a> ManagedDeploy<'a> {
             let has = |texts: &[&str]| texts.iter().any(|text| error.to_string().contains(text));
             let is_passing = match &error {
                 ClientError::Refused { status: 404, .. } if has(&["has no deploy"]) => return Ok(DeployAnswer::None),
-                ClientError::Refused { .. } if has(&["page not found", "does not support deploys"]) => {
+                ClientError::Refused { .. } if has(&["page not found"]) => {
                     return Ok(DeployAnswer::Unsupported);
                 }
                 ClientError::Refused { status, .. } => *status == 503 || has(&[ANSWER_LOST, NO_LEADER]),

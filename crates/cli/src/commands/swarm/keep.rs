@@ -24,7 +24,7 @@ pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> 
     }
     let client = app.unversioned();
     let mut status = client.call("GET", "/skep/v1/swarm/status", None).await?;
-    // Without a leader or on an older manager, the status is still useful.
+    // Without a leader, the status is still useful.
     status["Failures"] = client.call("GET", "/skep/v1/swarm/failures", None).await.unwrap_or_default();
     if format == "json" {
         print(&format!("{status}\n"))?;

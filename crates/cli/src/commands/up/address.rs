@@ -85,7 +85,7 @@ pub(crate) async fn add_traefik_hosts(app: &App, services: &mut [Value]) {
     if services.is_empty() {
         return;
     }
-    // Older managers have no host names.
+    // Docker has no host names.
     let Ok(entry) = app.unversioned().get_as::<EntryView>("/skep/v1/entry").await else { return };
     for service in services {
         let own = entry.hosts.iter().filter(|host| host.service == service["Spec"]["Name"]);
@@ -117,7 +117,7 @@ async fn check(app: &App, url: &str) -> CheckResult {
         }
         response = match app.unversioned().post_as("/skep/v1/entry/check", &CheckBody { url: url.to_owned() }).await {
             Ok(response) => response,
-            // Older managers cannot do it.
+            // Docker cannot do it.
             Err(ClientError::Refused { status: 404 | 501, .. }) => return CheckResult::default(),
             Err(e) => CheckResult { error: Some(Failure::from(e).message), ..CheckResult::default() },
         };

@@ -227,12 +227,8 @@ impl StackChange {
         let forecast = match app.unversioned().post_as("/skep/v1/forecast", &body).await {
             _ if body.changes.as_ref().is_none_or(Vec::is_empty) => Forecast::default(),
             Ok(forecast) => forecast,
-            // Older managers forecast only one service, and Docker none.
-            Err(ClientError::Refused { status: 400 | 404 | 501, message, .. })
-                if message.contains("Changes")
-                    || message.contains("not found")
-                    || message.contains("a forecast needs one change") =>
-            {
+            // Docker has no forecasts.
+            Err(ClientError::Refused { status: 400 | 404 | 501, message, .. }) if message.contains("not found") => {
                 Forecast::default()
             }
             Err(e) => return Err(Failure::new(format!("Nothing was changed: {}", Failure::from(e).message))),

@@ -14,7 +14,7 @@ use skep_units::date::{Moment, parse, span, split};
 
 use super::text;
 use crate::app::{App, Failure};
-use crate::client::{ClientError, query};
+use crate::client::query;
 use crate::commands::stack::plan::{EXPIRES, NAMESPACE};
 use crate::grammar::Matches;
 use crate::options::filter;
@@ -237,7 +237,6 @@ async fn remove_at(node: &App, path: &str) -> Result<(), String> {
     loop {
         let left = match node.unversioned().call("DELETE", path, None).await {
             Ok(response) => typed::<RemainingVolumes>("the remaining volumes", response).map_err(|e| e.message)?.in_use,
-            Err(ClientError::Refused { status: 403 | 404, .. }) => return Err("its release of Skep has no previews".to_owned()),
             Err(e) => return Err(Failure::from(e).message),
         };
         let Some(volume) = left.first() else { return Ok(()) };

@@ -22,11 +22,9 @@ pub(super) async fn await_turn(app: &App, stack: &Stack) -> Result<(), Failure> 
     }
     let waits = |service: &&StackService| service.dependencies.iter().any(|one| one.condition == Condition::Completed);
     if let Some(StackService { position, key, .. }) = stack.services.iter().find(waits) {
-        return Err(Failure::new(format!(
-            "{position}: service {key} waits for a job: update all managers to this version first"
-        )));
+        return Err(Failure::new(format!("{position}: service {key} waits for a job: this needs managers that run Skep")));
     }
-    warn("WARNING: a manager runs an older version, so all services change at once, and each rolls back alone");
+    warn("WARNING: this daemon has no deploys of whole stacks, so all services change at once, and each rolls back alone");
     Ok(())
 }
 

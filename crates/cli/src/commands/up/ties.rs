@@ -358,12 +358,12 @@ fn is_usable(nodes: &[Value], id: Option<&String>) -> bool {
     node.is_some_and(|node| node["Status"]["State"] == "ready" && node["Spec"]["Availability"] == "active")
 }
 
-/// Requests a call that the previous release lacks.
+/// Requests a call that Docker lacks.
 async fn get<T: DeserializeOwned>(app: &App, path: &str) -> Result<T, Failure> {
     match app.unversioned().get_as(path).await {
-        Err(ClientError::Refused { status: 403 | 404, .. }) => Err(Failure::new(
-            "the daemon is too old to find the files of mounts: run skep host upgrade, or use skep stack deploy",
-        )),
+        Err(ClientError::Refused { status: 404, .. }) => {
+            Err(Failure::new("this daemon cannot find the files of mounts: use skep stack deploy"))
+        }
         result => Ok(result?),
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn absolute(path: &str) -> Result<String, Failure> {
     Ok(path.display().to_string())
 }
 
-/// Reads a key file as the managers read the secret. Returns the other keys that the previous release took from it, too.
+/// Reads a key file as the managers read the secret. Returns the other keys that version 0.1.0 took from it, too.
 fn key(file: &str, is_reading: bool) -> Result<(KeyFile, Vec<String>), Failure> {
     let mut content = Vec::new();
     let read = std::fs::File::open(file).and_then(|file| file.take(MAX_KEY).read_to_end(&mut content));
@@ -52,7 +52,7 @@ fn key(file: &str, is_reading: bool) -> Result<(KeyFile, Vec<String>), Failure> 
     read.map_err(|e| Failure::new(format!("read the key in {file}: {}: {advice}", cause(&e))))?;
     let read = match (KeyFile::read(&content), former_file_key(&content)) {
         (Ok(read), _) => read,
-        // The previous release accepted any text, and its backups must stay readable.
+        // Version 0.1.0 accepted any text, and its backups must stay readable.
         (Err(e), Some(key)) if is_reading => {
             warn(&format!("{file}: {e}. Trying all of its text as the key."));
             KeyFile { key, ..KeyFile::default() }
@@ -176,13 +176,7 @@ pub(super) fn source(matches: &Matches) -> Result<BackupBody, Failure> {
 /// Lets the managers order a node to work on the backups of a volume.
 pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: &BackupBody) -> Result<BackupWork, Failure> {
     let path = format!("/skep/v1/swarm-backups/{}/{work}", escape(volume));
-    app.unversioned().post_as(&path, body).await.map_err(|e| match e {
-        ClientError::Refused { status: 404, message } if message == "page not found" => {
-            let flag = if work == "make" { "--to" } else { "--from" };
-            Failure::new(format!("this manager runs a release of Skep that needs {flag} and --key: add them, or update it"))
-        }
-        other => other.into(),
-    })
+    Ok(app.unversioned().post_as(&path, body).await?)
 }
 
 /// Returns the backups that the options select.

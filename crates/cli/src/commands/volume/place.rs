@@ -37,25 +37,13 @@ impl Place {
     /// Converts an error of the daemon. That of another node has its name.
     pub(super) fn failure(&self, error: ClientError) -> Failure {
         let Some(name) = self.node.as_ref().map(hostname) else { return error.into() };
-        Failure::new(match error {
-            ClientError::Refused { status: 403, message } if message.contains("this connection only reads") => {
-                format!(
-                    "{name} runs a release of Skep that other nodes cannot use for this: update it, or run the command there"
-                )
-            }
-            other => format!("{name}: {other}"),
-        })
+        Failure::new(format!("{name}: {error}"))
     }
 
     async fn has(&self, volume: &str) -> Result<bool, ClientError> {
         match self.client.call("GET", &format!("/volumes/{}", escape(volume)), None).await {
             Ok(_) => Ok(true),
             Err(ClientError::Refused { status: 404, .. }) => Ok(false),
-            // The previous release only lists its volumes.
-            Err(ClientError::Refused { status: 403, .. }) if self.node.is_some() => {
-                let all = self.client.get_as::<Vec<NodeVolume>>("/skep/v1/volumes").await?;
-                Ok(all.iter().any(|other| other.name == volume))
-            }
             Err(e) => Err(e),
         }
     }
@@ -125,7 +113,7 @@ impl<'a> Swarm<'a> {
         }
         match self.app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await {
             Ok(all) => Ok(all.iter().find(|record| record.name == volume).cloned()),
-            // The previous release has no records.
+            // Docker has no records.
             Err(ClientError::Refused { status: 404, .. }) => Ok(None),
             Err(e) => {
                 Err(Failure::new(format!("find the node with {volume}: {e}\nFor the volume of this host, add --node self")))
@@ -226,11 +214,11 @@ impl<'a> Swarm<'a> {
     }
 }
 
-/// Returns the replaced files of a node. The previous release does not list them.
+/// Returns the replaced files of a node. Docker has none.
 pub(in crate::commands) async fn kept(client: &Client, filters: &str) -> Result<Vec<NodeVolume>, ClientError> {
     match client.get_as(&crate::client::query("/skep/v1/kept-volumes", &[("filters", filters)])).await {
         Ok(found) => Ok(found),
-        Err(ClientError::Refused { status: 403 | 404, .. }) => Ok(Vec::new()),
+        Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
         Err(e) => Err(e),
     }
 }

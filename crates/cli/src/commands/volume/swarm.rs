@@ -57,7 +57,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let services = app.client().await?.call("GET", "/services", None).await?;
     let services: Vec<&Value> = services.as_array().into_iter().flatten().filter(|s| s["Backup"].is_object()).collect();
     let answers: Vec<_> = iter(nodes.as_array().into_iter().flatten()).map(ask).buffered(PARALLEL).collect().await;
-    // Older releases have no records.
+    // The list is useful without the records, too.
     let records = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await.unwrap_or_default();
     let records = records.iter().map(|record| (record.name.as_str(), record)).collect();
     let mut rows = Vec::new();

@@ -7,7 +7,7 @@ use skep_e2e::rows::{self, COMMAND, Event, Journal};
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, that, wait};
 
-use super::upgrade::HOSTS;
+use super::mixed::HOSTS;
 
 /// The database with default labels.
 pub(super) const PLAIN: &str = "plain";

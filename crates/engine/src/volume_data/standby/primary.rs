@@ -150,12 +150,8 @@ impl Primary {
             let sent = self.now();
             let call = async {
                 let (link, is_released) = (self.link()?, crate::lock(&self.state).lease.is_released());
-                // A standby of the previous release knows only heartbeats.
-                if is_released && let Ok(answer) = link.call(VolumeCall { id: self.id, request: VolumeRequest::Release }).await
-                {
-                    return Ok(answer);
-                }
-                link.call(VolumeCall { id: self.id, request: VolumeRequest::Heartbeat }).await
+                let request = if is_released { VolumeRequest::Release } else { VolumeRequest::Heartbeat };
+                link.call(VolumeCall { id: self.id, request }).await
             };
             if let Ok(Ok(VolumeAnswer::Lease(answer))) = tokio::time::timeout(ANSWER, call).await {
                 self.change(|state| state.lease.answer(answer, sent, self.now()));

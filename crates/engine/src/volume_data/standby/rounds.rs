@@ -113,7 +113,7 @@ impl Rounds {
             digests.extend(self.trees[index].sender.as_ref().map(|next| next.digest()));
         }
         let mut released = None;
-        // A standby of the previous release rejects this call. It uses the copy as any other one.
+        // If this call fails, the standby uses the copy as any other one.
         if last.is_some_and(|last| last.is_released)
             && let Ok(VolumeAnswer::Released(grant)) =
                 link.call(VolumeCall { id: self.id, request: VolumeRequest::Release }).await

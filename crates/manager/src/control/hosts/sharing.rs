@@ -95,7 +95,7 @@ impl<'a> SharedHosts<'a> {
         related
     }
 
-    /// Returns the host names of a service with their priorities. The previous release has stored none.
+    /// Returns the host names of a service with their priorities. Version 0.1.0 has stored none.
     fn groups(&self, service: &Service) -> Cow<'a, [HostOptions]> {
         if service.spec.traefik.iter().any(|options| options.priority.is_none())
             && let Ok((groups, _)) = self.traefik.read(&service.spec)

@@ -143,7 +143,7 @@ fn translated(spec: &ServiceSpec) -> ServiceSpec {
     translate(&with_traefik(&[]), spec, None).unwrap().0
 }
 
-/// Returns the service as the previous release has stored it.
+/// Returns the service as version 0.1.0 has stored it.
 fn earlier(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = translated(spec);
     for options in &mut spec.traefik {
@@ -193,26 +193,6 @@ fn stored_host_names_stay_with_a_warning_if_they_would_be_rejected() {
 }
 
 #[test]
-fn forward_auth_waits_for_managers_and_names_workers_of_the_previous_release() {
-    let app = spec("app", &[(hosts::HOST, "a.test"), (hosts::PORT, "80"), (hosts::AUTH, "http://app")], &[]);
-    let with_node = |role| {
-        let (mut store, mut node) =
-            (store(std::slice::from_ref(&app)), Node::new(skep_types::NodeId(1), role, Availability::Active));
-        (node.description.form, node.description.hostname) = (Feature::HostRules.since() - 1, "old".to_owned());
-        "0.1.0".clone_into(&mut node.description.engine_version);
-        store.apply(2, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))])).unwrap();
-        store
-    };
-    let error = check(&with_node(Role::Manager), &app, Some(ServiceId(1))).unwrap_err().message;
-    assert!(error.contains("does not support forward auth and redirects between host names: old"), "{error}");
-    assert_eq!(check(&with_node(Role::Worker), &app, Some(ServiceId(1))), Ok(()));
-    assert_eq!(
-        warnings(&with_node(Role::Worker)),
-        ["a.test/: nodes of the previous release answer with status 503: update old"]
-    );
-}
-
-#[test]
 fn own_host_name_does_not_silently_override_a_middleware() {
     let old = translated(&router("web", "Host(`a.test`)", "0", true));
     let mut new = ServiceSpec { traefik: Vec::new(), ..old.clone() };
@@ -258,9 +238,9 @@ fn status_names_a_removed_secret() {
 #[test]
 fn status_explains_nodes_and_certificates() {
     let mut store = store(&[spec("web", &[(hosts::HOST, "a.test,b.test"), (hosts::PORT, "80")], &[])]);
-    let node = |id, form, error: &str| {
+    let node = |id, error: &str| {
         let mut node = Node::new(skep_types::NodeId(id), Role::Worker, Availability::Active);
-        (node.state, node.description.form) = (NodeState::Ready, form);
+        node.state = NodeState::Ready;
         error.clone_into(&mut node.description.entry_error);
         Op::PutNode(Box::new(node))
     };
@@ -269,16 +249,12 @@ fn status_explains_nodes_and_certificates() {
         Site { name: "a.test".into(), certificate: Some(certificate), ..Site::default() },
         Site { name: "b.test".into(), error: "no address".into(), next: Time(500), ..Site::default() },
     ];
-    let mut ops = vec![
-        node(1, Feature::HostNames.since(), ""),
-        node(2, Feature::HostNames.since() - 1, ""),
-        node(3, Feature::HostNames.since(), "port 443 is in use"),
-    ];
+    let mut ops = vec![node(1, ""), node(2, "port 443 is in use")];
     ops.extend(sites.map(|site| Op::PutSite(Box::new(site))));
     store.apply(2, &Transaction::new(Time(1), vec![], ops)).unwrap();
     let status = status(&store, Time(100));
     let hosts: Vec<_> = status.hosts.iter().map(|host| (host.expires, host.error.as_str(), host.next_attempt)).collect();
     assert_eq!(hosts, [(Some(Time(900)), "", None), (None, "no address", Some(Time(500)))]);
     let nodes: Vec<_> = status.nodes.iter().map(|node| node.error.as_str()).collect();
-    assert_eq!(nodes, ["", "its release of Skep does not support host names: update it", "port 443 is in use"]);
+    assert_eq!(nodes, ["", "port 443 is in use"]);
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use skep_options::hosts::{CERTIFICATE, PAUSE};
 use skep_state::Store;
-use skep_types::Feature;
 use skep_types::entry::PathMatch;
 use skep_types::file::FileKind;
 use skep_types::hosts::{HostOptions, HostPath};
@@ -12,18 +11,13 @@ use skep_types::object::Service;
 
 use super::sharing::SharedHosts;
 use crate::control::traefik::Translator;
-use crate::dispatch::{auth_route, has_entry};
-
-/// Max nodes that a warning names.
-const MAX_NAMED: usize = 5;
+use crate::dispatch::auth_route;
 
 /// Finds the problems of all services.
 pub(super) struct Warnings<'a> {
     store: &'a Store,
     traefik: &'a Translator<'a>,
     shared: SharedHosts<'a>,
-    /// Names of the nodes whose entries are of the previous release.
-    earlier_nodes: String,
 }
 
 /// True if a comparison of whole segments gives more access than Traefik does.
@@ -50,11 +44,7 @@ fn meaning(groups: &[HostOptions]) -> BTreeMap<&HostPath, HostOptions> {
 
 impl<'a> Warnings<'a> {
     pub(super) fn new(store: &'a Store, traefik: &'a Translator<'a>) -> Self {
-        let earlier = store.nodes().filter(|node| {
-            (Feature::HostNames.since()..Feature::HostRules.since()).contains(&node.description.form) && has_entry(store, node)
-        });
-        let names: Vec<&str> = earlier.take(MAX_NAMED).map(|node| node.description.hostname.as_str()).collect();
-        Self { store, traefik, shared: SharedHosts::new(store, traefik), earlier_nodes: names.join(", ") }
+        Self { store, traefik, shared: SharedHosts::new(store, traefik) }
     }
 
     /// Returns what the next update of a service would reject or change.
@@ -89,7 +79,7 @@ impl<'a> Warnings<'a> {
         options: &HostOptions,
         certificate: Option<&str>,
     ) -> Vec<String> {
-        let (mut warnings, host, nodes) = (Vec::new(), &name.host, &self.earlier_nodes);
+        let (mut warnings, host) = (Vec::new(), &name.host);
         if let Some((own, used)) = options.certificate.as_deref().zip(certificate).filter(|(own, used)| own != used) {
             let service = &service.spec.name;
             warnings.push(format!(
@@ -105,13 +95,6 @@ impl<'a> Warnings<'a> {
         }
         if let Some(Err(why)) = options.rules.forward.as_ref().map(|forward| auth_route(self.store, service, forward)) {
             warnings.push(format!("{name}: all requests get status 503, because forward auth is not possible: {why}"));
-        }
-        let is_target = options.rules.redirect.as_ref().is_some_and(|redirect| redirect.host == *host);
-        let is_closed = options.rules.forward.is_some() || options.rules.redirect.is_some() && !is_target;
-        if !nodes.is_empty() && is_closed {
-            warnings.push(format!("{name}: nodes of the previous release answer with status 503: update {nodes}"));
-        } else if !nodes.is_empty() && depends_on_path_match(options) {
-            warnings.push(format!("{name}: nodes of the previous release compare whole segments of the path: update {nodes}"));
         }
         warnings
     }

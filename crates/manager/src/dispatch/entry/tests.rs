@@ -50,12 +50,8 @@ fn basics() -> Vec<Op> {
     let spec = NetworkSpec { name: "ingress".into(), ingress: true, ..NetworkSpec::default() };
     let (id, gateway) = (NetworkId(1), subnet.nth(1).unwrap());
     let network = Network { id, meta: Meta::default(), spec, subnet, gateway, vni: 4096, v6: None };
-    let node = |id, form| {
-        let mut node = Node::new(NodeId(id), Role::Worker, Availability::Active);
-        node.description.form = form;
-        Op::PutNode(Box::new(node))
-    };
-    vec![Op::PutNetwork(Box::new(network)), node(1, OBJECT_FORMAT), node(2, 8)]
+    let node = |id| Op::PutNode(Box::new(Node::new(NodeId(id), Role::Worker, Availability::Active)));
+    vec![Op::PutNetwork(Box::new(network)), node(1), node(2)]
 }
 
 /// A store with views that are kept up to date.
@@ -85,7 +81,6 @@ fn entries_follow_services_tasks_and_certificates() {
     let view = world.view();
     let routes: Vec<_> = view.routes.iter().map(|r| (r.host.as_str(), r.path.as_str(), r.port, r.backends.len())).collect();
     assert_eq!(routes, [("a.test", "/", 8080, 2), ("b.test", "/api", 8080, 2)]);
-    assert_eq!(world.kept.views.of_node(NodeId(2)).entry, None, "the node runs an earlier release");
 
     world.apply(vec![task(2, 1, TaskState::Shutdown)]);
     assert_eq!(world.view().routes.first().unwrap().backends.len(), 1, "a task that stops gets no new requests");
@@ -167,7 +162,7 @@ fn host_name_has_one_certificate() {
 }
 
 #[test]
-fn entries_of_the_previous_release_keep_routes_with_recent_rules_closed() {
+fn entries_of_version_0_1_keep_routes_with_recent_rules_closed() {
     /// The fields that these entries know, as far as they decide here.
     #[derive(serde::Serialize, serde::Deserialize)]
     struct EarlierRules {
@@ -183,7 +178,7 @@ fn entries_of_the_previous_release_keep_routes_with_recent_rules_closed() {
     for (route, is_closed) in view.routes.iter().zip([false, true, true]) {
         let earlier: EarlierRules = skep_msgpack::from_slice(&skep_msgpack::to_vec(&route.rules).unwrap()).unwrap();
         assert_eq!((earlier.pause.is_some(), route.rules.page()), (is_closed, None), "{}", route.host);
-        // A daemon of the previous release stores the routes without the new fields.
+        // A daemon of version 0.1.0 stores the routes without the new fields.
         let stored: Rules = skep_msgpack::from_slice(&skep_msgpack::to_vec(&earlier).unwrap()).unwrap();
         assert_eq!(stored.page().is_some(), is_closed, "{}", route.host);
     }

@@ -28,7 +28,6 @@ fn node(n: u32, key: u8) -> Op {
     let mut node = Node::new(NodeId(id(n)), Role::Worker, Availability::Active);
     node.addr = Some(addr(100 + u32::from(key), n));
     node.ingress_addr = Some(addr(1, 1_000 + n));
-    node.description.form = OBJECT_FORMAT;
     node.description.wireguard = Some(PublicKey([key; 32]));
     Op::PutNode(Box::new(node))
 }

@@ -327,7 +327,7 @@ fn redirectregex_leads_to_another_host_name() {
         assert_eq!(read_all(&text), Ok("a.test/ :80\nwww.a.test/ :80 to a.test".to_owned()));
         let found = read(&labels(&text), &[], &Middlewares::new(compile)).unwrap();
         let pauses: Vec<_> = found.iter().map(|hosts| hosts.options.rules.pause.as_deref()).collect();
-        assert_eq!(pauses, [None, Some(NO_CONFIG)], "a manager of the previous release must not serve the other name");
+        assert_eq!(pauses, [None, Some(NO_CONFIG)], "as version 0.2.0 stores it");
     }
 }
 
@@ -342,7 +342,7 @@ fn forwardauth_is_read_with_its_usual_options() {
         http.middlewares.sso.forwardAuth.authResponseHeaders=Remote-User, Remote-Groups\n"
     );
     let rules = read(&labels(&text), &[], &Middlewares::new(compile)).unwrap().remove(0).options.rules;
-    assert_eq!(rules.pause.as_deref(), Some(NO_CONFIG), "a manager of the previous release must not serve it");
+    assert_eq!(rules.pause.as_deref(), Some(NO_CONFIG), "as version 0.2.0 stores it");
     let forward = rules.forward.unwrap();
     assert_eq!((forward.authority().as_str(), forward.trusts_proxies, forward.max_answer), ("authelia:9091", true, 8192));
     assert_eq!(

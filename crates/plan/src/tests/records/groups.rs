@@ -7,12 +7,6 @@ use super::*;
 
 const MEMBER: (&str, &str) = ("skep.group", "main");
 
-fn swarm() -> Swarm {
-    let mut swarm = Swarm::new(3);
-    (1..=3).for_each(|id| swarm.change_node(id, |node| node.description.form = Feature::Groups.since()));
-    swarm
-}
-
 fn joining(volumes: &[&str]) -> ServiceSpec {
     let mut spec = spec("side", volumes, &[MEMBER, FOREVER]);
     spec.task.container.settings.get_or_insert_default().host.network_mode = "service:main".into();
@@ -45,7 +39,7 @@ impl Swarm {
 #[test]
 fn members_follow_scaling_crashes_updates_and_nodes() {
     for (member, mut dice) in (0..8_u64).flat_map(|seed| [(joining(&[]), seed), (spec("side", &[], &[MEMBER]), seed)]) {
-        let mut swarm = swarm();
+        let mut swarm = Swarm::new(3);
         swarm.create(OTHER, member);
         assert!(swarm.task(OTHER).status.err.as_ref().unwrap().contains("does not exist"));
         swarm.create(S, spec("main", &[], &[]));
@@ -78,7 +72,7 @@ fn members_follow_scaling_crashes_updates_and_nodes() {
 
 #[test]
 fn only_members_in_its_namespace_restart_with_the_main_task() {
-    let (mut swarm, plain) = (swarm(), ServiceId(3));
+    let (mut swarm, plain) = (Swarm::new(3), ServiceId(3));
     swarm.create(S, spec("main", &[], &[]));
     let mut member = joining(&[]);
     member.task.restart = Some(RestartPolicy { condition: RestartCondition::None, ..RestartPolicy::default() });
@@ -103,7 +97,7 @@ fn main_task_moves_to_the_node_that_suits_all_members() {
         },
     ];
     for need in needs {
-        let (mut swarm, mut main, mut member) = (swarm(), spec("main", &[], &[]), joining(&[]));
+        let (mut swarm, mut main, mut member) = (Swarm::new(3), spec("main", &[], &[]), joining(&[]));
         (1..=3).for_each(|id| swarm.change_node(id, |node| node.description.devices = Some(NodeDevices::default())));
         swarm.change_node(3, |node| node.description.hostname = "small".into());
         main.task.resources.reserve_memory = 5 << 30;
@@ -121,7 +115,7 @@ fn main_task_moves_to_the_node_that_suits_all_members() {
 
 #[test]
 fn group_finds_moves_and_waits_for_the_volume_of_a_member() {
-    let mut swarm = swarm();
+    let mut swarm = Swarm::new(3);
     swarm.set(2, "data", files(1, 1));
     swarm.create(OTHER, spec("main", &[], &[]));
     swarm.create(S, joining(&["data"]));
@@ -136,7 +130,7 @@ fn group_finds_moves_and_waits_for_the_volume_of_a_member() {
 
 #[test]
 fn volumes_of_a_group_are_joined_and_move_together() {
-    let mut swarm = swarm();
+    let mut swarm = Swarm::new(3);
     swarm.set(2, "data", files(1, 1));
     swarm.create(S, spec("main", &["keys"], &[FOREVER]));
     swarm.create(OTHER, joining(&["data"]));
@@ -149,7 +143,7 @@ fn volumes_of_a_group_are_joined_and_move_together() {
 
 #[test]
 fn global_members_and_jobs_join_the_task_on_their_node() {
-    let (mut swarm, job) = (swarm(), ServiceId(3));
+    let (mut swarm, job) = (Swarm::new(3), ServiceId(3));
     swarm.create(OTHER, ServiceSpec { mode: ServiceMode::Global, ..joining(&[]) });
     let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 1 };
     swarm.create(job, ServiceSpec { name: "job".into(), mode, ..joining(&[]) });
@@ -162,7 +156,7 @@ fn global_members_and_jobs_join_the_task_on_their_node() {
 
 #[test]
 fn replicas_that_share_a_volume_run_on_its_holder_and_move_with_it() {
-    let mut swarm = swarm();
+    let mut swarm = Swarm::new(3);
     let shared = spec("web", &["uploads"], &[FOREVER, ("skep.volume.shared", "true")]);
     swarm.create(S, ServiceSpec { mode: ServiceMode::Replicated { replicas: 3 }, ..shared });
     assert_eq!(swarm.places(S), [(1, 1), (2, 1), (3, 1)].into());

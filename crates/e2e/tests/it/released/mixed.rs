@@ -1,4 +1,4 @@
-//! A swarm of three managers is upgraded from an earlier release and back, host by host, under load.
+//! A swarm of three managers is upgraded from the previous release and back, host by host, under load.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -138,26 +138,12 @@ fn create_service(bed: &Testbed) {
     bed.await_running("manager", "new", 3);
 }
 
-/// Upgrades a follower. It lists tasks although the leader lacks its calls, and refuses a role that the leader would ignore.
+/// Upgrades a follower, which must work with the leader of the previous release.
 fn check_one_new_manager(bed: &Testbed) {
     let host = order(bed)[0];
     replace(bed, host, &binary());
     bed.await_running(host, "web", 3);
     assert_eq!(bed.d(host, "service ls --filter name=web --format {{.Replicas}}").ok(), "3/3");
-    bed.d(host, &format!("node update --role observer {host}")).fails("does not support observers");
-}
-
-#[test]
-fn managers_of_the_first_release_are_upgraded_under_load() {
-    if let Some(why) = missing() {
-        return skip(why);
-    }
-    let (_dir, old) = released::binary(super::FIRST);
-    let bed = start(&old);
-    under_load(&bed, || {
-        replace_all(&bed, &binary());
-        create_service(&bed);
-    });
 }
 
 #[test]
@@ -165,10 +151,8 @@ fn managers_are_upgraded_and_downgraded_under_load() {
     if let Some(why) = missing() {
         return skip(why);
     }
-    let (_dir, old) = released::binary(released::PREVIOUS);
+    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
     let bed = start(&old);
-    // As in docs/operate.md. Otherwise this release replaces the tasks of a daemon whose restart takes 3 s.
-    let _ = bed.d("manager", "swarm update --dispatcher-heartbeat 100s").ok();
     under_load(&bed, || {
         check_one_new_manager(&bed);
         replace_all(&bed, &binary());
@@ -184,7 +168,7 @@ fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
         return skip(why);
     }
     let Some(image) = busybox() else { return skip("needs the static busybox") };
-    let (_dir, old) = released::binary(released::PREVIOUS);
+    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
     let bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
     bed.form(3);
     bed.load(archive(&image, "busybox:latest"));
@@ -198,7 +182,6 @@ fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
     install(&binary(), [&mut plain, &mut copied]);
     plain.move_on(&binary());
     install(&old, [&mut plain, &mut copied]);
-    // The previous release changes the nodes of the volumes, and does not update what the current one has recorded.
     plain.move_on(&old);
     copied.fail_over();
     await_managers(&bed, "manager");

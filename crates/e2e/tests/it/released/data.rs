@@ -1,47 +1,46 @@
-//! The data roots of the previous release: one manager with objects of every kind, the same with autolock, and a pair of hosts with a standby.
+//! The data roots of releases: one manager with objects of every kind, the same with autolock, and a pair of hosts with a standby.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
-use skep_e2e::released::{PREVIOUS, folder};
+use skep_e2e::released::folder;
 use skep_e2e::testbed::Testbed;
 use skep_e2e::{Run, missing, that, wait, web};
 use skep_testkit::skip;
 
-use super::{HOST, compare_objects, empty_data_root, lost, unpack};
+use super::{FORMAT_6, FORMAT_11, FORMAT_15, HOST, Release, compare_objects, empty_data_root, lost, unpack};
 
-/// A time shortly after the data roots were written, in seconds since 1970. The daemon's clock starts here, so that the preview, tokens
-/// and certificates never expire, and no job is due.
-const WRITTEN: u64 = 1_798_282_800;
 /// Services that have no running task although they should.
 const NOT_RUNNING: [&str; 3] = ["crashing", "nowhere", "reserved"];
 
-/// The only manager of a swarm, with the responses that the previous release gave.
-struct Released {
-    bed: Testbed,
-    expected: PathBuf,
+/// The only manager of a swarm, with the responses that its release gave.
+pub(super) struct Released {
+    release: Release,
+    pub(super) bed: Testbed,
+    pub(super) expected: PathBuf,
 }
 
 impl Released {
-    fn start(archive: &str) -> Option<Self> {
+    pub(super) fn start(release: Release, archive: &str) -> Option<Self> {
         if let Some(why) = missing() {
             skip(why);
             return None;
         }
         let bed = Testbed::bare(1, &[]);
-        unpack(&folder(PREVIOUS).join(archive), &empty_data_root(&bed, HOST), &[]);
+        unpack(&folder(release.commit).join(archive), &empty_data_root(&bed, HOST), &[]);
         let expected = bed.scratch().join("expected");
-        unpack(&folder(PREVIOUS).join("expected.tar.xz"), &expected, &[]);
-        let now = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
-        if bed.start_daemon_with_clock(HOST, (WRITTEN.cast_signed() - now.cast_signed()) / 60).is_none() {
-            skip("needs libfaketime");
-            return None;
-        }
-        Some(Self { bed, expected })
+        unpack(&folder(release.commit).join("expected.tar.xz"), &expected, &[]);
+        let config = json!({
+            "swarm-hosts": [bed.swarm_address(HOST)],
+            "host-programs": {"users": ["root"], "paths": ["/usr/bin/sleep"]},
+        });
+        std::fs::write(bed.playground.place.run.join("daemon.json"), config.to_string()).expect("written");
+        release.start_daemon(&bed)?;
+        Some(Self { release, bed, expected })
     }
 
-    fn text(&self, file: &str) -> String {
+    pub(super) fn text(&self, file: &str) -> String {
         std::fs::read_to_string(self.expected.join(file)).expect("a file").trim_end().to_owned()
     }
 
@@ -49,19 +48,19 @@ impl Released {
         serde_json::from_str(&self.text(file)).expect("JSON")
     }
 
-    fn run(&self, line: &str) -> Run {
+    pub(super) fn run(&self, line: &str) -> Run {
         self.bed.skep(HOST, &line.split(' ').collect::<Vec<_>>())
     }
 
     /// Waits until the response of a route contains everything in a file, except for the fields `ignored`.
-    fn compare(&self, route: &str, file: &str, ignored: &[&str]) {
+    pub(super) fn compare(&self, route: &str, file: &str, ignored: &[&str]) {
         wait(route, || {
             let (mut differences, mut old) = (Vec::new(), self.json(file));
-            let url = format!("http://host{route}");
+
             let socket = self.bed.host(HOST).socket(&self.bed.playground.place);
-            let answer = Run::of(Command::new("curl").args(["-sS", &url, "--unix-socket"]).arg(socket)).out;
+
             remove_fields(&mut old, ignored);
-            lost(&serde_json::from_str(&answer).map_err(|e| format!("{e}: {answer}"))?, &old, "", &mut differences);
+            lost(&get(&socket, route)?, &old, "", &mut differences);
             that(differences.is_empty(), differences.join("\n"))
         });
     }
@@ -80,7 +79,7 @@ impl Released {
     }
 
     /// Returns the output of a command in the first task of a service.
-    fn exec(&self, service: &str, command: &str) -> String {
+    pub(super) fn exec(&self, service: &str, command: &str) -> String {
         let task = self.bed.await_running(HOST, service, 1).remove(0);
         self.bed.docker(HOST, &["exec", &task.container, "sh", "-c", command]).ok()
     }
@@ -90,6 +89,12 @@ impl Released {
         self.run(&format!("service inspect -f {{{{(index\t.Spec.TaskTemplate.ContainerSpec.Mounts\t0).Target}}}} {service}"))
             .ok()
     }
+}
+
+/// Returns the response of a route, without a version of the API.
+pub(super) fn get(socket: &Path, route: &str) -> Result<Value, String> {
+    let answer = Run::of(Command::new("curl").args(["-sS", &format!("http://host{route}"), "--unix-socket"]).arg(socket)).out;
+    serde_json::from_str(&answer).map_err(|e| format!("{e}: {answer}"))
 }
 
 fn remove_fields(value: &mut Value, names: &[&str]) {
@@ -104,31 +109,28 @@ fn remove_fields(value: &mut Value, names: &[&str]) {
 }
 
 /// Returns the content of the files `rows`.
-fn thousand_rows() -> String {
+pub(super) fn thousand_rows() -> String {
     (1..=1000).map(|row| row.to_string()).collect::<Vec<_>>().join("\n")
 }
 
-#[test]
-fn data_root_of_previous_release_opens_completely() {
-    let Some(host) = Released::start("data-root.tar.xz") else { return };
+fn await_port(bed: &Testbed, port: u16) {
+    wait(&format!("port {port}"), || {
+        let answer = web::exchange(&bed.address(HOST), port, b"GET / HTTP/1.0\r\n\r\n", |_| false)?;
+        that(answer.starts_with("HTTP/1."), answer)
+    });
+}
+
+/// Checks the objects that the data have since format 6.
+pub(super) fn check_format_6(host: &Released) {
     let bed = &host.bed;
     compare_objects(bed, &host.expected);
     host.compare("/swarm", "swarm.json", &[]);
     host.await_services();
-    // The host has another name now, and the webhook does not answer.
-    host.compare("/skep/v1/entry", "entry.json", &["Hostname"]);
-    host.compare("/skep/v1/alerts", "alerts.json", &["Problems", "Pending", "DeliveredAt"]);
-    host.compare("/skep/v1/swarm/images", "swarm-images.json", &["Hostname"]);
 
     // Histories and logs.
     let history = host.run("stack history --format {{.Deploy}}={{.Changed}} shop").ok();
     assert_eq!(history, "3=shop_cache, shop_front\n2=shop_cache, shop_front\n1=shop_cache");
-    let timeline = host.run(&format!("events --swarm --since 1 --until {WRITTEN} --format json")).ok();
-    let parse = |line: &str| serde_json::from_str::<Value>(line).expect("JSON");
-    let events: Vec<Value> = timeline.lines().map(parse).collect();
-    for event in host.text("timeline.txt").lines().map(parse) {
-        assert!(events.iter().any(|new| ["Action", "Actor", "time"].iter().all(|key| new[key] == event[key])), "{event}");
-    }
+
     for container in ["ended", "rotated"] {
         let log = host.run(&format!("logs {container}"));
         assert_eq!((log.out + &log.err).trim_end(), host.text(&format!("{container}.log")));
@@ -140,14 +142,31 @@ fn data_root_of_previous_release_opens_completely() {
     for record in host.json("build-cache.json").as_array().expect("a list") {
         assert!(cache.contains(&record["ID"].to_string()), "{record} is not in {cache}");
     }
+    await_port(bed, 18080);
+    await_port(bed, 18090);
+    let _ = host.run("start created limits edited of-build").ok();
+    // This container asks for the propagation of /usr/share. As in Docker, that needs a machine whose mounts are shared.
+    let mounts = host.run("start mounts");
+    assert!(mounts.code == 0 || mounts.err.contains("is not a shared or slave mount"), "{mounts:?}");
+}
+
+/// Checks the objects that format 11 has added.
+pub(super) fn check_format_11(host: &Released) {
+    let bed = &host.bed;
+    // The host has another name now, and the webhook does not answer.
+    host.compare("/skep/v1/entry", "entry.json", &["Hostname"]);
+    host.compare("/skep/v1/alerts", "alerts.json", &["Problems", "Pending", "DeliveredAt"]);
+    host.compare("/skep/v1/swarm/images", "swarm-images.json", &["Hostname"]);
+    let timeline = host.run(&format!("events --swarm --since 1 --until {} --format json", host.release.written)).ok();
+    let parse = |line: &str| serde_json::from_str::<Value>(line).expect("JSON");
+    let events: Vec<Value> = timeline.lines().map(parse).collect();
+    for event in host.text("timeline.txt").lines().map(parse) {
+        assert!(events.iter().any(|new| ["Action", "Actor", "time"].iter().all(|key| new[key] == event[key])), "{event}");
+    }
 
     // Ports, of which 18120 wakes its service, and host names.
-    for port in [18080, 18090, 18120, 18121] {
-        wait(&format!("port {port}"), || {
-            let answer = web::exchange(&bed.address(HOST), port, b"GET / HTTP/1.0\r\n\r\n", |_| false)?;
-            that(answer.starts_with("HTTP/1."), answer)
-        });
-    }
+    await_port(bed, 18120);
+    await_port(bed, 18121);
     for (name, fingerprint) in host.text("certificates.txt").lines().filter_map(|line| line.split_once(' ')) {
         let connect = format!("openssl s_client -connect {}:443 -servername {name}", bed.address(HOST));
         wait(&format!("the certificate of {name}"), || {
@@ -165,34 +184,64 @@ fn data_root_of_previous_release_opens_completely() {
     let _ = host.run("service scale -d slots=2").ok();
     bed.await_running(HOST, "slots", 2);
     let _ = host.run("service rollback -d app").ok();
-    let _ = host.run("start created limits edited of-build").ok();
-    // This container asks for the propagation of /usr/share. As in Docker, that needs a machine whose mounts are shared.
-    let mounts = host.run("start mounts");
-    assert!(mounts.code == 0 || mounts.err.contains("is not a shared or slave mount"), "{mounts:?}");
     bed.await_running(HOST, "app", 1);
 }
 
 #[test]
-fn locked_data_root_of_previous_release_opens_with_its_key() {
-    let Some(host) = Released::start("data-root-locked.tar.xz") else { return };
+fn data_root_of_format_6_opens_completely() {
+    let Some(host) = Released::start(FORMAT_6, "data-root.tar.xz") else { return };
+    check_format_6(&host);
+}
+
+#[test]
+fn data_root_of_format_11_opens_completely() {
+    let Some(host) = Released::start(FORMAT_11, "data-root.tar.xz") else { return };
+    check_format_6(&host);
+    check_format_11(&host);
+}
+
+fn unlock(release: Release) -> Option<Released> {
+    let host = Released::start(release, "data-root-locked.tar.xz")?;
     host.run("service ls").fails("unlock");
     let key = json!({"UnlockKey": host.text("unlock-key")});
     host.bed.api(HOST, "POST", "/swarm/unlock", Some(&key)).expect("unlocked");
     compare_objects(&host.bed, &host.expected);
     host.compare("/swarm", "swarm.json", &["AutoLockManagers"]);
+    Some(host)
+}
+
+#[test]
+fn locked_data_root_of_format_6_opens_with_its_key() {
+    unlock(FORMAT_6);
+}
+
+#[test]
+fn locked_data_root_of_format_11_opens_with_its_key() {
+    let Some(host) = unlock(FORMAT_11) else { return };
     assert_eq!(host.exec("db", &format!("cat {}/rows", host.mount_point("db"))), thousand_rows());
 }
 
 #[test]
-fn standby_of_previous_release_takes_over() {
+fn locked_data_root_of_format_15_opens_with_its_key() {
+    let Some(host) = unlock(FORMAT_15) else { return };
+    assert_eq!(host.exec("db", "cat /d/rows"), thousand_rows());
+}
+
+#[test]
+fn standby_of_format_11_takes_over() {
+    check_pair(FORMAT_11, 2, |_| {});
+}
+
+/// Starts `count` hosts with a standby between the first two. Runs `check`, then lets the standby take over.
+pub(super) fn check_pair(release: Release, count: u8, check: impl FnOnce(&Testbed)) {
     if let Some(why) = missing() {
         return skip(why);
     }
-    let bed = Testbed::bare(2, &[]);
-    let hosts = [(HOST, "10.88.77.11/24"), ("worker1", "10.88.77.12/24")];
-    for (host, address) in hosts {
+    let bed = Testbed::bare(count, &[]);
+    let hosts = &[(HOST, "10.88.77.11/24"), ("worker1", "10.88.77.12/24"), ("worker2", "10.88.77.13/24")][..usize::from(count)];
+    for &(host, address) in hosts {
         let options = ["--strip-components=2", &format!("./{host}")];
-        unpack(&folder(PREVIOUS).join("pair.tar.xz"), &empty_data_root(&bed, host), &options);
+        unpack(&folder(release.commit).join("pair.tar.xz"), &empty_data_root(&bed, host), &options);
         // The hosts know each other by their addresses in the playground.
         let namespace = format!("{}{host}", bed.playground.place.prefix);
         let _ = Run::of(Command::new("ip").args(["-n", &namespace, "address", "add", address, "dev", "eth0"])).ok();
@@ -207,10 +256,11 @@ fn standby_of_previous_release_takes_over() {
         })
     };
     assert_eq!([rows_on("worker1", "db"), rows_on(HOST, "moved")], [thousand_rows(), thousand_rows()]);
+    check(&bed);
 
     // The backup on the other node.
     let (expected, restored) = (bed.scratch().join("expected"), bed.scratch().join("restored"));
-    unpack(&folder(PREVIOUS).join("expected.tar.xz"), &expected, &[]);
+    unpack(&folder(release.commit).join("expected.tar.xz"), &expected, &[]);
     let store = bed.host("worker1").data_root(&bed.playground.place).join("backups/moved");
     let (store, key) = (store.display(), expected.join("backup.key"));
     let _ = run("worker1", &format!("volume restore moved --to {} --from {store} --key {}", restored.display(), key.display()))

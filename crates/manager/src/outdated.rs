@@ -1,0 +1,42 @@
+//! Messages about nodes whose release is too old for this swarm.
+
+use skep_state::Store;
+use skep_types::NodeId;
+use skep_types::control::ControlError;
+use skep_types::migrations::outdated_notice;
+use skep_types::object::{Node, NodeState};
+
+/// Returns the status message of an outdated node.
+pub(crate) fn message(node: &Node) -> Option<String> {
+    node.description.is_outdated().then(|| format!("it gets no tasks or changes, because it {}", outdated_notice()))
+}
+
+/// Names an outdated manager in the error of a call to the leader. Such a leader does not answer calls that it cannot read.
+pub(crate) fn explain(store: &Store, own: NodeId, error: ControlError) -> ControlError {
+    let mut others = store.managers().filter(|node| node.id != own && node.state != NodeState::Down);
+    let Some(node) = others.find(|node| node.description.is_outdated()) else { return error };
+    let name = &node.description.hostname;
+    ControlError::new(error.code, format!("{}\nBy its last report, manager {name} {}", error.message, outdated_notice()))
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_state::{Op, Transaction};
+    use skep_types::Time;
+    use skep_types::control::Code;
+    use skep_types::spec::{Availability, Role};
+
+    use super::*;
+
+    #[test]
+    fn failed_call_names_another_manager_that_is_outdated() {
+        let mut node = Node::new(NodeId(1), Role::Manager, Availability::Active);
+        node.description.hostname = "old".into();
+        node.description.engine_version = "0.1.0".into();
+        let mut store = Store::default();
+        store.apply(1, &Transaction::new(Time(1), vec![], vec![Op::PutNode(Box::new(node))])).expect("applied");
+        let text = |own| explain(&store, NodeId(own), ControlError::new(Code::Unavailable, "no answer")).message;
+        assert!(text(2).contains("manager old runs a release before"), "{}", text(2));
+        assert_eq!(text(1), "no answer");
+    }
+}
