@@ -23,6 +23,7 @@ mod skep;
 mod stack;
 mod swarm_host;
 mod table;
+mod turn;
 mod volumes;
 
 use std::path::{Path, PathBuf};
@@ -31,15 +32,14 @@ use std::process::ExitCode;
 use self::api::Daemon;
 use self::contest::{Contestant, run as run_program};
 use self::script::RunSettings;
-use crate::architecture::Architecture;
-use crate::test::{BuildProfile, build};
-use crate::turn::Turn;
-use crate::workspace::Workspace;
-use crate::{cross, packages};
+use self::turn::Turn;
+use crate::build::{BuildProfile, build};
+use crate::packages;
+use crate::test::E2E;
+use crate::workspace::{Workspace, given_program};
 
 /// Usage text of all benchmarks.
-pub(crate) const USAGE: &str = "\
-  bench swarm [--smoke] [--rounds N] [--skep-only] [--skep-bin FILE] [--against FILE] [--sockets A,B,C]…
+pub(crate) const USAGE: &str = "  bench swarm [--smoke] [--rounds N] [--skep-only] [--skep-bin FILE] [--against FILE] [--sockets A,B,C]…
                          time a swarm of three hosts: Skep's, and the peer's if dockerd is installed; needs root
                          --smoke     Skep alone, a debug build, one round of a few steps
                          --against   compare with another program of Skep, such as the previous release, instead of dockerd
@@ -175,7 +175,7 @@ pub(crate) fn run(script: Script, words: &[&str]) -> Result<ExitCode, String> {
     }
     let makes_hosts = options.sockets.is_empty();
     let workspace = Workspace::read()?;
-    let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Release };
+    let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Fast };
     let binary = match options.binary {
         Some(given) => std::path::absolute(&given).map_err(|e| format!("find {}: {e}", given.display()))?,
         None => program(&workspace, profile)?,
@@ -216,12 +216,15 @@ pub(crate) fn run(script: Script, words: &[&str]) -> Result<ExitCode, String> {
     race(&mut contestants, &archive, &race_of, rounds, &machine)
 }
 
-/// Builds the program to measure. A release is that of the packages, because static linking changes the cost of each shim.
+/// Returns the program to measure: that of `SKEP_BIN`, or else a new build.
 fn program(workspace: &Workspace, profile: BuildProfile) -> Result<PathBuf, String> {
-    match profile {
-        BuildProfile::Debug => build(workspace, "skep", profile),
-        BuildProfile::Release => cross::build(workspace, Architecture::HOST, profile),
-    }
+    given_program("SKEP_BIN")?.map_or_else(|| build(workspace, "skep", profile), Ok)
+}
+
+/// Builds the program that drives real hosts, and the one for their images. It only measures, so a debug build is sufficient.
+fn driver(workspace: &Workspace) -> Result<PathBuf, String> {
+    build(workspace, E2E, BuildProfile::Debug)?;
+    build(workspace, "skep-bench", BuildProfile::Debug)
 }
 
 /// Returns the hosts of a program of Skep. `suffix` distinguishes it from another one with the same version.

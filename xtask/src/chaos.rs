@@ -20,5 +20,5 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         word.parse::<u64>().map_err(|e| format!("chaos: {what} {word}: {e}"))?;
     }
     let env = [("SKEP_CHAOS_SECONDS", seconds), ("SKEP_CHAOS_SEED", seed)];
-    test::run_with(&["-E", "test(chaos)", "--retries", "0", "--no-capture"], &env)
+    test::run_with(&["--long", "-p", test::E2E, "chaos::", "--no-capture"], &env)
 }

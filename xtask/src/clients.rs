@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::cache;
 use crate::packages::program;
+use crate::workspace::succeed;
 
 /// Packages for Node, with their versions.
 const NODE: &[&str] = &["dockerode@5.0.1", "testcontainers@11.14.0", "@testcontainers/postgresql@11.14.0"];
@@ -26,13 +28,13 @@ wanted = ('ansible_collections/community/docker/', 'ansible_collections/communit
 archive.extractall(sys.argv[2], [n for n in archive.namelist() if n.startswith(wanted) and '/tests/' not in n])
 ";
 
-/// Installs the clients into a folder of the target folder and returns it. Returns `None` if the programs that install packages
+/// Installs the clients into a folder of the cache and returns it. Returns `None` if the programs that install packages
 /// are missing; the tests are skipped then.
 ///
 /// # Errors
 /// A package could not be installed.
-pub(crate) fn provide(target: &Path) -> Result<Option<PathBuf>, String> {
-    let folder = target.join("clients");
+pub(crate) fn provide() -> Result<Option<PathBuf>, String> {
+    let folder = cache::path("clients")?;
     let done = folder.join("installed");
     let requested = format!("{NODE:?} {PYTHON:?} {COLLECTIONS}");
     if std::fs::read_to_string(&done).is_ok_and(|text| text == requested) {
@@ -56,11 +58,11 @@ pub(crate) fn provide(target: &Path) -> Result<Option<PathBuf>, String> {
     let pip = |args: &[&str], to: &Path| {
         let mut command = Command::new("python3");
         command.args(["-m", "pip", "--quiet", "--disable-pip-version-check", "--retries", "10"]);
-        run(command.env("PIP_ROOT_USER_ACTION", "ignore").args(args).arg(to))
+        succeed(command.env("PIP_ROOT_USER_ACTION", "ignore").args(args).arg(to))
     };
     let installed = pip(&[&["install"], PYTHON, &["--target"]].concat(), &python)
         .and_then(|()| pip(&["download", "--no-deps", COLLECTIONS, "--dest"], &wheels))
-        .and_then(|()| run(Command::new("python3").args(["-c", EXTRACT]).arg(&wheels).arg(&python)));
+        .and_then(|()| succeed(Command::new("python3").args(["-c", EXTRACT]).arg(&wheels).arg(&python)));
     // Wait for npm even if the installation of the Python packages failed.
     let status = npm.wait_with_output().map_err(|e| format!("run npm: {e}"))?.status;
     installed?;
@@ -70,9 +72,4 @@ pub(crate) fn provide(target: &Path) -> Result<Option<PathBuf>, String> {
     let _ = std::fs::remove_dir_all(&wheels);
     std::fs::write(&done, requested).map_err(|e| format!("write {}: {e}", done.display()))?;
     Ok(Some(folder))
-}
-
-fn run(command: &mut Command) -> Result<(), String> {
-    let status = command.status().map_err(|e| format!("run {command:?}: {e}"))?;
-    if status.success() { Ok(()) } else { Err(format!("{command:?} ended with {status}")) }
 }

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use crate::architecture::Architecture;
-use crate::test::BuildProfile;
+use crate::build::BuildProfile;
 use crate::workspace::{Workspace, call, cargo};
-use crate::{package, packages};
+use crate::{cache, package, packages};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str =
@@ -61,7 +61,7 @@ fn unpack_package(workspace: &Workspace, binary: &Path) -> Result<PathBuf, Strin
 
 /// Checks the types of the program for an architecture, without generating code.
 fn check(workspace: &Workspace, architecture: Architecture) -> Result<ExitCode, String> {
-    let flags = provide_tools(workspace, architecture)?;
+    let flags = provide_tools(architecture)?;
     let mut command = cargo_for("check", architecture);
     command.args(["--package", "skep"]).current_dir(&workspace.root).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
     let status = command.status().map_err(|e| format!("run cargo check: {e}"))?;
@@ -69,14 +69,16 @@ fn check(workspace: &Workspace, architecture: Architecture) -> Result<ExitCode, 
 }
 
 /// Installs the C compiler and the standard library for an architecture. Returns the options with which rustc finds the library.
-fn provide_tools(workspace: &Workspace, architecture: Architecture) -> Result<Vec<String>, String> {
+fn provide_tools(architecture: Architecture) -> Result<Vec<String>, String> {
     if architecture != Architecture::HOST {
         packages::for_cross_builds(architecture)?;
     }
     let target = architecture.target();
     let mut flags: Vec<String> = std::env::var("RUSTFLAGS").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
+    // These flags replace those of .cargo/config.toml.
+    flags.push("--cfg=tokio_unstable".to_owned());
     if !toolchain()?.join("lib/rustlib").join(target).exists() {
-        flags.push(format!("--sysroot={}", standard_library(workspace, architecture)?.display()));
+        flags.push(format!("--sysroot={}", standard_library(architecture)?.display()));
     }
     Ok(flags)
 }
@@ -84,27 +86,22 @@ fn provide_tools(workspace: &Workspace, architecture: Architecture) -> Result<Ve
 /// Builds a statically linked binary, and returns its path.
 pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: BuildProfile) -> Result<PathBuf, String> {
     let target = architecture.target();
-    let mut flags = provide_tools(workspace, architecture)?;
+    let mut flags = provide_tools(architecture)?;
     let mut command = cargo_for("rustc", architecture);
     command.args(["--package", "skep", "--bin", "skep"]).current_dir(&workspace.root);
-    let dir = match profile {
-        BuildProfile::Debug => {
-            flags.extend(UNOPTIMISED.map(str::to_owned));
-            "debug"
-        }
-        BuildProfile::Release => {
-            flags.push(STATIC.to_owned());
-            command.arg("--release");
-            "release"
-        }
-    };
+    command.args(["--profile", profile.name()]);
+    if profile == BuildProfile::Debug {
+        flags.extend(UNOPTIMISED.map(str::to_owned));
+    } else {
+        flags.push(STATIC.to_owned());
+    }
     command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).arg("--").args(link_options(architecture)?);
     let status = command.status().map_err(|e| format!("run cargo rustc: {e}"))?;
     if !status.success() {
         let remedy = "check that the static C library is installed (Debian: libc6-dev)";
         return Err(format!("build skep for {target}: cargo rustc ended with {status}: {remedy}"));
     }
-    Ok(workspace.target.join(target).join(dir).join("skep"))
+    Ok(workspace.target.join(target).join(profile.directory()).join("skep"))
 }
 
 /// Returns the options for the last step of a build, which link the C library into the binary.
@@ -135,19 +132,17 @@ fn cargo_for(subcommand: &str, architecture: Architecture) -> Command {
     if architecture != Architecture::HOST {
         command.args(["--config", &format!("target.{target}.linker='{machine}-linux-gnu-gcc'")]);
     }
-    // Clippy, which CI compiles with, has already seen the code.
-    command.env_remove("RUSTC_WORKSPACE_WRAPPER");
     command
 }
 
-/// Compiles the standard library for a toolchain that lacks the target, and returns its sysroot. The result is kept in the target
-/// folder. A compiled library would only work if it came from exactly the same build of the compiler.
-fn standard_library(workspace: &Workspace, architecture: Architecture) -> Result<PathBuf, String> {
+/// Compiles the standard library for a toolchain that lacks the target, and returns its sysroot. The result is kept in the
+/// cache. A compiled library would only work if it came from exactly the same build of the compiler.
+fn standard_library(architecture: Architecture) -> Result<PathBuf, String> {
     let target = architecture.target();
     let version = call(Command::new("rustc").arg("--version"))?;
     // "rustc 1.95.0 (…)"
     let version = version.split_whitespace().nth(1).ok_or_else(|| format!("rustc: unknown version {version:?}"))?;
-    let sysroot = workspace.target.join(format!("sysroot-{version}"));
+    let sysroot = cache::path(&format!("sysroot-{version}"))?;
     let libraries = sysroot.join("lib/rustlib").join(target).join("lib");
     if libraries.exists() {
         return Ok(sysroot);

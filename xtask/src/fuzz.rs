@@ -2,13 +2,13 @@
 
 use std::process::{Command, ExitCode};
 
-use crate::test::{BuildProfile, build};
+use crate::build::{BuildProfile, build};
 use crate::workspace::Workspace;
 
 /// Usage text of `cargo xtask fuzz`.
-pub(crate) const USAGE: &str = "  fuzz [TARGET…] [--seconds N] [--seed S]
+pub(crate) const USAGE: &str = "  fuzz [TARGET…] [--seconds N | --inputs N] [--seed S]
                          feed random input to the parsers of compose files, templates, references, filters, logs and messages
-                         for N seconds (default 60), starting with seed S; `TARGET --input FILE` repeats one input
+                         for N seconds (default 60) or N inputs each, from seed S; `TARGET --input FILE` repeats one input
 ";
 
 /// Builds and runs the fuzzer.

@@ -1,9 +1,12 @@
 //! Checks the code's layout against ARCHITECTURE.md: dependencies between crates, inherited lints, and the form and
 //! prose of each file. Also checks the documentation: generated tables, links, and names of modules.
 
+mod builds;
 mod edges;
+mod forms;
 mod guards;
 mod labels;
+mod levels;
 mod links;
 mod manifest;
 mod page;
@@ -14,7 +17,7 @@ mod strip;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, read};
 use crate::{mutants, tables};
 
 /// Runs all checks and prints each finding.
@@ -27,16 +30,20 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     findings.extend(page::check(&workspace.root)?);
     findings.extend(tables::check(&workspace.root)?);
     findings.extend(links::check(&workspace.root)?);
+    findings.extend(levels::check(&workspace.root)?);
     let files = rust_files(&workspace.root)?;
     let literals = labels::literals(&workspace.root)?;
+    let name = |file: &Path| file.strip_prefix(&workspace.root).unwrap_or(file).to_string_lossy().into_owned();
+    let sources = files.iter().map(|file| Ok((name(file), read(file)?))).collect::<Result<Vec<_>, String>>()?;
+    findings.extend(builds::check(&workspace, &sources));
+    findings.extend(forms::check(&sources));
     let mut lengths = Vec::new();
-    for file in &files {
-        let text = std::fs::read_to_string(file).map_err(|e| format!("read {}: {e}", file.display()))?;
-        let name = file.strip_prefix(&workspace.root).unwrap_or(file);
-        findings.extend(source::check(&name.to_string_lossy(), &text));
-        findings.extend(guards::check(&name.to_string_lossy(), &text));
-        findings.extend(prose::check(&name.to_string_lossy(), &text));
-        findings.extend(labels::check(&literals, &name.to_string_lossy(), &text));
+    for (name, text) in &sources {
+        findings.extend(source::check(name, text));
+        findings.extend(guards::check(name, text));
+        findings.extend(prose::check(name, text));
+        findings.extend(labels::check(&literals, name, text));
+        findings.extend(levels::check_source(name, text));
         lengths.push(text.lines().count());
     }
     lengths.sort_unstable();

@@ -2,39 +2,64 @@
 
 mod architecture;
 mod bench;
+mod build;
+mod cache;
 mod chaos;
+mod check;
 mod clients;
 mod commands;
 mod cross;
 mod fuzz;
 mod house;
+mod libraries;
+mod long;
 mod mutants;
 mod package;
 mod packages;
+mod previous;
 mod sequences;
 mod sim;
 mod tables;
 mod test;
-mod turn;
 mod ui;
 mod vm;
 mod workspace;
 
 use std::process::ExitCode;
 
-/// Usage text for the tasks that this file handles itself.
-const USAGE: &str = "usage: cargo xtask TASK
-
-  house                  check the code's layout, dependencies and comments
-  test [ARGS…]           install the tools for the tests, build skep, run the tests; ARGS go to `cargo nextest run`
-  test --long            run the long loads, which `test` without arguments leaves out
-  test --swarm-host      run the tests of containers on one host through a swarm socket
-";
+/// Returns the usage of all tasks.
+fn usage() -> String {
+    [
+        "usage: cargo xtask TASK\n\n",
+        check::USAGE,
+        test::USAGE,
+        long::USAGE,
+        "  house                  check the code's layout, dependencies and comments\n",
+        "  clippy                 run Clippy on all crates and their tests; each warning is an error\n",
+        previous::USAGE,
+        ui::USAGE,
+        vm::USAGE,
+        commands::USAGE,
+        tables::USAGE,
+        package::USAGE,
+        cross::USAGE,
+        fuzz::USAGE,
+        sim::USAGE,
+        mutants::USAGE,
+        chaos::USAGE,
+        sequences::USAGE,
+        bench::USAGE,
+    ]
+    .concat()
+}
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = args.iter().map(String::as_str).collect();
     let result = match words.as_slice() {
+        ["check", options @ ..] => check::run(options),
+        ["long", jobs @ ..] => long::run(jobs),
+        ["clippy"] => workspace::Workspace::read().and_then(|workspace| build::clippy(&workspace, &[])),
         ["house"] => house::run(),
         ["test", extra @ ..] => test::run(extra),
         ["bench", "control", options @ ..] => bench::run_control(options),
@@ -47,6 +72,7 @@ fn main() -> ExitCode {
         ["bench", "plan", options @ ..] => bench::run_plan(options),
         ["bench", "swarm-host", options @ ..] => bench::run_swarm_host(options),
         ["bench", "volumes", options @ ..] => bench::run_volumes(options),
+        ["previous"] => previous::run(),
         ["commands"] => commands::run(),
         ["cross", options @ ..] => cross::run(options),
         ["fuzz", words @ ..] => fuzz::run(words),
@@ -61,21 +87,7 @@ fn main() -> ExitCode {
         ["bench", "stack", options @ ..] => bench::run(bench::Script::Stack, options),
         ["bench", "engine", options @ ..] => bench::run(bench::Script::Engine, options),
         ["bench", "images", options @ ..] => bench::run(bench::Script::Images, options),
-        _ => Err(format!(
-            "{USAGE}{}{}{}{}{}{}{}{}{}{}{}{}",
-            ui::USAGE,
-            vm::USAGE,
-            commands::USAGE,
-            tables::USAGE,
-            package::USAGE,
-            cross::USAGE,
-            fuzz::USAGE,
-            sim::USAGE,
-            mutants::USAGE,
-            chaos::USAGE,
-            sequences::USAGE,
-            bench::USAGE
-        )),
+        _ => Err(usage()),
     };
     result.unwrap_or_else(|e| {
         eprintln!("xtask: {e}");

@@ -5,30 +5,32 @@
 //! In a `replace` text, `BUG` is an expression that is true while the bug is enabled. All bugs are therefore compiled
 //! in one build, except those of the web page, which is built for each of them.
 
-use std::collections::BTreeMap;
+mod detect;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
-use std::time::{Duration, Instant};
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::sim;
+use self::detect::{Tests, in_simulator};
+use crate::build::{BuildProfile, build};
+use crate::packages;
 use crate::ui::{Page, WEB};
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::{Workspace, call, exit_code};
 
 /// Usage text of `cargo xtask mutants`.
-pub(crate) const USAGE: &str =
-    "  mutants [WORDS…]       enable the bugs of crates/*/mutants.json one at a time (those whose names contain all WORDS) and report
-                         whether the simulator or a test detects each
+pub(crate) const USAGE: &str = "  mutants [--tests | --simulator | -p CRATE] [WORDS…]
+                         enable the bugs of crates/*/mutants.json one at a time, and report whether the simulator or a test detects
+                         each. The option selects them by what must detect them, WORDS by their names
 ";
 
-/// A bug that is not detected within this time counts as missed.
-const LIMIT: Duration = Duration::from_secs(75);
-/// Begins the `test` of a bug of the web page. The rest is the name of the test.
-const PAGE: &str = "page ";
+/// Stands for the crate in the `test` of a bug of the web page.
+const PAGE: &str = "page";
 /// Environment variable that names the enabled bug.
 const SWITCH: &str = "SKEP_BUG";
-const LOOK: Duration = Duration::from_millis(200);
 
 /// Reads the lists of all crates. Each crate keeps the bugs that its own tests detect; `sim` has those of the simulator.
 fn read(root: &Path) -> Result<Vec<Value>, String> {
@@ -80,43 +82,67 @@ pub(crate) fn check(root: &Path) -> Result<Vec<String>, String> {
     Ok(findings)
 }
 
-/// Runs the bugs whose names contain all the words.
+/// Returns the crate and a part of the name of the test that must detect a bug. `None` stands for the simulator.
+fn test_of(mutant: &Value) -> Option<(&str, &str)> {
+    mutant["test"].as_str().map(|test| test.split_once(' ').unwrap_or((test, "")))
+}
+
+fn is_selected(mutant: &Value, words: &[&str]) -> bool {
+    match words {
+        ["--tests", rest @ ..] => test_of(mutant).is_some() && is_selected(mutant, rest),
+        ["--simulator", rest @ ..] => test_of(mutant).is_none() && is_selected(mutant, rest),
+        ["-p", package, rest @ ..] => test_of(mutant).is_some_and(|(of, _)| of == *package) && is_selected(mutant, rest),
+        words => words.iter().all(|word| mutant["name"].as_str().is_some_and(|name| name.contains(word))),
+    }
+}
+
+/// Runs the selected bugs, one on each core.
 ///
 /// # Errors
 /// If the copy cannot be made, or a bug no longer matches the code.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let all = read(&workspace.root)?;
-    let tree = workspace.target.join("mutants/tree");
-    let sources = with_bugs(&workspace.root, &tree, &all)?;
-    let mut simulator = None;
-    let (mut seen, mut missed) = (0, Vec::new());
-    for m in &all {
-        let name = field(m, "name")?;
-        if !words.iter().all(|w| name.contains(w)) {
-            continue;
-        }
-        let found = match m["test"].as_str() {
-            Some(test) if test.starts_with(PAGE) => in_page(&workspace, &tree, &name, test)?,
-            Some(test) => in_test(&workspace, &tree, &name, test)?,
-            None => {
-                let built = simulator.take().map_or_else(|| sim::build_of(&workspace, &sources), Ok)?;
-                in_simulator(simulator.insert(built), &name)?
-            }
-        };
-        match found {
-            Some(how) => {
-                seen += 1;
-                println!("seen    {name}: {how}");
-            }
-            None => {
-                println!("MISSED  {name}");
-                missed.push(name);
-            }
-        }
+    let selected: Vec<&Value> = all.iter().filter(|mutant| is_selected(mutant, words)).collect();
+    if selected.is_empty() {
+        return Err(format!("no mutant matches {:?}\n\n{USAGE}", words.join(" ")));
     }
-    println!("{seen} bugs detected, {} missed", missed.len());
-    Ok(if missed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    packages::for_tests()?;
+    let copy = with_bugs(&workspace, &all)?;
+    let mut crates: BTreeSet<&str> = selected.iter().filter_map(|mutant| Some(test_of(mutant)?.0)).collect();
+    let page = if crates.remove(PAGE) { Page::install(&workspace)? } else { None };
+    let tests = Tests::build(&copy, &Vec::from_iter(crates))?;
+    let needs_simulator = selected.iter().any(|mutant| test_of(mutant).is_none());
+    let simulator = if needs_simulator { build(&copy, "skep-sim", BuildProfile::Fast)? } else { PathBuf::new() };
+    if needs_simulator && let Some(violation) = in_simulator(&simulator, "")? {
+        return Err(format!("the simulator fails without any bug: {violation}"));
+    }
+    let detect = |mutant: &Value, bug: &str| match test_of(mutant) {
+        Some((PAGE, test)) => page.as_ref().ok_or("node or npm is missing")?.detect(&copy.root, bug, test),
+        Some((package, filter)) => tests.detect(bug, package, filter),
+        None => in_simulator(&simulator, bug),
+    };
+    let next = AtomicUsize::new(0);
+    let seen = AtomicUsize::new(0);
+    let work = || {
+        while let Some(mutant) = selected.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let name = mutant["name"].as_str().unwrap_or_default();
+            let begin = Instant::now();
+            match detect(mutant, name) {
+                Ok(Some(how)) => {
+                    seen.fetch_add(1, Ordering::Relaxed);
+                    println!("seen    {name}: {} s, {how}", begin.elapsed().as_secs());
+                }
+                Ok(None) => println!("MISSED  {name}"),
+                Err(error) => println!("MISSED  {name}: {error}"),
+            }
+        }
+    };
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    std::thread::scope(|scope| (0..cores).for_each(|_| drop(scope.spawn(work))));
+    let seen = seen.into_inner();
+    println!("{seen} bugs detected, {} missed", selected.len() - seen);
+    Ok(exit_code(seen == selected.len()))
 }
 
 /// Returns the expression that replaces `BUG` in a file: true if the bug of this name is enabled.
@@ -130,14 +156,14 @@ fn switch(file: &str, name: &str) -> String {
     )
 }
 
-/// Copies the tree with all bugs inserted and returns the path of the copy.
-fn with_bugs(root: &Path, tree: &Path, all: &[Value]) -> Result<PathBuf, String> {
+/// Copies the tree with all bugs inserted, and returns the copy.
+fn with_bugs(workspace: &Workspace, all: &[Value]) -> Result<Workspace, String> {
     let mut files: BTreeMap<String, String> = BTreeMap::new();
     for m in all {
         let name = field(m, "name")?;
         for place in places(m) {
             let file = field(place, "file")?;
-            let path = root.join(&file);
+            let path = workspace.root.join(&file);
             let text = match files.get(&file) {
                 Some(text) => text.clone(),
                 None => std::fs::read_to_string(&path).map_err(|e| format!("read {}: {e}", path.display()))?,
@@ -150,95 +176,29 @@ fn with_bugs(root: &Path, tree: &Path, all: &[Value]) -> Result<PathBuf, String>
             files.insert(file, text.replace(&find, &bug));
         }
     }
-    copy(root, tree, &files)?;
-    Ok(tree.to_owned())
+    let tree = workspace.target.join("mutants/tree");
+    copy(workspace, &tree, &files)?;
+    Ok(Workspace { target: tree.with_file_name("build"), ..Workspace::at(&tree)? })
 }
 
-/// Copies all files that git tracks, with `others` in place of their originals. Unchanged files keep their modification
+/// Copies all files that Git does not ignore, with `others` in place of their originals. Unchanged files keep their modification
 /// time, so cargo rebuilds only what changed.
-fn copy(from: &Path, to: &Path, others: &BTreeMap<String, String>) -> Result<(), String> {
-    let list =
-        Command::new("git").args(["ls-files", "-z"]).current_dir(from).output().map_err(|e| format!("git ls-files: {e}"))?;
-    for name in String::from_utf8_lossy(&list.stdout).split('\0').filter(|n| !n.is_empty()) {
-        let (a, b) = (from.join(name), to.join(name));
-        let bytes = match others.get(name) {
-            Some(text) => text.clone().into_bytes(),
-            None => match std::fs::read(&a) {
-                Ok(bytes) => bytes,
-                Err(_) => continue,
-            },
+fn copy(workspace: &Workspace, tree: &Path, others: &BTreeMap<String, String>) -> Result<(), String> {
+    let list = call(&mut workspace.git(&["ls-files", "--cached", "--others", "--exclude-standard", "-z"]))?;
+    // Cargo also reads the settings of the directories above the copy, and would apply each flag twice.
+    let is_inherited = |name: &str| name.starts_with(".cargo/") && tree.starts_with(&workspace.root);
+    for name in list.split_terminator('\0').filter(|name| workspace.root.join(name).is_file() && !is_inherited(name)) {
+        let from = workspace.root.join(name);
+        let to = tree.join(name);
+        let update = || {
+            let bytes = others.get(name).map_or_else(|| std::fs::read(&from), |text| Ok(text.clone().into_bytes()))?;
+            if !std::fs::read(&to).is_ok_and(|old| old == bytes) {
+                to.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+                std::fs::write(&to, bytes)?;
+            }
+            std::fs::set_permissions(&to, from.metadata()?.permissions())
         };
-        if std::fs::read(&b).is_ok_and(|old| old == bytes) {
-            continue;
-        }
-        let made = b.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(&b, bytes));
-        made.map_err(|e| format!("copy {name}: {e}"))?;
+        update().map_err(|e| format!("copy {name}: {e}"))?;
     }
     Ok(())
-}
-
-/// Runs a test with the bug enabled. Returns how the test detected it, or `None`.
-fn in_test(workspace: &Workspace, tree: &Path, bug: &str, test: &str) -> Result<Option<String>, String> {
-    let (package, filter) = test.split_once(' ').unwrap_or((test, ""));
-    let passes = |bug: &str| {
-        let status = cargo()
-            .args(["test", "--quiet", "--package", package, "--target-dir"])
-            .arg(workspace.target.join("mutants/build"))
-            .arg(filter)
-            .env(SWITCH, bug)
-            .current_dir(tree)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status();
-        status.map(|status| status.success()).map_err(|e| format!("run {test}: {e}"))
-    };
-    // Otherwise a copy that does not compile would seem to detect every bug.
-    if !passes("")? {
-        return Err(format!("{test} fails without any bug: run cargo test --package {test} in {}", tree.display()));
-    }
-    Ok((!passes(bug)?).then(|| format!("test {test}")))
-}
-
-/// Runs a test of the web page with the bug enabled. Returns how the test detected it, or `None`.
-fn in_page(workspace: &Workspace, tree: &Path, bug: &str, test: &str) -> Result<Option<String>, String> {
-    let page = Page::install(workspace)?.ok_or("node or npm is missing")?;
-    let passes = page.passes_with(tree, bug, test.trim_start_matches(PAGE))?;
-    Ok((!passes).then(|| format!("test {test}")))
-}
-
-/// Runs the simulator with the bug enabled. Returns how it detected the bug, or `None`.
-fn in_simulator(binary: &Path, bug: &str) -> Result<Option<String>, String> {
-    let sizes: [&[&str]; 2] = [&["--hosts", "12", "--managers", "3", "--seconds", "120"], &[]];
-    let mut running = Vec::new();
-    for size in sizes {
-        let child = Command::new(binary)
-            .env(SWITCH, bug)
-            .args(["--hours", "1000", "--shrink", "0"])
-            .args(size)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .map_err(|e| format!("start the simulator: {e}"))?;
-        running.push(child);
-    }
-    let begin = Instant::now();
-    let mut found = None;
-    while found.is_none() && begin.elapsed() < LIMIT {
-        std::thread::sleep(LOOK);
-        let ended = running.iter_mut().position(|c| c.try_wait().ok().flatten().is_some());
-        if let Some(i) = ended {
-            let mut out = String::new();
-            if let Some(mut pipe) = running[i].stdout.take() {
-                std::io::Read::read_to_string(&mut pipe, &mut out).map_err(|e| format!("read the simulator: {e}"))?;
-            }
-            let line = out.lines().find(|l| l.contains("invariant")).unwrap_or("the simulator panicked");
-            found = Some(format!("{:.0} s, {line}", begin.elapsed().as_secs_f64()));
-        }
-    }
-    for mut c in running {
-        // A process that has already ended cannot be killed.
-        let _ = c.kill();
-        c.wait().map_err(|e| format!("end the simulator: {e}"))?;
-    }
-    Ok(found)
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use crate::architecture::Architecture;
-use crate::test::{BuildProfile, build, stripped};
+use crate::build::{BuildProfile, build, stripped};
 use crate::workspace::{Workspace, call};
 use crate::{cross, packages};
 
@@ -83,7 +83,7 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let (binary, compression) = match profile {
         BuildProfile::Debug => (debug_binary(&workspace, architecture)?, PackageCompression::Fast),
-        BuildProfile::Release => {
+        BuildProfile::Fast | BuildProfile::Release => {
             report("compiling Skep: this takes several minutes the first time");
             (cross::build(&workspace, architecture, profile)?, PackageCompression::Small)
         }
@@ -96,7 +96,7 @@ pub(crate) fn debug_binary(workspace: &Workspace, architecture: Architecture) ->
     if architecture != Architecture::HOST {
         return cross::build(workspace, architecture, BuildProfile::Debug);
     }
-    Ok(stripped(build(workspace, "skep", BuildProfile::Debug)?))
+    stripped(&build(workspace, "skep", BuildProfile::Debug)?)
 }
 
 /// Writes the Debian package of a binary to a directory, for tests. Returns its path.

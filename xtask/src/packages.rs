@@ -50,6 +50,9 @@ const NEEDS: &[Need] = &[
     },
 ];
 
+/// Tools of `.config/isolate`.
+const ISOLATION_NEEDS: &[Need] = &[Need { programs: &["ip"], packages: &["iproute2"], why: "a network for each test" }];
+
 /// Additional tools for `cargo xtask bench entry`.
 const PROXY_NEEDS: &[Need] = &[
     Need { programs: &["caddy"], packages: &["caddy"], why: "a proxy to compare with" },
@@ -97,10 +100,10 @@ const AMD64_NEEDS: &[Need] = &[
     Need { programs: &[], packages: &["libc6-dev-amd64-cross"], why: "the C library of x86-64" },
 ];
 
-/// Debian releases whose clients are tested, oldest first. Older releases have no `docker buildx`.
-const CLIENT_RELEASES: [&str; 2] = ["trixie", "sid"];
+/// The Debian release whose clients decide about each change. Older releases have no `docker buildx`.
+pub(crate) const STABLE_CLIENTS: &str = "trixie";
 
-/// Keys of these releases.
+/// Keys of Debian's releases.
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /// The packages of these clients.
@@ -138,6 +141,11 @@ fn satisfied(need: &Need) -> bool {
 /// skipped.
 pub(crate) fn for_tests() -> Result<(), String> {
     provide(NEEDS)
+}
+
+/// Installs missing tools for the namespaces of tests, which only root creates.
+pub(crate) fn for_isolation() -> Result<(), String> {
+    if is_root() { require(ISOLATION_NEEDS.iter()) } else { Ok(()) }
 }
 
 /// Installs missing tools for comparing proxies.
@@ -234,40 +242,37 @@ fn available(package: &str) -> bool {
     quiet.is_ok_and(|s| s.success())
 }
 
-/// Unpacks the clients of newer Debian releases into `directory/RELEASE`. They are not installed: their dependencies would
+/// Unpacks the clients of a newer Debian release into `directory/RELEASE`. They are not installed: their dependencies would
 /// replace packages of this machine, and the programs run without them.
-pub(crate) fn unpack_docker(directory: &Path) -> Result<(), String> {
-    for release in CLIENT_RELEASES {
-        let root = directory.join(release);
-        if root.exists() {
-            continue;
-        }
-        if program("apt-get").is_none() || !Path::new(KEYRING).exists() {
-            println!(
-                "no apt-get with Debian's keys here: tests with docker, buildx and compose of Debian {release} will be skipped"
-            );
-            continue;
-        }
-        println!("missing: docker, buildx and compose of Debian {release}");
-        let fail = |e: std::io::Error| format!("unpack clients into {}: {e}", root.display());
-        // The folder gets its name when it is complete.
-        let work = directory.join(format!("{release}.new"));
-        if work.exists() {
-            std::fs::remove_dir_all(&work).map_err(fail)?;
-        }
-        std::fs::create_dir_all(work.join("lists/partial")).map_err(fail)?;
-        let source = format!("deb [signed-by={KEYRING}] http://deb.debian.org/debian {release} main\n");
-        std::fs::write(work.join("sources.list"), source).map_err(fail)?;
-        // These options keep apt away from the machine's own lists.
-        let at = |name: &str, path: &str| format!("-o{name}={}", work.join(path).display());
-        let options = [at("Dir::Etc::SourceList", "sources.list"), at("Dir::State::Lists", "lists"), at("Dir::Cache", "cache")];
-        let mut common: Vec<&str> = options.iter().map(String::as_str).collect();
-        common.extend(["-oDir::Etc::SourceParts=/dev/null", "-oAcquire::Languages=none", "-oAPT::Sandbox::User=root"]);
-        apt_in(&work, &[&common[..], &["update", "-qq"]].concat())?;
-        apt_in(&work, &[&common[..], &["download", "-qq"], &CLIENT_PACKAGES].concat())?;
-        unpack(&work, &work, &root)?;
+pub(crate) fn unpack_docker(directory: &Path, release: &str) -> Result<(), String> {
+    let root = directory.join(release);
+    if root.exists() {
+        return Ok(());
     }
-    Ok(())
+    if program("apt-get").is_none() || !Path::new(KEYRING).exists() {
+        println!(
+            "no apt-get with Debian's keys here: tests with docker, buildx and compose of Debian {release} will be skipped"
+        );
+        return Ok(());
+    }
+    println!("missing: docker, buildx and compose of Debian {release}");
+    let fail = |e: std::io::Error| format!("unpack clients into {}: {e}", root.display());
+    // The folder gets its name when it is complete.
+    let work = directory.join(format!("{release}.new"));
+    if work.exists() {
+        std::fs::remove_dir_all(&work).map_err(fail)?;
+    }
+    std::fs::create_dir_all(work.join("lists/partial")).map_err(fail)?;
+    let source = format!("deb [signed-by={KEYRING}] http://deb.debian.org/debian {release} main\n");
+    std::fs::write(work.join("sources.list"), source).map_err(fail)?;
+    // These options keep apt away from the machine's own lists.
+    let at = |name: &str, path: &str| format!("-o{name}={}", work.join(path).display());
+    let options = [at("Dir::Etc::SourceList", "sources.list"), at("Dir::State::Lists", "lists"), at("Dir::Cache", "cache")];
+    let mut common: Vec<&str> = options.iter().map(String::as_str).collect();
+    common.extend(["-oDir::Etc::SourceParts=/dev/null", "-oAcquire::Languages=none", "-oAPT::Sandbox::User=root"]);
+    apt_in(&work, &[&common[..], &["update", "-qq"]].concat())?;
+    apt_in(&work, &[&common[..], &["download", "-qq"], &CLIENT_PACKAGES].concat())?;
+    unpack(&work, &work, &root)
 }
 
 /// Unpacks an SSH server into `root`.

@@ -1,214 +1,202 @@
-//! `cargo xtask test`: installs what the tests need, builds `skep`, and runs the tests.
+//! `cargo xtask test`: builds the selected tests, provides what they need, and runs the cheapest ones first.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod races;
+mod report;
+mod selection;
+mod tools;
+
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
-use crate::turn::Turn;
-use crate::workspace::{Workspace, call, cargo};
-use crate::{clients, packages, sim, ui};
+use self::report::Report;
+use self::selection::Selection;
+use crate::build::{BuildProfile, build, compile, selecting, stripped};
+use crate::workspace::{Workspace, call, cargo, exit_code, given_program, passes, read, write};
+use crate::{cache, packages, previous};
 
-/// The release of nextest that is installed if there is none. The newest one may need a newer compiler.
-const NEXTEST: &str = "cargo-nextest@0.9.143";
+/// Part of the usage of `cargo xtask`.
+pub(crate) const USAGE: &str = "  test [-p CRATE]… [-E FILTERSET] [NAME…] [OPTIONS…]
+                         run all tests except the long ones, or those of them that are selected; OPTIONS go to `cargo nextest run`
+  test --long …          select among the tests in modules named `long` instead
+  test --swarm-host      run the tests of containers on one host through a swarm socket
+  test --stress …        run each selected test ten times, while daemons are paused at random
+  test --sid …           use Docker's clients of Debian sid, too
+";
 
-/// Runs the tests and passes `extra` to `cargo nextest run`. Its summary is the last output.
-pub(crate) fn run(extra: &[&str]) -> Result<ExitCode, String> {
-    run_with(extra, if extra == ["--swarm-host"] { &[("SKEP_SWARM_HOST", "1")] } else { &[] })
-}
+/// The crate with the end-to-end tests.
+pub(crate) const E2E: &str = "skep-e2e";
+/// The crates with tests that need optimisations.
+pub(crate) const OPTIMISED: [&str; 2] = ["skep-plan", "skep-sim"];
+/// The tests of `cargo xtask long`.
+const LONG: &str = "test(/(^|::)long::/)";
+/// The tests that run the previous release.
+const MIXED: &str = "released::mixed::";
+/// Tests of hosts mostly wait: it takes this many to keep two cores busy.
+const THREADS: usize = 7;
 
-/// Runs the tests with additional environment variables.
-pub(crate) fn run_with(extra: &[&str], environment: &[(&str, &str)]) -> Result<ExitCode, String> {
-    let profile: Option<&[&str]> = match extra {
-        ["--long"] => Some(&["--profile", "long"]),
-        ["--swarm-host"] => Some(&["--profile", "swarm-host"]),
-        _ => None,
-    };
-    let selection = Selection::read(profile.unwrap_or(extra))?;
-    let workspace = Workspace::read()?;
-    if selection.needs_clients() {
-        packages::for_tests()?;
-    }
-    provide_nextest()?;
-    // The registries are slow at times, and the build needs only the processor.
-    let [docker, dockerd, sshd, firewalls] = ["docker", "dockerd", "sshd", "firewalls"].map(|name| workspace.target.join(name));
-    let (binary, clients) = std::thread::scope(|scope| {
-        let clients = scope.spawn(|| {
-            if !selection.needs_clients() {
-                return Ok((None, None));
-            }
-            packages::unpack_docker(&docker)?;
-            // The other clients are for tests of hosts.
-            if !packages::is_root() {
-                return Ok((None, ui::Page::install(&workspace)?));
-            }
-            packages::unpack_ssh_server(&sshd)?;
-            packages::unpack_dockerd(&dockerd)?;
-            packages::unpack_firewalls(&firewalls)?;
-            Ok::<_, String>((clients::provide(&workspace.target)?, ui::Page::install(&workspace)?))
-        });
-        let binary = build(&workspace, "skep", BuildProfile::Debug);
-        (binary, clients.join())
-    });
-    let (binary, (clients, page)) = (binary?, clients.map_err(|_| "install clients: the thread panicked")??);
-    // Tests of hosts mostly wait: it takes about five of them to keep two cores busy. The full run has tests that compute beside them.
-    let least = if extra.is_empty() { 7 } else { 5 };
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let threads = std::env::var("NEXTEST_TEST_THREADS").unwrap_or_else(|_| cores.max(least).to_string());
-    // Only root can create hosts.
-    let _turn = packages::is_root().then(Turn::take).transpose()?;
-    // With a selection, all tests are compiled alike: that is faster for a few of them.
-    let is_full = matches!(extra, [] | ["--no-run"]);
-    let has_simulated = !is_full || sim::tests(&workspace, extra)?;
-    let filter: &[&str] = if is_full || profile.is_some() { &[] } else { &["--ignore-default-filter"] };
-    // Create the copy only after getting the lock, because another run may still be using the old one.
-    let binary = std::env::var_os("SKEP_BIN").map_or_else(|| stripped(binary), PathBuf::from);
-    let skipped = workspace.target.join("skipped");
-    std::fs::write(&skipped, "").map_err(|e| format!("write {}: {e}", skipped.display()))?;
-    let status = cargo()
-        .args(["nextest", "run", "--workspace"])
-        .args(filter)
-        .args(selection.arguments())
-        .env("SKEP_SKIPPED", &skipped)
-        .current_dir(&workspace.root)
-        .env("NEXTEST_TEST_THREADS", threads)
-        .env("SKEP_BIN", binary)
-        .env("SKEP_DOCKER", &docker)
-        .env("SKEP_SSHD", &sshd)
-        .env("SKEP_DOCKERD", &dockerd)
-        .env("SKEP_FIREWALLS", &firewalls)
-        .envs(clients.map(|folder| ("SKEP_CLIENTS", folder)))
-        .envs(page.map(|page| ("SKEP_NODE", page.node)))
-        .envs(environment.iter().copied())
-        .status()
-        .map_err(|e| format!("run cargo nextest: {e}"))?;
-    let reasons = std::fs::read_to_string(&skipped).map_err(|e| format!("read {}: {e}", skipped.display()))?;
-    print!("{}", not_run(&reasons));
-    if extra.is_empty() {
-        println!("The long loads (profile `long` in .config/nextest.toml) did not run: `cargo xtask test --long` runs them");
-    }
-    Ok(if status.success() && has_simulated { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Installs nextest if the machine lacks it.
-fn provide_nextest() -> Result<(), String> {
-    // Cargo also finds it in its own folder, which need not be in PATH.
-    if call(cargo().args(["nextest", "--version"])).is_ok() {
-        return Ok(());
-    }
-    eprintln!("==> installing cargo-nextest, which runs the tests");
-    // Without optimisation and updates of itself, it is built in a third of the time.
-    let options = ["install", "--locked", "--debug", "--no-default-features", "--features", "default-no-update", NEXTEST];
-    call(cargo().args(options).env_remove("RUSTC_WORKSPACE_WRAPPER")).map(drop)
-}
-
-/// Returns a line for each reason why tests did not run. `reasons` has lines with a test, a tab and its reason.
-fn not_run(reasons: &str) -> String {
-    let mut tests: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (test, reason) in reasons.lines().filter_map(|line| line.split_once('\t')) {
-        tests.entry(reason).or_default().insert(test);
-    }
-    tests.iter().map(|(reason, tests)| format!("{} of these tests did not run: each {reason}\n", tests.len())).collect()
-}
-
-/// The arguments for nextest, with the crates apart. All tests are built together, and `--workspace` would override `--package`.
-struct Selection<'a> {
-    packages: Vec<&'a str>,
-    others: Vec<&'a str>,
-}
-
-impl<'a> Selection<'a> {
-    fn read(arguments: &[&'a str]) -> Result<Self, String> {
-        let mut selection = Self { packages: Vec::new(), others: Vec::new() };
-        let mut words = arguments.iter().copied();
-        while let Some(word) = words.next() {
-            match (word, word.strip_prefix("--package=")) {
-                ("-p" | "--package", _) => selection.packages.push(words.next().ok_or("-p needs a crate, such as skep-plan")?),
-                (_, Some(name)) => selection.packages.push(name),
-                _ => selection.others.push(word),
-            }
-        }
-        if !selection.packages.is_empty() && selection.others.iter().any(|word| matches!(*word, "-E" | "--filterset")) {
-            return Err("-p cannot be combined with -E: add `& package(NAME)` to the expression".to_owned());
-        }
-        Ok(selection)
-    }
-
-    /// True unless all selected crates are tested with Rust alone.
-    fn needs_clients(&self) -> bool {
-        const WITH_CLIENTS: [&str; 5] = ["skep-e2e", "skep-image", "skep-linux", "skep-testkit", "skep-ui"];
-        self.packages.is_empty() || self.packages.iter().any(|name| WITH_CLIENTS.contains(name))
-    }
-
-    fn arguments(&self) -> Vec<String> {
-        let packages = self.packages.iter().flat_map(|name| ["-E".to_owned(), format!("package(={name})")]);
-        packages.chain(self.others.iter().map(|word| (*word).to_owned())).collect()
-    }
-}
-
-/// Returns a copy of the binary without symbols. The tests load images that contain the binary, on every host: without symbols
-/// it has less than half the size, and a test takes a quarter less processor time. Returns the binary itself if the machine has
-/// no `strip`.
-pub(crate) fn stripped(binary: PathBuf) -> PathBuf {
-    let copy = binary.with_file_name("stripped").join("skep");
-    let made = copy.parent().is_some_and(|dir| std::fs::create_dir_all(dir).is_ok())
-        && Command::new("strip").arg("-o").arg(&copy).arg(&binary).status().is_ok_and(|status| status.success());
-    if made { copy } else { binary }
-}
-
-/// A build profile.
+/// Tests that run together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BuildProfile {
-    /// Builds fast, for tests.
-    Debug,
-    /// As released.
-    Release,
+enum Stage {
+    Unit,
+    EndToEnd,
+    /// Tests that plan or simulate many events. They come last, because they need a second build.
+    Optimised,
 }
 
-/// Builds the package's binary of the same name and returns its path.
-pub(crate) fn build(workspace: &Workspace, package: &str, profile: BuildProfile) -> Result<PathBuf, String> {
-    build_binary(workspace, package, package, profile)
-}
-
-/// Builds a binary of a package and returns its path.
-pub(crate) fn build_binary(workspace: &Workspace, package: &str, name: &str, profile: BuildProfile) -> Result<PathBuf, String> {
-    let mut command = cargo();
-    command.arg("build").current_dir(&workspace.root);
-    // Cargo unifies the features of all packages in one build. For tests, all binaries and tests are therefore built at once,
-    // so that shared dependencies are compiled only once. A release has only the features that it needs.
-    let dir = match profile {
-        BuildProfile::Debug => {
-            command.args(["--workspace", "--bins", "--tests"]);
-            "debug"
+impl Stage {
+    /// Returns the filterset. Together with the long tests, the stages contain each test once.
+    fn filter(self, is_long: bool) -> String {
+        let level = if is_long { LONG } else { "default()" };
+        match self {
+            Self::Unit => format!("{level} & not package(={E2E})"),
+            Self::EndToEnd => format!("{level} & package(={E2E})"),
+            Self::Optimised if is_long => "none()".to_owned(),
+            Self::Optimised => format!("not default() & not {LONG}"),
         }
-        BuildProfile::Release => {
-            // Clippy, which CI compiles with, leaves out some optimisations.
-            command.args(["--release", "--package", package, "--bin", name]).env_remove("RUSTC_WORKSPACE_WRAPPER");
-            "release"
-        }
-    };
-    let status = command.status().map_err(|e| format!("run cargo build: {e}"))?;
-    if !status.success() {
-        return Err(format!("build {package}: cargo build ended with {status}"));
     }
-    Ok(workspace.target.join(dir).join(name))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Runs the selected tests.
+pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
+    run_with(words, &[])
+}
 
-    #[test]
-    fn crates_become_filters_and_need_no_clients() {
-        let selection = Selection::read(&["-p", "skep-plan", "drain", "--package=skep-state"]).unwrap();
-        assert_eq!(selection.arguments(), ["-E", "package(=skep-plan)", "-E", "package(=skep-state)", "drain"]);
-        assert!(!selection.needs_clients());
-        assert!(Selection::read(&["drain"]).unwrap().needs_clients());
-        assert!(Selection::read(&["-p"]).is_err() && Selection::read(&["-p", "skep-plan", "-E", "all()"]).is_err());
+/// Runs the selected tests with additional environment variables.
+pub(crate) fn run_with(words: &[&str], variables: &[(&str, &str)]) -> Result<ExitCode, String> {
+    let selection = Selection::read(words)?;
+    let workspace = Workspace::read()?;
+    if let Some(unknown) = selection.packages.iter().find(|name| workspace.package(name).is_none()) {
+        return Err(format!("test {unknown}: the workspace has no such crate: names are like skep-plan"));
+    }
+    tools::provide_nextest()?;
+    // The registries are slow at times, and the build needs only the processor.
+    let (built, provided) = std::thread::scope(|scope| {
+        let provided = scope.spawn(|| tools::provide(&workspace, &selection));
+        (compile(&workspace, BuildProfile::Debug, &selection.packages, &["--tests"]), provided.join())
+    });
+    built?;
+    let mut environment = provided.map_err(|_| "install the tools of the tests: the thread panicked")??;
+    if selection.options.contains(&"--no-run") {
+        return Ok(ExitCode::SUCCESS);
+    }
+    environment.extend(variables.iter().chain(&selection.variables).map(|(name, value)| (*name, value.into())));
+    let dir = workspace.target.join(format!("tests/run-{}", std::process::id()));
+    cache::empty(&dir)?;
+    TestRun { workspace: &workspace, selection: &selection, environment, dir }.all_stages().map(exit_code)
+}
+
+/// One call of `cargo xtask test`.
+struct TestRun<'a> {
+    workspace: &'a Workspace,
+    selection: &'a Selection<'a>,
+    environment: Vec<(&'a str, OsString)>,
+    /// Its files, apart from those of other runs in the same clone.
+    dir: PathBuf,
+}
+
+impl Drop for TestRun<'_> {
+    fn drop(&mut self) {
+        // Remaining files only take space in the target directory.
+        let _ = std::fs::remove_dir_all(&self.dir);
+    }
+}
+
+impl TestRun<'_> {
+    fn all_stages(&mut self) -> Result<bool, String> {
+        let skipped = self.dir.join("skipped");
+        write(&skipped, "")?;
+        self.environment.push(("SKEP_SKIPPED", skipped.clone().into()));
+        let mut report = Report::default();
+        let mut has_passed = true;
+        for stage in [Stage::Unit, Stage::EndToEnd, Stage::Optimised] {
+            let filter = stage.filter(self.selection.is_long);
+            let tests = self.list(&filter)?;
+            if tests.is_empty() {
+                continue;
+            }
+            report.selected += tests.len();
+            if has_passed || self.selection.options.contains(&"--no-fail-fast") {
+                self.prepare(stage, &tests)?;
+                has_passed &= self.stage(stage, &filter, &mut report)?;
+            }
+        }
+        report.long = if self.selection.is_long { 0 } else { self.list(LONG)?.len() };
+        if report.selected == 0 {
+            let hint = if report.long > 0 { ": add --long for the long ones that do" } else { "" };
+            return Err(format!("no test matches the selection{hint}"));
+        }
+        let summary = report.summary(&read(&skipped)?);
+        print!("{summary}");
+        write(&self.dir.with_file_name("summary.txt"), &summary)?;
+        write(&self.dir.with_file_name("times.txt"), &report.times())?;
+        Ok(has_passed)
     }
 
-    #[test]
-    fn tests_that_did_not_run_are_counted_once() {
-        assert_eq!(not_run(""), "");
-        assert_eq!(not_run("a\tneeds root\na\tneeds root\nb\tneeds root\n"), "2 of these tests did not run: each needs root\n");
+    /// Builds the programs that the tests of a stage need.
+    fn prepare(&mut self, stage: Stage, tests: &[String]) -> Result<(), String> {
+        match stage {
+            Stage::Unit => {}
+            Stage::EndToEnd => {
+                self.environment.push(("SKEP_BIN", program(self.workspace)?.into()));
+                if packages::is_root() && tests.iter().any(|test| test.contains(MIXED)) {
+                    self.environment.push((previous::VARIABLE, previous::provide(self.workspace)?.into()));
+                }
+            }
+            Stage::Optimised => {
+                compile(self.workspace, BuildProfile::Fast, &self.packages(stage), &["--tests"])?;
+            }
+        }
+        Ok(())
     }
+
+    fn stage(&self, stage: Stage, filter: &str, report: &mut Report) -> Result<bool, String> {
+        let junit = self.dir.join("junit.xml");
+        write(&junit, "")?;
+        write(&self.dir.join("nextest.toml"), &format!("[profile.default.junit]\npath = {junit:?}\n"))?;
+        let mut command = self.nextest("run", stage, filter);
+        command.arg(format!("--tool-config-file=xtask:{}", self.dir.join("nextest.toml").display()));
+        let has_passed = passes(command.args(&self.selection.options))?;
+        let mut results = report::read(&read(&junit)?)?;
+        let alone = |name: &str| passes(&mut self.nextest("run", stage, &format!("test(={name})")));
+        let is_accepted =
+            has_passed || stage == Stage::EndToEnd && races::are_repeated() && races::repeat(&mut results, alone)?;
+        report.results.extend(results);
+        Ok(is_accepted)
+    }
+
+    /// Returns the selected tests in a filterset. The unoptimised programs contain those of all stages.
+    fn list(&self, filter: &str) -> Result<Vec<String>, String> {
+        let mut command = self.nextest("list", Stage::Unit, filter);
+        command.arg("--message-format=oneline");
+        command.args(self.selection.options.iter().filter(|option| option.starts_with("--run-ignored=")));
+        Ok(call(&mut command)?.lines().map(str::to_owned).collect())
+    }
+
+    fn packages(&self, stage: Stage) -> Vec<&str> {
+        match stage {
+            Stage::Unit => self.selection.packages.clone(),
+            Stage::EndToEnd => vec![E2E],
+            Stage::Optimised => OPTIMISED.into_iter().filter(|name| self.selection.includes(name)).collect(),
+        }
+    }
+
+    fn nextest(&self, subcommand: &str, stage: Stage, filter: &str) -> Command {
+        let profile = if stage == Stage::Optimised { BuildProfile::Fast } else { BuildProfile::Debug };
+        let mut command = cargo();
+        command.args(["nextest", subcommand, "--cargo-profile", profile.name()]).args(selecting(&self.packages(stage)));
+        command.args(["--ignore-default-filter", "-E", &self.selection.narrow(filter)]).args(&self.selection.names);
+        command.current_dir(&self.workspace.root).envs(self.environment.iter().cloned());
+        if stage != Stage::Optimised && std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
+            let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+            // Long tests are loads, which do not wait.
+            command.env("NEXTEST_TEST_THREADS", cores.max(if self.selection.is_long { 3 } else { THREADS }).to_string());
+        }
+        command
+    }
+}
+
+/// Returns the program for test hosts: that of `SKEP_BIN`, or else the debug build.
+pub(crate) fn program(workspace: &Workspace) -> Result<PathBuf, String> {
+    given_program("SKEP_BIN")?.map_or_else(|| stripped(&build(workspace, "skep", BuildProfile::Debug)?), Ok)
 }

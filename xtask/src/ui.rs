@@ -6,8 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+use crate::cache;
 use crate::packages::{self, program};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, succeed};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str = "  ui                     build the web page into crates/ui/dist, which is committed
@@ -72,12 +73,12 @@ impl Page {
     /// # Errors
     /// A package could not be installed.
     pub(crate) fn install(workspace: &Workspace) -> Result<Option<Self>, String> {
-        let Some(node) = suitable_node(&workspace.target)? else { return Ok(None) };
+        let Some(node) = suitable_node(&cache::path("node")?)? else { return Ok(None) };
         let page = Self { web: workspace.root.join(WEB), node };
         // npm writes this file at the end of each installation.
         let written = |path: &str| fs::metadata(page.web.join(path)).and_then(|m| m.modified()).ok();
         if written("node_modules/.package-lock.json") <= written("package-lock.json") {
-            page.npm(&["ci", "--no-audit", "--no-fund"])?;
+            page.npm(&["ci", "--prefer-offline", "--no-audit", "--no-fund"])?;
         }
         Ok(Some(page))
     }
@@ -103,12 +104,22 @@ impl Page {
         Ok(found)
     }
 
+    /// Runs a test in a copy of the tree. Returns how it has detected a bug, or `None`.
+    pub(crate) fn detect(&self, tree: &Path, bug: &str, test: &str) -> Result<Option<String>, String> {
+        // All bugs are built into the same folder.
+        let _lock = cache::lock_file(&tree.join("page.lock"))?;
+        if !self.passes_with(tree, "", test)? {
+            return Err(format!("{test:?} fails without any bug"));
+        }
+        Ok((!self.passes_with(tree, bug, test)?).then(|| format!("{test:?} fails")))
+    }
+
     /// Builds the page of a copy of the tree, in which the bug is enabled, and runs the tests whose names contain the text. Returns true if
     /// they pass.
     ///
     /// # Errors
     /// The page cannot be built.
-    pub(crate) fn passes_with(&self, tree: &Path, bug: &str, test: &str) -> Result<bool, String> {
+    fn passes_with(&self, tree: &Path, bug: &str, test: &str) -> Result<bool, String> {
         let copy = Self { web: tree.join(WEB), node: self.node.clone() };
         let (modules, dist) = (copy.web.join("node_modules"), copy.web.join("with-bug"));
         if !modules.exists() {
@@ -120,7 +131,6 @@ impl Page {
             build.args(["--no-install", "vite", "build", "--logLevel", "warn", "--mode", mode]);
             succeed(build.env("SKEP_DIST", &dist).env(Self::BUG, bug))?;
         }
-        packages::for_tests()?;
         let mut tests = copy.command("node");
         tests.args(["--test", "--test-concurrency=1", "--test-name-pattern", test]).args(copy.tests()?);
         let output = tests.env("SKEP_DIST", &dist).output().map_err(|e| format!("run node --test: {e}"))?;
@@ -131,11 +141,6 @@ impl Page {
     fn build(&self, folder: &Path) -> Result<(), String> {
         succeed(self.command("npm").args(["run", "--silent", "build"]).env("SKEP_DIST", folder))
     }
-}
-
-fn succeed(command: &mut Command) -> Result<(), String> {
-    let status = command.status().map_err(|e| format!("run {command:?}: {e}"))?;
-    if status.success() { Ok(()) } else { Err(format!("{command:?} ended with {status}")) }
 }
 
 /// `PATH` with another folder in front.
@@ -157,8 +162,8 @@ fn supported(version: &str) -> bool {
 }
 
 /// Returns the folder of a Node that can build the page, and installs one if necessary.
-fn suitable_node(target: &Path) -> Result<Option<PathBuf>, String> {
-    let own = target.join("node/node_modules/node/bin");
+fn suitable_node(cached: &Path) -> Result<Option<PathBuf>, String> {
+    let own = cached.join("node_modules/node/bin");
     let fits = |folder: &Path| {
         let output = Command::new(folder.join("node")).arg("--version").output();
         output.is_ok_and(|o| supported(&String::from_utf8_lossy(&o.stdout)))
@@ -174,8 +179,7 @@ fn suitable_node(target: &Path) -> Result<Option<PathBuf>, String> {
         return Ok(Some(folder));
     }
     println!("the system's Node is too old to build the page: installing {NODE}");
-    let folder = target.join("node");
-    succeed(Command::new("npm").args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(folder).arg(NODE))?;
+    succeed(Command::new("npm").args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(cached).arg(NODE))?;
     if fits(&own) { Ok(Some(own)) } else { Err(format!("install {NODE}: {} does not run", own.join("node").display())) }
 }
 

@@ -14,14 +14,13 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
-use serde_json::Value;
-
+use crate::build::{BuildProfile, build, compile};
 use crate::packages;
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::{Workspace, succeed};
 
 /// Usage text of `cargo xtask vm`.
 pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
-                         run the network tests (crates/linux/tests/net.rs) on a Debian kernel in an emulated machine: all, or
+                         run the network tests (crates/linux/tests/net) on a Debian kernel in an emulated machine: all, or
                          those whose names contain a FILTER. Takes some minutes and needs root. SUITE is a Debian release:
                          bullseye (Linux 5.10), bookworm (6.1, the default) or trixie (6.12). With --hosts, run the tests of
                          crates/e2e; without a FILTER, those whose results depend on cgroup v2 or systemd
@@ -62,19 +61,14 @@ const TESTS: RootContents = RootContents {
 };
 /// Tests whose results depend on the cgroup version or on systemd.
 const OF_CGROUPS: [&str; 6] = ["container_lifecycle", "killed_daemon", "devices::", "top_stats_pause", "limits::", "unit::"];
-/// Test binaries of one package.
-struct TestBinaries {
+/// The integration tests of one package.
+struct TestSet {
     package: &'static str,
-    tests: &'static [&'static str],
     /// True if the tests start daemons and use the `docker` client.
     daemon: bool,
 }
-const NETWORKS: TestBinaries = TestBinaries { package: "crates/linux/Cargo.toml", tests: &["net"], daemon: false };
-const HOSTS: TestBinaries = TestBinaries {
-    package: "crates/e2e/Cargo.toml",
-    tests: &["confinement", "lifecycle", "one_host", "playground", "swarm"],
-    daemon: true,
-};
+const NETWORKS: TestSet = TestSet { package: "skep-linux", daemon: false };
+const HOSTS: TestSet = TestSet { package: crate::test::E2E, daemon: true };
 /// Start of the machine's last line of output, followed by the exit code.
 const DONE: &str = "skep: the tests ended with ";
 
@@ -109,19 +103,22 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     if !root.join("etc").exists() {
         make_root(&dir, &root, suite, &TESTS)?;
     }
-    for (name, tests) in set.tests.iter().zip(build_tests(&workspace, set)?) {
-        strip(&tests, &root.join("root").join(name))?;
-    }
+    let programs = compile(&workspace, BuildProfile::Debug, &[set.package], &["--test=*"])?;
+    strip(
+        &programs.first().ok_or_else(|| format!("{} has no integration tests", set.package))?.path,
+        &root.join("root/tests"),
+    )?;
     if set.daemon {
-        succeed(cargo().args(["build", "--workspace", "--bin", "skep"]).current_dir(&workspace.root))?;
-        strip(&workspace.target.join("debug/skep"), &root.join("usr/local/bin/skep"))?;
+        // The emulator is too slow for a debug build.
+        strip(&build(&workspace, "skep", BuildProfile::Fast)?, &root.join("usr/local/bin/skep"))?;
+        strip(&workspace.target.join("debug/demo"), &root.join("root/demo"))?;
         for name in ["docker", "busybox"] {
             let tool = packages::program(name).ok_or_else(|| format!("{name} is missing: `cargo xtask test` installs it"))?;
             let to = root.join("usr/local/bin").join(name);
             fs::copy(&tool, &to).map_err(|e| format!("copy {} to {}: {e}", tool.display(), to.display()))?;
         }
     }
-    place(&root.join("root/run"), &script(set, filters), 0o755)?;
+    place(&root.join("root/run"), &script(filters), 0o755)?;
     let disk = dir.join("disk.img");
     let _ = fs::remove_file(&disk);
     succeed(Command::new("mke2fs").args(["-q", "-t", "ext4", "-d"]).arg(&root).arg(&disk).arg("3G"))?;
@@ -198,14 +195,14 @@ fn strip(program: &Path, to: &Path) -> Result<(), String> {
 }
 
 /// Returns the script that the machine runs at boot. It includes tests that are ignored elsewhere because they need
-/// such a machine, but no measurements.
-fn script(set: &TestBinaries, filters: &[&str]) -> String {
-    let (tests, filters) = (set.tests.join(" "), filters.join(" "));
+/// such a machine, but no long ones.
+fn script(filters: &[&str]) -> String {
+    let filters = filters.join(" ");
     format!(
         "#!/bin/sh\nexec > /dev/ttyS0 2>&1\ndmesg -n 1\nuname -r\nfor m in {MODULES}; do modprobe $m; done\n\
          cd /root; export SKEP_BIN=/usr/local/bin/skep; code=0\n\
-         for t in {tests}; do ./$t --test-threads=1 --color=never --include-ignored --skip measured \
-         {filters} || code=1; done\necho \"{DONE}$code\"\npoweroff -f\n"
+         ./tests --test-threads=1 --color=never --include-ignored --skip long:: \
+         {filters} || code=1\necho \"{DONE}$code\"\npoweroff -f\n"
     )
 }
 
@@ -213,31 +210,6 @@ fn place(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let fail = |e: std::io::Error| format!("write {}: {e}", path.display());
     fs::write(path, text).map_err(fail)?;
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(fail)
-}
-
-/// Builds the test binaries in the same way as `cargo xtask test`.
-fn build_tests(workspace: &Workspace, set: &TestBinaries) -> Result<Vec<PathBuf>, String> {
-    let mut command = cargo();
-    command.args(["test", "--workspace", "--no-run", "--message-format", "json-render-diagnostics"]);
-    // Building all test binaries would take minutes.
-    command.args(set.tests.iter().flat_map(|name| ["--test", name]));
-    let output = command.current_dir(&workspace.root).stderr(Stdio::inherit()).output();
-    let output = output.map_err(|e| format!("run cargo test: {e}"))?;
-    if !output.status.success() {
-        return Err(format!("build the tests: cargo test ended with {}", output.status));
-    }
-    let text = String::from_utf8_lossy(&output.stdout);
-    let built: Vec<Value> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
-    let find = |name: &&str| {
-        let ours = |v: &&Value| v["manifest_path"].as_str().is_some_and(|path| path.ends_with(set.package));
-        let executable = |v: &Value| (v["target"]["name"] == **name).then(|| v["executable"].as_str().map(PathBuf::from))?;
-        built
-            .iter()
-            .filter(ours)
-            .find_map(executable)
-            .ok_or_else(|| format!("cargo test built no tests {name} of {}", set.package))
-    };
-    set.tests.iter().map(find).collect()
 }
 
 /// Boots the machine and waits until it powers itself off.
@@ -266,10 +238,4 @@ fn first(dir: &Path, prefix: &str) -> Result<PathBuf, String> {
     let mut names = fs::read_dir(dir).map_err(fail)?.filter_map(Result::ok).map(|entry| entry.path());
     let named = |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(prefix));
     names.find(named).ok_or_else(|| format!("there is no {prefix}* in {}", dir.display()))
-}
-
-fn succeed(command: &mut Command) -> Result<(), String> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    let status = command.status().map_err(|e| format!("run {name}: {e}"))?;
-    if status.success() { Ok(()) } else { Err(format!("{name} ended with {status}")) }
 }

@@ -1,11 +1,11 @@
-//! Programs for the benchmarks that need processes of their own: `cargo xtask bench control`, `bench net` and `bench
-//! plan` build and start them. Not part of the released binary.
+//! The program that `cargo xtask bench` builds and starts. Not part of the released binary.
 
 #![deny(unsafe_code)]
 
 mod child;
 mod control;
 mod files;
+mod hosts;
 mod load;
 mod member;
 mod net;
@@ -23,6 +23,9 @@ const USAGE: &str = "usage: skep-bench control DIRECTORY [--seconds N] [--kills 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = args.iter().map(String::as_str).collect();
+    if let Some(code) = words.split_first().and_then(|(name, options)| hosts::run(name, options)) {
+        return code;
+    }
     let result = match words.as_slice() {
         ["plan", options @ ..] => plan::run(options),
         ["control", dir, options @ ..] => control::run(dir.as_ref(), options),

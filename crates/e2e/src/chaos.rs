@@ -298,7 +298,7 @@ impl Drop for Over<'_> {
 pub fn run(lasts: Duration, seed: u64) -> Result<Report, String> {
     let bed = Testbed::bare(3, &[]);
     let disks = Disks::insert_everywhere(&bed)?;
-    bed.form(3);
+    bed.form_with_defaults(3);
     let chaos = ChaosRun {
         bed: &bed,
         disks,

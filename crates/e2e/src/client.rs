@@ -11,9 +11,11 @@ use crate::testbed::Testbed;
 #[must_use]
 pub fn unpacked() -> Vec<(&'static str, PathBuf)> {
     let Some(root) = std::env::var_os("SKEP_DOCKER").map(PathBuf::from) else { return Vec::new() };
-    let all = ["sid", "trixie"].map(|release| (release, root.join(release).join("usr")));
+    // The clients of sid change daily, so they must not decide about a change of Skep.
+    let releases: &[&str] = if std::env::var_os("SKEP_SID").is_some() { &["sid", "trixie"] } else { &["trixie"] };
+    let all = releases.iter().map(|release| (*release, root.join(release).join("usr")));
     let runs = |usr: &PathBuf| Command::new(usr.join("bin/docker")).arg("--version").stdout(Stdio::null()).status();
-    all.into_iter().filter(|(_, usr)| runs(usr).is_ok_and(|status| status.success())).collect()
+    all.filter(|(_, usr)| runs(usr).is_ok_and(|status| status.success())).collect()
 }
 
 /// A client.

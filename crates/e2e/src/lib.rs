@@ -24,6 +24,7 @@ pub mod testbed;
 pub mod web;
 pub mod websocket;
 
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -41,24 +42,20 @@ pub fn missing() -> Option<&'static str> {
     None
 }
 
-/// Runs the calling test again in a mount namespace in which `directory` is empty and hidden from other tests. Returns true when that run
-/// has passed, and false within it.
-///
-/// # Panics
-/// If that run fails.
+/// True if the test has its own namespaces and `/run`, as under nextest. Otherwise, the test counts as skipped, and must return.
 #[must_use]
-pub fn passed_with_own(directory: &str) -> bool {
-    const IS_INSIDE: &str = "SKEP_TEST_OWN_DIRECTORY";
-    if std::env::var_os(IS_INSIDE).is_some() {
-        return false;
+pub fn is_isolated() -> bool {
+    let is_isolated = std::env::var_os("SKEP_ISOLATED").is_some();
+    if !is_isolated {
+        skep_testkit::skip("needs the namespaces of .config/isolate");
     }
-    let script = r#"mkdir -p "$2" && mount -t tmpfs tmpfs "$2" && mkdir -p /run/lock && exec "$0" --exact "$1" --nocapture"#;
-    let program = std::env::current_exe().unwrap_or_else(|e| panic!("find the program of this test: {e}"));
-    let mut again = Command::new("unshare");
-    again.args(["--mount", "--propagation", "slave", "sh", "-c", script]).arg(program).env(IS_INSIDE, "1");
-    let output = Run::of(again.args([std::thread::current().name().unwrap_or_default(), directory])).ok();
-    assert!(output.contains("ok. 1 passed"), "{output}");
-    true
+    is_isolated
+}
+
+/// Returns the directory for the data of hosts. It is on a disk, and `.config/isolate` gives each test its own.
+#[must_use]
+pub fn data_dir() -> PathBuf {
+    std::env::var_os("TMPDIR").map_or_else(|| "/var/tmp".into(), PathBuf::from)
 }
 
 /// Output and exit code of a command.
@@ -103,6 +100,7 @@ impl Run {
     ///
     /// # Panics
     /// If the command failed.
+    #[track_caller]
     pub fn ok(self) -> String {
         assert_eq!(self.code, 0, "{}\nstdout: {}\nstderr: {}", self.command, self.out, self.err);
         self.out.trim_end().to_owned()
@@ -112,6 +110,7 @@ impl Run {
     ///
     /// # Panics
     /// If it did not.
+    #[track_caller]
     pub fn fails(self, text: &str) {
         let fits = self.code == 1 && self.shows(text);
         assert!(

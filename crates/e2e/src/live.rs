@@ -108,7 +108,7 @@ fn row(what: &str, mut times: Vec<Duration>) {
 /// If it cannot be started.
 #[must_use]
 pub fn swarm() -> Testbed {
-    let bed = Testbed::swarm(HOSTS.0, HOSTS.1);
+    let bed = Testbed::swarm_with_defaults(HOSTS.0, HOSTS.1);
     bed.load_demo("live:1", "1");
     for version in ["1", "2"] {
         bed.load(images::checked(&format!("ws:{version}"), version));

@@ -168,7 +168,7 @@ pub fn deaths(bed: &Testbed) -> usize {
 /// If that fails.
 #[must_use]
 pub fn hosts() -> (Testbed, Vec<Live>) {
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.d("manager", &format!("service create -d --name existing --replicas {REPLICAS} ws:1.0")).ok();
     let tasks = bed.await_running("manager", "existing", REPLICAS);

@@ -114,7 +114,7 @@ fn changes(bed: &Testbed, count: usize) {
 /// # Panics
 /// If the swarm does not work.
 pub fn run(scale: Scale) {
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     fill(&bed, scale.services);
     println!("| With {} services and {} tasks | Result |", scale.services, scale.services * REPLICAS);
     println!("|---|---|");

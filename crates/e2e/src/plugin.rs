@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use skep_types::sync::lock;
 
 /// Directory in which daemons look for plugin sockets. All daemons of the machine would see the volumes of a plugin there: see
-/// [`passed_with_own`](crate::passed_with_own).
+/// [`is_isolated`](crate::is_isolated).
 pub const SOCKETS: &str = "/run/docker/plugins";
 
 /// State and settings of a plugin.

@@ -1,6 +1,8 @@
 //! The hosts of one test, with a client for their daemons. Everything is removed when the value is dropped, also after
 //! a panic.
 
+mod forming;
+mod pauses;
 mod swarm_host;
 
 use std::os::linux::net::SocketAddrExt;
@@ -19,6 +21,7 @@ use skep_testkit::images::{archive, busybox};
 use skep_testkit::skip;
 use tokio::runtime::Runtime;
 
+use self::pauses::Pauses;
 use crate::client::Client;
 use crate::{Run, images, that, wait};
 
@@ -43,6 +46,7 @@ pub struct Testbed {
     pub playground: Playground,
     runtime: Runtime,
     client: Client,
+    pauses: Pauses,
     /// The claim on the playground's number. Fields are dropped after [`Testbed`] itself, so it lasts until everything is
     /// removed.
     _claim: UnixListener,
@@ -145,38 +149,16 @@ impl Testbed {
     ) -> Self {
         let (number, claim) = claim();
         let runtime = Runtime::new().unwrap_or_else(|e| panic!("make a runtime: {e}"));
-        let place = PlaygroundConfig { swarm_sockets, ..PlaygroundConfig::test(number, program) };
+        let data = crate::data_dir().join(format!("skep-t{number}"));
+        let place = PlaygroundConfig { data, swarm_sockets, ..PlaygroundConfig::test(number, program) };
         let mut half = Half(Some(place.clone()));
         let flags = flags(&place);
         let playground = runtime
             .block_on(Playground::up(place, &host_names(hosts), &flags))
             .unwrap_or_else(|e| panic!("bring the hosts up: {e}"));
         half.0 = None;
-        Self { playground, runtime, client: Client::Docker, _claim: claim }
-    }
-
-    /// Starts hosts in a swarm, the first `managers` of them managers, and waits until all nodes are ready.
-    ///
-    /// # Panics
-    /// If the swarm cannot be formed.
-    #[must_use]
-    pub fn swarm(hosts: u8, managers: usize) -> Self {
-        let bed = Self::bare(hosts, &[]);
-        bed.form(managers);
-        bed
-    }
-
-    /// Forms the swarm and waits until all nodes are ready.
-    ///
-    /// # Panics
-    /// If that fails.
-    pub fn form(&self, managers: usize) {
-        self.runtime.block_on(self.playground.form(managers)).unwrap_or_else(|e| panic!("form the swarm: {e}"));
-        let all = self.playground.hosts.len();
-        wait("all nodes to be ready", || {
-            let ls = self.docker("manager", &["node", "ls", "--format", "{{.Status}}"]);
-            that(ls.out.lines().filter(|l| *l == "Ready").count() == all, format!("{}{}", ls.out, ls.err))
-        });
+        let pauses = Pauses::start(&playground);
+        Self { playground, runtime, client: Client::Docker, pauses, _claim: claim }
     }
 
     /// Loads the demo image on every host under the given tag.
@@ -433,18 +415,12 @@ impl Testbed {
 
     /// Pauses or resumes the daemon.
     pub fn pause_daemon(&self, host: &str, paused: bool) {
-        self.signal_daemon(host, if paused { rustix::process::Signal::STOP } else { rustix::process::Signal::CONT });
+        self.pauses.set(self.host(host), &self.playground.place, paused);
     }
 
     /// Sends SIGHUP to the daemon.
     pub fn hang_up(&self, host: &str) {
-        self.signal_daemon(host, rustix::process::Signal::HUP);
-    }
-
-    fn signal_daemon(&self, host: &str, signal: rustix::process::Signal) {
-        let pid = self.host(host).daemon(&self.playground.place).and_then(rustix::process::Pid::from_raw);
-        // The daemon may have ended in the meantime.
-        let _ = pid.map(|p| rustix::process::kill_process(p, signal));
+        pauses::signal(self.host(host).daemon(&self.playground.place), rustix::process::Signal::HUP);
     }
 
     /// Stops only the daemon.

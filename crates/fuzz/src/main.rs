@@ -1,4 +1,4 @@
-//! Runs fuzz targets for a limited time (`skep-fuzz [TARGET…] [--seconds N] [--seed S]`), or repeats a single input
+//! Runs fuzz targets (`skep-fuzz [TARGET…] [--seconds N | --inputs N] [--seed S]`), or repeats a single input
 //! (`skep-fuzz TARGET --input FILE`).
 //!
 //! Each input is written to a file before it is processed. If the whole process dies, for example because of a stack
@@ -23,6 +23,8 @@ const RUNNING: &str = ".running";
 struct Arguments {
     targets: Vec<&'static Target>,
     seconds: u64,
+    /// Number of inputs for each target, instead of a time.
+    inputs: Option<u64>,
     seed: u64,
     input: Option<PathBuf>,
     dir: PathBuf,
@@ -30,13 +32,15 @@ struct Arguments {
 
 /// Parses the command line.
 fn read() -> Result<Arguments, String> {
-    let mut arguments = Arguments { targets: Vec::new(), seconds: 60, seed: 1, input: None, dir: PathBuf::from("target/fuzz") };
+    let mut arguments =
+        Arguments { targets: Vec::new(), seconds: 60, inputs: None, seed: 1, input: None, dir: PathBuf::from("target/fuzz") };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
         let number = |text: String| text.parse::<u64>().map_err(|e| format!("{text}: {e}"));
         match word.as_str() {
             "--seconds" => arguments.seconds = number(value()?)?,
+            "--inputs" => arguments.inputs = Some(number(value()?)?),
             "--seed" => arguments.seed = number(value()?)?,
             "--input" => arguments.input = Some(value()?.into()),
             "--dir" => arguments.dir = value()?.into(),
@@ -54,15 +58,16 @@ fn read() -> Result<Arguments, String> {
     Ok(arguments)
 }
 
-/// Runs a target until the time is over or an input fails. Returns the file with the failing input, if there is one.
-fn fuzz(target: &Target, seed: u64, limit: Duration, dir: &Path) -> Result<Option<PathBuf>, String> {
+/// Runs a target until its inputs or its time are used up, or an input fails. Returns the file with the failing input, if there is one.
+fn fuzz(target: &Target, arguments: &Arguments, limit: Duration) -> Result<Option<PathBuf>, String> {
+    let Arguments { seed, inputs, dir, .. } = arguments;
     let fail = |path: &Path, e: std::io::Error| format!("write {}: {e}", path.display());
     let at_work = dir.join(format!("{}{RUNNING}", target.name));
     let file = std::fs::File::create(&at_work).map_err(|e| fail(&at_work, e))?;
-    let mut mutator = Mutator::new(target, seed);
+    let mut mutator = Mutator::new(target, *seed);
     let (begin, mut count) = (Instant::now(), 0u64);
     let mut found = None;
-    while begin.elapsed() < limit && found.is_none() {
+    while inputs.map_or(begin.elapsed() < limit, |inputs| count < inputs) && found.is_none() {
         let input = mutator.input();
         // Write the length first instead of truncating the file, which would be slower than everything else.
         let kept = [&(input.len() as u64).to_le_bytes()[..], &input].concat();
@@ -100,7 +105,7 @@ fn run() -> Result<bool, String> {
     let share = Duration::from_secs(arguments.seconds) / u32::try_from(arguments.targets.len()).unwrap_or(u32::MAX);
     let mut whole = true;
     for target in &arguments.targets {
-        whole &= fuzz(target, arguments.seed, share, &arguments.dir)?.is_none();
+        whole &= fuzz(target, &arguments, share)?.is_none();
     }
     Ok(whole)
 }

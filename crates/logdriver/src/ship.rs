@@ -234,7 +234,7 @@ impl ShippingWork {
                 return false;
             }
             self.pause(wait).await;
-            wait = Backoff { first: remote.retry, max: MAX_RETRY }.after(wait);
+            wait = Backoff { first: self.shipper.remote.retry, max: MAX_RETRY }.after(wait);
             if *self.stopped.borrow() {
                 return false;
             }

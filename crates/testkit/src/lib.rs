@@ -32,7 +32,7 @@ pub fn skip(reason: &str) {
     println!("SKIP: {reason}");
     // nextest hides the output of a test that passes, so `cargo xtask test` counts the lines of this file.
     if let Some(path) = std::env::var_os("SKEP_SKIPPED") {
-        let line = format!("{} {}\t{reason}\n", std::process::id(), std::thread::current().name().unwrap_or_default());
+        let line = format!("{}\t{reason}\n", std::thread::current().name().unwrap_or_default());
         let written = OpenOptions::new().append(true).open(path).and_then(|mut file| file.write_all(line.as_bytes()));
         written.expect("the list of skipped tests is writable");
     }
@@ -55,10 +55,12 @@ pub fn has_root() -> bool {
 ///
 /// # Panics
 /// After [`LONG`], with the last error of `probe`.
+#[track_caller]
 pub fn wait<T>(what: &str, probe: impl FnMut() -> Result<T, String>) -> T {
     wait_within(LONG, what, probe)
 }
 
+#[track_caller]
 fn wait_within<T>(limit: Duration, what: &str, mut probe: impl FnMut() -> Result<T, String>) -> T {
     let begin = Instant::now();
     loop {

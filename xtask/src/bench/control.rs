@@ -3,7 +3,7 @@
 use std::process::{Command, ExitCode};
 
 use super::table;
-use crate::test::{BuildProfile, build};
+use crate::build::{BuildProfile, build};
 use crate::workspace::Workspace;
 
 /// Runs the benchmark in a directory of the target folder, because that is on a real disk, and removes the directory
@@ -12,7 +12,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let smoke = words.contains(&"--smoke");
     let rest: Vec<&str> = words.iter().copied().filter(|w| *w != "--smoke").collect();
     let workspace = Workspace::read()?;
-    let binary = build(&workspace, "skep-bench", if smoke { BuildProfile::Debug } else { BuildProfile::Release })?;
+    let binary = build(&workspace, "skep-bench", if smoke { BuildProfile::Debug } else { BuildProfile::Fast })?;
     let dir = workspace.target.join(format!("bench-control-{}", std::process::id()));
     std::fs::create_dir_all(&dir).map_err(|e| format!("make {}: {e}", dir.display()))?;
     println!("{}\nThree processes on loopback, mutual TLS, sealed logs with fdatasync.\n", table::machine());

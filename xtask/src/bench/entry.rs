@@ -4,18 +4,19 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use super::table;
+use super::turn::Turn;
+use crate::build::BuildProfile;
 use crate::packages;
-use crate::test::{BuildProfile, build_binary, run_with};
-use crate::turn::Turn;
+use crate::test::run_with;
 use crate::workspace::Workspace;
 
 /// Names of the parts.
 const PARTS: [&str; 6] = ["laptop", "layers", "orders", "cost", "losses", "pulls"];
-/// Parts that are tests and print their figures, with the filter that selects each.
-const TESTS: [(&str, &str); 3] = [
-    ("laptop", "test(/^laptop::/)"),
-    ("layers", "test(built_image_reaches_all_nodes)"),
-    ("orders", "test(order_continues_after_the_leader)"),
+/// Parts that are tests and print their figures, with the arguments that select each.
+const TESTS: [(&str, &[&str]); 3] = [
+    ("laptop", &["hosts::laptop::"]),
+    ("layers", &["built_image_reaches_all_nodes"]),
+    ("orders", &["--long", "order_continues_after_the_leader"]),
 ];
 
 /// Returns the chosen parts and the binary.
@@ -40,21 +41,19 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let skep = match binary {
         Some(given) => given.canonicalize().map_err(|e| format!("find {}: {e}", given.display()))?,
-        None => super::program(&workspace, BuildProfile::Release)?,
+        None => super::program(&workspace, BuildProfile::Fast)?,
     };
-    // The program only measures, so a debug build is sufficient.
-    let entry = build_binary(&workspace, "skep-e2e", "entry", BuildProfile::Debug)?;
+    let driver = super::driver(&workspace)?;
     println!("{}\n", table::machine());
     let mut is_good = true;
     for part in parts {
         is_good &= if let Some((_, filter)) = TESTS.iter().find(|(name, _)| *name == part) {
             let environment = [("SKEP_BIN", &*skep.to_string_lossy()), ("SKEP_SEND_MB", "500")];
-            run_with(&["--no-capture", "--retries", "0", "--run-ignored", "all", "-E", filter], &environment)?
-                == ExitCode::SUCCESS
+            run_with(&[&["--no-capture", "-p", crate::test::E2E], *filter].concat(), &environment)? == ExitCode::SUCCESS
         } else {
             let _turn = Turn::take()?;
-            let status = Command::new(&entry).arg(part).env("SKEP_BIN", &skep).status();
-            status.map_err(|e| format!("run {}: {e}", entry.display()))?.success()
+            let status = Command::new(&driver).arg("entry").arg(part).env("SKEP_BIN", &skep).status();
+            status.map_err(|e| format!("run {}: {e}", driver.display()))?.success()
         };
     }
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -4,20 +4,19 @@ use std::process::{Command, ExitCode};
 
 use super::plan::ALLOCATOR;
 use super::table;
-use crate::sim;
-use crate::test::{BuildProfile, build_binary};
-use crate::turn::Turn;
+use super::turn::Turn;
+use crate::build::{BuildProfile, build};
 use crate::workspace::Workspace;
 
 const REAL_HOSTS: &str = "--real-hosts";
 
 /// Runs the benchmark.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
-    let hollow = sim::build()?.with_file_name("skep-hollow");
+    let workspace = Workspace::read()?;
+    let hollow = build(&workspace, "skep-sim", BuildProfile::Fast)?.with_file_name("skep-hollow");
     let (mut command, _turn) = if words.contains(&REAL_HOSTS) {
-        let workspace = Workspace::read()?;
-        let mut guests = Command::new(build_binary(&workspace, "skep-e2e", "guests", BuildProfile::Debug)?);
-        guests.arg(&hollow).env("SKEP_BIN", super::program(&workspace, BuildProfile::Release)?);
+        let mut guests = Command::new(super::driver(&workspace)?);
+        guests.arg("guests").arg(&hollow).env("SKEP_BIN", super::program(&workspace, BuildProfile::Fast)?);
         (guests, Some(Turn::take()?))
     } else {
         (Command::new(&hollow), None)

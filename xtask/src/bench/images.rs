@@ -130,9 +130,9 @@ struct Buildx {
 }
 
 impl Buildx {
-    /// Finds the client that `cargo xtask test` has unpacked next to the given file.
+    /// Finds the client that `cargo xtask test` has unpacked. The context is written next to the given file.
     fn find(near: &Path) -> Result<Option<Self>, String> {
-        let unpacked = std::env::var_os("SKEP_DOCKER").map_or_else(|| near.with_file_name("docker"), PathBuf::from);
+        let unpacked = crate::cache::path("docker")?;
         let programs = unpacked.join(CLIENT).join("usr");
         if !programs.join("bin/docker").exists() {
             return Ok(None);

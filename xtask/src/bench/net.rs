@@ -4,8 +4,8 @@
 use std::process::{Command, ExitCode};
 
 use super::table;
-use crate::test::{BuildProfile, build, build_binary};
-use crate::turn::Turn;
+use super::turn::Turn;
+use crate::build::{BuildProfile, build};
 use crate::workspace::Workspace;
 
 /// Number of endpoint changes: enough for a 99th percentile.
@@ -47,12 +47,10 @@ fn parse<'a>(words: &[&'a str]) -> Result<Options<'a>, String> {
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let options = parse(words)?;
     let workspace = Workspace::read()?;
-    let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Release };
+    let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Fast };
     let binary = build(&workspace, "skep-bench", profile)?;
     let skep = super::program(&workspace, profile)?;
-    // The program only measures, so a debug build is sufficient.
-    let live = build_binary(&workspace, "skep-e2e", "live", BuildProfile::Debug)?;
-    // Tests that create hosts would compete for the cores.
+    let driver = super::driver(&workspace)?;
     let _turn = Turn::take()?;
     println!("{}\n", table::machine());
     if !options.live_only {
@@ -68,11 +66,12 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         println!();
     }
     let (changes, requests) = if options.smoke { (3, 500) } else { (CHANGES, REQUESTS) };
-    let mut command = Command::new(&live);
+    let mut command = Command::new(&driver);
+    command.arg("live");
     command.env("SKEP_BIN", &skep);
     command.args(["--changes", &options.changes.unwrap_or(changes).to_string()]);
     command.args(["--requests", &options.requests.unwrap_or(requests).to_string()]);
-    let status = command.status().map_err(|e| format!("run {}: {e}", live.display()))?;
+    let status = command.status().map_err(|e| format!("run {}: {e}", driver.display()))?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

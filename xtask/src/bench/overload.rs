@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use super::table;
+use super::turn::Turn;
+use crate::build::BuildProfile;
 use crate::packages;
-use crate::test::{BuildProfile, build_binary};
-use crate::turn::Turn;
 use crate::workspace::Workspace;
 
 /// Time for which each run observes the swarm. Agents check their description every 20 s, so this contains two checks.
@@ -45,22 +45,19 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let options = parse(words)?;
     packages::for_tests()?;
     let workspace = Workspace::read()?;
-    let docker = workspace.target.join("docker");
-    packages::unpack_docker(&docker)?;
-    let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Release };
+    let profile = if options.smoke { BuildProfile::Debug } else { BuildProfile::Fast };
     let skep = match options.binary {
         Some(given) => std::path::absolute(&given).map_err(|e| format!("find {}: {e}", given.display()))?,
         None => super::program(&workspace, profile)?,
     };
-    // The program only measures, so a debug build is sufficient.
-    let overload = build_binary(&workspace, "skep-e2e", "overload", BuildProfile::Debug)?;
+    let driver = super::driver(&workspace)?;
     let _turn = Turn::take()?;
     println!("{}\nThree hosts as network namespaces, {} busy loops.\n", table::machine(), options.loops);
     let numbers = [options.runs, options.loops, options.services, SECONDS].map(|number| number.to_string());
-    let path = std::env::var("PATH").unwrap_or_default();
-    let mut command = Command::new(&overload);
-    command.args(numbers).env("SKEP_BIN", &skep).env("PATH", format!("{path}:{}", docker.display()));
-    let status = command.status().map_err(|e| format!("run {}: {e}", overload.display()))?;
+    let mut command = Command::new(&driver);
+    command.arg("overload");
+    command.args(numbers).env("SKEP_BIN", &skep);
+    let status = command.status().map_err(|e| format!("run {}: {e}", driver.display()))?;
     Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -1,9 +1,10 @@
-//! `cargo xtask bench plan`: measures the planner with a build of `skep-bench` that contains only the pure crates.
+//! `cargo xtask bench plan`: measures the planner alone.
 
 use std::process::{Command, ExitCode};
 
 use super::table;
-use crate::workspace::{Workspace, cargo};
+use crate::build::{BuildProfile, build};
+use crate::workspace::Workspace;
 
 /// The daemon configures its allocator in the same way (`linux::memory::keep_until_trimmed`), which other crates cannot do.
 pub(super) const ALLOCATOR: [(&str, &str); 3] =
@@ -13,13 +14,7 @@ pub(super) const ALLOCATOR: [(&str, &str); 3] =
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let workspace = Workspace::read()?;
     let smoke = words.contains(&"--smoke");
-    let mut build = cargo();
-    build.args(["build", "-p", "skep-bench", "--no-default-features"]).args((!smoke).then_some("--release"));
-    let built = build.status().map_err(|e| format!("run cargo: {e}"))?;
-    if !built.success() {
-        return Err("the benchmark could not be built".to_owned());
-    }
-    let binary = workspace.target.join(if smoke { "debug" } else { "release" }).join("skep-bench");
+    let binary = build(&workspace, "skep-bench", if smoke { BuildProfile::Debug } else { BuildProfile::Fast })?;
     println!("{}\nOne thread, no encoding.\n", table::machine());
     let status = Command::new(&binary).arg("plan").args(words).envs(ALLOCATOR).status();
     let status = status.map_err(|e| format!("run {}: {e}", binary.display()))?;

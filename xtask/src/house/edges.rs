@@ -18,7 +18,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("pki", &["tls", "types"]),
     ("tls", &[]),
     ("wire", &["types", "msgpack", "pki", "tls"]),
-    ("entry", &["tls", "types", "msgpack", "units"]),
+    ("entry", &["tls", "types", "msgpack"]),
     ("archive", &[]),
     ("backup", &["units", "archive"]),
     ("dockerfile", &["types", "units"]),
@@ -46,32 +46,25 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
-    ("agent", &["types", "task", "netplan", "wire"]),
+    ("agent", &["types", "task", "wire"]),
     ("runner", &["types", "agent", "engine-api"]),
     ("manager", &["options", "types", "units", "msgpack", "state", "plan", "raft", "pki", "wire"]),
     ("node", &["types", "agent", "manager", "wire", "pki"]),
     ("outbound", &["http", "types", "units", "node", "pki"]),
-    ("swarm-host", &["api", "engine-api", "manager", "msgpack", "node", "options", "runner", "state", "types"]),
+    ("swarm-host", &["api", "engine-api", "msgpack", "node", "options", "runner", "state", "types"]),
     ("compose", &["options", "types", "units"]),
     ("api", &["own-api", "options", "types", "engine-api", "units", "explain", "tls"]),
     ("cli", &["own-api", "options", "types", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
     ("http", &["tls", "types"]),
     ("logdriver", &["host-api", "http", "types", "units"]),
     ("migrate", &["archive", "cli"]),
-    ("install", &["own-api", "cli", "units"]),
+    ("install", &["own-api", "cli", "types", "units"]),
     ("own-api", &["types"]),
     ("ui", &["types", "units"]),
     ("rust-criu", &[]),
     ("libcgroups", &[]),
     ("base2histogram", &[]),
     ("playground", &["types", "netplan", "engine", "host-api", "linux", "image", "cli"]),
-    (
-        "bench",
-        &[
-            "types", "msgpack", "state", "plan", "pki", "raft", "wire", "manager", "netplan", "engine", "entry", "host-api",
-            "linux",
-        ],
-    ),
     (
         "sim",
         &[
@@ -99,10 +92,11 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "outbound",
         ],
     ),
+    ("workspace-hack", &["libcgroups"]),
     ("xtask", &[]),
 ];
 /// Crates that connect the others or test the whole product.
-const MAY_USE_ALL: &[&str] = &["skep", "testkit", "e2e"];
+const MAY_USE_ALL: &[&str] = &["skep", "testkit", "e2e", "bench"];
 /// Crates that are not released: only tests and each other may depend on them.
 const NOT_SHIPPED: &[&str] = &["testkit", "e2e", "sim", "bench", "fuzz", "xtask"];
 /// Crates whose functions must return the same result for the same arguments.
@@ -131,7 +125,7 @@ pub(super) fn crates(packages: &[Value]) -> Vec<Crate> {
         let mut made = Crate { name: short(package["name"].as_str().unwrap_or_default()).to_owned(), ..Crate::default() };
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             let name = dependency["name"].as_str().unwrap_or_default();
-            if dependency["kind"] == "dev" {
+            if dependency["kind"] == "dev" || name == super::builds::HACK {
                 continue;
             }
             if names.contains(name) {

@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use super::edges::PURE;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, read};
 
 /// Returns findings about manifests and clippy.toml files.
 pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>, String> {
-    let read = |path: &Path| std::fs::read_to_string(path).map_err(|e| format!("read {}: {e}", path.display()));
     let mut findings = Vec::new();
     let root = read(&workspace.root.join("Cargo.toml"))?;
     for (section, key, value) in [

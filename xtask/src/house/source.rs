@@ -31,7 +31,8 @@ pub(super) fn check(name: &str, text: &str) -> Vec<String> {
     findings
 }
 
-fn words(line: &str) -> impl Iterator<Item = &str> {
+/// Splits code into identifiers.
+pub(super) fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split(|c: char| !(c.is_alphanumeric() || c == '_'))
 }
 

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use super::{RootContents, SUITE, add_units, apt_settings, sources, succeed};
 use crate::architecture::Architecture;
+use crate::cache;
 
 /// Packages that every Debian system has, or that [`CONFIGURE`] needs. mmdebstrap adds only their dependencies.
 const BASE: &str = "base-files,base-passwd,bash,dash,coreutils,diffutils,findutils,grep,sed,gzip,tar,dpkg,libc-bin,util-linux,mount,\
@@ -39,18 +40,26 @@ chmod 755 init
 rm init
 "#;
 
+/// Makes `link` point to a system in the cache, which machines only read.
+pub(super) fn make(link: &Path, architecture: Architecture, contents: &RootContents) -> Result<(), String> {
+    let key = cache::key((SUITE, BASE, CONFIGURE, contents.packages, contents.units));
+    let dir = cache::path(&format!("system-{}-{key}", architecture.debian()))?;
+    let _lock = cache::lock("system")?;
+    create(&dir, architecture, contents)?;
+    // The first run finds no link. After any other error, the next step fails.
+    let _ = fs::remove_dir_all(link);
+    let linked = link.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| std::os::unix::fs::symlink(&dir, link));
+    linked.map_err(|e| format!("link {}: {e}", link.display()))
+}
+
 /// Creates `dir/root` and the disk `dir/disk.img` with its contents, unless an earlier run has done so.
-pub(super) fn make(dir: &Path, architecture: Architecture, contents: &RootContents) -> Result<(), String> {
+fn create(dir: &Path, architecture: Architecture, contents: &RootContents) -> Result<(), String> {
     let (root, disk) = (dir.join("root"), dir.join("disk.img"));
     if disk.exists() {
         return Ok(());
     }
     let fail = |e: std::io::Error| format!("create a system in {}: {e}", dir.display());
-    if dir.exists() {
-        // Left by an interrupted run.
-        fs::remove_dir_all(dir).map_err(fail)?;
-    }
-    fs::create_dir_all(dir).map_err(fail)?;
+    cache::empty(dir)?;
     let name = architecture.debian();
     let mut command = Command::new("mmdebstrap");
     command.args(["--variant=extract", "--format=directory", &format!("--architectures={name}")]);

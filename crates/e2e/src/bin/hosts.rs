@@ -30,7 +30,7 @@ fn main() -> ExitCode {
             bed
         }
         None if managers == 0 => Testbed::bare(hosts, &[]),
-        None => Testbed::swarm(hosts, managers),
+        None => Testbed::swarm_with_defaults(hosts, managers),
     };
     let place = &bed.playground.place;
     let sockets = bed.playground.hosts.iter().map(|h| (h.name.clone(), format!("unix://{}", h.socket(place).display())));

@@ -124,7 +124,7 @@ fn summary(mut values: Vec<f64>, digits: usize) -> String {
 /// # Panics
 /// If a program is missing, or a request fails.
 pub fn measure(rounds: u32, requests: u32) {
-    let bed = Testbed::swarm(1, 1);
+    let bed = Testbed::swarm_with_defaults(1, 1);
     let task = serve(&bed, bed.scratch());
     let peers = start_peers(&bed, bed.scratch(), &task);
     let entry = wait("the entry", || entry_pid(&bed));

@@ -33,7 +33,7 @@ fn await_requests(load: &Load, count: u64) {
 /// # Panics
 /// If the service does not run.
 pub fn measure(requests: u64) -> bool {
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     bed.load(images::checked("web:1", "1"));
     let certificate = store_certificate(&bed, NAME);
     let labels = format!("--label skep.host={NAME} --label skep.host.port=8000 --label skep.host.certificate=tls");

@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(900);
 /// If a program is missing, or the tasks do not start.
 pub fn measure(nodes: u8, megabytes: u64) -> bool {
     let bed = Testbed::bare_with(nodes, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
-    bed.form(1);
+    bed.form_with_defaults(1);
     let machine = bed.playground.place.machine();
     let (registry, name) = (format!("{machine}:5000"), format!("{machine}:5000/big:1"));
     let address = registry.parse().unwrap_or_else(|e| panic!("{registry}: {e}"));

@@ -31,7 +31,7 @@ pub(super) struct Swarm {
 impl Swarm {
     pub(super) fn start() -> Self {
         let bed = Testbed::bare(HOSTS.len() as u8, &[]);
-        bed.form(HOSTS.len());
+        bed.form_with_defaults(HOSTS.len());
         let swarm = Self { bed, absent: Cell::new(""), began: Instant::now(), transcript: RefCell::default() };
         HOSTS.into_iter().for_each(|host| swarm.load_image(host));
         swarm

@@ -25,7 +25,7 @@ impl Testbed {
             return None;
         };
         let bed = Self::start(binary(), hosts, SwarmSockets::Beside, flags);
-        bed.form(managers);
+        bed.form_with_defaults(managers);
         bed.load_on("manager", archive(&busybox, "busybox:latest"));
         Some(bed)
     }
@@ -42,7 +42,7 @@ impl Testbed {
         }
         let mut bed =
             Self::start(binary(), 1, SwarmSockets::Beside, |place| [flags(place), vec![ALLOW_ALL.to_owned()]].concat());
-        bed.form(1);
+        bed.form_with_defaults(1);
         bed.playground.place.swarm_sockets = SwarmSockets::Instead;
         bed
     }

@@ -144,7 +144,7 @@ fn commands_of_the_doctor_open_each_firewall_also_after_a_boot() {
     if !std::env::var_os("SKEP_FIREWALLS").is_some_and(|root| std::path::Path::new(&root).exists()) {
         return skip("needs the packages ufw and firewalld");
     }
-    let bed = Testbed::swarm(4, 1);
+    let bed = Testbed::swarm_with_defaults(4, 1);
     bed.load(images::archive(&busybox, "busybox:latest"));
     let server = "busybox httpd -f -h /etc";
     // No task may be replaced while the firewalls are closed.

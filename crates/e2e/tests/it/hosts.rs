@@ -64,45 +64,6 @@ fn hosts_are_added_upgraded_and_removed_over_ssh() {
 /// Number of hosts that are added at the same time.
 const MANY: u8 = 16;
 
-#[test]
-fn many_hosts_are_added_at_once_and_lost_ones_removed() {
-    if let Some(why) = skep_e2e::missing() {
-        return skep_testkit::skip(why);
-    }
-    let mut bed = Testbed::new("many", MANY + 1);
-    let names: Vec<String> = (2..=MANY + 1).map(|number| format!("node{number}")).collect();
-    if ssh::start(&mut bed, "node1", &names.iter().map(String::as_str).collect::<Vec<_>>()).is_none() {
-        return skep_testkit::skip("needs openssh-server");
-    }
-    let w = &mut bed;
-    ok(w, "node1", &format!("{} install && skep swarm init --advertise-addr 192.0.2.11", testbed::binary().display()));
-    ok(
-        w,
-        "node1",
-        "echo '# racks' > hosts.txt; for n in $(seq 12 27); do echo \"root@192.0.2.$n rack=$((n % 2))\" >> hosts.txt; done",
-    );
-    let added = ok(w, "node1", "skep host add --advertise-addr eth0 --file hosts.txt");
-    println!("{added}");
-    assert_eq!(added.matches("✓ joined as worker").count(), usize::from(MANY), "{added}");
-    let inspected = ok(w, "node1", "skep node inspect --format '{{.Spec.Labels}} {{.Status.Addr}}' node2 node3");
-    assert_eq!(inspected.split_whitespace().collect::<Vec<_>>(), ["map[rack:0]", "192.0.2.12", "map[rack:1]", "192.0.2.13"]);
-
-    ok(w, "node2", "skep volume create data && echo kept > /var/lib/skep/volumes/data/_data/file");
-    ok(w, "node1", "skep host rm --force --keep-data node2");
-    let kept = ok(w, "node2", "[ ! -e /usr/local/bin/skep ] && cat /var/lib/skep/volumes/data/_data/file");
-    assert_eq!(kept.trim(), "kept");
-    fails(w, "node1", "skep host rm --force --lost node3", &["node3 is ready, not lost"]);
-    ok(w, "node3", "kill -KILL $(cat /run/main.pid)");
-    wait("node3 to be down", || {
-        let (_, nodes) = w.run("node1", "skep host ls --format '{{.Name}} {{.State}}'");
-        that(nodes.contains("node3 Down"), nodes)
-    });
-    fails(w, "node1", "skep host rm --force node3", &["node3 is down", "use --lost"]);
-    ok(w, "node1", "skep host rm --force --lost node3");
-    let nodes = ok(w, "node1", "skep node ls --format '{{.Hostname}}'");
-    assert_eq!(nodes.split_whitespace().count(), usize::from(MANY) - 1, "{nodes}");
-}
-
 /// Does what cloud-init does at the first boot of a machine.
 fn new_machine_joins_with_user_data(w: &mut Testbed) {
     ok(w, "node1", "busybox httpd -p 8000 -h /usr/local/bin");
@@ -194,4 +155,50 @@ fn hosts_are_upgraded_one_after_the_other(w: &mut Testbed) {
         let expected = [format!("node1 {version} Ready Leader ."), format!("node4 {version} Ready Worker .")];
         that(expected.iter().all(|line| hosts.contains(line)), hosts)
     });
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn many_hosts_are_added_at_once_and_lost_ones_removed() {
+        if let Some(why) = skep_e2e::missing() {
+            return skep_testkit::skip(why);
+        }
+        let mut bed = Testbed::new("many", MANY + 1);
+        let names: Vec<String> = (2..=MANY + 1).map(|number| format!("node{number}")).collect();
+        if ssh::start(&mut bed, "node1", &names.iter().map(String::as_str).collect::<Vec<_>>()).is_none() {
+            return skep_testkit::skip("needs openssh-server");
+        }
+        let w = &mut bed;
+        ok(w, "node1", &format!("{} install && skep swarm init --advertise-addr 192.0.2.11", testbed::binary().display()));
+        ok(
+            w,
+            "node1",
+            "echo '# racks' > hosts.txt; for n in $(seq 12 27); do echo \"root@192.0.2.$n rack=$((n % 2))\" >> hosts.txt; done",
+        );
+        let added = ok(w, "node1", "skep host add --advertise-addr eth0 --file hosts.txt");
+        println!("{added}");
+        assert_eq!(added.matches("✓ joined as worker").count(), usize::from(MANY), "{added}");
+        let inspected = ok(w, "node1", "skep node inspect --format '{{.Spec.Labels}} {{.Status.Addr}}' node2 node3");
+        assert_eq!(
+            inspected.split_whitespace().collect::<Vec<_>>(),
+            ["map[rack:0]", "192.0.2.12", "map[rack:1]", "192.0.2.13"]
+        );
+
+        ok(w, "node2", "skep volume create data && echo kept > /var/lib/skep/volumes/data/_data/file");
+        ok(w, "node1", "skep host rm --force --keep-data node2");
+        let kept = ok(w, "node2", "[ ! -e /usr/local/bin/skep ] && cat /var/lib/skep/volumes/data/_data/file");
+        assert_eq!(kept.trim(), "kept");
+        fails(w, "node1", "skep host rm --force --lost node3", &["node3 is ready, not lost"]);
+        ok(w, "node3", "kill -KILL $(cat /run/main.pid)");
+        wait("node3 to be down", || {
+            let (_, nodes) = w.run("node1", "skep host ls --format '{{.Name}} {{.State}}'");
+            that(nodes.contains("node3 Down"), nodes)
+        });
+        fails(w, "node1", "skep host rm --force node3", &["node3 is down", "use --lost"]);
+        ok(w, "node1", "skep host rm --force --lost node3");
+        let nodes = ok(w, "node1", "skep node ls --format '{{.Hostname}}'");
+        assert_eq!(nodes.split_whitespace().count(), usize::from(MANY) - 1, "{nodes}");
+    }
 }

@@ -42,13 +42,11 @@ impl Docker {
     fn start(bed: &Testbed) -> Option<Self> {
         let (dockerd, root) = dockerd()?;
         // On the disk of the test's hosts, so that files can be moved between them.
-        let dir = tempfile::tempdir_in("/var/tmp").expect("a directory");
+        let dir = tempfile::tempdir_in(skep_e2e::data_dir()).expect("a directory");
         let log = std::fs::File::create(dir.path().join("log")).expect("a log");
         std::fs::write(dir.path().join("daemon.json"), "{}").expect("a configuration");
         // The host's firewall and its bridge docker0 belong to Skep here.
-        // Disks that other tests remove would stay in use as long as Docker runs.
-        let script = "grep -o ' /var/tmp/skep-t[^ ]*' /proc/self/mounts | sort -r | xargs -r umount -l; \
-                      mount -t tmpfs tmpfs /run && exec \"$1\" --host \"unix://$2/docker.sock\" --data-root \"$2/data\" \
+        let script = "mount -t tmpfs tmpfs /run && exec \"$1\" --host \"unix://$2/docker.sock\" --data-root \"$2/data\" \
                       --config-file \"$2/daemon.json\" --cgroup-parent \"$3\" --iptables=false --ip6tables=false --ip-masq=false \
                       --bridge=none";
         let namespace = netns_path(&bed.playground.place, "manager");
@@ -233,7 +231,7 @@ fn stopped_docker_is_migrated_and_its_volumes_are_moved() {
 fn docker_builds_for_a_swarm_and_sends_only_new_layers() {
     let Some(bed) = Testbed::with_busybox() else { return };
     let Some(docker) = Docker::start(&bed) else { return skip("needs dockerd") };
-    bed.form(1);
+    bed.form_with_defaults(1);
     let (dir, from) = (bed.scratch().join("shop"), docker.host());
     std::fs::create_dir_all(&dir).expect("a directory");
     let busybox = images::busybox().expect("busybox");

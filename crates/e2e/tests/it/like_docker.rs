@@ -99,9 +99,10 @@ fn image_list_and_session_refuse_invalid_requests() {
 fn only_the_first_value_of_a_plugins_response_counts() {
     use std::io::{BufRead, BufReader, Write};
 
-    if !skep_testkit::has_root() || skep_e2e::passed_with_own(skep_e2e::plugin::SOCKETS) {
+    if !skep_testkit::has_root() || !skep_e2e::is_isolated() {
         return;
     }
+    std::fs::create_dir_all(skep_e2e::plugin::SOCKETS).expect("a directory");
     let Some(bed) = Testbed::with_busybox() else { return };
     let name = format!("twice-{}", std::process::id());
     let socket = format!("/run/docker/plugins/{name}.sock");
@@ -310,7 +311,7 @@ fn swarm(hosts: u8, flags: &[String]) -> Option<Testbed> {
     }
     let bed = Testbed::bare(hosts, flags);
     bed.load(skep_testkit::images::archive(&skep_testkit::images::busybox()?, "busybox:latest"));
-    bed.form(1);
+    bed.form_with_defaults(1);
     Some(bed)
 }
 

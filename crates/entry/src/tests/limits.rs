@@ -259,47 +259,6 @@ async fn address_with_too_many_requests_gets_status_429() {
     assert_eq!(other.open(get("http://a.test/")).await.status(), StatusCode::OK);
 }
 
-/// The process also contains the clients and the task, so the entry needs less than is measured.
-#[tokio::test]
-async fn address_with_10000_connections_and_stalled_transfers_harms_no_other() {
-    raise_file_limit();
-    let (task, mut entry) = (downloads(false).await, Entry::start().await);
-    entry.certificate(1, "a.test");
-    entry.route("a.test", "/", &[&task]);
-    entry.route("b.test", "/", &[&task]);
-    let mut early = Client::http1(from_other_address(entry.plain).await).await;
-    let (mut held, mut stalled) = (Vec::new(), Vec::new());
-    for _ in 0..100 {
-        let mut stream = entry.tls("a.test", Version::HTTP_11).await.unwrap();
-        stream.write_all(b"GET /large HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
-        stream.read_u8().await.unwrap();
-        stalled.push(stream);
-    }
-    for number in 0..10_000 {
-        // The entry keeps the latest connections, so these are of the kind that needs the most memory.
-        if number < 10_000 - crate::shares::MAX_CONNECTIONS_OF_ADDRESS {
-            let mut stream = TcpStream::connect(entry.plain).await.unwrap();
-            write(&mut stream, "GET / HTTP/1.1\r\nHost: unknown.test\r\n\r\n").await;
-            assert!(stream.read(&mut [0; 512]).await.unwrap() > 0);
-            held.push(stream);
-        } else {
-            held.push(super::http2::after_a_request(&entry).await);
-        }
-        if number % 500 == 499 {
-            let mut new = Client::http1(from_other_address(entry.plain).await).await;
-            for client in [&mut new, &mut early] {
-                assert_eq!(client.send(get("http://b.test/")).await.0, StatusCode::OK);
-            }
-        }
-    }
-    assert_eq!(rest(&mut held[0]).await, "", "the oldest connection has made room");
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    let peak = peak.unwrap() >> 10;
-    println!("peak of the memory: {peak} MiB");
-    assert!(peak < 200, "{peak} MiB");
-}
-
 #[tokio::test]
 async fn wrong_passwords_of_one_address_do_not_fill_the_queue() {
     let (task, mut entry) = (TestTask::start("one", Behaviour::Echo).await, Entry::start().await);
@@ -312,5 +271,50 @@ async fn wrong_passwords_of_one_address_do_not_fill_the_queue() {
     let responses: Vec<_> = (0..100).map(|_| sender.send_request(wrong(), true).unwrap().0).collect();
     for response in responses {
         assert_eq!(response.await.unwrap().status(), StatusCode::UNAUTHORIZED, "status 503 would mean that the queue is full");
+    }
+}
+
+mod long {
+    use super::*;
+
+    /// The process also contains the clients and the task, so the entry needs less than is measured.
+    #[tokio::test]
+    async fn address_with_10000_connections_and_stalled_transfers_harms_no_other() {
+        raise_file_limit();
+        let (task, mut entry) = (downloads(false).await, Entry::start().await);
+        entry.certificate(1, "a.test");
+        entry.route("a.test", "/", &[&task]);
+        entry.route("b.test", "/", &[&task]);
+        let mut early = Client::http1(from_other_address(entry.plain).await).await;
+        let (mut held, mut stalled) = (Vec::new(), Vec::new());
+        for _ in 0..100 {
+            let mut stream = entry.tls("a.test", Version::HTTP_11).await.unwrap();
+            stream.write_all(b"GET /large HTTP/1.1\r\nHost: a.test\r\n\r\n").await.unwrap();
+            stream.read_u8().await.unwrap();
+            stalled.push(stream);
+        }
+        for number in 0..10_000 {
+            // The entry keeps the latest connections, so these are of the kind that needs the most memory.
+            if number < 10_000 - crate::shares::MAX_CONNECTIONS_OF_ADDRESS {
+                let mut stream = TcpStream::connect(entry.plain).await.unwrap();
+                write(&mut stream, "GET / HTTP/1.1\r\nHost: unknown.test\r\n\r\n").await;
+                assert!(stream.read(&mut [0; 512]).await.unwrap() > 0);
+                held.push(stream);
+            } else {
+                held.push(super::http2::after_a_request(&entry).await);
+            }
+            if number % 500 == 499 {
+                let mut new = Client::http1(from_other_address(entry.plain).await).await;
+                for client in [&mut new, &mut early] {
+                    assert_eq!(client.send(get("http://b.test/")).await.0, StatusCode::OK);
+                }
+            }
+        }
+        assert_eq!(rest(&mut held[0]).await, "", "the oldest connection has made room");
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+        let peak = peak.unwrap() >> 10;
+        println!("peak of the memory: {peak} MiB");
+        assert!(peak < 200, "{peak} MiB");
     }
 }

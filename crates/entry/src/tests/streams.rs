@@ -116,18 +116,22 @@ impl Body for Upload {
     }
 }
 
-/// Scenario H7.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_upload_is_not_collected() {
-    let task = TestTask::start("one", Behaviour::Count).await;
-    let mut entry = Entry::start().await;
-    entry.route("a.test", "/", &[&task]);
-    let stream = TcpStream::connect(entry.plain).await.unwrap();
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
-    tokio::spawn(connection);
-    let upload = Upload { left: Upload::TOTAL, sent: 0, received: task.received() };
-    let sent = Request::put("/").header(HOST, "a.test").body(upload).unwrap();
-    let response = sender.send_request(sent).await.unwrap();
-    assert_eq!(response.status(), StatusCode::OK);
-    assert_eq!(task.received().load(Ordering::Relaxed), Upload::TOTAL);
+mod long {
+    use super::*;
+
+    /// Scenario H7.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn large_upload_is_not_collected() {
+        let task = TestTask::start("one", Behaviour::Count).await;
+        let mut entry = Entry::start().await;
+        entry.route("a.test", "/", &[&task]);
+        let stream = TcpStream::connect(entry.plain).await.unwrap();
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
+        tokio::spawn(connection);
+        let upload = Upload { left: Upload::TOTAL, sent: 0, received: task.received() };
+        let sent = Request::put("/").header(HOST, "a.test").body(upload).unwrap();
+        let response = sender.send_request(sent).await.unwrap();
+        assert_eq!(response.status(), StatusCode::OK);
+        assert_eq!(task.received().load(Ordering::Relaxed), Upload::TOTAL);
+    }
 }

@@ -152,28 +152,32 @@ fn settled(bed: &Testbed, name: &str, port: u16, page: &str) {
     });
 }
 
-#[test]
-fn tutorial_works_with_each_client() {
-    if let Some(why) = missing() {
-        return skip(why);
-    }
-    let Some(nginx) = images::nginx("the base image") else { return skip("needs nginx") };
-    let bed = Testbed::bare_with(1, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
-    let clients = Stock::all(&bed);
-    let Some(newest) = clients.first() else { return skip("needs the clients that `cargo xtask test` unpacks") };
-    bed.load(images::archive(&nginx, "nginx:latest"));
-    let address: SocketAddrV4 = format!("{}:5000", bed.playground.place.machine()).parse().expect("an address");
-    let Some(registry) = Registry::start(&bed.playground.place.data.join("registry"), address) else {
-        return skip("needs docker-registry");
-    };
-    bed.form(1);
-    let mut all = vec![By::Classic(newest), By::Skep(&bed)];
-    all.extend(clients.iter().flat_map(|stock| [By::Buildx(stock), By::Bake(stock), By::Compose(stock)]));
-    match std::env::var_os("SKEP_CLIENTS").map(PathBuf::from).filter(|packages| packages.exists()) {
-        Some(packages) => all.extend(["node", "python3"].map(|program| By::Script(&bed, program, packages.clone()))),
-        None => skip("the SDKs need the clients that `cargo xtask test` installs"),
-    }
-    for (by, port) in all.iter().zip(FIRST_PORT..) {
-        by.follow(&bed, &registry, port);
+mod long {
+    use super::*;
+
+    #[test]
+    fn tutorial_works_with_each_client() {
+        if let Some(why) = missing() {
+            return skip(why);
+        }
+        let Some(nginx) = images::nginx("the base image") else { return skip("needs nginx") };
+        let bed = Testbed::bare_with(1, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
+        let clients = Stock::all(&bed);
+        let Some(newest) = clients.first() else { return skip("needs the clients that `cargo xtask test` unpacks") };
+        bed.load(images::archive(&nginx, "nginx:latest"));
+        let address: SocketAddrV4 = format!("{}:5000", bed.playground.place.machine()).parse().expect("an address");
+        let Some(registry) = Registry::start(&bed.playground.place.data.join("registry"), address) else {
+            return skip("needs docker-registry");
+        };
+        bed.form(1);
+        let mut all = vec![By::Classic(newest), By::Skep(&bed)];
+        all.extend(clients.iter().flat_map(|stock| [By::Buildx(stock), By::Bake(stock), By::Compose(stock)]));
+        match std::env::var_os("SKEP_CLIENTS").map(PathBuf::from).filter(|packages| packages.exists()) {
+            Some(packages) => all.extend(["node", "python3"].map(|program| By::Script(&bed, program, packages.clone()))),
+            None => skip("the SDKs need the clients that `cargo xtask test` installs"),
+        }
+        for (by, port) in all.iter().zip(FIRST_PORT..) {
+            by.follow(&bed, &registry, port);
+        }
     }
 }

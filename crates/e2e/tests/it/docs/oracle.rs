@@ -110,42 +110,46 @@ fn open_ports(bed: &mut Testbed, hosts: &str) -> String {
     must(bed, LAPTOP, &format!("for port in {PORTS}; do for host in {hosts}; do {request}; done; done | sort -u"))
 }
 
-#[test]
-fn applications_see_the_same_as_under_compose_and_keep_their_data_through_drains() {
-    if let Some(why) = skep_e2e::missing() {
-        return skip(why);
-    }
-    let bed = &mut Testbed::new("docs/compose.md", 5);
-    if start(bed).is_none() {
-        return skip("needs busybox, and the clients that `cargo xtask test` unpacks");
-    }
-    must(bed, SINGLE, "each docker compose up --detach --build");
-    must(bed, LAPTOP, "each skep up");
-    let containers = Container::all(bed);
-    assert_eq!(containers.len(), 31);
-    let mut names: BTreeMap<&str, String> = BTreeMap::new();
-    for container in &containers {
-        *names.entry(&container.project).or_default() += &format!(" {}", container.service);
-    }
-    let look = |container: &Container| format!("look{}", names[container.project.as_str()]);
-    containers.iter().for_each(|container| container.compare(bed, "mark written", |_| true));
-    containers.iter().for_each(|container| container.compare(bed, &look(container), |_| true));
-    let ports = open_ports(bed, "14");
-    assert!(ports.contains("2283 server\n3000\n"), "{ports}");
-    assert_eq!(open_ports(bed, "11 12 13"), ports);
-    // Without changes, the exit code is 0.
-    must(bed, LAPTOP, "each skep up --dry-run");
+mod long {
+    use super::*;
 
-    assert!(must(bed, LAPTOP, "skep swarm status").contains("/var/lib/media"));
-    for host in SWARM {
-        must(bed, LAPTOP, &format!("skep node update --availability drain --volumes move {host}"));
-        wait("the drain", || {
-            let left = must(bed, host, "skep ps --format '{{.Names}}'");
-            that(left.is_empty(), left)
-        });
-        must(bed, LAPTOP, &format!("skep node update --availability active {host}"));
+    #[test]
+    fn applications_see_the_same_as_under_compose_and_keep_their_data_through_drains() {
+        if let Some(why) = skep_e2e::missing() {
+            return skip(why);
+        }
+        let bed = &mut Testbed::new("docs/compose.md", 5);
+        if start(bed).is_none() {
+            return skip("needs busybox, and the clients that `cargo xtask test` unpacks");
+        }
+        must(bed, SINGLE, "each docker compose up --detach --build");
         must(bed, LAPTOP, "each skep up");
+        let containers = Container::all(bed);
+        assert_eq!(containers.len(), 31);
+        let mut names: BTreeMap<&str, String> = BTreeMap::new();
+        for container in &containers {
+            *names.entry(&container.project).or_default() += &format!(" {}", container.service);
+        }
+        let look = |container: &Container| format!("look{}", names[container.project.as_str()]);
+        containers.iter().for_each(|container| container.compare(bed, "mark written", |_| true));
+        containers.iter().for_each(|container| container.compare(bed, &look(container), |_| true));
+        let ports = open_ports(bed, "14");
+        assert!(ports.contains("2283 server\n3000\n"), "{ports}");
+        assert_eq!(open_ports(bed, "11 12 13"), ports);
+        // Without changes, the exit code is 0.
+        must(bed, LAPTOP, "each skep up --dry-run");
+
+        assert!(must(bed, LAPTOP, "skep swarm status").contains("/var/lib/media"));
+        for host in SWARM {
+            must(bed, LAPTOP, &format!("skep node update --availability drain --volumes move {host}"));
+            wait("the drain", || {
+                let left = must(bed, host, "skep ps --format '{{.Names}}'");
+                that(left.is_empty(), left)
+            });
+            must(bed, LAPTOP, &format!("skep node update --availability active {host}"));
+            must(bed, LAPTOP, "each skep up");
+        }
+        // The order of starts holds only for deploys.
+        containers.iter().for_each(|container| container.compare(bed, &look(container), |line| !line.starts_with("at start")));
     }
-    // The order of starts holds only for deploys.
-    containers.iter().for_each(|container| container.compare(bed, &look(container), |line| !line.starts_with("at start")));
 }

@@ -86,7 +86,7 @@ impl Testbed {
     pub(crate) fn new(page: &'static str, hosts: u8) -> Self {
         // `cargo test` runs several tests in one process.
         let name = format!("skep-docs-{}-{}", std::process::id(), WORLDS.fetch_add(1, Ordering::Relaxed));
-        let dir = Path::new("/var/tmp").join(&name);
+        let dir = skep_e2e::data_dir().join(&name);
         std::fs::create_dir_all(dir.join("bin")).expect("a directory");
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository");
         for (program, text) in STAND_INS {

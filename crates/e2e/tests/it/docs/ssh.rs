@@ -46,10 +46,7 @@ fn server() -> Option<PathBuf> {
     if Path::new("/usr/sbin/sshd").exists() {
         return Some(PathBuf::new());
     }
-    let given = std::env::var_os("SKEP_SSHD").map(PathBuf::from);
-    let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/sshd");
-    let found = [given, Some(own)].into_iter().flatten().find(|dir| dir.join("usr/sbin/sshd").exists())?;
-    found.canonicalize().ok()
+    std::env::var_os("SKEP_SSHD").map(PathBuf::from).filter(|dir| dir.join("usr/sbin/sshd").exists())
 }
 
 /// Lets `operator` log in to the other hosts as root. Returns `None` if this machine has no SSH server.

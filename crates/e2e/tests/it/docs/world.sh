@@ -12,8 +12,6 @@ enter() {
     echo $$ > "$at/$cgroup/cgroup.procs"
 }
 if [ $# = 2 ]; then
-    # Disks that other tests remove would stay in use as long as these hosts exist.
-    grep -o ' /var/tmp/skep-t[^ ]*' /proc/self/mounts | sort -r | while read -r at; do umount -l "$at"; done || true
     cgroup=$name
     each_cgroup enter
     exec unshare --cgroup bash "$0" "$name" "$hosts" inside

@@ -153,7 +153,7 @@ fn page_names_a_daemon_that_lacks_it() {
 fn team_link_works_once_and_its_session_on_every_manager() {
     needs!();
     let bed = Testbed::bare(3, &["--ui=:8443".to_owned()]);
-    bed.form(3);
+    bed.form_with_defaults(3);
     let server = |host: &str| format!("https://{}:8443", bed.address(host));
     let link = bed.skep("manager", &["ui", "link", "--quiet"]).ok();
     let (host, key) = parts(&link);

@@ -24,19 +24,8 @@ pub(crate) fn node() -> Option<Command> {
     Some(command)
 }
 
-/// Runs `node` in a network of its own: the browser ends its requests whenever another test creates an interface. Only root does either.
-fn isolated(node: Command) -> Command {
-    if !rustix::process::geteuid().is_root() {
-        return node;
-    }
-    let mut command = Command::new("unshare");
-    command.args(["--net", "sh", "-c", r#"ip link set lo up && exec "$0" "$@""#]).arg(node.get_program());
-    command.current_dir(node.get_current_dir().expect("the page's folder"));
-    command
-}
-
 fn run(file: &str) {
-    let Some(mut node) = node().map(isolated) else { return };
+    let Some(mut node) = node() else { return };
     let output = Run::of(node.arg("--test").arg(format!("--test-timeout={LIMIT}")).arg(format!("test/{file}.test.mjs"))).ok();
     // Figures, for people to read.
     for line in output.lines().filter(|line| line.contains(" ms ")) {
@@ -65,7 +54,11 @@ fn screens_with_host_names_volumes_and_jobs() {
     run("features");
 }
 
-#[test]
-fn page_is_fast_with_ten_thousand_tasks() {
-    run("speed");
+mod long {
+    use super::*;
+
+    #[test]
+    fn page_is_fast_with_ten_thousand_tasks() {
+        run("speed");
+    }
 }

@@ -18,7 +18,7 @@ const TALK: &str = "while true; do echo here on $NODE; sleep 0.2; done";
 
 /// A manager and two workers, with a service that has one task on a worker.
 fn talking() -> Testbed {
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     let image = busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(archive(&image, "busybox:1"));
     let options = "service create -d --name talk --constraint node.role==worker --stop-grace-period 0s --env";

@@ -61,7 +61,7 @@ fn logs_shell_and_scaling_work_in_a_browser() {
     needs!();
     let Some(mut node) = node() else { return };
     let bed = Testbed::bare(3, &["--ui=:8443".to_owned()]);
-    bed.form(1);
+    bed.form_with_defaults(1);
     let image = busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(archive(&image, "busybox:1"));
     let options = "service create -d --name talk --replicas 2 --constraint node.role==worker --stop-grace-period 0s --env";

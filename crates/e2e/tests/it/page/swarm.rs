@@ -66,7 +66,7 @@ impl Drop for Page {
 #[test]
 fn host_that_loses_power_is_shown_as_down_and_its_tasks_elsewhere() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     bed.load_demo("web:1", "1");
     let _ = bed.d("manager", "service create -d --name web --replicas 6 web:1").ok();
     let _ = bed.await_running("manager", "web", 6);

@@ -33,7 +33,7 @@ fn follower(bed: &Testbed) -> &'static str {
 #[test]
 fn follower_streams_changes_and_restarts_after_a_snapshot() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     let host = follower(&bed);
     // A follower answers from its own tables, which can be behind.
     let before = wait("three nodes", || {
@@ -89,7 +89,7 @@ fn follower_streams_changes_and_restarts_after_a_snapshot() {
 #[test]
 fn data_stays_readable_without_a_quorum() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     let _ = bed.d("manager", "service create -d --name web --replicas 0 none:1").ok();
     let host = follower(&bed);
     // The other two managers can commit the service without this one.

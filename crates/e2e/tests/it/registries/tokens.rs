@@ -41,8 +41,7 @@ impl Tokens {
             rcgen::CertificateParams::new(vec![NAME.to_owned()]).expect("parameters").self_signed(&key).expect("signed");
         let certificate = dir.join("tokens.pem");
         std::fs::write(&certificate, signed.pem()).expect("written");
-        let random = SystemRandom::new();
-        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &key.serialize_der(), &random).expect("a key");
+        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &key.serialize_der()).expect("a key");
         let signer = Signer { key, certificate: signed.der().to_vec() };
         let listener = TcpListener::bind(address).expect("a free port");
         let seen = Arc::new(Mutex::new(Vec::new()));

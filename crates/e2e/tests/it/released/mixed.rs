@@ -96,7 +96,7 @@ fn replace_all(bed: &Testbed, program: &Path) {
 /// Starts three managers of a release, with a web service.
 fn start(program: &Path) -> Testbed {
     let bed = Testbed::bare_of(program.to_owned(), 3, |_| Vec::new());
-    bed.form(3);
+    bed.form_with_defaults(3);
     bed.load(images::checked("ws:1", "1"));
     let _ = bed.d("manager", &format!("service create -d --quiet --name web --replicas 3 -p {PORT}:8000 ws:1")).ok();
     let _ = bed.d("manager", "service create -d --quiet --name register --replicas 0 ws:1").ok();
@@ -170,7 +170,7 @@ fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
     let Some(image) = busybox() else { return skip("needs the static busybox") };
     let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
     let bed = Testbed::bare_of(old.clone(), 3, |_| Vec::new());
-    bed.form(3);
+    bed.form_with_defaults(3);
     bed.load(archive(&image, "busybox:latest"));
     let (mut plain, mut copied) = (Database::create(&bed, PLAIN), Database::create(&bed, COPIED));
     let install = |program: &Path, mut databases: [&mut Database<'_>; 2]| {

@@ -86,7 +86,7 @@ fn each_problem_causes_one_alert_and_one_when_it_is_over() {
     let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=96m", "tmpfs"]).arg(&disk).status();
     assert!(mounted.is_ok_and(|status| status.success()), "cannot mount a disk");
     bed.start_daemon("worker2");
-    bed.form(3);
+    bed.form_with_defaults(3);
     bed.load(images::archive(&busybox, "busybox:latest"));
 
     let inbox = Inbox::open(bed.playground.place.machine());

@@ -10,7 +10,7 @@ use crate::swarm::needs;
 const ADDRESSES: &str = "{{range $name, $net := .NetworkSettings.Networks}}{{$name}}={{$net.IPAddress}},{{end}}";
 
 fn bed(hosts: u8) -> Testbed {
-    let bed = Testbed::swarm(hosts, 1);
+    let bed = Testbed::swarm_with_defaults(hosts, 1);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:1.28"));
     bed

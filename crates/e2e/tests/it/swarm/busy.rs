@@ -29,44 +29,48 @@ fn change_networks(bed: &Testbed, host: &str, number: usize, is_done: &AtomicBoo
     }
 }
 
-#[test]
-fn busy_hosts_stay_in_the_swarm() {
-    needs!();
-    let (bed, existing) = hosts();
-    let before = deaths(&bed);
-    let is_done = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let _busy = BusyLoops::start(LOOPS);
-        let (bed, is_done) = (&bed, &is_done);
-        for number in 0..CLIENTS {
-            scope.spawn(move || change_networks(bed, "worker1", number, is_done));
-        }
-        let mut client = deploy(bed, SERVICES);
-        wait("all tasks to run", || {
-            // The agents describe their hosts again, which must not delay their heartbeats.
-            bed.playground.hosts.iter().for_each(|host| bed.hang_up(&host.name));
-            let running = running(bed);
-            if deaths(bed) > before {
-                is_done.store(true, Ordering::Relaxed);
-                panic!("a living host was declared down");
-            }
-            that(running == SERVICES, format!("{running} of {SERVICES} run"))
-        });
-        is_done.store(true, Ordering::Relaxed);
-        let _ = client.wait();
-    });
-    let ids = |tasks: &[skep_e2e::testbed::Live]| tasks.iter().map(|task| task.id.clone()).collect::<Vec<_>>();
-    assert_eq!(ids(&bed.running("manager", "existing")), ids(&existing), "the existing tasks keep running");
-}
+mod long {
+    use super::*;
 
-#[test]
-fn paused_daemon_is_down_only_after_three_seconds() {
-    needs!();
-    let bed = Testbed::swarm(3, 1);
-    let worker = bed.node_id("worker1");
-    assert_eq!(pause_for(&bed, "worker1", Duration::from_secs(2)), 0, "a short pause has no consequences");
-    bed.pause_daemon("worker1", true);
-    bed.await_node("manager", &worker, "Down Active");
-    bed.pause_daemon("worker1", false);
-    bed.await_node("manager", &worker, "Ready Active");
+    #[test]
+    fn busy_hosts_stay_in_the_swarm() {
+        needs!();
+        let (bed, existing) = hosts();
+        let before = deaths(&bed);
+        let is_done = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let _busy = BusyLoops::start(LOOPS);
+            let (bed, is_done) = (&bed, &is_done);
+            for number in 0..CLIENTS {
+                scope.spawn(move || change_networks(bed, "worker1", number, is_done));
+            }
+            let mut client = deploy(bed, SERVICES);
+            wait("all tasks to run", || {
+                // The agents describe their hosts again, which must not delay their heartbeats.
+                bed.playground.hosts.iter().for_each(|host| bed.hang_up(&host.name));
+                let running = running(bed);
+                if deaths(bed) > before {
+                    is_done.store(true, Ordering::Relaxed);
+                    panic!("a living host was declared down");
+                }
+                that(running == SERVICES, format!("{running} of {SERVICES} run"))
+            });
+            is_done.store(true, Ordering::Relaxed);
+            let _ = client.wait();
+        });
+        let ids = |tasks: &[skep_e2e::testbed::Live]| tasks.iter().map(|task| task.id.clone()).collect::<Vec<_>>();
+        assert_eq!(ids(&bed.running("manager", "existing")), ids(&existing), "the existing tasks keep running");
+    }
+
+    #[test]
+    fn paused_daemon_is_down_only_after_three_seconds() {
+        needs!();
+        let bed = Testbed::swarm_with_defaults(3, 1);
+        let worker = bed.node_id("worker1");
+        assert_eq!(pause_for(&bed, "worker1", Duration::from_secs(2)), 0, "a short pause has no consequences");
+        bed.pause_daemon("worker1", true);
+        bed.await_node("manager", &worker, "Down Active");
+        bed.pause_daemon("worker1", false);
+        bed.await_node("manager", &worker, "Ready Active");
+    }
 }

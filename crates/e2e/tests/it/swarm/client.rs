@@ -55,7 +55,7 @@ fn skep_runs_a_swarm_and_a_service() {
     assert_eq!(s(&bed, "worker1", &join).ok(), "This node joined a swarm as a worker.");
     wait("both nodes to be ready", || {
         let ls = m("node ls --format {{.Status}}").out;
-        that(ls == "Ready\nReady", ls.clone())
+        that(ls == "Ready\nReady\n", ls.clone())
     });
     let ls = m("node ls").ok();
     assert!(ls.lines().next().unwrap().contains("MANAGER STATUS   ENGINE VERSION   TASKS"), "{ls}");

@@ -59,7 +59,7 @@ fn firewall_flush(client: Client) {
     if !nft_is_here() {
         return skep_testkit::skip("needs nft");
     }
-    let bed = Testbed::swarm(2, 1).by(client);
+    let bed = Testbed::swarm_with_defaults(2, 1).by(client);
     bed.load_demo("whoami:1.0", "1.0");
     let m = |args: &str| bed.d("manager", args);
     let _ = m("service create -d --name web --replicas 2 -p 8080:8000 whoami:1.0").ok();
@@ -167,7 +167,7 @@ pub(crate) fn frame(vni: u32, to: Ipv4Addr, port: u16, text: &[u8]) -> Vec<u8> {
 #[test]
 fn foreign_vxlan_frames_and_internal_dns_queries_are_dropped() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:1.28"));
     let m = |args: &str| bed.d("manager", args);

@@ -161,7 +161,7 @@ fn network_doctor_reports_firewall_link_and_mtu_faults() {
     if Command::new("nft").arg("--version").output().is_err() {
         return skep_testkit::skip("needs nft");
     }
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     content(&bed);
     let healthy = doctor(&bed, "manager", &[]).out;
     for words in [

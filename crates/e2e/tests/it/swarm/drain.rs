@@ -29,7 +29,7 @@ fn rolling_updates_lose_no_request_with_skep() {
 }
 
 fn rolling_updates_under_load(client: Client) {
-    let bed = Testbed::swarm(3, 1).by(client);
+    let bed = Testbed::swarm_with_defaults(3, 1).by(client);
     for version in ["1.0", "2.0"] {
         bed.load(images::checked(&format!("ws:{version}"), version));
     }
@@ -71,7 +71,7 @@ fn rolling_updates_under_load(client: Client) {
 #[test]
 fn killed_daemons_lose_no_request() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     allow_slow_restarts(&bed);
     bed.load(images::checked("ws:1.0", "1.0"));
     let hosts = ["manager", "worker1", "worker2"];
@@ -102,7 +102,7 @@ fn killed_daemons_lose_no_request() {
 #[test]
 fn rebooting_host_loses_no_request() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load(images::checked("ws:1.0", "1.0"));
     let worker2 = bed.node_id("worker2");
     let _ = bed.d("manager", "service create -d --name ws --mode global -p 80:8000 ws:1.0").ok();
@@ -141,7 +141,7 @@ fn rebooting_host_loses_no_request() {
 #[test]
 fn lost_host_is_removed_from_all_load_balancers() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load(images::checked("ws:1.0", "1.0"));
     let _ = bed.d("manager", "service create -d --name ws --replicas 6 -p 80:8000 ws:1.0").ok();
     bed.await_running("manager", "ws", 6);

@@ -13,7 +13,7 @@ use crate::swarm::needs;
 #[test]
 fn swarm_scoped_macvlan_connects_services_to_host_network() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     allow_slow_restarts(&bed);
     let busybox = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&busybox, "busybox:1.28"));

@@ -85,7 +85,7 @@ fn encrypted_overlay_hides_traffic_and_rejects_forged_frames() {
     if Command::new("tcpdump").arg("--version").output().is_err() {
         return skep_testkit::skip("needs tcpdump");
     }
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:1.28"));
     let m = |args: &str| bed.d("manager", args);
@@ -181,7 +181,7 @@ fn encrypted_ingress_hides_requests_between_nodes() {
     if Command::new("tcpdump").arg("--version").output().is_err() {
         return skep_testkit::skip("needs tcpdump");
     }
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     bed.load_demo("ws:1.0", "1.0");
     let m = |args: &str| bed.d("manager", args);
     let serve = || {

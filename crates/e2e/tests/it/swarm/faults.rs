@@ -23,7 +23,7 @@ pub(crate) fn allow_slow_restarts(bed: &Testbed) {
 #[test]
 fn killed_leader_loses_no_created_service() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     let leader = wait("a leader", || bed.leader("worker1"));
     let next = AtomicUsize::new(0);
     let acknowledged: Mutex<BTreeMap<String, String>> = Mutex::default();
@@ -80,7 +80,7 @@ fn killed_leader_loses_no_created_service() {
 #[test]
 fn killed_daemons_resume_their_tasks() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     allow_slow_restarts(&bed);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.d("manager", "service create -d --name ws --replicas 6 -p 80:8000 ws:1.0").ok();
@@ -132,7 +132,7 @@ fn await_agreement(bed: &Testbed, teller: &str, n: usize) {
 #[test]
 fn partitioned_host_is_replaced_and_rejoins() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.d("manager", "service create -d --name ws --replicas 6 -p 80:8000 ws:1.0").ok();
     bed.await_running("manager", "ws", 6);
@@ -173,54 +173,12 @@ fn partitioned_host_is_replaced_and_rejoins() {
     }
 }
 
-/// Prints the time until all tasks of a host that lost power run elsewhere: `cargo test -- --ignored losses`.
-#[test]
-#[ignore = "a measurement of several minutes"]
-fn power_loss_recovery_measured() {
-    needs!();
-    let bed = Testbed::swarm(3, 3);
-    bed.load_demo("ws:1.0", "1.0");
-    let rounds: usize = std::env::var("SKEP_ROUNDS").ok().and_then(|r| r.parse().ok()).unwrap_or(20);
-    for kind in ["follower", "leader"] {
-        let mut times = Vec::new();
-        for round in 0..rounds {
-            let leader = wait("a leader", || bed.leader("worker1"));
-            let _ = bed.d(&leader, "service create -d --name ws --replicas 6 ws:1.0").ok();
-            bed.await_running(&leader, "ws", 6);
-            let other = *ALL.iter().find(|h| **h != leader).unwrap_or(&"worker1");
-            let victim = if kind == "leader" { leader.as_str() } else { other };
-            let teller = *ALL.iter().find(|h| **h != victim).unwrap_or(&"manager");
-            let id = bed.node_id(victim);
-            let start = Instant::now();
-            bed.power_off(victim);
-            wait("tasks elsewhere", || {
-                let now = bed.running(teller, "ws");
-                that(now.len() == 6 && now.iter().all(|l| l.node != id), format!("{now:?}"))
-            });
-            let took = start.elapsed();
-            println!("{kind} {round}: {:.2} s", took.as_secs_f64());
-            times.push(took);
-            let _ = bed.d(teller, "service rm ws").ok();
-            bed.power_on(victim);
-            for host in ALL {
-                wait("all back", || {
-                    let shown = bed.node(teller, &bed.node_id(host));
-                    that(shown.starts_with("Ready Active ") && !shown.ends_with("Unreachable"), shown)
-                });
-            }
-        }
-        times.sort();
-        let at = |share: f64| times[((times.len() as f64 * share).ceil() as usize).clamp(1, times.len()) - 1].as_secs_f64();
-        println!("{kind}: median {:.2} s, p95 {:.2} s, worst {:.2} s of {}", at(0.5), at(0.95), at(1.0), times.len());
-    }
-}
-
 /// Prints how long a write through another manager takes that starts when the leader's host loses power. `SKEP_ROUNDS` sets
 /// the number of measurements.
 #[test]
 fn write_through_other_manager_survives_power_loss_of_leader() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     let rounds: usize = std::env::var("SKEP_ROUNDS").ok().and_then(|r| r.parse().ok()).unwrap_or(3);
     let mut times = Vec::new();
     for round in 0..rounds {
@@ -255,7 +213,7 @@ fn write_through_other_manager_survives_power_loss_of_leader() {
 #[test]
 fn service_create_does_not_wait_for_unreachable_registry() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     let image = format!("{}:5000/web:1", bed.address("worker1"));
     bed.cut_pair("manager", "worker1");
     let create = format!("service create -d --replicas 0 {image}");
@@ -268,7 +226,7 @@ fn busy_disk_does_not_mark_node_down() {
     needs!();
     let bed = Testbed::bare(2, &[]);
     let disks = Disks::insert_everywhere(&bed).unwrap_or_else(|e| panic!("{e}"));
-    bed.form(1);
+    bed.form_with_defaults(1);
     bed.load_demo("ws:1.0", "1.0");
     // Each host writes its tasks' states to its disk, and the managers write what is reported to them.
     for (host, writes) in [("worker1", 30), ("manager", 120)] {
@@ -279,5 +237,50 @@ fn busy_disk_does_not_mark_node_down() {
         disks.slow(host, None).unwrap_or_else(|e| panic!("{e}"));
         let log = bed.log("manager");
         assert!(!log.contains("node is down"), "while the disk of {host} was busy:\n{log}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    /// Prints the time until all tasks of a host that lost power run elsewhere: `cargo xtask test --long --no-capture power_loss_rec`.
+    #[test]
+    fn power_loss_recovery_measured() {
+        needs!();
+        let bed = Testbed::swarm_with_defaults(3, 3);
+        bed.load_demo("ws:1.0", "1.0");
+        let rounds: usize = std::env::var("SKEP_ROUNDS").ok().and_then(|r| r.parse().ok()).unwrap_or(20);
+        for kind in ["follower", "leader"] {
+            let mut times = Vec::new();
+            for round in 0..rounds {
+                let leader = wait("a leader", || bed.leader("worker1"));
+                let _ = bed.d(&leader, "service create -d --name ws --replicas 6 ws:1.0").ok();
+                bed.await_running(&leader, "ws", 6);
+                let other = *ALL.iter().find(|h| **h != leader).unwrap_or(&"worker1");
+                let victim = if kind == "leader" { leader.as_str() } else { other };
+                let teller = *ALL.iter().find(|h| **h != victim).unwrap_or(&"manager");
+                let id = bed.node_id(victim);
+                let start = Instant::now();
+                bed.power_off(victim);
+                wait("tasks elsewhere", || {
+                    let now = bed.running(teller, "ws");
+                    that(now.len() == 6 && now.iter().all(|l| l.node != id), format!("{now:?}"))
+                });
+                let took = start.elapsed();
+                println!("{kind} {round}: {:.2} s", took.as_secs_f64());
+                times.push(took);
+                let _ = bed.d(teller, "service rm ws").ok();
+                bed.power_on(victim);
+                for host in ALL {
+                    wait("all back", || {
+                        let shown = bed.node(teller, &bed.node_id(host));
+                        that(shown.starts_with("Ready Active ") && !shown.ends_with("Unreachable"), shown)
+                    });
+                }
+            }
+            times.sort();
+            let at = |share: f64| times[((times.len() as f64 * share).ceil() as usize).clamp(1, times.len()) - 1].as_secs_f64();
+            println!("{kind}: median {:.2} s, p95 {:.2} s, worst {:.2} s of {}", at(0.5), at(0.95), at(1.0), times.len());
+        }
     }
 }

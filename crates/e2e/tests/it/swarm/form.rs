@@ -101,7 +101,7 @@ fn comes_and_goes(bed: &Testbed, client: Client) {
 #[test]
 fn promote_demote_and_leader_change() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("ws:1.0", "1.0");
     let ids = ["manager", "worker1", "worker2"].map(|h| bed.node_id(h));
     for (id, client) in ids[1..].iter().zip(Client::BOTH) {
@@ -163,7 +163,7 @@ fn promote_demote_and_leader_change() {
 #[test]
 fn two_managers_lose_quorum_with_one() {
     needs!();
-    let bed = Testbed::swarm(2, 2);
+    let bed = Testbed::swarm_with_defaults(2, 2);
     bed.load_demo("ws:1.0", "1.0");
     let _ =
         bed.docker("manager", &["service", "create", "-d", "--name", "ws", "--replicas", "2", "-p", "80:8000", "ws:1.0"]).ok();

@@ -10,7 +10,7 @@ use crate::swarm::needs;
 #[test]
 fn ended_task_leaves_load_balancers_without_managers() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("web:1.0", "1.0");
     let m = |args: &str| bed.d("manager", args);
     let _ = m("network create -d overlay --attachable back").ok();
@@ -62,7 +62,7 @@ fn ended_task_leaves_load_balancers_without_managers() {
 #[test]
 fn unhealthy_task_leaves_load_balancers_without_managers() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     // The server keeps running regardless of its health check, and for ten seconds after SIGTERM.
     let page = "mkdir -p /tmp/w; echo page > /tmp/w/index.html; trap 'sleep 10; exit 0' TERM; httpd -f -p 8000 -h /tmp/w & while :; do sleep 1; done";
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));

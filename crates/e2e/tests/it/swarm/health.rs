@@ -82,7 +82,7 @@ fn health_check_state_is_shown_for_containers() {
 #[test]
 fn service_routes_requests_to_healthy_tasks_only() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     allow_slow_restarts(&bed);
     bed.load(busybox());
     let m = |args: &[&str]| bed.docker("manager", args);

@@ -61,7 +61,7 @@ fn check_rules(bed: &Testbed, machine: &str) {
 #[test]
 fn one_order_gives_https_on_all_hosts() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     // DNS leads to a host that is not the leader.
     let Some(authority) = Authority::start(&bed, &bed.address("worker2")) else { return skip("needs pebble") };
     bed.load_demo("web:1", "1.0");
@@ -98,7 +98,7 @@ fn one_order_gives_https_on_all_hosts() {
 #[test]
 fn only_selected_nodes_accept_requests_and_keys_are_replaced_on_request() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     let Some(authority) = Authority::start(&bed, &bed.address("worker1")) else { return skip("needs pebble") };
     bed.load_demo("web:1", "1.0");
     let skep = |line: &str| bed.skep("manager", &line.split(' ').collect::<Vec<_>>());
@@ -145,7 +145,7 @@ fn only_selected_nodes_accept_requests_and_keys_are_replaced_on_request() {
 #[test]
 fn lost_account_is_replaced_by_one_with_external_binding() {
     needs!();
-    let bed = Testbed::swarm(1, 1);
+    let bed = Testbed::swarm_with_defaults(1, 1);
     let Some(mut authority) = Authority::start(&bed, &bed.address("manager")) else { return skip("needs pebble") };
     bed.load_demo("web:1", "1.0");
     let skep = |line: &str| bed.skep("manager", &line.split(' ').collect::<Vec<_>>()).ok();
@@ -178,40 +178,45 @@ fn lost_account_is_replaced_by_one_with_external_binding() {
 /// Requests of an order as Pebble logs them. At the second and the third, the authority has an order that the leader has not stored.
 const STEPS: [&str; 6] = ["/sign-me-up", "/order-plz", "/authZ/", "/chalZ/", "/finalize-order/", "/certZ/"];
 
-/// Scenario H2. `cargo xtask bench entry orders` shows the times.
-#[test]
-fn order_continues_after_the_leader_is_killed_at_each_step() {
-    needs!();
-    let bed = Testbed::swarm(4, 3);
-    let Some(authority) = Authority::start(&bed, &bed.address("worker3")) else { return skip("needs pebble") };
-    bed.load_demo("web:1", "1.0");
-    authority.choose(&bed, &[]);
-    let root = authority.fetch_root();
-    let count = |text: &str| std::fs::read_to_string(authority.file("pebble.log")).unwrap_or_default().matches(text).count();
-    for (number, step) in STEPS.into_iter().enumerate() {
-        let (name, leader) = (format!("app{number}.test"), wait("a leader", || bed.leader("manager")));
-        let (request, id) = (format!("POST {step}"), bed.node_id(&leader));
-        let pid = bed.host(&leader).daemon(&bed.playground.place).and_then(Pid::from_raw).expect("a daemon");
-        let (requests, begin) = (count(&request), Instant::now());
-        let labels = format!("--label skep.host={name} --label skep.host.port=8000 --constraint node.role==worker");
-        let mut create = bed.start_docker(&leader, &format!("service create -d --name web{number} {labels} web:1"));
-        // A step takes milliseconds. `wait` looks less often, and `kill_daemon` searches for the process first.
-        while count(&request) == requests {
-            assert!(begin.elapsed() < LONG, "the authority gets no {request}");
-            std::thread::sleep(Duration::from_millis(1));
+mod long {
+    use super::*;
+
+    /// Scenario H2. `cargo xtask bench entry orders` shows the times.
+    #[test]
+    fn order_continues_after_the_leader_is_killed_at_each_step() {
+        needs!();
+        let bed = Testbed::swarm_with_defaults(4, 3);
+        let Some(authority) = Authority::start(&bed, &bed.address("worker3")) else { return skip("needs pebble") };
+        bed.load_demo("web:1", "1.0");
+        authority.choose(&bed, &[]);
+        let root = authority.fetch_root();
+        let count =
+            |text: &str| std::fs::read_to_string(authority.file("pebble.log")).unwrap_or_default().matches(text).count();
+        for (number, step) in STEPS.into_iter().enumerate() {
+            let (name, leader) = (format!("app{number}.test"), wait("a leader", || bed.leader("manager")));
+            let (request, id) = (format!("POST {step}"), bed.node_id(&leader));
+            let pid = bed.host(&leader).daemon(&bed.playground.place).and_then(Pid::from_raw).expect("a daemon");
+            let (requests, begin) = (count(&request), Instant::now());
+            let labels = format!("--label skep.host={name} --label skep.host.port=8000 --constraint node.role==worker");
+            let mut create = bed.start_docker(&leader, &format!("service create -d --name web{number} {labels} web:1"));
+            // A step takes milliseconds. `wait` looks less often, and `kill_daemon` searches for the process first.
+            while count(&request) == requests {
+                assert!(begin.elapsed() < LONG, "the authority gets no {request}");
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            kill_process(pid, Signal::KILL).expect("killed");
+            let (killed, address) = (Instant::now(), format!("{name}:443:{}", bed.address("worker3")));
+            bed.kill_daemon(&leader);
+            wait("a valid response", || {
+                assert_eq!(count("set INVALID"), 0, "the authority rejects the order after {request}");
+                let page = curl(&["--fail", "--cacert", &root, "--resolve", &address, &format!("https://{name}")]);
+                that(page.code == 0, format!("{page:?}"))
+            });
+            println!("Leader killed at {request}: valid after {:.1?}", killed.elapsed());
+            assert_eq!(count("orders in the db"), number + 1, "orders after the leader was killed at {request}");
+            create.wait().expect("the client ends");
+            bed.start_daemon(&leader);
+            bed.await_node(&leader, &id, "Ready Active Reachable");
         }
-        kill_process(pid, Signal::KILL).expect("killed");
-        let (killed, address) = (Instant::now(), format!("{name}:443:{}", bed.address("worker3")));
-        bed.kill_daemon(&leader);
-        wait("a valid response", || {
-            assert_eq!(count("set INVALID"), 0, "the authority rejects the order after {request}");
-            let page = curl(&["--fail", "--cacert", &root, "--resolve", &address, &format!("https://{name}")]);
-            that(page.code == 0, format!("{page:?}"))
-        });
-        println!("Leader killed at {request}: valid after {:.1?}", killed.elapsed());
-        assert_eq!(count("orders in the db"), number + 1, "orders after the leader was killed at {request}");
-        create.wait().expect("the client ends");
-        bed.start_daemon(&leader);
-        bed.await_node(&leader, &id, "Ready Active Reachable");
     }
 }

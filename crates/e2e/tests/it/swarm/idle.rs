@@ -26,7 +26,7 @@ fn sleeps(pid: &str) -> f64 {
 #[test]
 fn idle_manager_wakes_up_rarely() {
     needs!();
-    let bed = Testbed::swarm(1, 1);
+    let bed = Testbed::swarm_with_defaults(1, 1);
     let lock = bed.host("manager").exec_root(&bed.playground.place).join("daemon.lock");
     let pid = fs::read_to_string(lock).unwrap_or_else(|e| panic!("the daemon's process ID: {e}"));
     let mut last = (Instant::now(), sleeps(&pid));

@@ -87,7 +87,7 @@ fn swarm_with_registry(hosts: u8, managers: usize, is_private: bool) -> Option<(
         let registry = format!("{}:5000", place.machine());
         vec![format!("--insecure-registry={registry}"), format!("--registry-mirror=http://{registry}")]
     });
-    bed.form(managers);
+    bed.form_with_defaults(managers);
     let place = &bed.playground.place;
     let start = if is_private { Registry::start_locked } else { Registry::start };
     let registry = start(&place.data.join("registry"), std::net::SocketAddrV4::new(place.machine(), 5000))?;
@@ -366,36 +366,6 @@ fn pull_with_fault<'a>(
     });
 }
 
-/// Scenarios I15 and I10.
-#[test]
-fn large_image_arrives_although_the_leader_or_the_first_node_is_lost() {
-    needs!();
-    let Some(busybox) = busybox() else { return skep_testkit::skip("needs the static busybox") };
-    let Some((bed, registry)) = swarm_with_registry(4, 3, false) else { return skep_testkit::skip("needs docker-registry") };
-    bed.load_on("manager", archive(&busybox, "busybox:latest"));
-    let images = ["big:1", "big:2"].map(|tag| push_large(&bed, &registry, tag));
-    // Otherwise the builder would still have the layers.
-    for kind in ["image", "builder"] {
-        let _ = bed.d("manager", &format!("{kind} prune --all --force")).ok();
-    }
-    let all = ["manager", "worker1", "worker2", "worker3"];
-
-    let leader = wait("a leader", || bed.leader("manager"));
-    let id = bed.node_id(&leader);
-    let others: Vec<&str> = all.into_iter().filter(|host| *host != leader).collect();
-    pull_with_fault(&bed, &others, &images[0], |_| {
-        bed.kill_daemon(&leader);
-        None
-    });
-    bed.start_daemon(&leader);
-    bed.await_node(&leader, &id, "Ready Active Reachable");
-
-    pull_with_fault(&bed, &all, &images[1], |first| {
-        bed.power_off(first);
-        Some(first)
-    });
-}
-
 #[test]
 fn prune_keeps_the_only_image_of_a_scheduled_job() {
     needs!();
@@ -414,4 +384,40 @@ fn prune_keeps_the_only_image_of_a_scheduled_job() {
     assert!(!m("image ls").ok().contains("unused"));
     let _ = m("service rm report").ok();
     assert!(m("image prune --all --force").ok().contains("report:1"));
+}
+
+mod long {
+    use super::*;
+
+    /// Scenarios I15 and I10.
+    #[test]
+    fn large_image_arrives_although_the_leader_or_the_first_node_is_lost() {
+        needs!();
+        let Some(busybox) = busybox() else { return skep_testkit::skip("needs the static busybox") };
+        let Some((bed, registry)) = swarm_with_registry(4, 3, false) else {
+            return skep_testkit::skip("needs docker-registry");
+        };
+        bed.load_on("manager", archive(&busybox, "busybox:latest"));
+        let images = ["big:1", "big:2"].map(|tag| push_large(&bed, &registry, tag));
+        // Otherwise the builder would still have the layers.
+        for kind in ["image", "builder"] {
+            let _ = bed.d("manager", &format!("{kind} prune --all --force")).ok();
+        }
+        let all = ["manager", "worker1", "worker2", "worker3"];
+
+        let leader = wait("a leader", || bed.leader("manager"));
+        let id = bed.node_id(&leader);
+        let others: Vec<&str> = all.into_iter().filter(|host| *host != leader).collect();
+        pull_with_fault(&bed, &others, &images[0], |_| {
+            bed.kill_daemon(&leader);
+            None
+        });
+        bed.start_daemon(&leader);
+        bed.await_node(&leader, &id, "Ready Active Reachable");
+
+        pull_with_fault(&bed, &all, &images[1], |first| {
+            bed.power_off(first);
+            Some(first)
+        });
+    }
 }

@@ -55,7 +55,7 @@ fn by_curl(bed: &Testbed, host: &str, to: &str) -> Result<String, String> {
 #[test]
 fn service_uses_ipv4_and_ipv6() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     allow_slow_restarts(&bed);
     load(&bed);
     let m = |args: &str| bed.d("manager", args);

@@ -32,7 +32,7 @@ fn now() -> Duration {
 fn scheduled_job_runs_on_time_although_the_leader_dies() {
     needs!();
     let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     bed.load(images::archive(&busybox, "busybox:latest"));
     let create = "service create -d --name tick --mode replicated-job --label";
     let create: Vec<&str> = create.split(' ').chain(["skep.schedule=every 5s", "busybox", "true"]).collect();

@@ -43,7 +43,7 @@ impl Syslog {
 #[test]
 fn log_drivers_deliver_records_and_docker_logs_reads_them() {
     needs!();
-    let bed = Testbed::swarm(1, 1);
+    let bed = Testbed::swarm_with_defaults(1, 1);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:latest"));
     let m = |args: &[&str]| bed.docker("manager", args);

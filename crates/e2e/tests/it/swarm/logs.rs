@@ -28,7 +28,7 @@ fn create(bed: &Testbed, options: &str, script: &str) {
 #[test]
 fn service_logs_include_all_nodes() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     busybox(&bed);
     let d = |args: &str| bed.d("manager", args);
     create(&bed, "--name ws --mode global", "echo first; echo second >&2; sleep 10000");
@@ -128,7 +128,7 @@ impl Follower {
 #[test]
 fn service_logs_follow_moving_tasks() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     allow_slow_restarts(&bed);
     busybox(&bed);
     let d = |args: &str| bed.d("manager", args);
@@ -183,60 +183,65 @@ fn service_logs_follow_moving_tasks() {
     }
 }
 
-#[test]
-fn service_logs_return_large_log_completely() {
-    needs!();
-    let bed = Testbed::swarm(2, 1);
-    busybox(&bed);
-    create(&bed, "--name big --restart-condition none --constraint node.role==worker", "seq -w 1 400000");
-    wait("it to end", || {
-        let ps = bed.d("manager", "service ps --no-trunc big").out;
-        that(ps.contains("Complete"), ps)
-    });
-    for client in Client::BOTH {
-        let out = client.line(&bed, "manager", "service logs --raw big").ok();
-        let mut n = 0;
-        for (i, line) in out.lines().enumerate() {
-            assert_eq!(line, format!("{:06}", i + 1));
-            n = i + 1;
-        }
-        assert_eq!(n, 400_000);
-        let tail = client.line(&bed, "manager", "service logs --raw --tail 3 big").ok();
-        assert_eq!(tail.lines().last(), Some("400000"));
-        assert_eq!(tail.lines().count(), 3);
-    }
-}
+mod long {
+    use super::*;
 
-#[test]
-fn container_logs_return_100_mb_exactly() {
-    needs!();
-    const LINES: usize = 25_000;
-    let bed = Testbed::swarm(2, 1);
-    busybox(&bed);
-    let script =
-        format!("awk 'BEGIN {{ p = sprintf(\"%3991s\", \"\"); for (i = 0; i < {LINES}; i++) printf \"%08d%s\\n\", i, p }}'");
-    create(&bed, "--name big --restart-condition none --constraint node.role==worker", &script);
-    wait("it to end", || {
-        let ps = bed.d("manager", "service ps --no-trunc big").out;
-        that(ps.contains("Complete"), ps)
-    });
-    for client in Client::BOTH {
-        let mut command = client.command(&bed, "manager", &["service", "logs", "--raw", "big"]);
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("a client");
-        let mut out = BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut line = String::new();
-        for i in 0..LINES {
-            line.clear();
-            out.read_line(&mut line).expect("a line");
-            assert!(
-                line.len() == 4000 && line == format!("{i:08}{:3991}\n", ""),
-                "{}: line {i} of {}",
-                client.name(),
-                line.len()
-            );
+    #[test]
+    fn service_logs_return_large_log_completely() {
+        needs!();
+        let bed = Testbed::swarm_with_defaults(2, 1);
+        busybox(&bed);
+        create(&bed, "--name big --restart-condition none --constraint node.role==worker", "seq -w 1 400000");
+        wait("it to end", || {
+            let ps = bed.d("manager", "service ps --no-trunc big").out;
+            that(ps.contains("Complete"), ps)
+        });
+        for client in Client::BOTH {
+            let out = client.line(&bed, "manager", "service logs --raw big").ok();
+            let mut n = 0;
+            for (i, line) in out.lines().enumerate() {
+                assert_eq!(line, format!("{:06}", i + 1));
+                n = i + 1;
+            }
+            assert_eq!(n, 400_000);
+            let tail = client.line(&bed, "manager", "service logs --raw --tail 3 big").ok();
+            assert_eq!(tail.lines().last(), Some("400000"));
+            assert_eq!(tail.lines().count(), 3);
         }
-        line.clear();
-        assert_eq!(out.read_line(&mut line).expect("the end"), 0, "{line}");
-        assert!(child.wait().expect("ended").success());
+    }
+
+    #[test]
+    fn container_logs_return_100_mb_exactly() {
+        needs!();
+        const LINES: usize = 25_000;
+        let bed = Testbed::swarm_with_defaults(2, 1);
+        busybox(&bed);
+        let script = format!(
+            "awk 'BEGIN {{ p = sprintf(\"%3991s\", \"\"); for (i = 0; i < {LINES}; i++) printf \"%08d%s\\n\", i, p }}'"
+        );
+        create(&bed, "--name big --restart-condition none --constraint node.role==worker", &script);
+        wait("it to end", || {
+            let ps = bed.d("manager", "service ps --no-trunc big").out;
+            that(ps.contains("Complete"), ps)
+        });
+        for client in Client::BOTH {
+            let mut command = client.command(&bed, "manager", &["service", "logs", "--raw", "big"]);
+            let mut child = command.stdout(Stdio::piped()).spawn().expect("a client");
+            let mut out = BufReader::new(child.stdout.take().expect("a pipe"));
+            let mut line = String::new();
+            for i in 0..LINES {
+                line.clear();
+                out.read_line(&mut line).expect("a line");
+                assert!(
+                    line.len() == 4000 && line == format!("{i:08}{:3991}\n", ""),
+                    "{}: line {i} of {}",
+                    client.name(),
+                    line.len()
+                );
+            }
+            line.clear();
+            assert_eq!(out.read_line(&mut line).expect("the end"), 0, "{line}");
+            assert!(child.wait().expect("ended").success());
+        }
     }
 }

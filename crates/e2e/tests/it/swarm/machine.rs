@@ -30,27 +30,9 @@ fn tree(dir: &Path, depth: u8, out: &mut Vec<String>) {
     }
 }
 
-/// True if a line belongs to another test than that of the playground `own` (such as `t12`).
-fn of_others(text: &str, own: &str) -> bool {
-    let own_number = own.trim_start_matches('t');
-    let other = |mark: &str| {
-        text.split(mark).skip(1).any(|rest| {
-            let number: String = rest.chars().take_while(char::is_ascii_digit).collect();
-            !number.is_empty() && number != own_number
-        })
-    };
-    // The playground of the `skep playground` command, and the hosts of benchmarks and of the documentation's tests.
-    let apart = ["playground", "skep-docs-", "skep-peer", "skep-manager", "skep-worker", "skp88-"];
-    let bridge = text.ends_with("/skep-lan");
-    // Tests without a playground use names such as `skep-test`, and mount below the temporary directory.
-    let is_temporary = text.split(' ').any(|word| Path::new(word).starts_with(std::env::temp_dir()));
-    let is_foreign = (is_temporary || text.contains("skep-t")) && !text.contains(&format!("skep-{own}"));
-    bridge || is_foreign || apart.iter().any(|m| text.contains(m)) || ["skep-t", "skep-lan", "skp89-"].iter().any(|m| other(m))
-}
-
-/// Returns what was added to the machine since `before`, except for the playgrounds of other tests.
-fn added(before: &BTreeSet<String>, own: &str) -> BTreeSet<String> {
-    look().difference(before).filter(|line| !of_others(line, own)).cloned().collect()
+/// Returns what was added to the machine since `before`.
+fn added(before: &BTreeSet<String>) -> BTreeSet<String> {
+    look().difference(before).cloned().collect()
 }
 
 /// Lists everything on the machine that could belong to a playground: links, namespaces, mounts, cgroups, firewall
@@ -72,7 +54,8 @@ fn look() -> BTreeSet<String> {
             all.push(format!("process {command}"));
         }
     }
-    let dirs = ["/run", "/var/lib", "/var/tmp"].into_iter().flat_map(names);
+    all.extend(names(&skep_e2e::data_dir().to_string_lossy()));
+    let dirs = ["/run", "/var/lib"].into_iter().flat_map(names);
     all.extend(dirs.filter(|path| path.contains("/skep")));
     // The first `ip netns add` on a machine turns this directory into a mount, which stays.
     all.retain(|l| !l.ends_with(" /run/netns"));
@@ -82,8 +65,11 @@ fn look() -> BTreeSet<String> {
 #[test]
 fn playground_down_restores_machine() {
     needs!();
+    if !skep_e2e::is_isolated() {
+        return;
+    }
     let before = look();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     bed.load_demo("ws:1.0", "1.0");
     let m = |args: &str| bed.d("manager", args);
     let _ = m("network create -d overlay demo").ok();
@@ -93,13 +79,11 @@ fn playground_down_restores_machine() {
     // The hosts are in different states: running, without a daemon, without power.
     bed.kill_daemon("worker1");
     bed.power_off("worker2");
-    let own = bed.playground.place.name.clone();
-    let during = added(&before, &own);
+    let during = added(&before);
     assert!(during.iter().any(|l| l.starts_with("process ")), "the look at processes sees none: {during:?}");
     assert!(during.iter().any(|l| l.contains("/sys/fs/cgroup")), "the look at cgroups sees none: {during:?}");
-    // Dropping the hosts would release their number, and the next test would create the same names.
     down(&bed.playground.place).expect("removed");
-    let left = added(&before, &own);
+    let left = added(&before);
     assert!(left.is_empty(), "left behind: {left:#?}");
 }
 
@@ -108,7 +92,7 @@ fn playground_down_restores_machine() {
 #[test]
 fn playground_down_removes_hidden_namespaces() {
     needs!();
-    if skep_e2e::passed_with_own("/run") {
+    if !skep_e2e::is_isolated() {
         return;
     }
     let ip = |args: &[&str]| assert!(Command::new("ip").args(["netns"]).args(args).status().unwrap().success(), "{args:?}");

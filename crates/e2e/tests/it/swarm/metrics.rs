@@ -62,7 +62,7 @@ fn load_of_services_is_shown_and_served_to_prometheus() {
     needs!();
     let Some(promtool) = program("promtool") else { return skep_testkit::skip("needs promtool") };
     let bed = Testbed::bare(2, &[format!("--metrics-addr=0.0.0.0:{PORT}")]);
-    bed.form(1);
+    bed.form_with_defaults(1);
     bed.load_demo("web:1", "1.0");
     let _ = bed.d("manager", "service create -d --name web --mode global -p 8080:8000 web:1").ok();
     bed.await_running("manager", "web", 2);

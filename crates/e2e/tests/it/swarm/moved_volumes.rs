@@ -20,7 +20,7 @@ use crate::swarm::needs;
 /// Three hosts, and a service with the volume `pg` on one of the workers. Returns this worker first.
 fn hosts(labels: &[&str]) -> Option<(Testbed, [&'static str; 2])> {
     let busybox = images::busybox()?;
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load(images::archive(&busybox, "busybox:latest"));
     let create = ["service", "create", "-d", "--name", "db", "--stop-grace-period", "0s", "--constraint", "node.role==worker"];
     let program = "[ -e /data/file ] || head -c 20000000 /dev/urandom > /data/file; touch /ready; sleep 100000";
@@ -150,7 +150,7 @@ pub(crate) fn credentials(bed: &Testbed, host: &str) -> Credentials {
 #[test]
 fn files_without_an_order_are_rejected() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     let tls = Tls::new(&credentials(&bed, "worker1")).expect("valid");
     let (addr, node) = (format!("{}:7946", bed.address("manager")), bed.node_id("manager").parse().expect("an id"));
     let errors = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {

@@ -71,7 +71,7 @@ impl Shop {
 fn stack_keeps_its_files_through_down_constraints_and_drains() {
     needs!();
     let Some(busybox) = images::busybox() else { return skip("no busybox") };
-    let shop = Shop(Testbed::swarm(3, 1));
+    let shop = Shop(Testbed::swarm_with_defaults(3, 1));
     shop.0.load(images::archive(&busybox, "busybox:latest"));
     let directory = shop.0.scratch().join("shop");
     std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(directory.join("compose.yaml"), FILE)).expect("written");

@@ -66,7 +66,7 @@ fn check_api(bed: &Testbed) {
 #[test]
 fn observer_serves_the_api_and_never_counts_for_the_quorum() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.d("manager", "swarm update --autolock").ok();
     let key = bed.d("manager", "swarm unlock-key -q").ok();

@@ -80,7 +80,7 @@ fn check_published_port(bed: &Testbed) {
 #[test]
 fn traffic_works_while_hosts_gain_and_lose_peers() {
     needs!();
-    let bed = Testbed::swarm(4, 1);
+    let bed = Testbed::swarm_with_defaults(4, 1);
     bed.load_demo("ws:1.0", "1.0");
     bed.load(images::archive(&images::busybox().expect("busybox is installed"), "busybox:1.28"));
     enlarge(&bed);

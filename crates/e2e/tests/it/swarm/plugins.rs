@@ -25,7 +25,7 @@ fn await_mounts(plugin: &Plugin, volume: &str, count: usize) {
 #[test]
 fn volume_plugin_mounts_for_running_containers_only() {
     needs!();
-    if skep_e2e::passed_with_own(skep_e2e::plugin::SOCKETS) {
+    if !skep_e2e::is_isolated() {
         return;
     }
     let bed = Testbed::bare(1, &[]);
@@ -107,7 +107,7 @@ fn volume_plugin_mounts_for_running_containers_only() {
 #[test]
 fn services_use_volume_and_secret_plugins() {
     needs!();
-    if skep_e2e::passed_with_own(skep_e2e::plugin::SOCKETS) {
+    if !skep_e2e::is_isolated() {
         return;
     }
     let bed = Testbed::swarm(2, 1);

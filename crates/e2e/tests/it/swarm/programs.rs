@@ -188,7 +188,7 @@ fn check_other_roots(bed: &Testbed, files: &Files) {
 #[test]
 fn host_service_runs_on_allowing_nodes_within_its_limits() {
     needs!();
-    let (bed, files) = (Testbed::swarm(3, 1), Files::new());
+    let (bed, files) = (Testbed::swarm_with_defaults(3, 1), Files::new());
     let skep = |line: &str| files.skep(&bed, line);
     allow_slow_restarts(&bed);
     files.write("@/key", "the secret\n");
@@ -257,7 +257,7 @@ fn check_stack(bed: &Testbed, files: &Files) {
 #[test]
 fn busy_tasks_stay_healthy_and_stop_last() {
     let Some(bed) = Testbed::with_busybox() else { return };
-    bed.form(1);
+    bed.form_with_defaults(1);
     let files = Files::new();
     let skep = |line: &str| files.skep(&bed, line);
     let create = |options: &str, check: &str| {

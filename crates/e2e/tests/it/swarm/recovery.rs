@@ -73,7 +73,7 @@ fn join_tolerates_clock_difference_of_half_an_hour() {
 #[test]
 fn partially_partitioned_managers_keep_quorum() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     let ids = ["manager", "worker1", "worker2"].map(|h| bed.node_id(h));
     for id in &ids[1..] {
         bed.await_node("manager", id, "Ready Active Reachable");
@@ -114,7 +114,7 @@ fn partially_partitioned_managers_keep_quorum() {
 #[test]
 fn force_new_cluster_recovers_from_one_manager() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.docker("manager", &["network", "create", "-d", "overlay", "demo"]).ok();
     let create = ["service", "create", "-d", "--name", "ws", "--replicas", "3", "--network", "demo", "ws:1.0"];
@@ -170,7 +170,7 @@ fn force_new_cluster_recovers_from_one_manager() {
 #[test]
 fn backup_restores_swarm_on_new_host() {
     needs!();
-    let bed = Testbed::swarm(3, 2);
+    let bed = Testbed::swarm_with_defaults(3, 2);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.docker("manager", &["service", "create", "-d", "--name", "ws", "--replicas", "2", "ws:1.0"]).ok();
     bed.await_running("manager", "ws", 2);
@@ -234,7 +234,7 @@ fn backup_restores_swarm_on_new_host() {
 #[test]
 fn manager_with_lost_disk_rejoins() {
     needs!();
-    let bed = Testbed::swarm(2, 2);
+    let bed = Testbed::swarm_with_defaults(2, 2);
     for client in Client::BOTH {
         let info = client.run(&bed, "manager", &["info"]);
         assert!((info.out + &info.err).contains("two-manager configuration"), "{}", client.name());
@@ -278,7 +278,7 @@ fn manager_with_lost_disk_rejoins() {
 #[test]
 fn expired_certificates_are_renewed_after_long_downtime() {
     needs!();
-    let bed = Testbed::swarm(3, 2);
+    let bed = Testbed::swarm_with_defaults(3, 2);
     let hosts = ["manager", "worker1", "worker2"];
     let (ids, worker) = (hosts.map(|h| bed.node_id(h)), token(&bed, "worker"));
     for host in hosts {

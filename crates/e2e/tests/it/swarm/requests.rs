@@ -89,7 +89,7 @@ fn start_browsers(addresses: &[String], certificate: &OwnCertificate) -> Load {
 #[test]
 fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load(images::checked("ws:1", "1"));
     allow_slow_restarts(&bed);
     let certificate = store_certificate(&bed, NAME);
@@ -151,13 +151,6 @@ fn requests_survive_updates_restarts_upgrades_and_lost_managers() {
     });
 }
 
-/// Scenario H5 with all of its requests, followed by the loss of a host.
-#[test]
-fn hundred_thousand_requests_survive_updates_and_a_lost_host() {
-    needs!();
-    assert!(losses::measure(100_000), "requests have failed");
-}
-
 /// Configuration of a web server that understands only HTTP/2 without encryption.
 const H2C: &str = "daemon off; user www-data; pid /tmp/nginx.pid; error_log stderr; events {}
 http { access_log off; server { listen 80 http2; return 200 'Hostname: $hostname\\n'; } }";
@@ -169,7 +162,7 @@ const PARTIAL: i32 = 18;
 fn requests_for_a_task_on_a_silent_host_go_to_another_task_or_fail_early() {
     needs!();
     let Some(nginx) = skep_testkit::images::nginx("1") else { return skep_testkit::skip("needs nginx") };
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     bed.load(images::checked("ws:1", "1"));
     create(&bed, "--mode global");
     bed.load(skep_testkit::images::archive(&nginx.file("/etc/nginx/nginx.conf", H2C, 0o644), "h2c:1"));
@@ -241,4 +234,15 @@ fn request_wakes_a_sleeping_service_without_ports() {
         let page = KeptConnection::default().get(&bed.address("worker2"), 80, NAME);
         that(page.as_ref().is_err_and(|e| e.contains("503") && e.contains("no running task")), format!("{page:?}"))
     });
+}
+
+mod long {
+    use super::*;
+
+    /// Scenario H5 with all of its requests, followed by the loss of a host.
+    #[test]
+    fn hundred_thousand_requests_survive_updates_and_a_lost_host() {
+        needs!();
+        assert!(losses::measure(100_000), "requests have failed");
+    }
 }

@@ -22,7 +22,7 @@ struct Shop {
 
 impl Shop {
     fn start() -> Option<Self> {
-        let bed = Testbed::swarm(3, 1);
+        let bed = Testbed::swarm_with_defaults(3, 1);
         bed.load(images::archive(&images::busybox()?, "busybox:latest"));
         let (target, key) = (bed.scratch().join("target"), bed.scratch().join("backup.env"));
         std::fs::create_dir(&target).expect("created");

@@ -39,84 +39,6 @@ fn await_ready(bed: &Testbed, teller: &str) {
     });
 }
 
-#[test]
-fn repeated_services_and_leader_changes_leak_nothing() {
-    needs!();
-    let rounds: usize = std::env::var("SKEP_ROUNDS").ok().and_then(|r| r.parse().ok()).unwrap_or(FEW);
-    let bed = Testbed::swarm(3, 3);
-    bed.load_demo("ws:1.0", "1.0");
-    // Records the lowest free addresses and ports. The same ones must be free at the end.
-    let first = |teller: &str| -> (String, String, String) {
-        let run = |args: &str| {
-            wait(args, || {
-                let run = bed.d(teller, args);
-                that(run.code == 0 || run.err.contains("already exists"), run.err)
-            })
-        };
-        run("network create -d overlay probe");
-        run("service create -d --name probe --replicas 1 --network probe -p 8000 ws:1.0");
-        bed.await_running(teller, "probe", 1);
-        let inspect = |args: &str| bed.d(teller, args).ok();
-        let network = "{{(index .IPAM.Config 0).Subnet}} {{index .Options \"com.docker.network.driver.overlay.vxlanid_list\"}}";
-        let network = bed.docker(teller, &["network", "inspect", "--format", network, "probe"]).ok();
-        let vips = inspect("service inspect --format {{range.Endpoint.VirtualIPs}}{{.Addr}},{{end}} probe");
-        let port = inspect("service inspect --format {{range.Endpoint.Ports}}{{.PublishedPort}}{{end}} probe");
-        let _ = bed.d(teller, "service rm probe").ok();
-        gone(&bed, teller, "probe");
-        (network, vips, port)
-    };
-    let before = first("worker1");
-    let mut leaders = BTreeSet::new();
-    for round in 0..rounds {
-        let teller = ALL[round % ALL.len()];
-        let (network, service) = (format!("n{round}"), format!("s{round}"));
-        // An attempt whose response was lost with the leader may have succeeded.
-        let create = |args: String| {
-            wait(&args, || {
-                let run = bed.d(teller, &args);
-                that(run.code == 0 || run.err.contains("already exists"), run.err)
-            });
-        };
-        create(format!("network create -d overlay {network}"));
-        create(format!("service create -d --name {service} --replicas 3 --network {network} -p 8000 ws:1.0"));
-        let leader = if round % 4 == 1 { bed.leader(teller).ok() } else { None };
-        if let Some(leader) = &leader {
-            bed.kill_daemon(leader);
-            leaders.insert(leader.clone());
-        }
-        let other = ALL.into_iter().find(|h| Some(*h) != leader.as_deref()).unwrap_or("worker1");
-        if round % 2 == 0 {
-            bed.await_running(other, &service, 3);
-        }
-        wait(&format!("{service} to be removed"), || {
-            let run = bed.d(other, &format!("service rm {service}"));
-            that(run.code == 0 || run.err.contains("not found"), run.err)
-        });
-        if let Some(leader) = &leader {
-            bed.start_daemon(leader);
-            await_ready(&bed, other);
-        }
-        gone(&bed, other, &network);
-    }
-    assert!(!leaders.is_empty(), "no leader was killed");
-    await_ready(&bed, "manager");
-    tables::await_equal(&bed, &ALL, "manager");
-    for host in ALL {
-        wait(&format!("no namespace on {host}"), || {
-            let dump = tables::dump(&bed, host)?;
-            let left: Vec<String> = dump["Spaces"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|s| s["Name"].to_string())
-                .filter(|n| n != "\"host\"")
-                .collect();
-            that(left.is_empty(), format!("{left:?}"))
-        });
-    }
-    assert_eq!(first("worker2"), before, "something is held that should be free");
-}
-
 /// Removes a network as soon as it has no more endpoints.
 fn gone(bed: &Testbed, teller: &str, network: &str) {
     wait(&format!("{network} to be removed"), || {
@@ -128,7 +50,7 @@ fn gone(bed: &Testbed, teller: &str, network: &str) {
 #[test]
 fn all_daemons_killed_under_load_recover() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     allow_slow_restarts(&bed);
     bed.load(images::checked("ws:1.0", "1.0"));
     let _ = bed.d("manager", "network create -d overlay net").ok();
@@ -172,7 +94,7 @@ fn ask(socket: &UdpSocket) -> Result<String, String> {
 #[test]
 fn udp_flow_moves_to_another_task() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("ws:1.0", "1.0");
     let _ = bed.d("manager", "service create -d --name ws --replicas 3 -p 9000:8000/udp ws:1.0").ok();
     bed.await_running("manager", "ws", 3);
@@ -224,7 +146,7 @@ fn updates_complete_with_ten_percent_packet_loss() {
     if Command::new("nft").arg("--version").output().is_err() {
         return skep_testkit::skip("needs nft");
     }
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     for version in ["1.0", "2.0"] {
         bed.load(images::checked(&format!("ws:{version}"), version));
     }
@@ -274,7 +196,7 @@ fn small_underlay_mtu_carries_large_responses() {
         let cable = format!("skp{b}-{c}-{}", bed.host(host).number);
         let _ = Run::of(Command::new("ip").args(["link", "set", &cable, "mtu", "1400"])).ok();
     }
-    bed.form(1);
+    bed.form_with_defaults(1);
     let image = skep_testkit::images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(skep_testkit::images::archive(&image, "busybox:1.28"));
     let _ = bed.d("manager", "network create -d overlay net").ok();
@@ -301,4 +223,87 @@ fn small_underlay_mtu_carries_large_responses() {
     }
     let run = bed.skep("manager", &["network", "doctor"]);
     assert!(run.code == 0 && run.out.contains("with packets of 1350 bytes"), "{}{}", run.out, run.err);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn repeated_services_and_leader_changes_leak_nothing() {
+        needs!();
+        let rounds: usize = std::env::var("SKEP_ROUNDS").ok().and_then(|r| r.parse().ok()).unwrap_or(FEW);
+        let bed = Testbed::swarm_with_defaults(3, 3);
+        bed.load_demo("ws:1.0", "1.0");
+        // Records the lowest free addresses and ports. The same ones must be free at the end.
+        let first = |teller: &str| -> (String, String, String) {
+            let run = |args: &str| {
+                wait(args, || {
+                    let run = bed.d(teller, args);
+                    that(run.code == 0 || run.err.contains("already exists"), run.err)
+                })
+            };
+            run("network create -d overlay probe");
+            run("service create -d --name probe --replicas 1 --network probe -p 8000 ws:1.0");
+            bed.await_running(teller, "probe", 1);
+            let inspect = |args: &str| bed.d(teller, args).ok();
+            let network =
+                "{{(index .IPAM.Config 0).Subnet}} {{index .Options \"com.docker.network.driver.overlay.vxlanid_list\"}}";
+            let network = bed.docker(teller, &["network", "inspect", "--format", network, "probe"]).ok();
+            let vips = inspect("service inspect --format {{range.Endpoint.VirtualIPs}}{{.Addr}},{{end}} probe");
+            let port = inspect("service inspect --format {{range.Endpoint.Ports}}{{.PublishedPort}}{{end}} probe");
+            let _ = bed.d(teller, "service rm probe").ok();
+            gone(&bed, teller, "probe");
+            (network, vips, port)
+        };
+        let before = first("worker1");
+        let mut leaders = BTreeSet::new();
+        for round in 0..rounds {
+            let teller = ALL[round % ALL.len()];
+            let (network, service) = (format!("n{round}"), format!("s{round}"));
+            // An attempt whose response was lost with the leader may have succeeded.
+            let create = |args: String| {
+                wait(&args, || {
+                    let run = bed.d(teller, &args);
+                    that(run.code == 0 || run.err.contains("already exists"), run.err)
+                });
+            };
+            create(format!("network create -d overlay {network}"));
+            create(format!("service create -d --name {service} --replicas 3 --network {network} -p 8000 ws:1.0"));
+            let leader = if round % 4 == 1 { bed.leader(teller).ok() } else { None };
+            if let Some(leader) = &leader {
+                bed.kill_daemon(leader);
+                leaders.insert(leader.clone());
+            }
+            let other = ALL.into_iter().find(|h| Some(*h) != leader.as_deref()).unwrap_or("worker1");
+            if round % 2 == 0 {
+                bed.await_running(other, &service, 3);
+            }
+            wait(&format!("{service} to be removed"), || {
+                let run = bed.d(other, &format!("service rm {service}"));
+                that(run.code == 0 || run.err.contains("not found"), run.err)
+            });
+            if let Some(leader) = &leader {
+                bed.start_daemon(leader);
+                await_ready(&bed, other);
+            }
+            gone(&bed, other, &network);
+        }
+        assert!(!leaders.is_empty(), "no leader was killed");
+        await_ready(&bed, "manager");
+        tables::await_equal(&bed, &ALL, "manager");
+        for host in ALL {
+            wait(&format!("no namespace on {host}"), || {
+                let dump = tables::dump(&bed, host)?;
+                let left: Vec<String> = dump["Spaces"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .map(|s| s["Name"].to_string())
+                    .filter(|n| n != "\"host\"")
+                    .collect();
+                that(left.is_empty(), format!("{left:?}"))
+            });
+        }
+        assert_eq!(first("worker2"), before, "something is held that should be free");
+    }
 }

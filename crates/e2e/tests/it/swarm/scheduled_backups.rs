@@ -135,7 +135,7 @@ fn scheduled_backup_is_made_on_request() {
 fn new_leader_neither_repeats_nor_forgets_a_backup() {
     needs!();
     let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     bed.load(images::archive(&busybox, "busybox:latest"));
     let target = Target::new(&bed);
     std::fs::create_dir(&target.directory).expect("created");
@@ -173,7 +173,7 @@ fn new_leader_neither_repeats_nor_forgets_a_backup() {
 fn backups_are_kept_on_another_node() {
     needs!();
     let Some(busybox) = images::busybox() else { return skip("needs the static busybox") };
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     bed.load(images::archive(&busybox, "busybox:latest"));
     let directory = bed.host("manager").data_root(&bed.playground.place).join("backups/db");
     let target = Target { directory, ..Target::new(&bed) };

@@ -48,7 +48,7 @@ fn secrets_reach_tasks_but_no_disk_with_skep() {
 }
 
 fn secrets_in_tasks(client: Client) {
-    let bed = Testbed::swarm(3, 1).by(client);
+    let bed = Testbed::swarm_with_defaults(3, 1).by(client);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:1.28"));
     let d = |args: &str| bed.d("manager", args);
@@ -135,7 +135,7 @@ fn secrets_in_tasks(client: Client) {
 #[test]
 fn invalid_secrets_and_configs_are_rejected() {
     needs!();
-    let bed = Testbed::swarm(1, 1);
+    let bed = Testbed::swarm_with_defaults(1, 1);
     let d = |args: &str| bed.d("manager", args);
     let create = |kind: &str, name: &str, data: &str| fed(&bed, &[kind, "create", name, "-"], data);
     let _ = create("secret", "taken", "x").ok();
@@ -177,7 +177,7 @@ fn invalid_secrets_and_configs_are_rejected() {
 #[test]
 fn service_with_missing_secret_or_config_is_rejected() {
     needs!();
-    let bed = Testbed::swarm(1, 1);
+    let bed = Testbed::swarm_with_defaults(1, 1);
     let spec = |secrets: serde_json::Value| serde_json::json!({"Name": "s", "TaskTemplate": {"ContainerSpec": {"Image": "busybox:1.28", "Secrets": secrets}}});
     let refused = |secrets| bed.refused("manager", "POST", "/services/create", Some(&spec(secrets)));
     let file = serde_json::json!({"Name": "x", "UID": "0", "GID": "0", "Mode": 292});

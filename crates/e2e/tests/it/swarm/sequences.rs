@@ -8,9 +8,13 @@ use crate::swarm::needs;
 const SEED: u64 = 1;
 const LENGTH: usize = 10;
 
-#[test]
-fn database_keeps_its_rows_through_generated_actions() {
-    needs!();
-    let report = sequences::run(SEED, &Action::generate(SEED, LENGTH), None);
-    assert!(report.finding.is_none(), "{}\n{}", report.transcript, report.finding.unwrap_or_default());
+mod long {
+    use super::*;
+
+    #[test]
+    fn database_keeps_its_rows_through_generated_actions() {
+        needs!();
+        let report = sequences::run(SEED, &Action::generate(SEED, LENGTH), None);
+        assert!(report.finding.is_none(), "{}\n{}", report.transcript, report.finding.unwrap_or_default());
+    }
 }

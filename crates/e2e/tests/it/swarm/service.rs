@@ -20,7 +20,7 @@ fn all_containers(bed: &Testbed, hosts: &[&str], service: &str) -> Vec<String> {
 #[test]
 fn service_lifecycle_from_create_to_rm() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("ws:1.0", "1.0");
     let all = ["manager", "worker1", "worker2"];
     let m = |args: &str| bed.d("manager", args);
@@ -120,7 +120,7 @@ fn service_lifecycle_from_create_to_rm() {
 #[test]
 fn rebooted_host_restarts_its_containers() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     bed.load_demo("ws:1.0", "1.0");
     let m = |args: &str| bed.d("manager", args);
     let here = "--constraint node.hostname==worker1 --mount type=volume,src=kept,dst=/kept";

@@ -32,7 +32,7 @@ fn await_event(bed: &Testbed, teller: &str, filters: &str, expected: &str) {
 #[test]
 fn events_contain_changed_values() {
     needs!();
-    let bed = Testbed::swarm(3, 2);
+    let bed = Testbed::swarm_with_defaults(3, 2);
     bed.load_demo("ws:1.0", "1.0");
     bed.load_demo("ws:2.0", "2.0");
     let m = |args: &str| bed.d("manager", args);
@@ -81,7 +81,7 @@ fn events_contain_changed_values() {
 #[test]
 fn events_report_leader_changes() {
     needs!();
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     let leader = wait("a leader", || bed.leader("manager"));
     let others: Vec<&str> = ["manager", "worker1", "worker2"].into_iter().filter(|h| *h != leader).collect();
     bed.kill_daemon(others[0]);

@@ -33,7 +33,7 @@ impl std::ops::Deref for Database {
 
 impl Database {
     fn start(interval: &str) -> Option<Self> {
-        let db = Self(Testbed::swarm(3, 1));
+        let db = Self(Testbed::swarm_with_defaults(3, 1));
         // The workers get it from there.
         db.load_on("manager", images::archive(&images::busybox()?, "busybox:latest"));
         // Other tests keep the disk busy.

@@ -15,7 +15,7 @@ use crate::swarm::needs;
 #[test]
 fn service_exec_cp_and_top_reach_tasks_on_all_nodes() {
     needs!();
-    let bed = Testbed::swarm(3, 2);
+    let bed = Testbed::swarm_with_defaults(3, 2);
     let busybox = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&busybox, "busybox:latest"));
     let d = |args: &[&str]| bed.docker("manager", args).ok();

@@ -85,7 +85,7 @@ const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
 fn haproxy_balances_over_routing_mesh() {
     needs!();
     let Some(haproxy) = program("haproxy") else { return skep_testkit::skip("needs haproxy") };
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("web:1", "1.0");
     let (dir, machine) = (bed.playground.place.data.clone(), bed.playground.place.machine().to_string());
     let servers: String =
@@ -143,7 +143,7 @@ fn haproxy_balances_over_routing_mesh() {
 fn prometheus_discovers_nodes_services_and_tasks() {
     needs!();
     let Some(prometheus) = program("prometheus") else { return skep_testkit::skip("needs prometheus") };
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load_demo("web:1", "1.0");
     let _ = bed.d("manager", "network create -d overlay back").ok();
     let _ = bed.d("manager", "service create -d --name web --replicas 4 --network back -p 8080:8000 web:1").ok();
@@ -172,7 +172,7 @@ fn prometheus_reads_metrics_of_every_node() {
     needs!();
     let Some(prometheus) = program("prometheus") else { return skep_testkit::skip("needs prometheus") };
     let bed = Testbed::bare(3, &["--metrics-addr=0.0.0.0:9323".to_owned()]);
-    bed.form(1);
+    bed.form_with_defaults(1);
     let config = format!("global: {{scrape_interval: 1s}}\nscrape_configs:\n{}", discovery(&bed, "nodes"));
     let prometheus = Prometheus::start(&prometheus, &bed, &config);
     wait("all targets to be up", || {

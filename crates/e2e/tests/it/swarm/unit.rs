@@ -81,7 +81,7 @@ fn host_shutdown_stops_containers_gracefully() {
 }
 
 #[test]
-#[ignore = "needs a machine that systemd has started: cargo xtask vm --hosts"]
+#[ignore = "needs a machine that systemd has started: cargo xtask long vm-hosts"]
 fn containers_survive_unit_restart() {
     needs!();
     assert!(Path::new("/run/systemd/system").exists(), "this machine was not started by systemd");

@@ -45,7 +45,7 @@ pub(crate) fn up(bed: &Testbed, directory: &Path, options: &[&str]) -> Run {
 #[test]
 fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:1.28"));
     let shop = bed.scratch().join("shop");
@@ -197,7 +197,7 @@ fn check_volume_after_return(bed: &Testbed, host: &str, volume: &str) {
 #[test]
 fn preview_runs_beside_its_stack_and_ends_on_its_own() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     bed.load_demo("web:1", "1.0");
     let shop = bed.scratch().join("shop");
     std::fs::create_dir_all(&shop).expect("a directory");

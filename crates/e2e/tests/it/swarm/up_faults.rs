@@ -47,7 +47,7 @@ const SERVICES: [(&str, usize); 6] = [("cache", 1), ("db", 1), ("mail", 1), ("qu
 const STEPS: [&str; 6] = ["Building web", "Image shop-web", "Stack shop:", "Creating secret", "Creating service", "converged"];
 
 fn swarm_with_busybox() -> Testbed {
-    let bed = Testbed::swarm(3, 3);
+    let bed = Testbed::swarm_with_defaults(3, 3);
     let image = images::busybox().unwrap_or_else(|| panic!("no busybox on this machine"));
     bed.load(images::archive(&image, "busybox:1.28"));
     bed

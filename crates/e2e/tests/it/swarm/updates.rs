@@ -72,7 +72,7 @@ fn change_leader(bed: &Testbed, leader: &str) -> String {
 #[test]
 fn update_continues_after_two_leader_failures() {
     needs!();
-    let bed = Testbed::swarm(4, 3);
+    let bed = Testbed::swarm_with_defaults(4, 3);
     for version in ["1.0", "2.0"] {
         bed.load_demo(&format!("ws:{version}"), version);
     }
@@ -129,7 +129,7 @@ fn update_continues_after_two_leader_failures() {
 #[test]
 fn progress_of_an_update_does_not_conflict_with_the_next_one() {
     needs!();
-    let bed = Testbed::swarm(1, 1);
+    let bed = Testbed::swarm_with_defaults(1, 1);
     bed.load_demo("web:1", "1.0");
     let _ = bed.d("manager", "service create -d --name web --update-monitor 100ms web:1").ok();
     let task = bed.await_running("manager", "web", 1).remove(0);
@@ -166,7 +166,7 @@ fn update_and_rollback_options_work_with_skep() {
 }
 
 fn update_and_rollback(client: Client) {
-    let bed = Testbed::swarm(3, 1).by(client);
+    let bed = Testbed::swarm_with_defaults(3, 1).by(client);
     for version in ["1.0", "2.0", "3.0"] {
         bed.load(images::checked(&format!("nginx:{version}"), version));
     }
@@ -236,7 +236,7 @@ fn update_and_rollback(client: Client) {
 #[test]
 fn update_failure_actions_pause_continue_and_roll_back() {
     needs!();
-    let bed = Testbed::swarm(2, 1);
+    let bed = Testbed::swarm_with_defaults(2, 1);
     bed.load_demo("ws:1.0", "1.0");
     let m = |args: &str| bed.d("manager", args);
     // The client prints the cause only if it polls during the rollback. It verifies the result for 5 s anyway.
@@ -270,7 +270,7 @@ fn update_failure_actions_pause_continue_and_roll_back() {
 #[test]
 fn update_with_host_ports_never_collides() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     for version in ["1.0", "2.0", "3.0"] {
         bed.load_demo(&format!("ws:{version}"), version);
     }
@@ -313,7 +313,7 @@ fn update_with_host_ports_never_collides() {
 fn default_tag_of_an_image_replaces_no_task() {
     needs!();
     let Some(bed) = Testbed::with_busybox() else { return };
-    bed.form(1);
+    bed.form_with_defaults(1);
     let create = "service create -d --no-resolve-image --stop-grace-period 0s --name";
     for (name, change) in [("labelled", "--label-add a=b"), ("constrained", "--constraint-add node.role==manager")] {
         let line = format!("{create} {name} busybox sleep 100000");

@@ -181,7 +181,7 @@ fn service_volumes_support_driver_options() {
 #[test]
 fn database_returns_to_its_volume() {
     needs!();
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     busybox(&bed);
     let m = |args: &[&str]| bed.docker("manager", args);
     let skep = |line: &str| bed.skep("manager", &line.split_whitespace().collect::<Vec<_>>());

@@ -101,58 +101,6 @@ fn the_post_is_there(bed: &Testbed, post: &str) {
     }
 }
 
-#[test]
-fn wordpress_survives_database_host_failures() {
-    needs!();
-    let Some(bed) = with_software() else { return };
-    for client in Client::BOTH {
-        let m = |args: &str| client.line(&bed, "manager", args);
-        let _ = m("network create -d overlay demo").ok();
-        let _ = m("service create --name mysql --env MYSQL_ROOT_PASSWORD=root --env MYSQL_DATABASE=wordpress --network demo \
-                   --mount type=volume,source=mysql-data,destination=/var/lib/mysql mysql:5.7")
-        .ok();
-        let _ = m("service create --name wordpress -p 80:80 --env WORDPRESS_DB_PASSWORD=root --env WORDPRESS_DB_HOST=mysql \
-                   --network demo wordpress")
-        .ok();
-        let post = install(&bed, &Browser::new(bed.scratch(), client.name()), "wordpress", "");
-        the_post_is_there(&bed, &post);
-
-        // The data is on the node that the database started on, so the service must stay there.
-        let home = bed.running("manager", "mysql")[0].node.clone();
-        let hosts = HOSTS.map(|h| (bed.node_id(h), h));
-        let host = hosts.iter().find(|(id, _)| *id == home).map(|(_, h)| *h).unwrap_or_else(|| panic!("no host is {home}"));
-        let _ = m(&format!("service update --constraint-add node.hostname=={host} mysql")).ok();
-        let before = bed.await_running("manager", "mysql", 1)[0].clone();
-        assert_eq!(before.node, home);
-        let _ = client.line(&bed, host, &format!("kill {}", before.container)).ok();
-        wait("the database's next task", || {
-            let now = bed.running("manager", "mysql");
-            that(now.len() == 1 && now[0].id != before.id && now[0].node == home, format!("{now:?}"))
-        });
-        the_post_is_there(&bed, &post);
-
-        let _ = m(&format!("node update --availability drain {host}")).ok();
-        wait("the database to wait for its node", || {
-            let ps = m("service ps --no-trunc --format {{.CurrentState}}|{{.Error}} mysql").out;
-            that(ps.contains("Pending") && ps.contains("no suitable node (scheduling constraints not satisfied"), ps)
-        });
-        let site = format!("http://{}/", bed.address(host));
-        Browser::new(bed.scratch(), "visitor").shows(&site, "Error establishing a database connection");
-        let _ = m(&format!("node update --availability active {host}")).ok();
-        bed.await_running("manager", "mysql", 1);
-        the_post_is_there(&bed, &post);
-
-        let _ = m("service rm wordpress mysql").ok();
-        // A volume can be removed when no container uses it, and a network when it has no tasks.
-        for (host, args) in [(host, "volume rm mysql-data"), ("manager", "network rm demo")] {
-            wait(args, || {
-                let done = client.line(&bed, host, args);
-                that(done.code == 0, done.err)
-            });
-        }
-    }
-}
-
 const SITE: &str = r#"
 version: "3"
 services:
@@ -268,6 +216,64 @@ fn application_stacks_work_with_both_clients() {
         let said = m("stack rm app wordpress").ok();
         for line in ["Removing service app_redis", "Removing service wordpress_web", "Removing network wordpress_site"] {
             assert!(said.contains(line), "{line}: {said}");
+        }
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn wordpress_survives_database_host_failures() {
+        needs!();
+        let Some(bed) = with_software() else { return };
+        for client in Client::BOTH {
+            let m = |args: &str| client.line(&bed, "manager", args);
+            let _ = m("network create -d overlay demo").ok();
+            let _ =
+                m("service create --name mysql --env MYSQL_ROOT_PASSWORD=root --env MYSQL_DATABASE=wordpress --network demo \
+                   --mount type=volume,source=mysql-data,destination=/var/lib/mysql mysql:5.7")
+                .ok();
+            let _ =
+                m("service create --name wordpress -p 80:80 --env WORDPRESS_DB_PASSWORD=root --env WORDPRESS_DB_HOST=mysql \
+                   --network demo wordpress")
+                .ok();
+            let post = install(&bed, &Browser::new(bed.scratch(), client.name()), "wordpress", "");
+            the_post_is_there(&bed, &post);
+
+            // The data is on the node that the database started on, so the service must stay there.
+            let home = bed.running("manager", "mysql")[0].node.clone();
+            let hosts = HOSTS.map(|h| (bed.node_id(h), h));
+            let host = hosts.iter().find(|(id, _)| *id == home).map(|(_, h)| *h).unwrap_or_else(|| panic!("no host is {home}"));
+            let _ = m(&format!("service update --constraint-add node.hostname=={host} mysql")).ok();
+            let before = bed.await_running("manager", "mysql", 1)[0].clone();
+            assert_eq!(before.node, home);
+            let _ = client.line(&bed, host, &format!("kill {}", before.container)).ok();
+            wait("the database's next task", || {
+                let now = bed.running("manager", "mysql");
+                that(now.len() == 1 && now[0].id != before.id && now[0].node == home, format!("{now:?}"))
+            });
+            the_post_is_there(&bed, &post);
+
+            let _ = m(&format!("node update --availability drain {host}")).ok();
+            wait("the database to wait for its node", || {
+                let ps = m("service ps --no-trunc --format {{.CurrentState}}|{{.Error}} mysql").out;
+                that(ps.contains("Pending") && ps.contains("no suitable node (scheduling constraints not satisfied"), ps)
+            });
+            let site = format!("http://{}/", bed.address(host));
+            Browser::new(bed.scratch(), "visitor").shows(&site, "Error establishing a database connection");
+            let _ = m(&format!("node update --availability active {host}")).ok();
+            bed.await_running("manager", "mysql", 1);
+            the_post_is_there(&bed, &post);
+
+            let _ = m("service rm wordpress mysql").ok();
+            // A volume can be removed when no container uses it, and a network when it has no tasks.
+            for (host, args) in [(host, "volume rm mysql-data"), ("manager", "network rm demo")] {
+                wait(args, || {
+                    let done = client.line(&bed, host, args);
+                    that(done.code == 0, done.err)
+                });
+            }
         }
     }
 }

@@ -281,5 +281,5 @@ fn restart_delay_doubles_until_a_stable_run() {
     let delays: Vec<_> = (0..12).map(|count| restart_delay(Duration::from_secs(1), count).as_millis()).collect();
     assert_eq!(delays[..4], [100, 200, 400, 800]);
     assert_eq!(delays[11], 60_000);
-    assert_eq!(restart_delay(STABLE_RUN, 11), FIRST_DELAY);
+    assert_eq!(restart_delay(STABLE_RUN, 11), DELAY.first);
 }

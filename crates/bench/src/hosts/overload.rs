@@ -5,16 +5,12 @@ use std::time::Duration;
 
 use skep_e2e::overload::measure;
 
-fn main() -> ExitCode {
-    let numbers: Vec<usize> = std::env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
+pub(super) fn main(words: &[&str]) -> ExitCode {
+    let numbers: Vec<usize> = words.iter().filter_map(|word| word.parse().ok()).collect();
     let [runs, loops, services, seconds] = numbers[..] else {
         eprintln!("overload: expected RUNS LOOPS SERVICES SECONDS");
         return ExitCode::FAILURE;
     };
-    if let Some(why) = skep_e2e::missing() {
-        eprintln!("overload: {why}");
-        return ExitCode::FAILURE;
-    }
     println!(
         "| Run | Longest gap between heartbeats | Hosts declared down | All {services} tasks run after | Stopped replicas of the existing service |"
     );

@@ -17,8 +17,8 @@ const HOLLOW_NODES: &str = "100.64.0.0/10";
 /// Pause of each client between two requests.
 const PAUSE: Duration = Duration::from_millis(10);
 
-fn main() -> ExitCode {
-    match run() {
+pub(super) fn main(words: &[&str]) -> ExitCode {
+    match run(words) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("guests: {error}");
@@ -27,12 +27,9 @@ fn main() -> ExitCode {
     }
 }
 
-fn run() -> Result<(), Box<dyn Error>> {
-    let mut words = std::env::args().skip(1);
+fn run(words: &[&str]) -> Result<(), Box<dyn Error>> {
+    let mut words = words.iter();
     let mut command = Command::new(words.next().ok_or("expected PROGRAM [WORD...]")?);
-    if let Some(why) = skep_e2e::missing() {
-        return Err(why.into());
-    }
     let bed = Testbed::bare(HOSTS, &[format!("--metrics-addr=0.0.0.0:{METRICS_PORT}")]);
     command.args(words).args(["--guests", &HOSTS.to_string(), "--listen", &bed.playground.place.machine().to_string()]);
     let mut swarm = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;

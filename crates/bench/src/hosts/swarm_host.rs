@@ -104,10 +104,10 @@ fn run(bed: &Testbed, &Scale { calls, rounds, batch, listed }: &Scale) {
     });
 }
 
-fn main() -> ExitCode {
-    let scale = match std::env::args().skip(1).collect::<Vec<_>>().as_slice() {
+pub(super) fn main(words: &[&str]) -> ExitCode {
+    let scale = match words {
         [] => Scale { calls: 31, rounds: 5, batch: 100, listed: 1000 },
-        [word] if word == "--smoke" => Scale { calls: 5, rounds: 1, batch: 12, listed: 24 },
+        ["--smoke"] => Scale { calls: 5, rounds: 1, batch: 12, listed: 24 },
         words => {
             eprintln!("swarm-host: unknown words {words:?}: the only option is --smoke");
             return ExitCode::FAILURE;

@@ -2,26 +2,17 @@
 
 use std::process::ExitCode;
 
-fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+pub(super) fn main(words: &[&str]) -> ExitCode {
     let (mut changes, mut requests) = (0_usize, 0_u64);
-    for pair in args.chunks(2) {
+    for pair in words.chunks(2) {
         match pair {
-            [flag, value] if flag == "--changes" && value.parse::<usize>().is_ok() => {
-                changes = value.parse().unwrap_or_default()
-            }
-            [flag, value] if flag == "--requests" && value.parse::<u64>().is_ok() => {
-                requests = value.parse().unwrap_or_default()
-            }
+            ["--changes", value] if value.parse::<usize>().is_ok() => changes = value.parse().unwrap_or_default(),
+            ["--requests", value] if value.parse::<u64>().is_ok() => requests = value.parse().unwrap_or_default(),
             other => {
                 eprintln!("live: {}: expected --changes N and --requests N", other.join(" "));
                 return ExitCode::FAILURE;
             }
         }
-    }
-    if let Some(why) = skep_e2e::missing() {
-        eprintln!("live: {why}");
-        return ExitCode::FAILURE;
     }
     let bed = skep_e2e::live::swarm();
     if changes > 0 {

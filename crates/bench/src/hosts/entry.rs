@@ -4,12 +4,8 @@ use std::process::ExitCode;
 
 use skep_e2e::entry::{cost, losses, pulls};
 
-fn main() -> ExitCode {
-    if let Some(why) = skep_e2e::missing() {
-        eprintln!("entry: {why}");
-        return ExitCode::FAILURE;
-    }
-    let is_good = match std::env::args().nth(1).as_deref() {
+pub(super) fn main(words: &[&str]) -> ExitCode {
+    let is_good = match words.first().copied() {
         Some("cost") => {
             cost::measure(21, 15_000);
             true

@@ -102,7 +102,7 @@ fn observe_files(count: u64, time: Duration) -> ExitCode {
         eprintln!("volumes: needs the static busybox");
         return ExitCode::FAILURE;
     };
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     bed.load(images::archive(&busybox, "busybox:latest"));
     let line = format!("service create -d --name {NAME} --constraint node.role==worker --mount src=files,dst=/d busybox sh -c");
     let _ = bed.docker("manager", &line.split(' ').chain([FILES_PROGRAM]).collect::<Vec<_>>()).ok();
@@ -126,18 +126,16 @@ fn observe_files(count: u64, time: Duration) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn main() -> ExitCode {
-    let numbers: Vec<u64> = std::env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
-    if let (Some("files"), &[count, seconds], None) = (std::env::args().nth(1).as_deref(), &numbers[..], skep_e2e::missing()) {
+pub(super) fn main(words: &[&str]) -> ExitCode {
+    let numbers: Vec<u64> = words.iter().filter_map(|word| word.parse().ok()).collect();
+    if let (Some("files"), &[count, seconds]) = (words.first().copied(), &numbers[..]) {
         return observe_files(count, Duration::from_secs(seconds));
     }
-    let (&[megabytes, seconds], Some(bin), None) = (&numbers[..], database::programs(), skep_e2e::missing()) else {
-        eprintln!(
-            "volumes: expected MEGABYTES SECONDS or files COUNT SECONDS; needs root, the docker CLI and the Debian package postgresql"
-        );
+    let (&[megabytes, seconds], Some(bin)) = (&numbers[..], database::programs()) else {
+        eprintln!("volumes: expected MEGABYTES SECONDS or files COUNT SECONDS; needs the Debian package postgresql");
         return ExitCode::FAILURE;
     };
-    let bed = Testbed::swarm(3, 1);
+    let bed = Testbed::swarm_with_defaults(3, 1);
     let (addr, accounts) = database::start(&bed, &bin, megabytes);
     let is_first = bed.await_running("manager", NAME, 1)[0].node == bed.node_id("worker1");
     let [first, second] = if is_first { ["worker1", "worker2"] } else { ["worker2", "worker1"] };

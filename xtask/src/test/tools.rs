@@ -1,0 +1,54 @@
+//! Provides the programs that tests run beside Skep.
+
+use std::ffi::OsString;
+
+use super::{E2E, Selection};
+use crate::ui::Page;
+use crate::workspace::{Workspace, call, cargo};
+use crate::{cache, clients, packages};
+
+/// The release of nextest that is installed if there is none. The newest one may need a newer compiler.
+const NEXTEST: &str = "cargo-nextest@0.9.143";
+
+/// Installs nextest if the machine lacks it.
+pub(super) fn provide_nextest() -> Result<(), String> {
+    // Cargo also finds it in its own folder, which need not be in PATH.
+    if call(cargo().args(["nextest", "--version"])).is_ok() {
+        return Ok(());
+    }
+    eprintln!("==> installing cargo-nextest, which runs the tests");
+    // Without optimisation and updates of itself, it is built in a third of the time.
+    let options = ["install", "--locked", "--debug", "--no-default-features", "--features", "default-no-update", NEXTEST];
+    call(cargo().args(options)).map(drop)
+}
+
+/// Installs packages and downloads clients. Returns the variables by which the tests find them.
+pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Result<Vec<(&'static str, OsString)>, String> {
+    let _lock = cache::lock("tools")?;
+    packages::for_isolation()?;
+    if [E2E, "skep-image", "skep-linux", "skep-testkit"].iter().any(|name| selection.includes(name)) {
+        packages::for_tests()?;
+    }
+    let mut variables = Vec::new();
+    if !selection.includes(E2E) {
+        return Ok(variables);
+    }
+    variables.extend(Page::install(workspace)?.map(|page| ("SKEP_NODE", page.node.into())));
+    // The others are for tests of hosts.
+    if !packages::is_root() {
+        return Ok(variables);
+    }
+    variables.extend(clients::provide()?.map(|folder| ("SKEP_CLIENTS", folder.into())));
+    let mut folder = |variable, name| cache::path(name).inspect(|path| variables.push((variable, path.into())));
+    packages::unpack_ssh_server(&folder("SKEP_SSHD", "sshd")?)?;
+    packages::unpack_dockerd(&folder("SKEP_DOCKERD", "dockerd")?)?;
+    packages::unpack_firewalls(&folder("SKEP_FIREWALLS", "firewalls")?)?;
+    let docker = folder("SKEP_DOCKER", "docker")?;
+    packages::unpack_docker(&docker, packages::STABLE_CLIENTS)?;
+    if selection.uses_sid {
+        // Its packages change daily. The first run finds none to remove.
+        let _ = std::fs::remove_dir_all(docker.join("sid"));
+        packages::unpack_docker(&docker, "sid")?;
+    }
+    Ok(variables)
+}
