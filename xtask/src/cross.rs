@@ -39,7 +39,8 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     let socket = format!("unix://{}", binary.with_file_name("absent.sock").display());
     let mut command = architecture.command(&binary);
     let output = command.args(["--host", &socket, "version"]).output().map_err(|e| format!("run {command:?}: {e}"))?;
-    let (client, error) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let client = String::from_utf8_lossy(&output.stdout);
+    let error = String::from_utf8_lossy(&output.stderr);
     print!("{client}");
     let platform = format!("linux/{}", architecture.debian());
     if output.status.code() == Some(1) && client.contains(&platform) && error.contains(&socket) {

@@ -121,7 +121,8 @@ impl Page {
     /// The page cannot be built.
     fn passes_with(&self, tree: &Path, bug: &str, test: &str) -> Result<bool, String> {
         let copy = Self { web: tree.join(WEB), node: self.node.clone() };
-        let (modules, dist) = (copy.web.join("node_modules"), copy.web.join("with-bug"));
+        let modules = copy.web.join("node_modules");
+        let dist = copy.web.join("with-bug");
         if !modules.exists() {
             std::os::unix::fs::symlink(self.web.join("node_modules"), &modules)
                 .map_err(|e| format!("link {}: {e}", modules.display()))?;

@@ -214,7 +214,8 @@ fn place(path: &Path, text: &str, mode: u32) -> Result<(), String> {
 
 /// Boots the machine and waits until it powers itself off.
 fn boot(root: &Path, disk: &Path) -> Result<ExitCode, String> {
-    let (kernel, initrd) = (first(&root.join("boot"), "vmlinuz-")?, first(&root.join("boot"), "initrd.img-")?);
+    let kernel = first(&root.join("boot"), "vmlinuz-")?;
+    let initrd = first(&root.join("boot"), "initrd.img-")?;
     let mut command = Command::new("timeout");
     command.args([LIMIT, "qemu-system-x86_64", "-machine", "q35,accel=tcg", "-cpu", "max", "-m", "3072", "-smp", "1"]);
     command.args(["-nographic", "-no-reboot", "-append", &format!("root=/dev/vda rw console=ttyS0 quiet {TIMER}")]);

@@ -265,7 +265,8 @@ impl Plane {
     /// Waits for at most [`DRAIN`] until this node has reported the addresses to the other nodes. Returns immediately
     /// during a session.
     pub(crate) async fn wait_until_announced(&self, at: &BTreeSet<(NetworkId, Ipv4Addr)>) {
-        let (mut announced, mut progress) = (self.announced.subscribe(), self.progress.subscribe());
+        let mut announced = self.announced.subscribe();
+        let mut progress = self.progress.subscribe();
         let done = async {
             tokio::select! {
                 r = announced.wait_for(|s| at.is_subset(&s.ended)) => r.is_ok(),

@@ -416,7 +416,10 @@ fn overlay_network_shows_all_subnets_with_their_ranges() {
 fn volume_can_be_created_again_from_inspect() {
     let sent = json!({"Name": "data", "Driver": "nfs", "Labels": {"a": "b"}, "DriverOpts": {"share": "/srv"}});
     let volume = read(&sent, &schema::VOLUME_CREATE, volumes::read);
-    let (name, driver, labels, options) = (volume.name, volume.driver, volume.labels, volume.options);
+    let name = volume.name;
+    let driver = volume.driver;
+    let labels = volume.labels;
+    let options = volume.options;
     let mut shown = volumes::shown(&VolumeInfo { name, driver, labels, options, ..VolumeInfo::default() });
     shown["DriverOpts"] = shown["Options"].take();
     check_contains(&shown, &sent, "");

@@ -58,7 +58,8 @@ fn remove(dir: &OwnedFd, name: &[u8]) -> io::Result<()> {
     let s = fstat(&dir)?;
     clear(&dir, os(name))?;
     let time = |seconds, nanos| Timespec { tv_sec: seconds, tv_nsec: i64::try_from(nanos).unwrap_or(0) };
-    let (last_access, last_modification) = (time(s.st_atime, s.st_atime_nsec), time(s.st_mtime, s.st_mtime_nsec));
+    let last_access = time(s.st_atime, s.st_atime_nsec);
+    let last_modification = time(s.st_mtime, s.st_mtime_nsec);
     Ok(futimens(&dir, &Timestamps { last_access, last_modification })?)
 }
 

@@ -31,7 +31,8 @@ pub fn set_field(repository: &Repository, field: &str, value: &serde_json::Value
 pub fn pack(storage: &dyn Storage, bytes: &[u8]) -> io::Result<()> {
     const NAME: &str = "pack";
     let key = MasterKey::new(&"0".repeat(32), b"salt")?.object(NAME)?;
-    let (segment, directory) = (key.seal(0, bytes)?, key.seal(pack::DIRECTORY, bytes)?);
+    let segment = key.seal(0, bytes)?;
+    let directory = key.seal(pack::DIRECTORY, bytes)?;
     let length = u32::try_from(directory.len()).unwrap_or(u32::MAX);
     storage.write(NAME, &[&segment[..], &directory, &length.to_le_bytes()].concat())?;
     let _ = (pack::directory(storage, NAME, &key), pack::verify(storage, NAME, &key));

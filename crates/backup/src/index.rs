@@ -177,7 +177,8 @@ impl BlockIndex {
         };
         let mut rest = bytes.as_slice();
         for (number, segment) in (place.1..).zip(&segments) {
-            let (at, sealed) = ((place.0, number), rest.split_off(..segment.length as usize));
+            let at = (place.0, number);
+            let sealed = rest.split_off(..segment.length as usize);
             if self.cache.contains_key(&at) {
                 continue;
             }

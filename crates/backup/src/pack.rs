@@ -51,7 +51,10 @@ fn number(length: usize) -> io::Result<u32> {
 
 impl PackWriter {
     pub(crate) fn new(name: String, key: ObjectKey) -> Self {
-        let (out, directory, segment, hashes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let out = Vec::new();
+        let directory = Vec::new();
+        let segment = Vec::new();
+        let hashes = Vec::new();
         Self { name, key, out, segments: 0, directory, blocks: 0, segment, hashes }
     }
 

@@ -158,7 +158,8 @@ async fn measure(bench: &Bench) -> Done<()> {
         bench.ratio(&format!("{what}: new connections"), PER_SECOND, traffic::connections, one, other)?;
     }
     let from = |ns: &Ns, to: SocketAddr| Way { host: one, ns: ns.clone(), to };
-    let (task, by_vip) = (from(&caller, (overlay(12), PORT).into()), from(&caller, (VIP, PORT).into()));
+    let task = from(&caller, (overlay(12), PORT).into());
+    let by_vip = from(&caller, (VIP, PORT).into());
     bench.ratio("VIP / the task's own address: new connections", PER_SECOND, traffic::connections, &by_vip, &task)?;
     bench.ratio("VIP / the task's own address: requests", PER_SECOND, traffic::requests, &by_vip, &task)?;
     let bare = Way { host: one, ns: Ns::Host, to: (underlay(2), PORT).into() };
@@ -191,7 +192,8 @@ async fn measure(bench: &Bench) -> Done<()> {
     }));
     bed.tell(&tasks, &many, &[(PUBLISHED, 11)]).await?;
     let among = bed.task(1, 22, false, Vec::new()).await?;
-    let (task, by_vip) = (from(&among, (overlay(12), PORT).into()), from(&among, (VIP, PORT).into()));
+    let task = from(&among, (overlay(12), PORT).into());
+    let by_vip = from(&among, (VIP, PORT).into());
     bench.ratio(&format!("{what}: new connections"), PER_SECOND, traffic::connections, &by_vip, &task)?;
     bench.ratio(&format!("{what}: requests"), PER_SECOND, traffic::requests, &by_vip, &task)?;
 

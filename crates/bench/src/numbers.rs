@@ -10,7 +10,8 @@ pub(crate) fn quantile(sorted: &[u64], part: f64) -> u64 {
 pub(crate) fn times(what: &str, mut millis: Vec<u64>) -> String {
     millis.sort_unstable();
     let q = |p| quantile(&millis, p);
-    let (least, most) = (millis.first().copied().unwrap_or(0), millis.last().copied().unwrap_or(0));
+    let least = millis.first().copied().unwrap_or(0);
+    let most = millis.last().copied().unwrap_or(0);
     format!("| {what} | {} | {} ms | {} ms | {least}–{most} ms |", millis.len(), q(0.5), q(0.99))
 }
 

@@ -253,7 +253,8 @@ fn million(scale: u64) {
     );
     c.run_all();
     let took = failures(&mut c, 1_000);
-    let (p50, p99) = (quantile(&took, 0.5) as f64 / 1e3, quantile(&took, 0.99) as f64 / 1e3);
+    let p50 = quantile(&took, 0.5) as f64 / 1e3;
+    let p99 = quantile(&took, 0.99) as f64 / 1e3;
     row("one task fails in it: planning its replacement", &format!("p50 {p50:.0} µs, p99 {p99:.0} µs"));
     let (took, tasks) = node_down(&mut c, 17);
     row(&format!("one node of {tasks} tasks goes down in it"), &format!("{:.1} ms", took.as_secs_f64() * 1e3));
@@ -272,7 +273,8 @@ fn constrained(scale: u64) {
         });
         c.settle();
         let placed = c.placed();
-        let (plan, whole) = (c.planning.as_secs_f64(), (c.planning + c.applying).as_secs_f64());
+        let plan = c.planning.as_secs_f64();
+        let whole = (c.planning + c.applying).as_secs_f64();
         row(
             &format!("placements a second, {} nodes, constraint, preference and reservations: {what}", 5_000 / scale),
             &format!("{:.0} ({:.0} with applying)", placed as f64 / plan, placed as f64 / whole),

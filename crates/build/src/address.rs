@@ -82,7 +82,9 @@ impl GitAddress {
 
     /// Reads the query. Its keys are those of BuildKit.
     fn read(&mut self, query: &str) -> Result<(), BuildFailure> {
-        let (mut tag, mut branch, mut seen) = (String::new(), String::new(), Vec::new());
+        let mut tag = String::new();
+        let mut branch = String::new();
+        let mut seen = Vec::new();
         for part in query.split('&').filter(|part| !part.is_empty()) {
             let (key, value) = part.split_once('=').unwrap_or((part, ""));
             let (key, value) = (decode(key), decode(value));

@@ -252,7 +252,8 @@ impl Builder {
             let _ = reporter.send(BuildProgress::Warning { message, lines: Some(lines), description, url }).await;
         }
         let id = random_id()?;
-        let (builds, first) = (self.builds(&request)?, self.shared.numbers.take(graph.steps.len()));
+        let builds = self.builds(&request)?;
+        let first = self.shared.numbers.take(graph.steps.len());
         let made = self.shared.first_time(
             &graph,
             now(),
@@ -358,7 +359,8 @@ impl Builder {
         let (shared, plan) = (&self.shared, &*planned.0);
         let work = async {
             let all = Runner::new(shared, plan, &client, &reporter).run().await?;
-            let (files, config) = (plan.result(&all), plan.configuration(&all).to_string().into_bytes());
+            let files = plan.result(&all);
+            let config = plan.configuration(&all).to_string().into_bytes();
             if plan.graph.is_classic() {
                 self.check_volumes(plan, &files).await?;
             }

@@ -55,7 +55,10 @@ pub(crate) async fn download(
     let mut options = tokio::fs::OpenOptions::new();
     let mut file =
         options.create_new(true).write(true).mode(0o600).open(scratch.sub("files")?.join(&name)).await.map_err(failed)?;
-    let (mut hash, mut piece, mut size, mut reported) = (Sha256::new(), vec![0; PIECE], 0u64, 0);
+    let mut hash = Sha256::new();
+    let mut piece = vec![0; PIECE];
+    let mut size = 0u64;
+    let mut reported = 0;
     loop {
         let read = source.read(&mut piece).await.map_err(failed)?;
         if read == 0 {

@@ -107,7 +107,9 @@ impl BuildService {
         context: Upload,
         events: Option<mpsc::Sender<BuildEvent>>,
     ) -> std::result::Result<NewBuild, BuildFailure> {
-        let (credentials, secrets, has_folders) = (given.credentials.clone(), given.secrets.clone(), given.has_folders);
+        let credentials = given.credentials.clone();
+        let secrets = given.secrets.clone();
+        let has_folders = given.has_folders;
         let (mut order, names) = read_order(given)?;
         let files = self.builder.scratch()?;
         if has_folders || order.remote.is_empty() {
@@ -149,8 +151,11 @@ impl ClientBuild {
     /// Runs the build until it ends, its client disconnects, or `cancelled` completes.
     async fn run(mut self, mut cancelled: oneshot::Receiver<()>) {
         let (reporter, mut progress) = mpsc::channel(QUEUE);
-        let (builder, client, events) = (Arc::clone(&self.builder), Arc::clone(&self.client), self.events.clone());
-        let (order, outputs) = (std::mem::take(&mut self.order), std::mem::take(&mut self.outputs));
+        let builder = Arc::clone(&self.builder);
+        let client = Arc::clone(&self.client);
+        let events = self.events.clone();
+        let order = std::mem::take(&mut self.order);
+        let outputs = std::mem::take(&mut self.outputs);
         let work = async move {
             let planned: PlannedBuild = builder.plan(order, Arc::clone(&client), reporter.clone()).await?;
             // The client may have disconnected.
@@ -209,7 +214,9 @@ fn planned_event(planned: &PlannedBuild) -> BuildEvent {
 #[async_trait]
 impl Builds for BuildService {
     async fn build(&self, given: BuildOrder, context: Upload) -> Result<mpsc::Receiver<BuildEvent>> {
-        let (mut id, errors_as_events, wants_files) = (given.id.clone(), given.errors_as_events, given.wants_files);
+        let mut id = given.id.clone();
+        let errors_as_events = given.errors_as_events;
+        let wants_files = given.wants_files;
         let (events, receiver) = mpsc::channel(QUEUE);
         let (order, names, client) = self.receive(given, context, Some(events.clone())).await?;
         let output = if wants_files { BuildResultUse::Files(FileSink::Archive) } else { BuildResultUse::Image { names } };

@@ -288,7 +288,9 @@ impl Workshop {
 
     /// Stores the result of a step.
     pub(crate) async fn remember(&self, key: &str, description: &str, layer: &ImageLayer) -> Result<(), BuildFailure> {
-        let (store, key, description) = (Arc::clone(&self.store), key.to_owned(), description.to_owned());
+        let store = Arc::clone(&self.store);
+        let key = key.to_owned();
+        let description = description.to_owned();
         let layer = layer.clone();
         blocking(move || store.cache_put(&key, &description, &layer)).await
     }

@@ -133,7 +133,8 @@ impl BridgeService {
 impl LLBBridge for BridgeService {
     async fn ping(&self, request: Request<Empty>) -> Result<Response<PongResponse>, Status> {
         self.build(&request)?.opened().await?;
-        let (frontend_caps, graph_caps) = (enabled(CAPABILITIES), enabled(GRAPH_CAPABILITIES));
+        let frontend_caps = enabled(CAPABILITIES);
+        let graph_caps = enabled(GRAPH_CAPABILITIES);
         Ok(Response::new(PongResponse { frontend_caps, graph_caps, workers: vec![self.0.worker()] }))
     }
 

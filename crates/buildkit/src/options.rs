@@ -270,7 +270,9 @@ pub(crate) fn platform(text: &str) -> Result<Platform, Status> {
     }
     let invalid = || rejected(format!("{text:?} is an invalid platform: use OS/ARCH, such as linux/amd64"));
     let mut parts = text.split('/');
-    let (first, second, variant) = (parts.next().unwrap_or_default(), parts.next(), parts.next().unwrap_or_default());
+    let first = parts.next().unwrap_or_default();
+    let second = parts.next();
+    let variant = parts.next().unwrap_or_default();
     // `linux` alone would need the architecture of the host, which clients always send.
     let (os, architecture) = second.map_or(("linux", first), |second| (first, second));
     if os.is_empty() || architecture.is_empty() || parts.next().is_some() {

@@ -50,7 +50,8 @@ pub(crate) fn of(service: &YamlNode) -> Vec<Dependency> {
             Some("service_completed_successfully") => Condition::Completed,
             _ => Condition::Started,
         };
-        let (restarts, is_required) = (flag(&entry.node, "restart", true), !flag(&entry.node, "required", false));
+        let restarts = flag(&entry.node, "restart", true);
+        let is_required = !flag(&entry.node, "required", false);
         all.push(Dependency { condition, restarts, is_required, ..Dependency::started(name, &entry.key_at) });
     }
     for item in ["depends_on", "links", "volumes_from"].into_iter().flat_map(|key| service.list(key)) {

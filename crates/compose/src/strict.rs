@@ -31,7 +31,8 @@ struct Scanner {
 /// at 1.
 pub(crate) fn rewrite(text: &str) -> (String, BTreeMap<usize, usize>) {
     let mut scanner = Scanner::default();
-    let (mut out, mut inserted) = (String::with_capacity(text.len()), BTreeMap::new());
+    let mut out = String::with_capacity(text.len());
+    let mut inserted = BTreeMap::new();
     for (number, line) in text.split_inclusive('\n').enumerate() {
         if scanner.depth > 0 || scanner.quote.is_some() {
             out.extend(std::iter::repeat_n(' ', scanner.indent));

@@ -48,7 +48,8 @@ impl Platform {
         }
         let found = match parts[..] {
             [word] => {
-                let (system, architecture) = (new(word, &host.architecture, &host.variant), new(&host.os, word, ""));
+                let system = new(word, &host.architecture, &host.variant);
+                let architecture = new(&host.os, word, "");
                 if SYSTEMS.contains(&system.os.as_str()) {
                     system
                 } else if ARCHITECTURES.contains(&architecture.architecture.as_str()) {
@@ -67,7 +68,8 @@ impl Platform {
     /// Returns the names under which manifests list the platform. The first variant of an architecture is usually not named.
     #[must_use]
     pub fn normalised(&self) -> Self {
-        let (architecture, variant) = (self.architecture.to_ascii_lowercase(), self.variant.to_ascii_lowercase());
+        let architecture = self.architecture.to_ascii_lowercase();
+        let variant = self.variant.to_ascii_lowercase();
         let (architecture, variant) = match (architecture.as_str(), variant.as_str()) {
             ("x86_64" | "x86-64" | "amd64", "" | "v1") => ("amd64", ""),
             ("x86_64" | "x86-64" | "amd64", other) => ("amd64", other),

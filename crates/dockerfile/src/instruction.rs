@@ -396,7 +396,8 @@ impl Instruction {
                 without_flags.and(kind)?
             }
         };
-        let (text, comments) = (statement.text.trim().to_owned(), statement.comments.clone());
+        let text = statement.text.trim().to_owned();
+        let comments = statement.comments.clone();
         Ok(Self { name: name.to_owned(), text, lines: statement.lines, comments, kind })
     }
 }

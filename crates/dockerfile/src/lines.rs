@@ -104,7 +104,10 @@ fn spaced_operator(text: &str) -> Option<(&str, &str)> {
 /// changed.
 fn close_up(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    let (mut rest, mut quote, mut starts_word, mut depth) = (text, None, true, 0usize);
+    let mut rest = text;
+    let mut quote = None;
+    let mut starts_word = true;
+    let mut depth = 0usize;
     while let Some(c) = rest.chars().next() {
         if starts_word
             && depth == 0

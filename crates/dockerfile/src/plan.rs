@@ -383,7 +383,10 @@ impl Planner<'_> {
         let (verb, rest) = made.shown.split_once(char::is_whitespace).unwrap_or((&made.shown, ""));
         let name = format!("{prefix}{trigger}{} {}", verb.to_ascii_uppercase(), rest.trim_start());
         let lines = Some(made.instruction.lines);
-        let (inputs, work, recipe, fresh) = (made.inputs, made.work, made.recipe.finish(), here.fresh);
+        let inputs = made.inputs;
+        let work = made.work;
+        let recipe = made.recipe.finish();
+        let fresh = here.fresh;
         state.top = self.add(BuildStep { inputs, work, recipe, name, lines, fresh })?;
         state.history.push(HistoryEntry { created_by: made.created_by, step: Some(state.top) });
         Ok(())

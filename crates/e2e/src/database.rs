@@ -140,7 +140,8 @@ impl Writer {
         let thread = std::thread::spawn(move || {
             let mut connection = None;
             for row in (1u64..).take_while(|_| !ends.load(Ordering::Relaxed)) {
-                let (began, account) = (Instant::now(), row.wrapping_mul(0x9e37_79b9_7f4a_7c15) % accounts + 1);
+                let began = Instant::now();
+                let account = row.wrapping_mul(0x9e37_79b9_7f4a_7c15) % accounts + 1;
                 let sql = format!(
                     "INSERT INTO acknowledged VALUES ({row}); UPDATE pgbench_accounts SET abalance = 1 WHERE aid = {account}"
                 );

@@ -20,7 +20,8 @@ const NAME: &str = "app.test";
 /// If the secret cannot be created.
 #[must_use]
 pub fn store_certificate(bed: &Testbed, name: &str) -> OwnCertificate {
-    let (certificate, file) = (OwnCertificate::new(name), bed.scratch().join("tls.pem"));
+    let certificate = OwnCertificate::new(name);
+    let file = bed.scratch().join("tls.pem");
     std::fs::write(&file, &certificate.pem).unwrap_or_else(|e| panic!("write {}: {e}", file.display()));
     bed.skep("manager", &["secret", "create", "tls", &file.to_string_lossy()]).ok();
     certificate

@@ -86,7 +86,9 @@ impl Load {
         let start = Instant::now();
         let clients = (0..clients)
             .map(|number| {
-                let (stop, tally, addresses) = (stop.clone(), tally.clone(), addresses.to_vec());
+                let stop = stop.clone();
+                let tally = tally.clone();
+                let addresses = addresses.to_vec();
                 let mut get = client();
                 std::thread::spawn(move || {
                     for address in addresses.iter().cycle().skip(number) {

@@ -84,7 +84,8 @@ impl Messages {
         let (stopped, seen) = (stop.clone(), times.clone());
         let thread = std::thread::spawn(move || {
             prefer_this_thread();
-            let (mut packet, limit) = ([0; 96], Timespec { tv_sec: 0, tv_nsec: 200_000_000 });
+            let mut packet = [0; 96];
+            let limit = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
             while !stopped.load(Ordering::Relaxed) {
                 let ready = poll(&mut [PollFd::new(&socket, PollFlags::IN)], Some(&limit));
                 if !matches!(ready, Ok(1..)) {

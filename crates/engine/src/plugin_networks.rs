@@ -221,7 +221,9 @@ impl Engine {
             done => return Ok(done?),
         }
         let _turn = self.plugin_networks.lock().await;
-        let (mut usual, mut later, mut networks) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let mut usual = Vec::new();
+        let mut later = Vec::new();
+        let mut networks = BTreeMap::new();
         let mut failure = None;
         for mut requested in request.networks.clone() {
             // Overlay networks are unknown here.

@@ -113,7 +113,8 @@ fn with_entry(check: impl AsyncFnOnce(Arc<Server>, TcpListener)) {
 fn connect(server: &Arc<Server>, is_http2: bool, served: &mut JoinSet<()>) -> DuplexStream {
     let share = server.serving.shares.connection(CLIENT.into(), false).expect("room");
     let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("a permit");
-    let (client, server) = (ClientConnection::new(CLIENT.into(), false, share, permit), Arc::clone(server));
+    let client = ClientConnection::new(CLIENT.into(), false, share, permit);
+    let server = Arc::clone(server);
     let (outside, inside) = tokio::io::duplex(PIPE);
     served.spawn(async move {
         if is_http2 { server.serve_http2(inside, &client).await } else { server.serve_http1(inside, &client).await }
@@ -188,7 +189,9 @@ fn send(input: &[u8], is_http2: bool) {
 
 /// Checks that the scanner finds a fault, or at least the requests that hyper finds.
 fn compare_scanner(input: &[u8]) {
-    let (mut bytes, mut scanner, complete) = (input.to_vec(), HeadScanner::new(), AtomicU64::new(0));
+    let mut bytes = input.to_vec();
+    let mut scanner = HeadScanner::new();
+    let complete = AtomicU64::new(0);
     let fault = scanner.read(&mut bytes);
     let service = service_fn(|request: Request<Incoming>| async {
         complete.fetch_add(read_body(request.into_body()).await.is_ok().into(), Ordering::Relaxed);

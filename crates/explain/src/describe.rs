@@ -190,7 +190,8 @@ fn only_node<'a>(service: &Value, running: &[&'a Value], nodes: &[Value]) -> Opt
 /// Explains the state of a service. `service` needs its default values (`insertDefaults`); `tasks` are its tasks.
 #[must_use]
 pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment) -> Explanation {
-    let (schedule, labels) = (schedule::lines(service, now), labels::lines(service));
+    let schedule = schedule::lines(service, now);
+    let labels = labels::lines(service);
     if schedule::is_idle(service) {
         return Explanation { lines: [schedule, labels].concat(), errors: latest_errors(tasks, names) };
     }

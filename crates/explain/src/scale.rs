@@ -38,7 +38,8 @@ pub(crate) fn clock(timestamp: &str, now: Moment) -> String {
 
 /// Returns the reason for which the number is not the one that the load requires.
 fn reason(service: &Value, running: &[&Value], names: &Names, now: Moment) -> Option<String> {
-    let (note, number) = (&service["Scale"]["Note"], &service["Spec"]["Mode"]["Replicated"]["Replicas"]);
+    let note = &service["Scale"]["Note"];
+    let number = &service["Spec"]["Mode"]["Replicated"]["Replicas"];
     let (wanted, cause) = (&note["Replicas"], text(note, "/Cause"));
     Some(match text(note, "/Reason") {
         "limited" => format!("wants {wanted} tasks, may have {number} (skep.scale.max): {cause}"),

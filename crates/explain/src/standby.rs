@@ -34,7 +34,8 @@ pub(crate) fn protected(service: &Value, node: &str) -> usize {
 
 /// Describes a standby.
 fn describe(task: &str, standby: &Value, names: &Names, now: Moment) -> String {
-    let (node, error) = (names.node(text(standby, "/Node")), text(standby, "/Error"));
+    let node = names.node(text(standby, "/Node"));
+    let error = text(standby, "/Error");
     let state = match text(standby, "/State") {
         "current" if error.is_empty() => "is up to date".to_owned(),
         "current" => "is not being updated".to_owned(),
@@ -59,7 +60,8 @@ fn quorum(task: &str, standby: &Value, nodes: &[Value], names: &Names) -> Option
 
 /// Describes a failover.
 fn failover(task: &str, failover: &Value, names: &Names, now: Moment) -> String {
-    let (from, to) = (names.node(text(failover, "/From")), names.node(text(failover, "/To")));
+    let from = names.node(text(failover, "/From"));
+    let to = names.node(text(failover, "/To"));
     let loss = match failover["Missing"].as_u64().unwrap_or(0).div_ceil(1_000_000_000) {
         // Such a failover is usually planned.
         0 => format!(", from {from}. No changes are missing."),

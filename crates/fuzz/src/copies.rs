@@ -174,7 +174,9 @@ fn back_up(storage: &Arc<dyn Storage>, script: &str, place: &Place) -> io::Resul
 }
 
 pub(crate) fn backup(bytes: &[u8]) {
-    let (text, place, objects) = (String::from_utf8_lossy(bytes), Place::in_memory(), Arc::new(Objects::default()));
+    let text = String::from_utf8_lossy(bytes);
+    let place = Place::in_memory();
+    let objects = Arc::new(Objects::default());
     let storage: Arc<dyn Storage> = objects.clone();
     let Ok((repository, list)) = back_up(&storage, &text, &place) else { return };
     let mut has_key = false;

@@ -34,7 +34,8 @@ pub(crate) const LABELS: Target = Target {
 };
 
 fn compile(regex: &str, replacement: &str) -> Option<traefik::Replace> {
-    let (regex, replacement) = (regex::Regex::new(regex).ok()?, replacement.to_owned());
+    let regex = regex::Regex::new(regex).ok()?;
+    let replacement = replacement.to_owned();
     Some(Box::new(move |text| regex.replace_all(text, replacement.as_str()).into_owned()))
 }
 

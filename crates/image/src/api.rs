@@ -189,7 +189,9 @@ impl Images for LocalImages {
         let usual = || self.store.get(reference).map(|image| image.id).unwrap_or_default();
         let image = only.first().cloned().unwrap_or_else(usual);
         self.check_removal(reference, &image)?;
-        let (store, name, only) = (Arc::clone(&self.store), reference.to_owned(), only.to_vec());
+        let store = Arc::clone(&self.store);
+        let name = reference.to_owned();
+        let only = only.to_vec();
         let work = move || {
             let of = |image: &str| {
                 users.iter().filter(|(i, _, _)| i == image).map(|(_, c, running)| (c.clone(), *running)).collect()
@@ -326,7 +328,8 @@ impl Images for LocalImages {
     async fn commit(&self, image: NewImage, layer: Archive) -> Result<String> {
         let NewImage { container, config, reference, changes, author, comment } = image;
         self.check_change(&reference)?;
-        let (began, tag) = (Instant::now(), if reference.is_empty() { String::new() } else { familiar(&reference) });
+        let began = Instant::now();
+        let tag = if reference.is_empty() { String::new() } else { familiar(&reference) };
         let config = merge_with_container(config, &container.config);
         let commit = Commit { parent: container.image_id, config, reference, changes, author, comment: comment.clone() };
         let id = self.store.commit(commit, Chunks::new(layer)).await?;

@@ -178,7 +178,8 @@ impl ImageBuilder {
         };
         let config = serde_json::to_vec(&config)?;
         let hex = |bytes: &[u8]| digest_of(bytes).trim_start_matches("sha256:").to_owned();
-        let (config_path, layer_path) = (format!("{}.json", hex(&config)), format!("{}/layer.tar", hex(&layer)));
+        let config_path = format!("{}.json", hex(&config));
+        let layer_path = format!("{}/layer.tar", hex(&layer));
         let list = serde_json::json!([{"Config": config_path, "RepoTags": [tag], "Layers": [layer_path]}]).to_string();
         let mut archive = tar::Builder::new(out);
         for (path, bytes) in [(&config_path, &config), (&layer_path, &layer), (&"manifest.json".to_owned(), &list.into_bytes())]

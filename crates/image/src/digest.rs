@@ -26,7 +26,9 @@ pub(crate) fn digest_of(bytes: &[u8]) -> String {
 
 /// Reads a stream to its end and returns its digest and size.
 pub(crate) fn digest_stream(mut reader: impl Read) -> io::Result<(String, u64)> {
-    let (mut hash, mut size, mut piece) = (Context::new(&SHA256), 0, vec![0; PIECE]);
+    let mut hash = Context::new(&SHA256);
+    let mut size = 0;
+    let mut piece = vec![0; PIECE];
     loop {
         match reader.read(&mut piece) {
             Ok(0) => return Ok((digest_text(hash.finish().as_ref()), size)),

@@ -122,7 +122,8 @@ impl ImageStore {
         let select = |name: Option<String>, ids: Vec<String>| {
             let own: Vec<Platform> = ids.iter().map(|id| Ok(self.config(id)?.platform())).collect::<Result<_>>()?;
             if let Some(requested) = platforms.iter().find(|requested| !own.iter().any(|own| requested.accepts(own))) {
-                let (name, found) = (text.to_owned(), own.first().map(ToString::to_string).unwrap_or_default());
+                let name = text.to_owned();
+                let found = own.first().map(ToString::to_string).unwrap_or_default();
                 return Err(ImageError::OtherPlatform { name, found, requested: requested.to_string() });
             }
             let chosen = ids.into_iter().zip(&own).filter(|(_, own)| is_selected(platforms, own));

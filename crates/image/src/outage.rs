@@ -56,7 +56,8 @@ impl ImageStore {
     pub(crate) fn published_documents(self: &Arc<Self>, digest: &str, id: &str) -> Result<ImageDocuments> {
         let (lease, id, image) = self.lease_image(id)?;
         let index = if image.manifest == digest { Vec::new() } else { self.blobs.read(digest)? };
-        let (manifest, config) = (self.blobs.read(&image.manifest)?.into(), self.blobs.read(&id)?.into());
+        let manifest = self.blobs.read(&image.manifest)?.into();
+        let config = self.blobs.read(&id)?.into();
         lease.end();
         Ok(ImageDocuments { manifest, media_type: image.media_type, config, index: index.into() })
     }
@@ -101,7 +102,10 @@ impl ImageStore {
                 }
                 received?;
             }
-            let (store, blob, expected, own) = (Arc::clone(self), layer.digest.clone(), diff_id.clone(), Arc::clone(lease));
+            let store = Arc::clone(self);
+            let blob = layer.digest.clone();
+            let expected = diff_id.clone();
+            let own = Arc::clone(lease);
             // Does nothing if the layer was unpacked on the way.
             let unpack = move || store.layers.add(&store.blobs, &blob, Some(&expected), &own);
             let unpacked = tokio::task::spawn_blocking(unpack).await;

@@ -22,7 +22,8 @@ impl ImageStore {
     /// The directories of the store cannot be read, or the new index cannot be written.
     pub(crate) fn rebuild_index(&self) -> Result<()> {
         let file = &self.index_file;
-        let (damaged, previous) = (file.with_extension("damaged"), file.with_extension("old"));
+        let damaged = file.with_extension("damaged");
+        let previous = file.with_extension("old");
         // Otherwise, the next change would replace the previous version by the damaged one.
         fs::rename(file, &damaged).map_err(|e| ImageError::io("rename", file.display(), e))?;
         let mut known = Index::load(&previous).ok().flatten().unwrap_or_default();

@@ -174,7 +174,8 @@ impl ImageStore {
                 return store.published_documents(&text, id);
             }
             let (lease, id, image) = store.pack(&text)?;
-            let (manifest, config) = (store.blobs.read(&image.manifest)?.into(), store.blobs.read(&id)?.into());
+            let manifest = store.blobs.read(&image.manifest)?.into();
+            let config = store.blobs.read(&id)?.into();
             lease.end();
             Ok(ImageDocuments { manifest, media_type: image.media_type, config, index: Bytes::default() })
         };

@@ -110,7 +110,8 @@ impl ImageStore {
         let known = known.unwrap_or_default();
         let held = watch::Sender::new(Arc::new(known.held(|_, image| files_of(image, &layers))));
         let index = Mutex::new(Arc::new(known));
-        let (options, cache) = (Mutex::new(Arc::new(options)), Cache::open(&root, &boot));
+        let options = Mutex::new(Arc::new(options));
+        let cache = Cache::open(&root, &boot);
         let store = Arc::new_cyclic(|me| Self {
             blobs,
             layers,

@@ -85,7 +85,8 @@ fn user_name(passwd: &str, uid: u32) -> String {
 
 /// Returns the name of a terminal by its device number.
 fn terminal(device: u64) -> String {
-    let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
+    let major = (device >> 8) & 0xfff;
+    let minor = (device & 0xff) | ((device >> 12) & 0xfff00);
     match major {
         0 => "?".to_owned(),
         136..=143 => format!("pts/{}", (major - 136) * 256 + minor),
@@ -143,7 +144,11 @@ fn parse(pid: i32, stat: &str, status: &str, command: &[u8], host: &ProcessHost)
     let uid = id("Uid:")?;
     let words: Vec<String> =
         command.split(|b| *b == 0).filter(|w| !w.is_empty()).map(|w| String::from_utf8_lossy(w).into_owned()).collect();
-    let (parent, group, session, threads, nice) = (narrow(1)?, narrow(2)?, narrow(3)?, counted(17)?, signed(16)?);
+    let parent = narrow(1)?;
+    let group = narrow(2)?;
+    let session = narrow(3)?;
+    let threads = counted(17)?;
+    let nice = signed(16)?;
     Some(Process {
         pid,
         parent,

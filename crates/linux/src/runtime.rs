@@ -103,7 +103,8 @@ impl Runtime for LinuxRuntime {
     async fn launch(&self, bundle: &Path, files: &[Bytes]) -> std::io::Result<Launch> {
         let errors = std::fs::File::create(bundle.join("shim.err"))?;
         let ((stdin, input), (output, stdout)) = (std::io::pipe()?, std::io::pipe()?);
-        let (input, output) = (pipe::Sender::from_owned_fd(input.into())?, pipe::Receiver::from_owned_fd(output.into())?);
+        let input = pipe::Sender::from_owned_fd(input.into())?;
+        let output = pipe::Receiver::from_owned_fd(output.into())?;
         let request = SpawnRequest { bundle: bundle.to_owned(), streams: [stdin.into(), stdout.into(), errors.into()] };
         let spawner = Arc::clone(&self.spawner);
         tokio::task::spawn_blocking(move || spawner.spawn(&request)).await??;

@@ -368,7 +368,8 @@ fn check(arg: &Arg, to_end: usize) -> Result<Vec<Insn>, SeccompError> {
         return Err(SeccompError(format!("invalid argument index {}: must be between 0 and 5", arg.index)));
     }
     let low = OFF_ARGS + arg.index * 8;
-    let (value_hi, value_lo) = ((arg.value >> 32) as u32, (arg.value & 0xffff_ffff) as u32);
+    let value_hi = (arg.value >> 32) as u32;
+    let value_lo = (arg.value & 0xffff_ffff) as u32;
     let far = |more: usize| u8::try_from(to_end + more).map_err(|_| SeccompError("condition too long".to_owned()));
     Ok(match arg.op.as_str() {
         "SCMP_CMP_EQ" => {
@@ -406,7 +407,8 @@ fn check(arg: &Arg, to_end: usize) -> Result<Vec<Insn>, SeccompError> {
             vec![stmt(LD_ABS, low + 4), jump(JEQ, value_hi, 0, 2), stmt(LD_ABS, low), jump(JEQ, value_lo, far(0)?, 0)]
         }
         "SCMP_CMP_MASKED_EQ" => {
-            let (want_hi, want_lo) = ((arg.value_two >> 32) as u32, (arg.value_two & 0xffff_ffff) as u32);
+            let want_hi = (arg.value_two >> 32) as u32;
+            let want_lo = (arg.value_two & 0xffff_ffff) as u32;
             vec![
                 stmt(LD_ABS, low + 4),
                 stmt(AND, value_hi),

@@ -129,7 +129,8 @@ pub(crate) fn own_cpu(path: &str) -> CpuUsage {
             ..CpuUsage::default()
         };
     }
-    let (times, stat) = (pairs(&read(path, "cpuacct", "cpuacct.stat")), pairs(&read(path, "cpu", "cpu.stat")));
+    let times = pairs(&read(path, "cpuacct", "cpuacct.stat"));
+    let stat = pairs(&read(path, "cpu", "cpu.stat"));
     let of = |map: &BTreeMap<String, u64>, key: &str| map.get(key).copied().unwrap_or(0);
     CpuUsage {
         total: total_v1(path),

@@ -203,7 +203,8 @@ impl CloudWatchConnection {
         let mut events: Vec<LogEvent> = messages.iter().filter_map(|m| serde_json::from_slice(m).ok()).collect();
         // The service requires events in order of time, but the clock may have been set back.
         events.sort_by_key(|e| e.timestamp);
-        let (mut taken, sorted) = (0, events.len() == messages.len() && is_in_order(messages, &events));
+        let mut taken = 0;
+        let sorted = events.len() == messages.len() && is_in_order(messages, &events);
         while taken < events.len() {
             let count = batch(&events[taken..]);
             if let Err(e) = self.put(&events[taken..taken + count]).await {

@@ -125,7 +125,8 @@ fn extra(info: &ContainerInfo) -> Result<BTreeMap<String, String>> {
         let list = options.get(list).map(String::as_str).unwrap_or_default();
         list.split(',').map(str::trim).any(|k| k == key) || expression.as_ref().is_some_and(|e| e.is_match(key))
     };
-    let (label, variable) = (expression(options, "labels-regex")?, expression(options, "env-regex")?);
+    let label = expression(options, "labels-regex")?;
+    let variable = expression(options, "env-regex")?;
     let labels = info.config.labels.iter().map(|(k, v)| (k.as_str(), v.as_str())).filter(|(k, _)| named("labels", &label, k));
     let env = info.config.env.iter().filter_map(|e| e.split_once('=')).filter(|(k, _)| named("env", &variable, k));
     Ok(labels.chain(env).map(|(k, v)| (k.to_owned(), v.to_owned())).collect())

@@ -54,7 +54,9 @@ impl Splunk {
             }
         };
         let text = |key: &str| o.get(key).unwrap_or_default().to_owned();
-        let (source, sourcetype, index) = (text("splunk-source"), text("splunk-sourcetype"), text("splunk-index"));
+        let source = text("splunk-source");
+        let sourcetype = text("splunk-sourcetype");
+        let index = text("splunk-index");
         Ok(Self { form, source, sourcetype, index, tagged: !o.is_empty("tag") })
     }
 
@@ -119,7 +121,8 @@ impl Collector {
         }
         PATH.clone_into(&mut url.path);
         let skip_verify = o.truth("splunk-insecureskipverify")?;
-        let (ca, name) = (o.get("splunk-capath").map(Into::into), o.get("splunk-caname").map(str::to_owned));
+        let ca = o.get("splunk-capath").map(Into::into);
+        let name = o.get("splunk-caname").map(str::to_owned);
         let level = match o.get("splunk-gzip-level") {
             None | Some("-1") => Compression::default().level(),
             Some(text) => text.parse().ok().filter(|n| *n <= 9).ok_or_else(|| {

@@ -229,7 +229,9 @@ impl Attempt<'_> {
     }
 
     async fn answer(&self, order: &SiteOrder, cluster: ClusterId) -> Result<(), WriteError> {
-        let (authority, issuer, name) = (self.authority, self.issuer, self.site.name.as_str());
+        let authority = self.authority;
+        let issuer = self.issuer;
+        let name = self.site.name.as_str();
         if !order.answers.is_empty() {
             self.await_nodes(cluster).await;
         }
@@ -244,7 +246,9 @@ impl Attempt<'_> {
     }
 
     async fn finish(&self, order: &SiteOrder) -> Result<(), WriteError> {
-        let (authority, issuer, name) = (self.authority, self.issuer, self.site.name.as_str());
+        let authority = self.authority;
+        let issuer = self.issuer;
+        let name = self.site.name.as_str();
         let result = within(authority.finish(issuer, name, order)).await;
         if result.as_ref().map_or_else(ends_order, Option::is_some) {
             // Before the end of the order is stored, so that the next leader removes the record if this one cannot.

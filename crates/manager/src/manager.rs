@@ -510,7 +510,8 @@ impl Manager {
 
 /// Applies the cluster's snapshot settings to this manager.
 async fn follow_settings(shared: Arc<Shared>) {
-    let (mut changed, mut stop) = (shared.tables.topics.watch(Topic::Cluster), shared.stop.subscribe());
+    let mut changed = shared.tables.topics.watch(Topic::Cluster);
+    let mut stop = shared.stop.subscribe();
     loop {
         changed.mark_unchanged();
         if let Some(c) = shared.store().cluster() {

@@ -18,8 +18,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Publishes events until the manager stops.
 pub(crate) async fn run(shared: Arc<Shared>, out: broadcast::Sender<Event>) {
-    let (mut leadership, mut stop) = (shared.raft.leadership(), shared.stop.subscribe());
-    let (mut leading, mut attached) = (shared.leading.subscribe(), shared.attached.subscribe());
+    let mut leadership = shared.raft.leadership();
+    let mut stop = shared.stop.subscribe();
+    let mut leading = shared.leading.subscribe();
+    let mut attached = shared.attached.subscribe();
     let mut known: BTreeMap<NodeId, ManagerState> = BTreeMap::new();
     loop {
         let group = shared.group();

@@ -158,11 +158,16 @@ async fn decide(shared: &Shared) -> bool {
 fn log(old: &Service, new: &Service) {
     let service = &new.spec.name;
     for standby in new.standbys.iter().filter(|standby| !old.standbys.contains(standby)) {
-        let (slot, node, step, error) = (standby.slot, standby.node, standby.step.as_str(), &standby.error);
+        let slot = standby.slot;
+        let node = standby.node;
+        let step = standby.step.as_str();
+        let error = &standby.error;
         tracing::info!(service, slot, %node, step, error, "standbys: new state");
     }
     for failover in new.failovers.iter().filter(|failover| !old.failovers.contains(failover)) {
-        let (slot, node, missing) = (failover.slot, failover.to, failover.copy.missing.as_secs());
+        let slot = failover.slot;
+        let node = failover.to;
+        let missing = failover.copy.missing.as_secs();
         tracing::warn!(service, slot, %node, missing_seconds = missing, "standbys: a standby has taken over");
     }
 }

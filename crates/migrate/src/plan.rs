@@ -353,7 +353,8 @@ fn differing(fields: &[String]) -> Status {
 
 /// Compares the settings of two objects. Names the top-level fields that differ.
 fn compared(expected: &Value, existing: &Value) -> Status {
-    let (expected, existing) = (container::normalized(expected), container::normalized(existing));
+    let expected = container::normalized(expected);
+    let existing = container::normalized(existing);
     let keys: BTreeSet<&String> =
         expected.as_object().into_iter().chain(existing.as_object()).flat_map(serde_json::Map::keys).collect();
     let fields: Vec<String> = keys.into_iter().filter(|key| expected[*key] != existing[*key]).cloned().collect();

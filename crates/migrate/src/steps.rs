@@ -31,7 +31,8 @@ pub(super) struct Steps {
 impl Steps {
     /// Reads both daemons.
     pub(super) async fn read(&self) -> Result<(Inventory, Inventory), Failure> {
-        let (mut docker, skep) = (self.docker.inventory().await?, Inventory::read(&self.skep).await?);
+        let mut docker = self.docker.inventory().await?;
+        let skep = Inventory::read(&self.skep).await?;
         docker.secret_places = self.with_secrets.then(secrets::places);
         if let Docker::Running(client) = &self.docker {
             images::unify(&mut docker, &skep, (client, &self.skep)).await?;

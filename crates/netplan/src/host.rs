@@ -198,7 +198,8 @@ fn add_mesh(facts: &Facts, member: &SwarmMember, kept: &mut Kept, state: &mut Ne
         mesh::add(&inputs, kept.ports.entry(version).or_default(), state);
     }
     for way in facts.containers.iter().flat_map(|c| facts.ways_in(c)) {
-        let (dest, dev) = (arrival::range(facts.instance, way.own), way.bridge.link.clone());
+        let dest = arrival::range(facts.instance, way.own);
+        let dev = way.bridge.link.clone();
         state.routes.insert(Route { table: MAIN_TABLE, dest, gateway: Some(way.own), dev, onlink: false });
     }
     // Clients' addresses may be routed through other links, so the source check must be loose.

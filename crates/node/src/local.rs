@@ -67,7 +67,9 @@ impl Uplink for HostUplink {
         let local = self.local.lock().upgrade().filter(|manager| addr.parse() == Ok(manager.addr));
         let Some(manager) = local else { return self.remote.session(addr, outgoing, period).await };
         // A connection would also have the role of the current certificate.
-        let (identity, peer, handler) = (self.remote.0.identity(), manager.addr, Arc::clone(&manager.handler));
+        let identity = self.remote.0.identity();
+        let peer = manager.addr;
+        let handler = Arc::clone(&manager.handler);
         let (sender, incoming) = mpsc::channel(WAITING);
         manager.runtime.spawn(async move {
             handler.session(identity, peer, Box::pin(ReceiverStream::new(outgoing)), sender).await;

@@ -98,7 +98,9 @@ pub(crate) fn join_later(shared: &Arc<NodeContext>, manager: Arc<Manager>) {
 
 /// Checks the role again when this manager is removed from the raft group.
 pub(crate) fn watch_removal(shared: &Arc<NodeContext>, manager: &Arc<Manager>) {
-    let (shared, weak, mut removed) = (Arc::downgrade(shared), Arc::downgrade(manager), manager.removed());
+    let shared = Arc::downgrade(shared);
+    let weak = Arc::downgrade(manager);
+    let mut removed = manager.removed();
     tokio::spawn(async move {
         // An error means that the manager was stopped.
         let was_removed = removed.wait_for(|r| *r).await.is_ok();

@@ -145,7 +145,8 @@ impl Backup {
                  store the output of a command with {DUMP}"
             ));
         }
-        let (zone, secret) = (get(ZONE).unwrap_or("UTC").to_owned(), needed(SECRET, "backup-key")?.to_owned());
+        let zone = get(ZONE).unwrap_or("UTC").to_owned();
+        let secret = needed(SECRET, "backup-key")?.to_owned();
         Ok(Some(Self { calendar, zone, to: to.to_owned(), secret, keep: keep.to_owned(), dump, lock }))
     }
 

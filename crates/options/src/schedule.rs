@@ -89,7 +89,8 @@ impl Schedule {
             let read = |text| duration::parse_positive(text).map_err(|_| wrong(key, "a duration, such as 90s or 1h30m"));
             get(key).map(read).transpose()
         };
-        let (late, spread) = (time(SCHEDULE_LATE)?, time(SCHEDULE_SPREAD)?.unwrap_or_default());
+        let late = time(SCHEDULE_LATE)?;
+        let spread = time(SCHEDULE_SPREAD)?.unwrap_or_default();
         let trigger = match (get(SCHEDULE), get(SCHEDULE_AFTER)) {
             (Some(_), Some(_)) => {
                 return Err(format!(

@@ -98,7 +98,8 @@ impl StandbySettings {
         let wrong = |label: &str, rule: &str| {
             Err(format!("label {label}={}: the value must be {rule}", spec.labels.get(label).map_or("", String::as_str)))
         };
-        let (interval, freeze) = (get(INTERVAL).unwrap_or(DEFAULT_TIMES.interval), get(FREEZE).unwrap_or(DEFAULT_TIMES.freeze));
+        let interval = get(INTERVAL).unwrap_or(DEFAULT_TIMES.interval);
+        let freeze = get(FREEZE).unwrap_or(DEFAULT_TIMES.freeze);
         if interval < MIN_INTERVAL {
             return wrong(INTERVAL, "at least 1s");
         }

@@ -68,7 +68,8 @@ impl RootCa {
     /// [`PkiError::Crypto`].
     pub fn cross_sign(&self, new: &Self, now: SystemTime) -> Result<String, PkiError> {
         let err = |e: rcgen::Error| PkiError::Crypto { op: "cross-sign root certificate", cause: e.to_string() };
-        let (old_der, new_der) = (certificates(self.cert_pem())?.remove(0), certificates(new.cert_pem())?.remove(0));
+        let old_der = certificates(self.cert_pem())?.remove(0);
+        let new_der = certificates(new.cert_pem())?.remove(0);
         let (old_cert, new_cert) = (parse(&old_der)?, parse(&new_der)?);
         if old_cert.public_key().raw == new_cert.public_key().raw {
             return Err(refuse("Cannot update to a cert with an identical key"));

@@ -296,7 +296,8 @@ pub fn finish(store: &Store, service: &Service, id: MoveId, result: &BackupResul
     let settings = store.options(service.id).backup()?;
     let (name, item) = state.items.iter_mut().find(|(_, item)| item.attempt.is_some_and(|attempt| attempt.id == id))?;
     let attempt = item.attempt.take()?;
-    let (failures, mut names) = (item.failures + 1, std::mem::take(&mut item.together));
+    let failures = item.failures + 1;
+    let mut names = std::mem::take(&mut item.together);
     names.push(name.clone());
     let overdue_at = settings.overdue(&state.zone, attempt.since);
     for (name, item) in state.items.iter_mut().filter(|(name, _)| names.contains(name)) {

@@ -201,7 +201,9 @@ impl<'a> Draft<'a> {
         // Revisions are created before the tasks that use them and deleted after them.
         let (forgotten, mut ops): (Vec<_>, Vec<_>) =
             self.revisions.into_iter().partition(|op| matches!(op, Op::DeleteRevision { .. }));
-        let (mut deletes, mut services, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+        let mut deletes = Vec::new();
+        let mut services = Vec::new();
+        let mut rest = Vec::new();
         for key in &self.written {
             let ObjectKey::Task(id) = key else {
                 reads.push((*key, self.before.version(*key)));

@@ -98,7 +98,9 @@ pub fn target_order(store: &Store, service: &Service, state: &VolumeMove, report
 /// Returns the image that the next task of a service needs.
 pub(crate) fn image_order(store: &Store, service: &Service) -> Option<ImageOrder> {
     let spec = store.revision(service.id, service.revision)?;
-    let (image, pin, registry_auth) = (spec.container.image.clone(), spec.image_pin.clone(), spec.registry_auth.clone());
+    let image = spec.container.image.clone();
+    let pin = spec.image_pin.clone();
+    let registry_auth = spec.registry_auth.clone();
     Some(ImageOrder { image, pin, registry_auth })
 }
 

@@ -245,7 +245,9 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
         return None;
     }
     let node = choose(store, service, slot, primary)?;
-    let (id, volumes, step) = (MoveId(ids()), volumes(store, service, slot, primary).0, StandbyStep::Outdated);
+    let id = MoveId(ids());
+    let volumes = volumes(store, service, slot, primary).0;
+    let step = StandbyStep::Outdated;
     Some(Standby { id, slot, volumes, primary, node, version: 1, step, since: now, error: None, accepted_age: None })
 }
 
@@ -279,7 +281,10 @@ fn reported_error(store: &Store, standby: &Standby, facts: &StandbyFacts<'_>) ->
 
 /// Records a failover, and makes the standby the holder of the volumes. The planner then starts all of their users there.
 fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge, transaction: &mut Transaction) {
-    let (slot, from, to, now) = (standby.slot, standby.primary, standby.node, transaction.time);
+    let slot = standby.slot;
+    let from = standby.primary;
+    let to = standby.node;
+    let now = transaction.time;
     service.failovers.retain(|failover| (failover.slot, failover.from) != (slot, from));
     service.failovers.push(Failover { id: standby.id, slot, from, to, at: now, copy });
     service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));

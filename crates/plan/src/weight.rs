@@ -75,7 +75,8 @@ fn volumes(n: &Node) -> usize {
 fn task(t: &Task) -> usize {
     let s = &t.status;
     let told = s.message.len() + s.err.as_ref().map_or(0, String::len) + t.given_up.as_ref().map_or(0, String::len);
-    let (generic, home) = (t.generic.len() * PART, if t.home.is_some() { 2 * PART } else { 0 });
+    let generic = t.generic.len() * PART;
+    let home = if t.home.is_some() { 2 * PART } else { 0 };
     let home = home
         + t.claims().iter().map(claim).sum::<usize>()
         + t.remedies().len() * OBJECT

@@ -45,7 +45,10 @@ impl IncomingSnapshot {
         }
         let before = self.0.take();
         let partial = if known { before } else { None };
-        let (s, meta, id, data) = (snapshots.clone(), part.meta.clone(), part.id.0.clone(), part.data.0.clone());
+        let s = snapshots.clone();
+        let meta = part.meta.clone();
+        let id = part.id.0.clone();
+        let data = part.data.0.clone();
         let last = part.number + 1 >= part.parts;
         // After an error, the partial snapshot is discarded and the sender starts again.
         let partial = blocking(&snapshots.storage, move || {

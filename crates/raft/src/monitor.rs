@@ -60,7 +60,8 @@ pub(crate) struct Monitor {
 impl Monitor {
     /// Runs until all senders of `alive` are dropped.
     pub(crate) async fn run(self, mut alive: watch::Receiver<()>) {
-        let (mut server, mut removed) = (self.raft.server_metrics(), self.removed.clone());
+        let mut server = self.raft.server_metrics();
+        let mut removed = self.removed.clone();
         let mut next = Instant::now();
         let mut noted = None;
         loop {

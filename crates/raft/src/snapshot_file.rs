@@ -181,7 +181,8 @@ impl SnapshotFile {
         let plain =
             key.open(&nonce(&prefix, 0), &head, &sealed[..n]).ok_or_else(|| damaged("its metadata cannot be decrypted"))?;
         let meta = skep_msgpack::from_slice(&plain).map_err(|e| damaged(&e.to_string()))?;
-        let (size, body) = (file.size().map_err(fail("read"))?, (HEAD + meta_len) as u64);
+        let size = file.size().map_err(fail("read"))?;
+        let body = (HEAD + meta_len) as u64;
         if size < body + TAG as u64 {
             return Err(damaged("cut short"));
         }

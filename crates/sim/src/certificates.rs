@@ -130,7 +130,8 @@ fn service(number: usize) -> Box<ServiceSpec> {
     let labels = [("skep.host".to_owned(), format!("h{number}.test")), ("skep.host.port".to_owned(), "80".to_owned())].into();
     let mut task = TaskSpec::default();
     task.container.image = "sim:1".to_owned();
-    let (name, mode) = (format!("web{number}"), ServiceMode::Replicated { replicas: 1 });
+    let name = format!("web{number}");
+    let mode = ServiceMode::Replicated { replicas: 1 };
     Box::new(ServiceSpec { name, labels, mode, task, ..ServiceSpec::default() })
 }
 
@@ -146,7 +147,8 @@ pub fn certificates_with_changing_leaders(seed: u64) -> Result<(), String> {
         let size = Size { managers: 3, hosts: 4, ..Size::default() };
         let world = World::new(seed, size, Instant::now());
         form(&world, size).await?;
-        let (email, url) = (Some("admin@example.com".to_owned()), Some("https://ca.sim/directory".to_owned()));
+        let email = Some("admin@example.com".to_owned());
+        let url = Some("https://ca.sim/directory".to_owned());
         let settings = EntryRequest::Configure {
             email,
             url,

@@ -99,7 +99,8 @@ impl Scene {
 #[must_use]
 pub fn run(seed: u64, setup: Setup, steps: &[Step]) -> Outcome {
     simulated(seed, async {
-        let (start, size) = (Instant::now(), Size { managers: setup.managers, hosts: setup.hosts, ..Size::default() });
+        let start = Instant::now();
+        let size = Size { managers: setup.managers, hosts: setup.hosts, ..Size::default() };
         let scene = Scene { world: World::new(seed, size, start), ledger: Arc::default() };
         let check = &scene.world.check;
         for worker in &scene.world.hosts[setup.managers..] {

@@ -261,7 +261,10 @@ impl Host {
             manager.stop().await;
             return Err("killed while it started".into());
         }
-        let (world, index, incarnation, mut removed) = (world.clone(), self.index, outlet.incarnation, manager.removed());
+        let world = world.clone();
+        let index = self.index;
+        let incarnation = outlet.incarnation;
+        let mut removed = manager.removed();
         tokio::spawn(async move {
             let told = removed.wait_for(|r| *r).await.is_ok();
             let removed = |h: &Self| h.manager().is_some_and(|m| *m.removed().borrow());
@@ -305,7 +308,9 @@ impl Host {
     }
 
     fn join_raft(&self, world: &Arc<World>, manager: Arc<Manager>) {
-        let (world, index, incarnation) = (world.clone(), self.index, self.incarnation());
+        let world = world.clone();
+        let index = self.index;
+        let incarnation = self.incarnation();
         tokio::spawn(async move {
             let host = &world.hosts[index];
             while host.incarnation() == incarnation && host.manager().is_some_and(|m| Arc::ptr_eq(&m, &manager)) {

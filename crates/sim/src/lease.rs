@@ -201,7 +201,9 @@ impl Model {
             next_heartbeat: zero,
             next_copy: zero,
         });
-        let (links, reports, outcome) = ([true; 3], [None, None], LeaseOutcome::default());
+        let links = [true; 3];
+        let reports = [None, None];
+        let outcome = LeaseOutcome::default();
         Self {
             rng,
             now: zero,
@@ -283,7 +285,9 @@ impl Model {
             return;
         }
         host.next_heartbeat = clock + HEARTBEAT;
-        let (id, written, is_last_of) = (record.id, host.written, last.and_then(|last| last.refused));
+        let id = record.id;
+        let written = host.written;
+        let is_last_of = last.and_then(|last| last.refused);
         let released = host.released.filter(|_| last.is_some());
         if lease.is_released() {
             let Some(_) = host.released else { return self.send(own, 1 - own, Message::Release(id)) };

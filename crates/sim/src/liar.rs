@@ -82,7 +82,8 @@ impl User {
         let network = NetworkSpec { name: NETWORK.into(), attachable: true, ..NetworkSpec::default() };
         let saved =
             [(VOLUME_WAIT, "forever"), (backup::BACKUP, "every 20s"), (backup::TO, "/backups"), (backup::SECRET, "key")];
-        let (elsewhere, there) = (format!("node.id!={}", self.liar), format!("node.id=={}", self.liar));
+        let elsewhere = format!("node.id!={}", self.liar);
+        let there = format!("node.id=={}", self.liar);
         let requests = [
             ControlRequest::CreateFile { spec: Box::new(key) },
             ControlRequest::CreateNetwork { spec: network },
@@ -161,7 +162,8 @@ impl User {
         let image = lies::IMAGES[self.rng.below(lies::IMAGES.len())];
         let end = Instant::now() + PATIENCE;
         loop {
-            let (store, leader) = (self.store().await?, self.world.leader().ok_or("there is no leader")?);
+            let store = self.store().await?;
+            let leader = self.world.leader().ok_or("there is no leader")?;
             let Some(service) = store.service_by_name(name) else {
                 leader.hand_over().await;
                 return Ok(());
@@ -181,7 +183,8 @@ impl User {
     /// Drains and removes the liar, whatever it has put into its node.
     async fn expel(&self) -> Result<(), String> {
         let node = self.store().await?.node(self.liar).cloned().ok_or("the liar was removed")?;
-        let (target, spec) = (self.liar.to_string(), NodeSpec { availability: Availability::Drain, ..node.spec.clone() });
+        let target = self.liar.to_string();
+        let spec = NodeSpec { availability: Availability::Drain, ..node.spec.clone() };
         call(&self.world, ControlRequest::UpdateNode { target: target.clone(), version: node.meta.version, spec }).await?;
         call(&self.world, ControlRequest::RemoveNode { target, force: true }).await.map(drop)
     }

@@ -288,7 +288,9 @@ impl Uplink for Outlet {
         let (out_tx, out_rx) = mpsc::channel(WINDOW);
         let (down_tx, down_rx) = mpsc::channel(2 * WINDOW);
         let who = self.who().ok_or_else(gone)?;
-        let (me, transport, session) = (self.clone(), handler.clone(), up_tx.downgrade());
+        let me = self.clone();
+        let transport = handler.clone();
+        let session = up_tx.downgrade();
         tokio::spawn(async move { me.answer_pings(to, transport, session).await });
         let (me, transport) = (self.clone(), handler.clone());
         tokio::spawn(async move {

@@ -258,7 +258,9 @@ fn schedule_of(rng: &mut Rng) -> Labels {
 /// Returns the labels of autoscaling with random limits and a short delay.
 fn limits(rng: &mut Rng) -> Labels {
     let min = rng.range(1..4);
-    let (max, tenths, hold) = (min + rng.range(0..12), rng.range(3..40), rng.range(15..90));
+    let max = min + rng.range(0..12);
+    let tenths = rng.range(3..40);
+    let hold = rng.range(15..90);
     let mut labels = [("min", min.to_string()), ("max", max.to_string()), ("hold", format!("{hold}s"))].to_vec();
     let follows_number = rng.chance(300);
     if follows_number {

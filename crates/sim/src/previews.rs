@@ -36,7 +36,8 @@ async fn create(world: &World, number: usize, end: Time) -> Result<(), String> {
     call(world, ControlRequest::CreateFile { spec: Box::new(spec) }).await?;
     let mut task = TaskSpec::default();
     task.container.image = "sim:1".to_owned();
-    let (name, mode) = (format!("web{number}"), ServiceMode::Replicated { replicas: 1 });
+    let name = format!("web{number}");
+    let mode = ServiceMode::Replicated { replicas: 1 };
     let spec = Box::new(ServiceSpec { name, labels, mode, task, ..ServiceSpec::default() });
     call(world, ControlRequest::CreateService { spec }).await.map(drop)
 }

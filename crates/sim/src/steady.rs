@@ -90,7 +90,8 @@ async fn simulation(world: &Arc<World>, seed: u64) -> Result<(), String> {
     let end = Instant::now() + 3 * 8 * HOLD;
     while Instant::now() < end {
         for service in services(world).await? {
-            let (number, expected) = (service.spec.mode.replicas(), expected.get(&service.id).copied().unwrap_or_default());
+            let number = service.spec.mode.replicas();
+            let expected = expected.get(&service.id).copied().unwrap_or_default();
             if number != expected {
                 let (name, demand) = (&service.spec.name, world.demand.cores(service.id));
                 return Err(format!("{name} has {number} tasks, not {expected}, for {demand} CPUs: {:?}", service.scale));

@@ -393,7 +393,8 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     notify("READY=1");
     tokio::spawn(async {
         // Transferring images uses large buffers, which are returned to the kernel afterwards, as is code that is not used.
-        let (mut tick, mut trimmer) = (tokio::time::interval(TRIM_PERIOD), skep_linux::memory::Trimmer::default());
+        let mut tick = tokio::time::interval(TRIM_PERIOD);
+        let mut trimmer = skep_linux::memory::Trimmer::default();
         loop {
             tick.tick().await;
             trimmer.turn();

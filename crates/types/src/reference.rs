@@ -65,7 +65,9 @@ impl Reference {
         if registry.len() + repository.len() + 1 > MAX_NAME {
             return Err(InvalidReference("repository name must not be more than 255 characters".to_owned()));
         }
-        let (registry, tag, digest) = (registry.to_owned(), tag.map(str::to_owned), digest.map(str::to_owned));
+        let registry = registry.to_owned();
+        let tag = tag.map(str::to_owned);
+        let digest = digest.map(str::to_owned);
         Ok(Self { registry, repository, tag, digest })
     }
 

@@ -120,7 +120,9 @@ fn nanoseconds(fraction: &str) -> Moment {
 /// The time that the text's own clock shows, and the clock's offset from UTC in seconds if the text has one.
 fn read(text: &str) -> Option<(Moment, Option<i64>)> {
     let mut rest = text;
-    let (year, month, day) = (take(&mut rest, 4)?, after(&mut rest, "-", 2)?, after(&mut rest, "-", 2)?);
+    let year = take(&mut rest, 4)?;
+    let month = after(&mut rest, "-", 2)?;
+    let day = after(&mut rest, "-", 2)?;
     let days = days_since_1970(year, month, day);
     if calendar_day(days) != (year, month, day) {
         return None;

@@ -209,7 +209,10 @@ async fn accept(listener: TcpListener, tls: Tls, targets: Targets, received: OnR
                 continue;
             }
         };
-        let (tls, targets, received, stop) = (tls.clone(), targets.clone(), received.clone(), stop.clone());
+        let tls = tls.clone();
+        let targets = targets.clone();
+        let received = received.clone();
+        let stop = stop.clone();
         tokio::spawn(async move {
             match handshake(tcp, remote, &tls, received, stop).await {
                 // Sending fails if the server has stopped in the meantime.

@@ -208,7 +208,8 @@ fn image(near: &Path, name: &str, layers: u64, size: usize) -> Result<Image, Str
 
 fn pack(dir: &Path, image: &Image, name: &str, layers: u64, size: usize) -> Result<(), String> {
     let fail = |e: std::io::Error| format!("create {}: {e}", image.archive.display());
-    let (tar, sum) = (program("tar").ok_or("tar is missing")?, program("sha256sum").ok_or("sha256sum is missing")?);
+    let tar = program("tar").ok_or("tar is missing")?;
+    let sum = program("sha256sum").ok_or("sha256sum is missing")?;
     let _ = fs::remove_dir_all(dir);
     let (mut names, mut digests) = (Vec::new(), Vec::new());
     for layer in 0..layers {

@@ -38,7 +38,8 @@ impl Registry {
         let registry = Self { process };
         // /proc/net/tcp of the process lists the port with state 0A as soon as it listens. It may also contain connections to
         // an earlier registry.
-        let (port, table) = (format!(":{:04X} 00000000:0000 0A", 5055), format!("/proc/{}/net/tcp", registry.process.id()));
+        let port = format!(":{:04X} 00000000:0000 0A", 5055);
+        let table = format!("/proc/{}/net/tcp", registry.process.id());
         let listens = || Ok(fs::read_to_string(&table).unwrap_or_default().contains(&port));
         wait(Instant::now(), Duration::from_secs(20), "docker-registry to listen", listens)?;
         Ok(registry)

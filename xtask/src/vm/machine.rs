@@ -95,7 +95,8 @@ impl VirtualMachine {
 
     fn launch(dir: &Path, place: &Place, is_saved: bool, native: Option<&NativeNode>) -> Result<Self, String> {
         let (name, root) = (place.name, dir.join(place.system).join("root"));
-        let (kernel, initrd) = (first(&root.join("boot"), "vmlinuz-")?, first(&root.join("boot"), "initrd.img-")?);
+        let kernel = first(&root.join("boot"), "vmlinuz-")?;
+        let initrd = first(&root.join("boot"), "initrd.img-")?;
         let file = |suffix: &str| dir.join(format!("{name}.{suffix}"));
         let (console, disk) = (file("console"), file("qcow2"));
         for socket in [&console, &file("control"), &file("lan")] {

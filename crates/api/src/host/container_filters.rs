@@ -69,7 +69,8 @@ impl ContainerFilters {
         let created = |key: &str| -> Handled<Vec<Time>> {
             filters.values(key).map(|target| find(containers, target).map(|c| c.created)).collect()
         };
-        let (before, since) = (created("before")?.into_iter().min(), created("since")?.into_iter().max());
+        let before = created("before")?.into_iter().min();
+        let since = created("since")?.into_iter().max();
         Ok(Self {
             names: filters.patterns("name"),
             ids: filters.patterns("id"),

@@ -317,7 +317,9 @@ async fn open_streams(app: &ApiState, id: &str, query: &AttachQuery) -> Handled<
         let text = format!("container {id} is paused, unpause the container before attach");
         return Err(ApiError::new(Code::Conflict, text));
     }
-    let (stream, stdout, stderr) = (truth(query.stream.as_ref()), truth(query.stdout.as_ref()), truth(query.stderr.as_ref()));
+    let stream = truth(query.stream.as_ref());
+    let stdout = truth(query.stdout.as_ref());
+    let stderr = truth(query.stderr.as_ref());
     let stdin = stream && truth(query.stdin.as_ref()) && info.config.open_stdin;
     let stdio = match stream {
         true => Some(app.containers.attach(&info.id, AttachOptions { stdin, stdout, stderr }).await?),
@@ -332,7 +334,8 @@ async fn open_streams(app: &ApiState, id: &str, query: &AttachQuery) -> Handled<
         false => None,
     };
     let tty = info.config.tty;
-    let (keeps_input_open, detach_keys) = (!info.config.stdin_once, tty.then_some(detach_keys));
+    let keeps_input_open = !info.config.stdin_once;
+    let detach_keys = tty.then_some(detach_keys);
     let session = ProcessStreams {
         stdio,
         history,
@@ -373,7 +376,8 @@ pub(crate) struct LogsQuery {
 impl LogsQuery {
     /// Returns the options of the request. `tail` reads the number of lines, of which `None` means all.
     pub(crate) fn options(&self, tail: impl FnOnce(&str) -> Handled<Option<usize>>) -> Handled<LogOptions> {
-        let (stdout, stderr) = (truth(self.stdout.as_ref()), truth(self.stderr.as_ref()));
+        let stdout = truth(self.stdout.as_ref());
+        let stderr = truth(self.stderr.as_ref());
         if !stdout && !stderr {
             return Err(ApiError::invalid("must specify at least one of 'stdout' or 'stderr'"));
         }
@@ -381,7 +385,8 @@ impl LogsQuery {
             "" | "all" => None,
             text => tail(text)?,
         };
-        let (since, until) = (log_time(self.since.as_ref())?, log_time(self.until.as_ref())?);
+        let since = log_time(self.since.as_ref())?;
+        let until = log_time(self.until.as_ref())?;
         Ok(LogOptions { stdout, stderr, follow: truth(self.follow.as_ref()), since, until, tail })
     }
 }
@@ -399,7 +404,8 @@ pub(crate) async fn logs(
     // Anything but a positive number means all lines, as in Docker.
     let options = query.options(|tail| Ok(tail.parse().ok()))?;
     let info = app.containers.get(&id).await?;
-    let (timestamps, details) = (truth(query.timestamps.as_ref()), truth(query.details.as_ref()));
+    let timestamps = truth(query.timestamps.as_ref());
+    let details = truth(query.details.as_ref());
     let receiver = app.containers.logs(&info.id, options).await?;
     let tty = info.config.tty;
     // True while a line of standard output, or of standard error, continues in the next record.

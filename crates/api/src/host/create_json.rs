@@ -148,7 +148,8 @@ pub(crate) fn host_config(mut f: JsonFields, version: ApiVersion) -> Handled<Hos
         Ok(mode)
     };
     let ipc_mode = namespace("IpcMode", "IPC", &["container:", "host", "none", "private", "shareable"])?;
-    let (pid, uts) = (namespace("PidMode", "PID", &["container:", "host"])?, namespace("UTSMode", "UTS", &["host"])?);
+    let pid = namespace("PidMode", "PID", &["container:", "host"])?;
+    let uts = namespace("UTSMode", "UTS", &["host"])?;
     let userns: String = f.get("UsernsMode")?;
     if !userns.starts_with(userns::AUTO) {
         create_checks::namespace_mode("user namespace", &userns, &["host"])?;

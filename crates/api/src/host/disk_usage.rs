@@ -41,7 +41,8 @@ impl KindUsage {
 }
 
 async fn image_usage(app: &ApiState) -> Handled<KindUsage> {
-    let (containers, images) = (app.containers.list().await?, app.images.list().await);
+    let containers = app.containers.list().await?;
+    let images = app.images.list().await;
     let layers = app.images.layer_sizes().await;
     let mut usage = KindUsage { total_size: layers.values().sum(), ..KindUsage::default() };
     usage.reclaimable = usage.total_size;

@@ -119,7 +119,8 @@ pub(crate) struct Selection {
 impl Selection {
     pub(crate) fn read(query: &EventsQuery) -> Handled<Self> {
         let filters = Filters::parse(query.filters.as_deref(), &FILTERS)?;
-        let (since, until) = (bound(query.since.as_ref())?, bound(query.until.as_ref())?);
+        let since = bound(query.since.as_ref())?;
+        let until = bound(query.until.as_ref())?;
         if let (Some(since), Some(until)) = (since, until)
             && since > until
         {

@@ -22,7 +22,8 @@ pub(crate) fn read(mut f: JsonFields, place: &str) -> Handled<HealthConfig> {
         Ok(given)
     };
     let (interval, timeout) = (time("Interval")?, time("Timeout")?);
-    let (start_period, start_interval) = (time("StartPeriod")?, time("StartInterval")?);
+    let start_period = time("StartPeriod")?;
+    let start_interval = time("StartInterval")?;
     let retries = u32::try_from(f.get::<i64>("Retries")?)
         .map_err(|_| ApiError::invalid(format!("Retries in {place} cannot be negative")))?;
     let test: Vec<String> = f.get("Test")?;

@@ -69,7 +69,8 @@ impl ImageFilters {
         let until = filters.values("until").map(time::until).collect::<Handled<Vec<_>>>()?;
         let before = created("before")?.into_iter().chain(until).min();
         let since = created("since")?.into_iter().max();
-        let (references, dangling) = (filters.globs("reference"), filters.flag("dangling")?);
+        let references = filters.globs("reference");
+        let dangling = filters.flag("dangling")?;
         Ok(Self { filters, references, dangling, before, since })
     }
 

@@ -47,7 +47,8 @@ pub(crate) fn read(mut f: JsonFields, unknown: impl Fn(&str) -> String) -> Handl
         "npipe" => return Err(ApiError::invalid("invalid mount config for type \"npipe\": named pipes are only for Windows")),
         other => return Err(ApiError::invalid(unknown(other))),
     };
-    let (mut volume, mut image) = (f.object("VolumeOptions")?, f.object("ImageOptions")?);
+    let mut volume = f.object("VolumeOptions")?;
+    let mut image = f.object("ImageOptions")?;
     let mut tmpfs = f.object("TmpfsOptions")?;
     let mut driver = volume.object("DriverConfig")?;
     let name: String = driver.get("Name")?;

@@ -206,8 +206,11 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
     if let Some(other) = filters.values("type").find(|v| !types.contains(v)) {
         return Err(ApiError::invalid(format!("invalid filter: 'type'='{other}'")));
     }
-    let (names, ids, dangling) = (filters.patterns("name"), filters.patterns("id"), filters.flag("dangling")?);
-    let (of_host, of_swarm) = (app.networks.list().await, swarm_networks(&app).await);
+    let names = filters.patterns("name");
+    let ids = filters.patterns("id");
+    let dangling = filters.flag("dangling")?;
+    let of_host = app.networks.list().await;
+    let of_swarm = swarm_networks(&app).await;
     let containers = admission::containers(&app).await?;
     let mut rows: Vec<Value> = of_host.iter().map(|n| local(n, &containers)).collect();
     rows.extend(of_swarm.iter().map(|n| swarm(n, &containers)));

@@ -70,7 +70,9 @@ fn read_limits(mut body: JsonFields, version: ApiVersion) -> Handled<NewLimits> 
         let bad = || ApiError::invalid(format!("invalid {key}: {value} is negative"));
         Ok(Some(u64::try_from(value).map_err(|_| bad())?).filter(|v| *v > 0))
     };
-    let (memory, nano_cpus, cpu_shares) = (positive("Memory")?, positive("NanoCpus")?, positive("CpuShares")?);
+    let memory = positive("Memory")?;
+    let nano_cpus = positive("NanoCpus")?;
+    let cpu_shares = positive("CpuShares")?;
     let memory_swap = Some(body.get::<i64>("MemorySwap")?).filter(|swap| *swap != 0);
     if memory_swap.is_some_and(|swap| swap < -1) {
         return Err(ApiError::invalid("invalid MemorySwap: must be positive, or -1 for unlimited swap"));

@@ -129,7 +129,9 @@ pub(crate) async fn commit(State(app): State<ApiState>, Query(query): Query<Vec<
     let given = all("changes");
     let given = given.iter().flat_map(|c| c.lines()).filter(|l| !l.trim().is_empty()).map(str::to_owned);
     let changes = on_build.iter().map(|instruction| format!("ONBUILD {instruction}")).chain(given).collect();
-    let (author, comment, pause) = (one("author"), one("comment"), query.iter().find(|(k, _)| k == "pause"));
+    let author = one("author");
+    let comment = one("comment");
+    let pause = query.iter().find(|(k, _)| k == "pause");
     let pause = pause.is_none_or(|(_, v)| truth(Some(v)));
     let (container, layer) = app.containers.layer(&container, pause).await?;
     let id = app.images.commit(NewImage { container, config, reference, changes, author, comment }, layer).await?;

@@ -278,7 +278,10 @@ fn erased(io: impl AgentConnection + 'static) -> Requests<Box<dyn AgentConnectio
 async fn serve_requests(io: Requests<Box<dyn AgentConnection>>, router: Router, app: ApiState, peer: ClientIdentity) {
     let (peer, upgrade) = (Arc::new(peer), io.upgrade());
     let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
-        let (router, app, peer, upgrade) = (router.clone(), app.clone(), Arc::clone(&peer), Arc::clone(&upgrade));
+        let router = router.clone();
+        let app = app.clone();
+        let peer = Arc::clone(&peer);
+        let upgrade = Arc::clone(&upgrade);
         async move {
             let is_upgrade = request.headers().contains_key(header::UPGRADE);
             let response = answer(router, app, &peer, request).await;

@@ -91,7 +91,8 @@ pub(crate) async fn task(
 }
 
 async fn stream(app: &ApiState, target: &LogTarget, options: LogOptions, tty: bool, query: &LogsQuery) -> Handled {
-    let (timestamps, details) = (truth(query.timestamps.as_ref()), truth(query.details.as_ref()));
+    let timestamps = truth(query.timestamps.as_ref());
+    let details = truth(query.details.as_ref());
     let is_followed = options.follow;
     let mut items = app.cluster.logs(target, options).await?;
     if !is_followed {

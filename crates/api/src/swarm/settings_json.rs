@@ -125,7 +125,8 @@ pub(crate) fn read(sent: Map<String, Value>) -> Handled<Option<Box<HostSettings>
     let (open, others): (Vec<_>, Vec<_>) =
         security_options.iter().partition(|option| option.split_once(['=', ':']) == Some(("systempaths", "unconfined")));
     fields.insert("SecurityOpt".to_owned(), json!(others));
-    let (post_start, pre_stop) = (take_hooks(&mut fields, "PostStart")?, take_hooks(&mut fields, "PreStop")?);
+    let post_start = take_hooks(&mut fields, "PostStart")?;
+    let pre_stop = take_hooks(&mut fields, "PreStop")?;
     // Standalone containers have no such modes.
     let [network, ipc, pid] = ["NetworkMode", "IpcMode", "PidMode"].map(|name| {
         HostSettings::lender(fields.get(name)?.as_str()?)?;

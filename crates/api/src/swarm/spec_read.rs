@@ -336,7 +336,8 @@ fn placement(mut f: JsonFields) -> Handled<Placement> {
         let mut spread = p.object("Spread")?;
         preferences.push(spread.get("SpreadDescriptor")?);
     }
-    let (constraints, max_replicas) = (f.get("Constraints")?, f.number("MaxReplicas")?);
+    let constraints = f.get("Constraints")?;
+    let max_replicas = f.number("MaxReplicas")?;
     Ok(Placement { constraints, max_replicas, platforms, preferences })
 }
 

@@ -179,7 +179,8 @@ pub(crate) async fn list(
     filters.check("desired-state", &STATES.map(TaskState::as_str))?;
     let only = query.only.as_deref().map(subset).transpose()?;
     let batch = limit.max(MIN_BATCH);
-    let (services, nodes) = (named_services(&app, &filters).await?, named_nodes(&app, &filters).await?);
+    let services = named_services(&app, &filters).await?;
+    let nodes = named_nodes(&app, &filters).await?;
     let shows_hidden = crate::query::truth(query.all.as_ref()) || !services.is_empty();
     let mut selection = TaskSelection { services, nodes, only, after, limit: Some(batch) };
     if selection.services.is_empty() && filters.contains("label") {

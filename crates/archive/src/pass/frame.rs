@@ -140,7 +140,9 @@ impl Entry {
             4 => Kind::Special { kind: small(input)?, device: number(input)? },
             _ => return Err(invalid("unknown type of file")),
         };
-        let (mode, owner, nanos) = (small(input)?, (small(input)?, small(input)?), small(input)?);
+        let mode = small(input)?;
+        let owner = (small(input)?, small(input)?);
+        let nanos = small(input)?;
         // These values mean "unchanged" or "now" to the kernel.
         if owner.0 == u32::MAX || owner.1 == u32::MAX || nanos >= 1_000_000_000 {
             return Err(invalid("owner or time out of range"));

@@ -253,7 +253,8 @@ impl TreeSender {
             return Ok(None);
         }
         let read = |e: io::Error| named(path, &e);
-        let (file, mut source) = (reopen(&item).map_err(read)?, Source::new(&stat, reading.began));
+        let file = reopen(&item).map_err(read)?;
+        let mut source = Source::new(&stat, reading.began);
         if self.is_unsettled(&source, reading) {
             source.stamp = None;
         }

@@ -20,7 +20,9 @@ pub(super) fn main(words: &[&str]) -> ExitCode {
         let outcome = measure(services, loops, Duration::from_secs(seconds as u64));
         let run_after =
             outcome.all_running.map_or(format!("not within {seconds} s"), |time| format!("{:.1} s", time.as_secs_f64()));
-        let (gap, down, stopped) = (outcome.longest_gap.as_secs_f64(), outcome.down, outcome.stopped);
+        let gap = outcome.longest_gap.as_secs_f64();
+        let down = outcome.down;
+        let stopped = outcome.stopped;
         println!("| {run} | {gap:.2} s | {down} | {run_after} | {stopped} |");
         deaths += down;
     }

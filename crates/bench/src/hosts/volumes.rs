@@ -47,7 +47,9 @@ fn observe_standby(bed: &Testbed, longest_gap: impl Fn(Instant) -> Duration, [pr
         std::thread::sleep(POLL);
     }
     println!("| First copy of the standby | {:.0} s |", began.elapsed().as_secs_f64());
-    let (began, before, mut oldest) = (Instant::now(), [primary, standby].map(|host| processor_time(bed, host)), 0f64);
+    let began = Instant::now();
+    let before = [primary, standby].map(|host| processor_time(bed, host));
+    let mut oldest = 0f64;
     while began.elapsed() < time {
         oldest = oldest.max(age(bed, standby).unwrap_or(f64::INFINITY));
         std::thread::sleep(POLL);

@@ -86,7 +86,8 @@ fn set_idle_node(plane: &mut DataPlane, n: u32, exists: bool) {
 }
 
 fn set_node(plane: &mut DataPlane, n: u32, exists: bool) {
-    let (addr, ingress_addr) = (address([198, 18, 0, 1], n), address([10, 255, 1, 0], n));
+    let addr = address([198, 18, 0, 1], n);
+    let ingress_addr = address([10, 255, 1, 0], n);
     set(&mut plane.peers, Peer { node: node(n), addr, ingress_addr, wireguard: None, ipv6: Some(Vec::new()) }, exists);
 }
 

@@ -238,7 +238,8 @@ impl<'a> BuildCommand<'a> {
         let (parts, more) = self.inputs.parts(&self.chosen, &self.request.contexts, graph.as_ref())?;
         let parameters = self.parameters.iter().chain(&more);
         let path = query("/skep/v1/build", &parameters.map(|(key, value)| (*key, value.as_str())).collect::<Vec<_>>());
-        let (mut view, mut receiver) = (ProgressView::new(self.style), Receiver::new(&self.output));
+        let mut view = ProgressView::new(self.style);
+        let mut receiver = Receiver::new(&self.output);
         let stream = send(self.app, &self.inputs.main, parts, &path, &headers, &mut view).await?;
         follow(stream, self.inputs.dockerfile.as_ref(), &self.names, &mut receiver, &mut view).await
     }

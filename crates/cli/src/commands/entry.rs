@@ -337,7 +337,9 @@ fn table(status: &EntryView, now: i128) -> String {
     for host in hosts {
         let path = Some(host.path.as_str()).filter(|path| *path != "/").unwrap_or_default();
         let state = certificate(host, has_authority, now);
-        let (name, service, tasks) = (host.host.as_str(), host.service.as_str(), &host.tasks);
+        let name = host.host.as_str();
+        let service = host.service.as_str();
+        let tasks = &host.tasks;
         let target = host.redirects_to.as_ref().map(|target| format!(" -> {target}")).unwrap_or_default();
         rows += &format!("{name}{path}{target}\t{service}\t{tasks}\t{state}\t{ready} of {}\n", nodes.len());
     }

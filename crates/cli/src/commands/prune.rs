@@ -92,7 +92,9 @@ fn warning(all: bool, volumes: bool, filters: &[String]) -> String {
 
 /// `system prune`.
 pub(super) async fn system(app: &App, matches: &Matches) -> Result<u8, Failure> {
-    let (all, volumes, filters) = (matches.on("all"), matches.on("volumes"), matches.list("filter"));
+    let all = matches.on("all");
+    let volumes = matches.on("volumes");
+    let filters = matches.list("filter");
     let of_time = |f: &String| f.starts_with("until=");
     if volumes && filters.iter().any(of_time) {
         return Err(Failure::new("ERROR: The \"until\" filter is not supported with \"--volumes\""));

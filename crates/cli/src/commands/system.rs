@@ -139,7 +139,8 @@ async fn version(app: &App, matches: &Matches) -> Result<u8, Failure> {
         for part in s["Components"].as_array().into_iter().flatten() {
             let details = &part["Details"];
             out += &format!(" {}:\n", text(part, "Name"));
-            let (api, least) = (text(details, "ApiVersion"), text(details, "MinAPIVersion"));
+            let api = text(details, "ApiVersion");
+            let least = text(details, "MinAPIVersion");
             let api = if api.is_empty() { api } else { format!("{api} (minimum version {least})") };
             let os = text(details, "Os");
             let os = if os.is_empty() { os } else { format!("{os}/{}", text(details, "Arch")) };
@@ -189,7 +190,8 @@ fn event_line(event: &Value) -> String {
 async fn events(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
     let filters = options::filters(matches.list("filter"))?;
-    let (since, until) = (timestamp("", matches.text_or_empty("since"))?, timestamp("", matches.text_or_empty("until"))?);
+    let since = timestamp("", matches.text_or_empty("since"))?;
+    let until = timestamp("", matches.text_or_empty("until"))?;
     // The timeline is part of Skep's own API, whose paths have no version.
     let (client, path) = if matches.on("swarm") { (app.unversioned(), "/skep/v1/timeline") } else { (client, "/events") };
     let path = query(path, &[("filters", &filters), ("since", &since), ("until", &until)]);

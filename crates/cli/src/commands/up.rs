@@ -204,7 +204,8 @@ struct PreparedDeploy {
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
 async fn deploy(app: &App, matches: &Matches, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
     let PreparedDeploy { stack, uploads, notes, outdated, inactive } = prepared;
-    let (client, sends_credentials) = (app.client().await?, matches.on("with-registry-auth"));
+    let client = app.client().await?;
+    let sends_credentials = matches.on("with-registry-auth");
     let mut differences = diff::preview(app, &stack, Resolve::Always, sends_credentials).await?;
     differences.leftover.retain(|(name, _)| !inactive.contains(name));
     let warnings = differences.warnings.clone();

@@ -133,9 +133,11 @@ pub fn full_disk(info: &Value) -> Option<String> {
 
 /// Explains all problems of the swarm.
 async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
-    let (nodes, mut services) = (list(client, NODES).await?, list(client, SERVICES).await?);
+    let nodes = list(client, NODES).await?;
+    let mut services = list(client, SERVICES).await?;
     services.sort_by(|a, b| natural::compare(text(&a["Spec"]["Name"]), text(&b["Spec"]["Name"])));
-    let (count, names) = (services.len(), Names::new(services.iter().map(id_and_name), &nodes));
+    let count = services.len();
+    let names = Names::new(services.iter().map(id_and_name), &nodes);
     let troubled = list(client, TROUBLED_TASKS).await?;
     let mut services = skep_explain::troubled(services, &troubled, now());
     let further = cut(&mut services);

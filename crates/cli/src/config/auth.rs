@@ -160,7 +160,8 @@ fn run_helper(helper: &str, action: &str, input: &str) -> Result<Vec<u8>, String
 /// Gets credentials from a helper, or `None` if it has none.
 fn get_from_helper(helper: &str, registry: &str) -> Option<Value> {
     let response: Value = serde_json::from_slice(&run_helper(helper, "get", registry).ok()?).ok()?;
-    let (user, secret) = (response["Username"].as_str()?, response["Secret"].as_str()?);
+    let user = response["Username"].as_str()?;
+    let secret = response["Secret"].as_str()?;
     Some(if user == "<token>" {
         json!({"identitytoken": secret, "serveraddress": registry})
     } else {

@@ -90,7 +90,10 @@ pub fn service(text: &str) -> Result<Vec<Value>, String> {
         }
         return Ok(out);
     }
-    let (mut target, mut published, mut protocol, mut mode) = (0, 0, "tcp".to_owned(), "ingress".to_owned());
+    let mut target = 0;
+    let mut published = 0;
+    let mut protocol = "tcp".to_owned();
+    let mut mode = "ingress".to_owned();
     let mut own = serde_json::Map::new();
     for part in &parts {
         let (key, value) = part.split_once('=').ok_or_else(|| format!("invalid field: {part}"))?;

@@ -107,7 +107,9 @@ pub fn gpus(text: &str) -> Result<Value, String> {
 /// # Errors
 /// Returns Docker's error texts.
 pub fn network(text: &str) -> Result<Value, String> {
-    let (mut name, mut aliases, mut options) = (String::new(), Vec::new(), Vec::new());
+    let mut name = String::new();
+    let mut aliases = Vec::new();
+    let mut options = Vec::new();
     for (key, value) in pairs(text, "name")? {
         match key.as_str() {
             "name" => name = value,
@@ -134,7 +136,10 @@ pub fn network(text: &str) -> Result<Value, String> {
 /// # Errors
 /// Returns Docker's error texts.
 pub fn network_of_container(text: &str) -> Result<(String, Value), String> {
-    let (mut name, mut aliases, mut options, mut endpoint) = (String::new(), Vec::new(), Vec::new(), json!({}));
+    let mut name = String::new();
+    let mut aliases = Vec::new();
+    let mut options = Vec::new();
+    let mut endpoint = json!({});
     for (key, value) in pairs(text, "name")? {
         match key.as_str() {
             "name" => name = value,

@@ -58,7 +58,8 @@ fn connect_nodes(key: &str, network: &mut YamlNode, report: &mut ProblemReport) 
 
 /// Replaces `network_mode` by a network, and returns its key.
 fn network_mode(key: &str, service: &mut YamlNode, report: &mut ProblemReport) -> Option<&'static str> {
-    let (at, mode) = (service.get("network_mode")?.at.clone(), text(service, "network_mode").to_owned());
+    let at = service.get("network_mode")?.at.clone();
+    let mode = text(service, "network_mode").to_owned();
     if mode.is_empty() || mode.starts_with("service:") || mode.starts_with("container:") {
         return None;
     }

@@ -155,7 +155,8 @@ impl Interval {
     /// Returns a cron expression with the same minutes, if there is one.
     fn cron(&self) -> Option<String> {
         let days = self.start.div_euclid(DAY);
-        let (hour, minute) = (self.start.rem_euclid(DAY) / HOUR, self.start.rem_euclid(HOUR) / MINUTE);
+        let hour = self.start.rem_euclid(DAY) / HOUR;
+        let minute = self.start.rem_euclid(HOUR) / MINUTE;
         let (_, month, day) = date::calendar_day(days);
         Some(match (self.period.months, self.period.seconds) {
             (0, step @ MINUTE..HOUR) if step % MINUTE == 0 => format!("{} * * * *", steps(minute, step / MINUTE, 0, 60)?),

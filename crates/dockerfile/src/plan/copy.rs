@@ -69,7 +69,9 @@ impl Planner<'_> {
         copy: &CopyText,
     ) -> Result<(), Fault> {
         let mut one = |text: &str| self.expand(state, instruction, text);
-        let (owner, mode, checksum) = (one(&copy.owner)?, one(&copy.mode)?, one(&copy.checksum)?);
+        let owner = one(&copy.owner)?;
+        let mode = one(&copy.mode)?;
+        let checksum = one(&copy.checksum)?;
         let written = one(&copy.target)?;
         let excluded = copy.excluded.iter().map(|pattern| one(pattern)).collect::<Result<Vec<_>, _>>()?;
         Ignore::new(&excluded)?;

@@ -199,7 +199,8 @@ impl Planner<'_> {
             MountType::Cache => {
                 let name = if options.id.is_empty() { clean(&options.target) } else { options.id.clone() };
                 let id = self.setting("BUILDKIT_CACHE_MOUNT_NS").map_or(name.clone(), |space| format!("{space}/{name}"));
-                let (sharing, readonly) = (options.sharing.unwrap_or_default(), options.readonly);
+                let sharing = options.sharing.unwrap_or_default();
+                let readonly = options.readonly;
                 let from = source.map(|source| (source, path));
                 let kind = StepMountKind::Cache(CacheMount { id, from, sharing, readonly, owner: owner(0o755) });
                 (absolute(directory, &options.target), kind)

@@ -72,7 +72,9 @@ fn main() -> ExitCode {
     if previous.is_none() {
         eprintln!("sequences: downgrades are left out, because SKEP_PREVIOUS is not set");
     }
-    let (began, next, reports) = (Instant::now(), AtomicU64::new(0), Mutex::new(Vec::new()));
+    let began = Instant::now();
+    let next = AtomicU64::new(0);
+    let reports = Mutex::new(Vec::new());
     let work = || {
         while let Some(number) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < options.count) {
             let (seed, began) = (options.seed.wrapping_add(number), Instant::now());

@@ -22,7 +22,8 @@ pub fn measure(nodes: u8, megabytes: u64) -> bool {
     let bed = Testbed::bare_with(nodes, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
     bed.form_with_defaults(1);
     let machine = bed.playground.place.machine();
-    let (registry, name) = (format!("{machine}:5000"), format!("{machine}:5000/big:1"));
+    let registry = format!("{machine}:5000");
+    let name = format!("{machine}:5000/big:1");
     let address = registry.parse().unwrap_or_else(|e| panic!("{registry}: {e}"));
     let server = Registry::start(&bed.playground.place.data.join("registry"), address);
     assert!(server.is_some(), "docker-registry is not installed");

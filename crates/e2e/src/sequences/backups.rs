@@ -102,7 +102,8 @@ impl Sequence {
 
     /// Forgets deleted backups if a later one of the same files exists.
     fn forget_replaced(&mut self, volume: usize) -> Result<(), Finding> {
-        let (listed, all) = (self.list_backups(MANUAL, volume)?, self.backups.0.clone());
+        let listed = self.list_backups(MANUAL, volume)?;
+        let all = self.backups.0.clone();
         let is_later =
             |old: &Backup, new: &Backup| new.volume == volume && new.time > old.time && !new.rows.is_disjoint(&old.rows);
         let is_deleted = |backup: &Backup| backup.store == MANUAL && backup.volume == volume && !listed.contains(&backup.time);

@@ -132,7 +132,8 @@ impl Sequence {
         self.swarm.must(&format!("node demote {host}"))?;
         self.swarm.must(&format!("node rm --force {host}"))?;
         let token = self.swarm.must("swarm join-token -q manager")?;
-        let (own, manager) = (self.swarm.bed.address(host), self.swarm.bed.address(self.swarm.present()[0]));
+        let own = self.swarm.bed.address(host);
+        let manager = self.swarm.bed.address(self.swarm.present()[0]);
         self.swarm.bed.power_on(host);
         self.swarm.load_image(host);
         until("the new host to join", || {

@@ -156,7 +156,9 @@ impl Sequence {
     /// has just followed, which gets more time to disappear.
     fn await_rest(&mut self, replaced: Option<&str>, followed: &[String]) -> Result<Rest, Finding> {
         let (begin, since) = (Instant::now(), rows::now());
-        let (mut asked, mut known, mut why) = (begin, (begin, Vec::new()), String::new());
+        let mut asked = begin;
+        let mut known = (begin, Vec::new());
+        let mut why = String::new();
         while begin.elapsed() < LIMIT {
             std::thread::sleep(POLL / 4);
             self.check_rows()?;

@@ -174,7 +174,8 @@ impl Sequence {
     }
 
     pub(super) fn move_volumes(&mut self, action: Action) -> Result<Outcome, Finding> {
-        let (target, volume) = (self.other_host(action.choice(2)), VOLUMES[action.choice(4) / 2]);
+        let target = self.other_host(action.choice(2));
+        let volume = VOLUMES[action.choice(4) / 2];
         let mut run = self.swarm.run(&format!("volume move {STACK}_{volume} {target}"));
         if run.code != 0 && run.err.contains("--replace") {
             run = self.swarm.run(&format!("volume move --replace {STACK}_{volume} {target}"));

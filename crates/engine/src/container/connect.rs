@@ -99,7 +99,9 @@ impl Engine {
     /// # Errors
     /// 400 and 403 with Docker's texts, 404 if the network or container does not exist, 500.
     pub fn connect<'a>(self: &'a Arc<Self>, network: &'a str, target: &'a str, join: NetworkJoin) -> BoxFuture<'a, Result<()>> {
-        let (engine, network, target) = (Arc::clone(self), network.to_owned(), target.to_owned());
+        let engine = Arc::clone(self);
+        let network = network.to_owned();
+        let target = target.to_owned();
         Box::pin(uninterrupted(async move {
             let container = engine.find(&target)?;
             if !engine.net.is_local(&network).await {
@@ -193,7 +195,9 @@ impl Engine {
     /// # Errors
     /// 400, 404 if the network or container does not exist or they are not connected, 500.
     pub fn disconnect<'a>(self: &'a Arc<Self>, network: &'a str, target: &'a str, force: bool) -> BoxFuture<'a, Result<()>> {
-        let (engine, network, target) = (Arc::clone(self), network.to_owned(), target.to_owned());
+        let engine = Arc::clone(self);
+        let network = network.to_owned();
+        let target = target.to_owned();
         Box::pin(uninterrupted(async move {
             let container = match engine.find(&target) {
                 Err(missing) if force => return engine.remove_endpoint(&network, &target).await.unwrap_or(Err(missing)),

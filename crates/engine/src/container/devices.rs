@@ -90,7 +90,8 @@ pub(super) fn disks(host: &HostConfig) -> Result<Disks> {
 
 /// Splits a device ID into major and minor number. Same encoding as `gnu_dev_major(3)` in glibc.
 fn numbers(id: u64) -> (i64, i64) {
-    let (major, minor) = (((id >> 8) & 0xfff) | ((id >> 32) & 0xffff_f000), (id & 0xff) | ((id >> 12) & 0xffff_ff00));
+    let major = ((id >> 8) & 0xfff) | ((id >> 32) & 0xffff_f000);
+    let minor = (id & 0xff) | ((id >> 12) & 0xffff_ff00);
     (i64::try_from(major).unwrap_or(0), i64::try_from(minor).unwrap_or(0))
 }
 

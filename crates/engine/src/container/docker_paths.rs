@@ -31,7 +31,8 @@ pub(super) fn mark(data_root: &Path) -> io::Result<PathBuf> {
 
 /// Adds the name of a container's writable layer, and a link with this name.
 pub(super) fn add(data_root: &Path, id: &str) -> io::Result<()> {
-    let (name, layer) = (names(data_root).join(id), data_root.join("overlay2").join(id));
+    let name = names(data_root).join(id);
+    let layer = data_root.join("overlay2").join(id);
     std::fs::create_dir_all(&name)?;
     std::fs::create_dir_all(&layer)?;
     match symlink(format!("../../containers/{id}/upper"), layer.join("diff")) {

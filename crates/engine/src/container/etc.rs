@@ -60,7 +60,8 @@ fn hosts_of_host(own: &str, info: &ContainerInfo, gateways: &[IpAddr]) -> String
 /// Returns the mounts of the generated files, except for those that the user has replaced.
 pub(super) fn mounts(dir: &Path, info: &ContainerInfo) -> Vec<MountPoint> {
     let mount = |name: &str| {
-        let (source, destination) = (dir.join(name).display().to_string(), format!("/etc/{name}"));
+        let source = dir.join(name).display().to_string();
+        let destination = format!("/etc/{name}");
         let rw = !info.host.readonly_rootfs;
         MountPoint { kind: "bind".to_owned(), source, destination, rw, ..MountPoint::default() }
     };

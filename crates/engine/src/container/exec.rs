@@ -217,7 +217,9 @@ impl Engine {
                 let started = format!("exec_start: {}", info.config.cmd.join(" "));
                 publish(&self.events, is_probe, container.event(&started, [("execID".to_owned(), id.to_owned())]));
                 let (stream, ends) = channel();
-                let (execs, events, id) = (Arc::clone(&self.execs), Arc::clone(&self.events), id.to_owned());
+                let execs = Arc::clone(&self.execs);
+                let events = Arc::clone(&self.events);
+                let id = id.to_owned();
                 let on_exit = move |last: Option<Response>| {
                     let code = match last {
                         Some(Response::Exited(exit)) => exit.code,

@@ -48,7 +48,10 @@ pub(super) struct CreatedContainer {
 impl CreatedContainer {
     /// Returns the change of the record for the running container.
     fn change(&self) -> impl Fn(&mut ContainerRecord) + use<> {
-        let (pid, restarts, mounts, sandbox) = (self.pid, self.restarts, self.mounts.clone(), self.sandbox.clone());
+        let pid = self.pid;
+        let restarts = self.restarts;
+        let mounts = self.mounts.clone();
+        let sandbox = self.sandbox.clone();
         let started_at = crate::now();
         move |r| {
             r.intent = None;

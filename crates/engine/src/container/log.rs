@@ -72,7 +72,8 @@ impl Engine {
     /// Starts to send the log records of a running container.
     pub(super) async fn ship(&self, container: &Arc<Container>, shipper: Option<Shipper>) {
         let Some(shipper) = shipper else { return };
-        let (path, source) = (PathBuf::from(container.info().log_path), Arc::clone(container));
+        let path = PathBuf::from(container.info().log_path);
+        let source = Arc::clone(container);
         self.shippers.start(shipper, &path, move || source.is_running()).await;
     }
 

@@ -99,7 +99,8 @@ impl Engine {
     async fn bind(&self, bind: &Bind<'_>, request: &CreateContainer, out: &mut Mounts) -> Result<MountPoint> {
         let (rw, mode) = (!bind.has("ro"), bind.options.to_owned());
         if !bind.source.starts_with('/') {
-            let (name, driver) = (bind.source.to_owned(), request.host.volume_driver.clone());
+            let name = bind.source.to_owned();
+            let driver = request.host.volume_driver.clone();
             let new = VolumeParameters { name, driver, labels: request.volume_labels.clone(), ..VolumeParameters::default() };
             let point = self.volume_mount(new, bind.target, rw, !bind.has("nocopy"), out).await?;
             return Ok(MountPoint { mode: if mode.is_empty() { point.mode } else { mode }, ..point });
@@ -114,10 +115,13 @@ impl Engine {
     }
 
     async fn mount(&self, mount: &Mount, request: &CreateContainer, out: &mut Mounts) -> Result<MountPoint> {
-        let (rw, destination, subpath) = (!mount.read_only, path::clean(&mount.target), mount.subpath.clone());
+        let rw = !mount.read_only;
+        let destination = path::clean(&mount.target);
+        let subpath = mount.subpath.clone();
         match mount.kind {
             MountKind::Bind => {
-                let (options, source) = (&mount.bind, docker_paths::source(&self.config.data_root, &mount.source));
+                let options = &mount.bind;
+                let source = docker_paths::source(&self.config.data_root, &mount.source);
                 if options.create_source {
                     create_source(&source)?;
                 } else if !Path::new(&source).exists() {
@@ -133,7 +137,8 @@ impl Engine {
             MountKind::Volume => {
                 let anonymous = mount.source.is_empty();
                 let name = if anonymous { crate::random_hex::<32>()? } else { mount.source.clone() };
-                let (mut labels, options) = (mount.volume_labels.clone(), mount.volume_options.clone());
+                let mut labels = mount.volume_labels.clone();
+                let options = mount.volume_options.clone();
                 labels.extend(request.volume_labels.clone());
                 let driver = mount.volume_driver.clone().unwrap_or_default();
                 let new = VolumeParameters { name, labels, anonymous, options, driver };

@@ -153,7 +153,8 @@ impl Engine {
                 }
                 let filesystems = self.filesystems(&mounts, &container.id).await?;
                 let (trees, parts) = self.provided(container, &mut mounts)?;
-                let (readonly, directory) = (info.host.readonly_rootfs, info.config.working_dir.clone());
+                let readonly = info.host.readonly_rootfs;
+                let directory = info.config.working_dir.clone();
                 let work = container.dir.join("work");
                 Root::Stopped { lower, upper, work, rootfs, mounts, filesystems, trees, parts, readonly, directory }
             }

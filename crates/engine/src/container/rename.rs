@@ -16,7 +16,9 @@ impl Engine {
     /// # Errors
     /// 400 if the name is invalid or unchanged, 404, 409 if the name is in use.
     pub fn rename<'a>(self: &'a Arc<Self>, target: &'a str, new_name: &'a str) -> BoxFuture<'a, Result<()>> {
-        let (engine, target, new_name) = (Arc::clone(self), target.to_owned(), new_name.to_owned());
+        let engine = Arc::clone(self);
+        let target = target.to_owned();
+        let new_name = new_name.to_owned();
         Box::pin(uninterrupted(async move { engine.rename_container(&target, &new_name).await }))
     }
 

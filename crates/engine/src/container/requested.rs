@@ -108,7 +108,9 @@ fn device(node: &DeviceNode) -> std::result::Result<Device, String> {
         },
         None => return Err(format!("{host} is not a device on this host")),
     };
-    let (mode, uid, gid) = (node.file_mode.unwrap_or(found.mode), node.uid.unwrap_or(found.uid), node.gid.unwrap_or(found.gid));
+    let mode = node.file_mode.unwrap_or(found.mode);
+    let uid = node.uid.unwrap_or(found.uid);
+    let gid = node.gid.unwrap_or(found.gid);
     Ok(Device { mode, uid, gid, ..found })
 }
 

@@ -177,7 +177,9 @@ pub(super) mod tests {
     #[tokio::test]
     async fn next_server_is_queried_after_refused_and_servfail() {
         let query = b"\x12\x34\x01\x00 a query of any kind";
-        let (refused, servfail, nxdomain) = (server(5).await, server(2).await, server(3).await);
+        let refused = server(5).await;
+        let servfail = server(2).await;
+        let nxdomain = server(3).await;
         let answer = ask_own(query, &[host(refused), host(servfail), host(nxdomain)], true).await.expect("an answer");
         assert_eq!(answer[3], 3, "NXDOMAIN is a useful response");
         let answer = ask_own(query, &[host(servfail), host(refused)], true).await.expect("an answer");

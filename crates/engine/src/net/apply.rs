@@ -115,7 +115,8 @@ impl Core {
         applied.share(desired);
         // Delete flows after the map is updated. Otherwise a new flow could still use the old backend.
         let after = Translations::of(applied);
-        let (gone, opened) = (before.removed_targets(&after), before.opened_ports(&after));
+        let gone = before.removed_targets(&after);
+        let opened = before.opened_ports(&after);
         if !gone.is_empty() || !opened.is_empty() {
             let lost = self.member.as_ref().map_or(&[][..], |member| &member.plane.lost);
             errors.extend(self.host.forget_flows(ns, &gone, lost, &opened).err().map(NetError::from));

@@ -98,7 +98,8 @@ impl Core {
             false => self.networks.get(&e.network_id).is_none_or(|n| n.spec.internal),
         };
         let gate = |e: &SandboxEndpoint| e.network_name == GWBRIDGE && !e.bridge.is_empty();
-        let (mut overlay, mut bridged) = (sandbox.request.ingress_address.is_some(), false);
+        let mut overlay = sandbox.request.ingress_address.is_some();
+        let mut bridged = false;
         for e in sandbox.endpoints.iter().filter(|e| !gate(e) && !internal(e)) {
             overlay |= e.needs_gateway();
             bridged |= !e.needs_gateway();

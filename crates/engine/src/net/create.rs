@@ -217,7 +217,8 @@ impl Core {
         };
         // As in current Docker releases, `0.0.0.0/24` and `::/64` stand for any free subnet of this size.
         let size = subnet_request.as_ref().map(|subnet| subnet.net).filter(|net| net.addr.is_unspecified() && net.prefix > 0);
-        let (subnet_request, size) = (subnet_request.filter(|_| size.is_none()), size.map(|net| net.prefix));
+        let subnet_request = subnet_request.filter(|_| size.is_none());
+        let size = size.map(|net| net.prefix);
         // The user's link determines subnet and gateway, unless the request contains them.
         if let Some(address) = link.and_then(|link| link.address(version, range)) {
             let mut subnet = subnet_request.unwrap_or_else(|| Subnet { range, ..Subnet::new(address.network()) });

@@ -43,7 +43,9 @@ impl Translations {
 
     /// Returns the addresses that no destination is translated to any more.
     pub(super) fn removed_targets(&self, after: &Self) -> Vec<FlowTarget> {
-        let (mut gone, mut used, none) = (BTreeSet::new(), BTreeSet::new(), Elements::new());
+        let mut gone = BTreeSet::new();
+        let mut used = BTreeSet::new();
+        let none = Elements::new();
         // A task leaves all its published ports at once. So the others matter only if a port has lost all backends, down to number 0.
         let mut has_closed_port = false;
         for (&(family, name), old) in &self.0 {

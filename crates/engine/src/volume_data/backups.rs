@@ -207,7 +207,8 @@ fn run(
 pub(crate) fn back_up(engine: &Arc<Engine>, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>> {
     let operation = format!("back up volume {name} to {}", target.location);
     let making = Making::new(engine, vec![Tree::of_volume(engine, name)?], target, keep)?;
-    let (counters, total) = (Arc::clone(&making.counters), Arc::clone(&making.total));
+    let counters = Arc::clone(&making.counters);
+    let total = Arc::clone(&making.total);
     let work = move || {
         let StoredBackup { sent, size, damaged_packs, .. } = making.run()?.swap_remove(0);
         let warning = format!(

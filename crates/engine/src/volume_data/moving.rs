@@ -103,7 +103,9 @@ impl VolumeMoves {
     /// Prepares moves of this host's volumes. Received files of an earlier daemon are deleted.
     pub fn new(engine: Arc<Engine>, images: Arc<dyn TaskImages>, free: FreeSpace) -> Arc<Self> {
         let (incoming, outgoing) = (Mutex::default(), Mutex::default());
-        let (cancelled, backups, hosted) = (CancelledMoves::default(), OrderedBackups::default(), HostedBackups::default());
+        let cancelled = CancelledMoves::default();
+        let backups = OrderedBackups::default();
+        let hosted = HostedBackups::default();
         let standbys = Standbys::new(Arc::clone(&engine), Arc::clone(&images), free);
         Arc::new(Self {
             engine,

@@ -171,7 +171,8 @@ impl VolumeStore {
     /// Those of [`install`](Self::install).
     pub(crate) fn install_moved(&self, id: MoveId, name: &str) -> Result<()> {
         self.install(id, name)?;
-        let (replaced, origin) = (self.replaced_stamp(id, name), OriginId(u128::from_le_bytes(crate::random()?)));
+        let replaced = self.replaced_stamp(id, name);
+        let origin = OriginId(u128::from_le_bytes(crate::random()?));
         self.stamp(name, |old| if replaced == Some(old) { Stamp { origin, ..old } } else { old })
     }
 

@@ -21,7 +21,9 @@ const ALL: &str = "all";
 /// Reads a directory with replaced files. Without files, it was left by a daemon that was killed.
 fn read(dir: &Path) -> Option<KeptFiles> {
     let mut parts = dir.file_name()?.to_str()?.split('@');
-    let (name, until, id) = (parts.next()?.to_owned(), parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let name = parts.next()?.to_owned();
+    let until = parts.next()?.parse().ok()?;
+    let id = parts.next()?.parse().ok()?;
     let stamp = read_json::<VolumeInfo>(&dir.join("volume.json")).ok().map(|info| info.stamp);
     let until = Time::from_unix_seconds(until);
     Some(KeptFiles { name, id, until, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())

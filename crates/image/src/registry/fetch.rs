@@ -46,7 +46,9 @@ pub(crate) struct BlobTransfer {
 impl BlobTransfer {
     pub(crate) fn start(lease: &Arc<Lease>, blob: &Descriptor, unpack: bool) -> Self {
         let (chunks, mut waiting) = mpsc::channel::<Bytes>(WAITING);
-        let (lease, digest, total) = (Arc::clone(lease), blob.digest.clone(), blob.size);
+        let lease = Arc::clone(lease);
+        let digest = blob.digest.clone();
+        let total = blob.size;
         let work = move || {
             let (mut intake, mut size) = (Intake::start(&lease, unpack)?, 0);
             // Other nodes can follow until the blob has its final name.

@@ -194,7 +194,9 @@ impl ImageStore {
             let own =
                 Platform { architecture: image.architecture.clone(), os: image.os.clone(), variant: image.variant.clone() };
             if let Some(requested) = found.platform.as_ref().filter(|requested| !requested.accepts(&own)) {
-                let (name, found, requested) = (name.to_string(), own.to_string(), requested.to_string());
+                let name = name.to_string();
+                let found = own.to_string();
+                let requested = requested.to_string();
                 report(progress, "", &format!("WARNING: {}", ImageError::OtherPlatform { name, found, requested }), None).await;
             }
             Ok(image)
@@ -276,7 +278,8 @@ impl ImageStore {
     ) -> Result<()> {
         lease.hold(&layer.digest);
         lease.hold(diff_id);
-        let (has_blob, is_unpacked) = (self.blobs.has(&layer.digest), self.layers.has(diff_id));
+        let has_blob = self.blobs.has(&layer.digest);
+        let is_unpacked = self.layers.has(diff_id);
         if has_blob && is_unpacked {
             report(progress, &layer.digest, "Already exists", None).await;
             return Ok(());
@@ -286,7 +289,9 @@ impl ImageStore {
         }
         report(progress, &layer.digest, "Download complete", None).await;
         report(progress, &layer.digest, "Extracting", Some((layer.size, layer.size))).await;
-        let (store, blob, expected) = (self.clone(), layer.digest.clone(), diff_id.to_owned());
+        let store = self.clone();
+        let blob = layer.digest.clone();
+        let expected = diff_id.to_owned();
         // The thread continues even if this call is cancelled, so it has a part in the lease.
         let lease = Arc::clone(lease);
         // Does nothing if the layer was unpacked on the way.

@@ -45,7 +45,9 @@ fn part(
     moved: Arc<AtomicU64>,
 ) -> Body {
     let pieces = stream::try_unfold((None, offset, length), move |(file, offset, left)| {
-        let (path, progress, moved) = (path.clone(), progress.clone(), Arc::clone(&moved));
+        let path = path.clone();
+        let progress = progress.clone();
+        let moved = Arc::clone(&moved);
         async move {
             if left == 0 {
                 return Ok::<_, io::Error>(None);

@@ -56,7 +56,8 @@ pub(super) async fn cloud_init(app: &App, matches: &Matches) -> Result<u8, Failu
     if !matches!(role, "worker" | "manager") {
         return Err(Failure::new("invalid --role: expected worker or manager"));
     }
-    let (lifetime, uses) = (matches.duration("for").unwrap_or(LIFETIME), matches.uint("uses").unwrap_or(1));
+    let lifetime = matches.duration("for").unwrap_or(LIFETIME);
+    let uses = matches.uint("uses").unwrap_or(1);
     if lifetime <= 0 || uses == 0 {
         return Err(Failure::new("--for and --uses must be greater than zero"));
     }

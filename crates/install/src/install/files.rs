@@ -18,7 +18,8 @@ fn is_same(one: &Path, other: &Path) -> io::Result<bool> {
     if one.metadata()?.len() != other.metadata()?.len() {
         return Ok(false);
     }
-    let (mut one, mut other) = (BufReader::with_capacity(BLOCK, one), BufReader::with_capacity(BLOCK, other));
+    let mut one = BufReader::with_capacity(BLOCK, one);
+    let mut other = BufReader::with_capacity(BLOCK, other);
     let (mut left, mut right) = (vec![0; BLOCK], vec![0; BLOCK]);
     loop {
         let length = one.read(&mut left)?;

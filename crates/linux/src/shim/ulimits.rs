@@ -40,7 +40,9 @@ pub(super) fn check(spec: &Value) -> Result<(), ShimError> {
         }
         let shown = |value: Option<u64>| value.map_or_else(|| "-1".to_owned(), |n| n.to_string());
         setrlimit(*resource, requested).map_err(|e| {
-            let (name, soft, hard) = (name.to_lowercase(), shown(requested.current), shown(requested.maximum));
+            let name = name.to_lowercase();
+            let soft = shown(requested.current);
+            let hard = shown(requested.maximum);
             ShimError(format!("error setting ulimit {name}={soft}:{hard}: the value is higher than this host permits: {e}"))
         })?;
         // Lowering a limit is always permitted.

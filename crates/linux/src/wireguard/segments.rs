@@ -152,7 +152,8 @@ fn try_cut(header: &VirtioHeader, packet: &mut [u8], mut each: impl FnMut(&[u8],
         return Some(());
     }
     let tunnelled = header.gso_type & TUNNEL4 != 0;
-    let (net, outer) = (usize::from(header.inner_network), usize::from(header.outer_transport));
+    let net = usize::from(header.inner_network);
+    let outer = usize::from(header.outer_transport);
     let net = if tunnelled { net } else { 0 };
     let size = usize::from(header.gso_size);
     let payload = tcp + usize::from(packet.get(tcp + 12)? >> 4) * 4;

@@ -110,7 +110,9 @@ fn put(service: &Service, stack: &str, mut changes: Vec<ChangeWithSpec>) -> Op {
         drop_one(&mut changes);
         specs = pack(&changes);
     }
-    let (id, name, stack) = (service.id, service.spec.name.clone(), stack.to_owned());
+    let id = service.id;
+    let name = service.spec.name.clone();
+    let stack = stack.to_owned();
     let changes = changes.into_iter().map(|(change, _)| change).collect();
     Op::PutHistory(Box::new(ServiceHistory { id, name, stack, changes, specs }))
 }

@@ -194,7 +194,8 @@ fn node_error(node: &Node) -> String {
 /// Returns all host names with the state of their certificates.
 pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
     let mut services: BTreeMap<ServiceId, Option<String>> = BTreeMap::new();
-    let (traefik, certificates) = (Translator::new(store, None), own_certificates(store));
+    let traefik = Translator::new(store, None);
+    let certificates = own_certificates(store);
     let warnings = Warnings::new(store, &traefik);
     let mut hosts_of_services = Vec::new();
     for (name, id) in store.hosts() {

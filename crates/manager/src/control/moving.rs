@@ -48,7 +48,8 @@ pub(super) async fn answer(shared: &Shared, request: MoveRequest) -> Result<Cont
     };
     let store = shared.store();
     let (service, state) = latest(&store, &volume)?;
-    let (service_name, sent) = (service.spec.name.clone(), shared.moves.sent(state.id));
+    let service_name = service.spec.name.clone();
+    let sent = shared.moves.sent(state.id);
     Ok(ControlResponse::VolumeMove(Box::new(MoveView { state: state.clone(), service: service.id, service_name, sent })))
 }
 
@@ -161,7 +162,8 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     let order = || VolumeOrder { id, volumes: found.volumes.clone(), action: VolumeAction::Inspect };
     let (here, there) = tokio::join!(moving::order(shared, source.id, order()), moving::order(shared, target.id, order()));
     let explain = |node: &Node, e: ControlError| rpc(e.code, format!("{}: {}", node.description.hostname, e.message));
-    let (here, there) = (here.map_err(|e| explain(&source, e))?, there.map_err(|e| explain(&target, e))?);
+    let here = here.map_err(|e| explain(&source, e))?;
+    let there = there.map_err(|e| explain(&target, e))?;
     let size = check(&found, (&source, &here), (&target, &there), changes.replace)?;
     shared
         .decide(|store| -> Result<_, DecisionError> {
@@ -220,7 +222,8 @@ fn find(store: &Store, volume: &str, from: Option<NodeId>, target: &Node, repin:
     }
     let own = first.service.volume_move.as_deref().filter(|state| state.step < MoveStep::Switched);
     if let Some(state) = own.or_else(|| volumes.iter().find_map(|name| Some(in_progress(store, name)?.1))) {
-        let (to, volume) = (name(store, state.to), state.volumes.first().map_or(volume, String::as_str));
+        let to = name(store, state.to);
+        let volume = state.volumes.first().map_or(volume, String::as_str);
         return Err(refused(format!("{volume} is moving to {to}: wait, or use skep volume move --cancel {volume}")));
     }
     if !target.accepts_tasks() {

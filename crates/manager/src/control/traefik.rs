@@ -84,7 +84,8 @@ pub(super) fn translate(
 
 /// Compiles the expression of a redirect. It is short and has no counted repetitions, so it needs little time and memory.
 fn compile(regex: &str, replacement: &str) -> Option<traefik::Replace> {
-    let (regex, replacement) = (regex::Regex::new(regex).ok()?, replacement.to_owned());
+    let regex = regex::Regex::new(regex).ok()?;
+    let replacement = replacement.to_owned();
     Some(Box::new(move |text| regex.replace_all(text, replacement.as_str()).into_owned()))
 }
 

@@ -27,7 +27,9 @@ impl<'a> Batch<'a> {
 
     /// Adds a change completely, or not at all.
     pub(super) fn add(&mut self, change: ServiceWrite<'_>) -> Result<(), ControlError> {
-        let (store, zones, now) = (&self.tables, &*self.shared.config.zones, self.transaction.time);
+        let store = &self.tables;
+        let zones = &*self.shared.config.zones;
+        let now = self.transaction.time;
         let (name, mut reads) = match change {
             ServiceWrite::Create(spec) | ServiceWrite::Update(spec) | ServiceWrite::RollBack(spec) => {
                 (spec.name.as_str(), reads_of_files(store, &spec.task.container))

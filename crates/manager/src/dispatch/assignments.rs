@@ -98,7 +98,9 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
         .collect();
     let each_host = spec.networks.iter().filter_map(|a| {
         let n = store.network(a.target)?;
-        let (name, how, internal) = (n.spec.name.clone(), n.spec.each_host.clone()?, n.spec.internal);
+        let name = n.spec.name.clone();
+        let how = n.spec.each_host.clone()?;
+        let internal = n.spec.internal;
         Some(NodeLocalNetwork { id: n.id, name, how, internal, aliases: aliases(n.id) })
     });
     let service = store.service(t.service);

@@ -233,7 +233,8 @@ impl LogStreamer<'_> {
                 (options.since, options.tail) = (last, None);
             }
             let id = StreamId(self.shared.clock.new_id());
-            let (manager, requests) = (self.shared.config.addr.clone(), self.requests.clone());
+            let manager = self.shared.config.addr.clone();
+            let requests = self.requests.clone();
             let wish = LogRequest { id, manager, tasks, options, requests };
             let asked = ask(self.shared, node, wish, &self.arrive);
             self.asked.insert(id, (asked, Some(Instant::now() + ANSWER_TIMEOUT)));

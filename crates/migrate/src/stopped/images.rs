@@ -197,7 +197,8 @@ impl StoppedImages {
             let entry = self.store().join("layerdb/sha256").join(hex(&chain));
             let cache = entry.join("cache-id");
             let cache = std::fs::read_to_string(&cache).map_err(|e| at(&cache, e))?;
-            let (files, parts) = (self.root.join("overlay2").join(cache).join("diff"), entry.join("tar-split.json.gz"));
+            let files = self.root.join("overlay2").join(cache).join("diff");
+            let parts = entry.join("tar-split.json.gz");
             for path in [&files, &parts] {
                 std::fs::metadata(path).map_err(|e| at(path, e))?;
             }

@@ -57,7 +57,8 @@ fn elements(name: &str, desired: &Set, found: &Set, out: &mut Vec<String>) {
         match found.elements.get(key) {
             Some(there) if there == datum => {}
             Some(there) => {
-                let (is, expected) = (words::value(desired, there), words::value(desired, datum));
+                let is = words::value(desired, there);
+                let expected = words::value(desired, datum);
                 out.push(format!("{name}: {} maps to {is} instead of {expected}", shown(key)));
             }
             None if *datum == Datum::None => out.push(format!("{name}: {} is missing", shown(key))),

@@ -140,7 +140,8 @@ pub(super) fn mangle(instance: Instance, gwbridge: Option<&str>) -> Chain {
 
 /// Chain `pre`: forwards packets from other arrival nodes to the container. TCP uses the address for the arrival node.
 pub(super) fn pre_from_mesh(link: &str, version: IpVersion) -> [Rule; 2] {
-    let (address, port) = ((version.destination(), version.field()), (LoadedProperty::ThDport, Field::Port));
+    let address = (version.destination(), version.field());
+    let port = (LoadedProperty::ThDport, Field::Port);
     let from = (LoadedProperty::EtherSaddr, Field::Ether);
     let reg = registers(&[address.1, port.1]);
     let group = vec![Expr::And { reg, mask: vec![0, 0, 0, 0, 0, arrival::MASK] }];

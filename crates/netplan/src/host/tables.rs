@@ -114,7 +114,8 @@ fn host_ports(facts: &Facts, version: IpVersion, table: &mut Table) {
     let managed = facts.containers.iter().filter(|_| facts.managed.has_rules(version));
     let ports = managed.flat_map(|c| &c.ports);
     for port in ports.filter(|p| IpVersion::of(p.host_ip) == version && IpVersion::of(p.addr) == version) {
-        let (proto, outside) = ([proto_number(port.protocol)], port.host_port.to_be_bytes());
+        let proto = [proto_number(port.protocol)];
+        let outside = port.host_port.to_be_bytes();
         let value = Datum::Value(bytes(&[&octets(port.addr), &port.port.to_be_bytes()]));
         if port.host_ip.is_unspecified() {
             any.elements.insert(bytes(&[&proto, &outside]), value);

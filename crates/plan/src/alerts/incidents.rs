@@ -38,7 +38,8 @@ pub fn report_incidents(alerts: &mut Alerts, store: &Store, now: Time) {
         return;
     };
     let line = |event: &Event| {
-        let (text, subject) = (describe(event)?, AlertSubject::Service(event.id.parse().ok()?));
+        let text = describe(event)?;
+        let subject = AlertSubject::Service(event.id.parse().ok()?);
         Some(AlertLine { subject, text, since: event.time, ended: None })
     };
     let mut lines: Vec<AlertLine> = store.timeline(after).iter().filter_map(line).collect();

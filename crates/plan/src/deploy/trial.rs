@@ -15,13 +15,15 @@ const MAX_HELD: Duration = Duration::from_secs(5);
 #[must_use]
 pub fn trial(store: &Store, task: &Task) -> Option<Duration> {
     let service = store.service(task.service)?;
-    let (status, config) = (service.update_status.as_ref()?, service.spec.update.as_ref()?);
+    let status = service.update_status.as_ref()?;
+    let config = service.spec.update.as_ref()?;
     let deploy = store.deploy(service.spec.labels.get(STACK_LABEL)?)?;
     let is_new = status.state == UpdateState::Updating && task.update == Some(status.started_at);
     if !is_new || deploy.record.state != DeployState::Running || config.failure_action != FailureAction::Rollback {
         return None;
     }
-    let (has_host, has_ports) = (!store.options(service.id).hosts().is_empty(), !service.ports.is_empty());
+    let has_host = !store.options(service.id).hosts().is_empty();
+    let has_ports = !service.ports.is_empty();
     match config.order {
         UpdateOrder::StartFirst => (has_host || has_ports).then_some(config.monitor),
         // A published port would refuse connections for longer.

@@ -68,7 +68,8 @@ pub(crate) fn planes_are_complete(world: &World) -> Result<(), String> {
     let mut complete = skep_manager::complete_planes(store.clone());
     for (i, host) in world.hosts.iter().enumerate().filter(|(_, host)| host.is_up() && !host.is_lost(&managers)) {
         let Some(node) = host.node().filter(|node| store.node(*node).is_some()) else { continue };
-        let (applied, expected) = (host.executor.plane().unwrap_or_default(), complete(node));
+        let applied = host.executor.plane().unwrap_or_default();
+        let expected = complete(node);
         if applied != expected {
             return Err(format!("host {i} lacks {:?}", PlaneEdits::between(&applied, &expected)));
         }

@@ -209,7 +209,8 @@ impl Ledger {
     fn judge_failover(&self, failover: &Failover, lost: &[Time]) -> Result<(), Finding> {
         // Several containers can write at the same time.
         let ticks = lost.iter().collect::<BTreeSet<_>>().len();
-        let (time, missing) = (TICK * u32::try_from(ticks).unwrap_or(u32::MAX), failover.copy.missing);
+        let time = TICK * u32::try_from(ticks).unwrap_or(u32::MAX);
+        let missing = failover.copy.missing;
         if missing.is_zero() || time > missing + TICK {
             return Err((
                 Invariant::ReportedLoss,
@@ -332,7 +333,9 @@ impl Ledger {
     pub(super) fn check_backups(&mut self, all: &AllDisks) -> Result<(), Finding> {
         for backup in all.backups.all.iter().skip(usize::try_from(self.counts.backups).unwrap_or(usize::MAX)) {
             self.counts.backups += 1;
-            let (name, host, files) = (backup.name.as_str(), backup.host, backup.volume.files);
+            let name = backup.name.as_str();
+            let host = backup.host;
+            let files = backup.volume.files;
             let is_left = |birth: u64| all.backups.of(name).any(|other| other.volume.files.birth == birth);
             let mut deleted = all.backups.all.iter().filter(|other| other.name == name && other.is_deleted);
             // Nodes of an earlier release give all volumes the same origin.

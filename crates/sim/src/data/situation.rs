@@ -32,6 +32,8 @@ impl Situation {
 
 fn describe(store: &Store, task: &Task) -> String {
     let node = task.node.map(|node| store.node_name(node));
-    let (state, error, remedies) = (task.status.state, &task.status.err, task.remedies());
+    let state = task.status.state;
+    let error = &task.status.err;
+    let remedies = task.remedies();
     format!("{} on {node:?}: {state:?}, desired {:?}, {error:?} {remedies:?}", task.container_name(), task.desired)
 }

@@ -33,7 +33,8 @@ impl Backup {
 
     /// Returns what the managers learn about the backup.
     fn reported(&self) -> StoredBackup {
-        let (time, origin) = (Time(self.time.unix_seconds() * 1_000_000_000), self.volume.stamp.origin);
+        let time = Time(self.time.unix_seconds() * 1_000_000_000);
+        let origin = self.volume.stamp.origin;
         StoredBackup { volume: self.name.clone(), time, origin, ..StoredBackup::default() }
     }
 }

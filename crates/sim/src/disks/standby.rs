@@ -104,7 +104,9 @@ impl Disk {
     }
 
     fn follow_duty(&mut self, duty: StandbyDuty, now: Time) {
-        let (id, step, version) = (duty.standby.id, duty.standby.step, duty.standby.version);
+        let id = duty.standby.id;
+        let step = duty.standby.step;
+        let version = duty.standby.version;
         // A later version means that this host has lost its state, and with it its promise.
         let new = StoredDuty { duty: duty.clone(), promised: if version > 1 { version } else { 0 }, copy: None };
         let stored = self.duties.entry(id).or_insert(new);
@@ -181,10 +183,13 @@ pub(super) fn follow(world: &World, host: usize, orders: StandbyOrders) -> Vec<S
 /// Sends a heartbeat to a standby, and a copy if one is due. Returns `None` if the standby does not answer.
 fn contact(world: &World, all: &mut AllDisks, host: usize, id: MoveId) -> Option<()> {
     let (now, duty) = (world.now(), &all.hosts[host].duties.get(&id)?.duty);
-    let (clock, interval, files) = (uptime(now), duty.times.interval, all.hosts[host].read(&duty.standby.volumes));
+    let clock = uptime(now);
+    let interval = duty.times.interval;
+    let files = all.hosts[host].read(&duty.standby.volumes);
     let other = world.host_of(duty.standby.node).filter(|other| world.can_talk(host, *other))?;
     let [own, other] = all.hosts.get_disjoint_mut([host, other]).ok()?;
-    let (primary, keeper) = (own.memory.standbys.primaries.get_mut(&id)?, other.memory.standbys.keepers.get_mut(&id)?);
+    let primary = own.memory.standbys.primaries.get_mut(&id)?;
+    let keeper = other.memory.standbys.keepers.get_mut(&id)?;
     let released = primary.lease.is_released().then(|| keeper.lease.release(clock));
     if released.is_none() {
         primary.lease.answer(keeper.lease.heartbeat(clock), clock, clock);

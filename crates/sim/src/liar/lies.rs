@@ -206,7 +206,9 @@ impl Lies<'_> {
             1 => ControlCall::Register(Box::new(Registration { node: other, description: self.description(), addr: None })),
             2 => ControlCall::Request(Box::new(ControlRequest::NodeLeaves { node: other })),
             _ => {
-                let (manager, loads, images) = (self.one(&[self.node, other]), self.loads(), vec![(other, self.images())]);
+                let manager = self.one(&[self.node, other]);
+                let loads = self.loads();
+                let images = vec![(other, self.images())];
                 ControlCall::Presence { manager, nodes: Vec::new(), steady: None, busy: Vec::new(), follows: 0, loads, images }
             }
         }
@@ -220,7 +222,9 @@ impl Lies<'_> {
         let mut report =
             VolumeReport { sent: self.number(), size: self.number(), free: self.number(), ..self.one(&states).into() };
         for record in store.volumes() {
-            let (volume, time, errors) = (record.claim.name.clone(), self.time(), self.text());
+            let volume = record.claim.name.clone();
+            let time = self.time();
+            let errors = self.text();
             let (size, sent, damaged_packs) = (self.number(), self.number(), self.number());
             report.backups.push(StoredBackup { volume, time, origin: OriginId(7), size, sent, damaged_packs, errors });
         }

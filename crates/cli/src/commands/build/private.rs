@@ -33,14 +33,17 @@ fn is_private(path: &Path, name: &str) -> bool {
 
 /// Returns the private files below `root` that `choose` takes, relative to it.
 pub(super) fn find(root: &Path, choose: impl Fn(&Path, bool) -> Choice) -> Vec<PathBuf> {
-    let (mut directories, mut found, mut left) = (VecDeque::from([PathBuf::new()]), Vec::new(), MAX_ENTRIES);
+    let mut directories = VecDeque::from([PathBuf::new()]);
+    let mut found = Vec::new();
+    let mut left = MAX_ENTRIES;
     while let Some(directory) = directories.pop_front() {
         for entry in fs::read_dir(root.join(&directory)).into_iter().flatten().flatten() {
             if left == 0 || found.len() == MAX_FOUND {
                 return found;
             }
             left -= 1;
-            let (path, name) = (directory.join(entry.file_name()), entry.file_name().to_string_lossy().into_owned());
+            let path = directory.join(entry.file_name());
+            let name = entry.file_name().to_string_lossy().into_owned();
             let Ok(kind) = entry.file_type() else { continue };
             match choose(&path, kind.is_dir()) {
                 Choice::Take | Choice::Enter if kind.is_dir() && !FOREIGN.contains(&name.as_str()) => {

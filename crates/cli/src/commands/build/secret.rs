@@ -21,7 +21,10 @@ enum SecretSource {
 
 /// Parses `id=ID[,src=FILE]` or `id=ID,env=VARIABLE`. Without a source, the ID is the name of a variable or of a file.
 fn parse(text: &str, is_variable: impl Fn(&str) -> bool) -> Result<(String, SecretSource), String> {
-    let (mut id, mut file, mut variable, mut kind) = (String::new(), String::new(), String::new(), String::new());
+    let mut id = String::new();
+    let mut file = String::new();
+    let mut variable = String::new();
+    let mut kind = String::new();
     for field in words::fields(text)? {
         let (key, value) = field.split_once('=').ok_or_else(|| format!("invalid field '{field}' must be a key=value pair"))?;
         let target = match key.to_ascii_lowercase().as_str() {

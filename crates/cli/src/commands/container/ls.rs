@@ -103,7 +103,8 @@ fn rows(containers: &[Value], no_trunc: bool) -> Vec<Value> {
         let local = container["Mounts"].as_array().into_iter().flatten().filter(|m| m["Driver"] == "local").count();
         let networks =
             container["NetworkSettings"]["Networks"].as_object().map(|n| n.keys().cloned().collect::<Vec<_>>().join(","));
-        let (rw, virt) = (container["SizeRw"].as_i64().unwrap_or(0), container["SizeRootFs"].as_i64().unwrap_or(0));
+        let rw = container["SizeRw"].as_i64().unwrap_or(0);
+        let virt = container["SizeRootFs"].as_i64().unwrap_or(0);
         let sizes = if virt > 0 { format!("{} (virtual {})", size(rw), size(virt)) } else { size(rw) };
         json!({
             "ID": if no_trunc { text("Id") } else { short_id(&text("Id")).to_owned() },

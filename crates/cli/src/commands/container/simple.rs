@@ -22,7 +22,8 @@ pub(super) async fn restart(app: &App, matches: &Matches) -> Result<u8, Failure>
 }
 
 async fn stop_or_restart(app: &App, matches: &Matches, what: &str) -> Result<u8, Failure> {
-    let (signal, time) = (matches.text_or_empty("signal"), matches.text_or_empty("timeout"));
+    let signal = matches.text_or_empty("signal");
+    let time = matches.text_or_empty("timeout");
     each(app, matches.args(), "POST", None, |name| {
         query(&format!("/containers/{name}/{what}"), &[("signal", signal), ("t", time)])
     })

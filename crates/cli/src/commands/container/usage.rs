@@ -47,7 +47,8 @@ fn memory(sample: &Value) -> f64 {
 /// Returns the CPU usage between two samples in percent of one CPU.
 fn cpu_percent(before: &Value, now: &Value) -> f64 {
     let grown = |path: &str| number(now, path) - number(before, path);
-    let (own, host) = (grown("/cpu_stats/cpu_usage/total_usage"), grown("/cpu_stats/system_cpu_usage"));
+    let own = grown("/cpu_stats/cpu_usage/total_usage");
+    let host = grown("/cpu_stats/system_cpu_usage");
     if own > 0.0 && host > 0.0 { own / host * number(now, "/cpu_stats/online_cpus").max(1.0) * 100.0 } else { 0.0 }
 }
 

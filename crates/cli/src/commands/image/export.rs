@@ -130,7 +130,8 @@ impl ExportedImage {
         };
         let (manifest, _) = document("manifest.json")?;
         let (parsed, config) = document(manifest[0]["Config"].as_str().unwrap_or_default())?;
-        let (diff_ids, paths) = (texts(&parsed["rootfs"]["diff_ids"]), texts(&manifest[0]["Layers"]));
+        let diff_ids = texts(&parsed["rootfs"]["diff_ids"]);
+        let paths = texts(&manifest[0]["Layers"]);
         if diff_ids.len() != paths.len() {
             return Err(io::Error::other("configuration and manifest name different layers"));
         }

@@ -107,7 +107,8 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
 
 pub(super) async fn history(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let found = app.client().await?.call("GET", &format!("/images/{}/history", path(matches.arg(0))), None).await?;
-    let (no_trunc, human) = (matches.on("no-trunc"), matches.switch("human").unwrap_or(true));
+    let no_trunc = matches.on("no-trunc");
+    let human = matches.switch("human").unwrap_or(true);
     let row = |h: &Value| {
         let id = h["Id"].as_str().unwrap_or_default();
         let created = i128::from(h["Created"].as_i64().unwrap_or(0)) * 1_000_000_000;

@@ -73,7 +73,9 @@ async fn inspect(client: &Client, image: &str) -> Result<Option<Value>, Failure>
 
 /// Sends an image and gives it the same name there. Returns its ID.
 pub(crate) async fn send(engine: &App, app: &App, image: &str) -> Result<String, Failure> {
-    let (source, target, name) = (engine.client().await?, app.client().await?, pull::tagged(image));
+    let source = engine.client().await?;
+    let target = app.client().await?;
+    let name = pull::tagged(image);
     if name.contains('@') || name.starts_with("sha256:") {
         return Err(Failure::new(format!("cannot send {image}: it needs a name with a tag, such as api:1")));
     }

@@ -51,8 +51,10 @@ pub(super) async fn run(
     moved: &mut BTreeSet<(String, String)>,
 ) -> Result<(), Failure> {
     let client = app.client().await?;
-    let (all, services) = (client.call("GET", "/nodes", None).await?, client.call("GET", "/services", None).await?);
-    let (all, services) = (all.as_array().cloned().unwrap_or_default(), services.as_array().cloned().unwrap_or_default());
+    let all = client.call("GET", "/nodes", None).await?;
+    let services = client.call("GET", "/services", None).await?;
+    let all = all.as_array().cloned().unwrap_or_default();
+    let services = services.as_array().cloned().unwrap_or_default();
     for node in nodes {
         let from = text(&node["Description"]["Hostname"]);
         let Some(at_risk) = left.get_mut(from) else { continue };

@@ -129,7 +129,8 @@ pub(super) fn change(spec: &mut Value, matches: &Matches) -> Result<(), Failure>
 
 /// Updates the capabilities. Adding a capability removes it from the dropped ones and vice versa.
 fn capability(spec: &mut Value, matches: &Matches) {
-    let (add, drop) = (capabilities(matches.list("cap-add")), capabilities(matches.list("cap-drop")));
+    let add = capabilities(matches.list("cap-add"));
+    let drop = capabilities(matches.list("cap-drop"));
     for (path, more, less) in [("CapabilityAdd", &add, &drop), ("CapabilityDrop", &drop, &add)] {
         let path = container(path);
         let mut list = get(spec, &path);

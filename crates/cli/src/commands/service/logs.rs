@@ -76,7 +76,9 @@ async fn write_line(sources: &mut TaskNames<'_>, text: &[u8], out: &mut Vec<u8>)
     let (attributes, message) = split_at_space(rest);
     let mut attributes = details(&String::from_utf8_lossy(attributes));
     let mut take_id = |what: &str| attributes.remove(&format!("com.docker.swarm.{what}.id")).unwrap_or_default();
-    let (node, service, task) = (take_id("node"), take_id("service"), take_id("task"));
+    let node = take_id("node");
+    let service = take_id("service");
+    let task = take_id("task");
     if task.is_empty() {
         out.extend_from_slice(text);
         return Ok(());

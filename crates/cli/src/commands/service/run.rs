@@ -137,7 +137,8 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
         warn("WARNING: the command gets no input. To send some, use service exec -i");
     }
     apply_options(&mut spec["TaskTemplate"]["ContainerSpec"], matches);
-    let (name, image) = (text(&spec["Name"]), text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]));
+    let name = text(&spec["Name"]);
+    let image = text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]);
     let header = matches.on("with-registry-auth").then(|| auth::header(&app.config, image));
     let headers: Vec<(&str, &str)> = header.iter().map(|value| ("X-Registry-Auth", value.as_str())).collect();
     // From here on, a signal must not prevent the removal.
@@ -179,7 +180,9 @@ async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
         // A task is replaced if its volumes move before it starts.
         let task =
             tasks(client, job).await?.into_iter().max_by_key(|task| task["DesiredState"] != "shutdown").unwrap_or_default();
-        let (id, state, error) = (text(&task["ID"]), text(&task["Status"]["State"]), text(&task["Status"]["Err"]));
+        let id = text(&task["ID"]);
+        let state = text(&task["Status"]["State"]);
+        let error = text(&task["Status"]["Err"]);
         let code = task["Status"]["ContainerStatus"]["ExitCode"].as_u64().and_then(|code| u8::try_from(code).ok());
         match (state, code) {
             ("complete", _) | ("failed", Some(1..)) => {
@@ -201,7 +204,8 @@ async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
             }
             ("running", _) if !is_shown => {
                 // This log ends with the container. If it has ended already, the next round shows the log of the task.
-                let (at, path) = (app.at_task(id), "/containers/task/logs?stdout=1&stderr=1&follow=1");
+                let at = app.at_task(id);
+                let path = "/containers/task/logs?stdout=1&stderr=1&follow=1";
                 if let Ok(node) = at.client().await
                     && let Ok(stream) = node.open("GET", path, &[]).await
                 {

@@ -80,8 +80,11 @@ pub async fn history(app: &App, matches: &Matches) -> Result<u8, Failure> {
 /// Fails if the deploy does not exist, or at the first update that fails.
 pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let stack = matches.arg(0);
-    let (client, managed) = (app.client().await?, ManagedDeploy::of(app, stack).await?);
-    let (target, waits, is_quiet) = (matches.arg(1), super::should_wait(matches), matches.on("quiet"));
+    let client = app.client().await?;
+    let managed = ManagedDeploy::of(app, stack).await?;
+    let target = matches.arg(1);
+    let waits = super::should_wait(matches);
+    let is_quiet = matches.on("quiet");
     let deploys = known(client, stack).await?;
     if target.is_empty()
         && !matches.on("prune")

@@ -50,7 +50,8 @@ impl<'a> ManagedDeploy<'a> {
 
     /// Each request has the same effect when it is repeated.
     async fn call(&self, method: &str, body: Option<&Value>) -> Result<DeployAnswer, Failure> {
-        let (path, begin) = (format!("/skep/v1/stacks/{}/deploy", escape(self.stack)), Instant::now());
+        let path = format!("/skep/v1/stacks/{}/deploy", escape(self.stack));
+        let begin = Instant::now();
         loop {
             let error = match self.client.call(method, &path, body).await {
                 Ok(answer) => {

@@ -79,7 +79,8 @@ impl Surroundings<'_> {
         let mut paths = BTreeSet::new();
         for service in &stack.services {
             for mount in mounts(&service.body).filter(|mount| mount["Type"] == "bind" && mount["ReadOnly"] != true) {
-                let (source, path) = (text(&mount["Source"]), Path::new(text(&mount["Source"])));
+                let source = text(&mount["Source"]);
+                let path = Path::new(text(&mount["Source"]));
                 if if self.is_local(service, source) { !(self.is_file)(path) } else { !is_system(path) } {
                     paths.insert(path.to_owned());
                 }
@@ -91,7 +92,8 @@ impl Surroundings<'_> {
 
 /// Rewrites the bind mounts of a stack.
 pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> MountNeeds {
-    let (writable, mut needs) = (surroundings.writable(stack), MountNeeds::default());
+    let writable = surroundings.writable(stack);
+    let mut needs = MountNeeds::default();
     let shown = |path: &Path| match path.strip_prefix(surroundings.directory) {
         Ok(inner) => Path::new(".").join(inner).display().to_string(),
         Err(_) => path.display().to_string(),
@@ -133,7 +135,8 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                         options["Subpath"] = json!(part.to_string_lossy());
                         needed.parts.insert(part.to_owned());
                     }
-                    let (target, is_read_only) = (mount["Target"].take(), mount["ReadOnly"] == true);
+                    let target = mount["Target"].take();
+                    let is_read_only = mount["ReadOnly"] == true;
                     *mount = json!({"Type": "volume", "Source": volume, "Target": target, "ReadOnly": is_read_only, "VolumeOptions": options});
                 }
                 _ if !is_local && is_system(&path) => {}

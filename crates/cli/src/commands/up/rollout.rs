@@ -60,7 +60,8 @@ async fn prepare<'a>(app: &App, stack: &'a Stack, options: DeployOptions) -> Res
 
 fn request(service: &StackService, change: &StackChange, prepared: &PreparedStack<'_>) -> ServiceBody {
     let name = &service.name;
-    let (mut spec, registry_auth) = (prepared.bodies.get(name).cloned(), prepared.headers.get(name.as_str()).cloned());
+    let mut spec = prepared.bodies.get(name).cloned();
+    let registry_auth = prepared.headers.get(name.as_str()).cloned();
     if let (Some(existing), Some(desired)) = (plan::service(&prepared.current, name), &spec) {
         let (changes, mut body) = plan::update(existing, desired);
         if change.restarts(name) {

@@ -136,7 +136,8 @@ impl TieFinder<'_> {
                 && !is_global(&service.body)
                 && self.place(&[service], Some(self.manager)).await?.is_none()
             {
-                let (host, remedy) = (hostname(nodes, self.manager), "use another manager, or a named volume");
+                let host = hostname(nodes, self.manager);
+                let remedy = "use another manager, or a named volume";
                 return Err(refusal(
                     service,
                     &format!("its constraints exclude {host}, which would get the files of {volume}: {remedy}"),

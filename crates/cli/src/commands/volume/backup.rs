@@ -181,7 +181,9 @@ pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: 
 
 /// Returns the backups that the options select.
 async fn backups(app: &App, matches: &Matches) -> Result<Vec<Backup>, Failure> {
-    let (volume, is_check, mut body) = (matches.arg(0), matches.on("check"), source(matches)?);
+    let volume = matches.arg(0);
+    let is_check = matches.on("check");
+    let mut body = source(matches)?;
     if volume.is_empty() && !matches.given("from") {
         return Err(Failure::new("name a volume with scheduled backups, or a target: for example --from /mnt/nas/backups"));
     }
@@ -252,7 +254,8 @@ pub(super) fn local_time(time: &str) -> String {
 }
 
 fn row(backup: &Backup) -> Value {
-    let (time, damage) = (local_time(backup.time.as_str()), backup.damage.as_deref().unwrap_or_default());
+    let time = local_time(backup.time.as_str());
+    let damage = backup.damage.as_deref().unwrap_or_default();
     if backup.damaged == Some(true) {
         return json!({
             "Volume": backup.volume, "Time": time, "Host": "-", "Files": "-", "Size": "damaged", "Sent": "-", "Origin": "-",

@@ -31,7 +31,8 @@ struct Names {
 
 pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let volume = matches.arg(0);
-    let (client, path) = (app.unversioned(), format!("/skep/v1/volumes/{}/move", escape(volume)));
+    let client = app.unversioned();
+    let path = format!("/skep/v1/volumes/{}/move", escape(volume));
     if matches.on("cancel") {
         if matches.args().len() > 1 {
             return Err(Failure::new("--cancel needs only the name of the volume"));
@@ -66,7 +67,8 @@ pub(in crate::commands) async fn carry_out(
     target: &Value,
     body: &MoveBody,
 ) -> Result<Vec<String>, Failure> {
-    let (client, path) = (app.unversioned(), format!("/skep/v1/volumes/{}/move", escape(volume)));
+    let client = app.unversioned();
+    let path = format!("/skep/v1/volumes/{}/move", escape(volume));
     let begun = client.post_as::<MoveStatus>(&path, body).await?;
     let source = node::find(app.client().await?, begun.from.as_str()).await?;
     let host = |node: &Value| text(&node["Description"]["Hostname"]).to_owned();

@@ -142,7 +142,8 @@ async fn alone(
 
 /// Lets the swarm use the files of a node. The managers refuse that until the node has reported its new volume.
 async fn use_files(app: &App, volume: &str, node: &str) -> Result<Value, ClientError> {
-    let (path, begun) = (format!("/skep/v1/volumes/{}/use", escape(volume)), Instant::now());
+    let path = format!("/skep/v1/volumes/{}/use", escape(volume));
+    let begun = Instant::now();
     loop {
         match app.unversioned().call("POST", &path, Some(&json!(UseBody { node: node.to_owned(), ..UseBody::default() }))).await
         {
@@ -171,7 +172,8 @@ fn stopped(chosen: &BackupWork) -> Vec<&str> {
 fn question(chosen: &BackupWork) -> String {
     let host = chosen.hostname.as_str();
     let line = |backup: &Backup| {
-        let (time, bytes) = (backup.time.as_str(), unsigned_size(backup.size.unwrap_or(0)));
+        let time = backup.time.as_str();
+        let bytes = unsigned_size(backup.size.unwrap_or(0));
         let age = ago_text(time).to_lowercase();
         format!("{} on {host} gets the files of {} ({age}, {bytes}).\n", backup.volume.as_str(), local_time(time))
     };

@@ -17,7 +17,8 @@ use crate::output::time::now;
 
 /// Explains an object that is neither a service nor a task.
 pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<(), Failure> {
-    let (mut services, nodes) = (list(client, SERVICES).await?, list(client, NODES).await?);
+    let mut services = list(client, SERVICES).await?;
+    let nodes = list(client, NODES).await?;
     let is_in_stack = |service: &Value| service["Spec"]["Labels"][NAMESPACE] == name;
     if services.iter().any(is_in_stack) {
         services.retain(is_in_stack);

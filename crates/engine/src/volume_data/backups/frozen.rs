@@ -54,7 +54,9 @@ impl Frozen {
         runtime: &Handle,
     ) -> io::Result<Self> {
         let containers = writers(engine, &volumes);
-        let (late, ids, cancelled) = (Arc::clone(engine), containers.clone(), Arc::clone(counters));
+        let late = Arc::clone(engine);
+        let ids = containers.clone();
+        let cancelled = Arc::clone(counters);
         // Begins first, so that it also covers a panic.
         let is_late = Arc::new(AtomicBool::new(false));
         let over = Arc::clone(&is_late);

@@ -58,7 +58,8 @@ pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc:
     let RestoreOrder { volume, directory, until, origin, kept, target } = order;
     let mut download = Download::new(engine, Vec::new(), target, Arc::default());
     (download.until, download.kept) = (until, kept);
-    let (counters, total) = (Arc::clone(&download.counters), Arc::clone(&download.total));
+    let counters = Arc::clone(&download.counters);
+    let total = Arc::clone(&download.total);
     let work = move || {
         let volume = if volume.is_empty() { only_volume(&*download.storage()?)? } else { volume };
         download.origins.extend(origin.map(|origin| (volume.clone(), origin)));
@@ -127,7 +128,9 @@ impl Download {
 
     /// Returns the backup of each volume.
     pub(super) fn chosen(&self) -> io::Result<Vec<(Repository, Backup)>> {
-        let (storage, mut repositories, mut all) = (self.storage()?, Vec::new(), Vec::new());
+        let storage = self.storage()?;
+        let mut repositories = Vec::new();
+        let mut all = Vec::new();
         for volume in &self.names {
             let repository = super::repository(&storage, volume, &self.target)?;
             let local = || self.engine.volumes.get(volume).ok().map(|info| info.stamp.origin);

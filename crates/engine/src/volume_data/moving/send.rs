@@ -78,7 +78,9 @@ impl Outgoing {
             None => {
                 if !progress.is_working {
                     progress.is_working = true;
-                    let (outgoing, engine, swarm) = (Arc::clone(self), Arc::clone(engine), Arc::clone(swarm));
+                    let outgoing = Arc::clone(self);
+                    let engine = Arc::clone(engine);
+                    let swarm = Arc::clone(swarm);
                     tokio::spawn(async move {
                         let result = outgoing.reach(&engine, &swarm, goal).await;
                         let mut progress = crate::lock(&outgoing.progress);
@@ -149,7 +151,8 @@ impl Outgoing {
 
 /// Returns a sender for a target without files.
 async fn begin(engine: &Arc<Engine>, at: PathBuf, name: &str) -> Result<Arc<TreeSender>> {
-    let (engine, operation) = (Arc::clone(engine), format!("measure volume {name}"));
+    let engine = Arc::clone(engine);
+    let operation = format!("measure volume {name}");
     let begin = move || {
         let size = skep_archive::size(&at).map_err(|e| internal(&operation, e))?;
         Ok(Arc::new(engine.watch_writes(TreeSender::new(block_size(size)), &at)))

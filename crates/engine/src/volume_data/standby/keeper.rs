@@ -60,7 +60,8 @@ impl Keeper {
         let lease = StandbyLease::new(standby.step, standby.version, around.engine.runtime.uptime());
         let (time, installation) = (copy::time(&dir), Installation::Waiting);
         let state = Mutex::new(State { stored, lease, time, installation, error: None, image: None, has_ended: false });
-        let (copies, turn) = (Mutex::new(VolumeCopies::open(dir, &standby.volumes)), watch::Sender::new(()));
+        let copies = Mutex::new(VolumeCopies::open(dir, &standby.volumes));
+        let turn = watch::Sender::new(());
         Arc::new(Self { around, id: standby.id, primary: standby.primary, volumes: standby.volumes, state, copies, turn })
     }
 

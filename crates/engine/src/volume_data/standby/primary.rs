@@ -66,11 +66,14 @@ pub(super) struct Primary {
 
 impl Primary {
     pub(super) fn start(around: Arc<Surroundings>, stored: StoredDuty) -> Arc<Self> {
-        let (id, volumes) = (stored.duty.standby.id, stored.duty.standby.volumes.clone());
+        let id = stored.duty.standby.id;
+        let volumes = stored.duty.standby.volumes.clone();
         let lease = stored.primary_lease(around.engine.runtime.uptime());
         let (errors, tasks) = ([None, None], Vec::new());
         let state = State { stored, lease, is_enforced: false, errors, link: None, tasks, has_ended: false };
-        let (state, writing, renewed) = (Mutex::new(state), Mutex::default(), Notify::new());
+        let state = Mutex::new(state);
+        let writing = Mutex::default();
+        let renewed = Notify::new();
         let handover = watch::Sender::new(Handover::Unrequested);
         let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, handover });
         let tasks = [
@@ -124,7 +127,8 @@ impl Primary {
 
     pub(super) fn report(&self) -> StandbyReport {
         let state = crate::lock(&self.state);
-        let (version, request) = (state.lease.version(), state.lease.request(state.is_enforced, self.now()));
+        let version = state.lease.version();
+        let request = state.lease.request(state.is_enforced, self.now());
         StandbyReport { id: self.id, version, request, copy: None, error: state.errors.iter().flatten().next().cloned() }
     }
 
@@ -204,7 +208,9 @@ impl Primary {
             tokio::time::sleep(POLL).await;
         }
         self.around.engine.end_holds(&self.volumes).await;
-        let (mut due, mut failures, mut known) = (Duration::ZERO, 0u32, (false, false, None));
+        let mut due = Duration::ZERO;
+        let mut failures = 0u32;
+        let mut known = (false, false, None);
         let mut handover = self.handover.subscribe();
         loop {
             let request = async { handover.wait_for(|state| *state == Handover::Requested).await.is_ok() };
@@ -217,7 +223,9 @@ impl Primary {
                 let state = crate::lock(&self.state);
                 (state.stored.duty.times, state.stored.duty.standby.step, state.lease.clone())
             };
-            let (is_answered, is_needed, last) = (lease.is_answered(began), lease.needs_copy(began), lease.last_copy(began));
+            let is_answered = lease.is_answered(began);
+            let is_needed = lease.needs_copy(began);
+            let last = lease.last_copy(began);
             // The standby has returned, has become outdated, or takes over.
             let is_new = (is_answered && !known.0) || (is_needed && !known.1) || (last.is_some() && last != known.2);
             known = (is_answered, is_needed, last);

@@ -120,7 +120,8 @@ impl Rounds {
         {
             released = Some(grant);
         }
-        let (age, is_last_of) = (self.engine.runtime.uptime().saturating_sub(time), last.and_then(|last| last.refused));
+        let age = self.engine.runtime.uptime().saturating_sub(time);
+        let is_last_of = last.and_then(|last| last.refused);
         let request = VolumeRequest::Commit { age, digests, is_last_of, released };
         link.call(VolumeCall { id: self.id, request }).await.map(|_| time)
     }

@@ -31,7 +31,8 @@ pub(super) fn read(rule: &str) -> Result<Names, String> {
 
 /// The same for a rule of version 1. Also returns the paths that the containers do not get.
 pub(super) fn read_version1(rule: &str) -> Result<(Names, Vec<String>), String> {
-    let (mut all, mut strip) = (vec![Condition { host: None, path: String::new() }], Vec::new());
+    let mut all = vec![Condition { host: None, path: String::new() }];
+    let mut strip = Vec::new();
     for part in rule.split(';').map(str::trim).filter(|part| !part.is_empty()) {
         let (matcher, values) = part.split_once(':').ok_or_else(|| format!("the rule is not valid at {:?}", shown(part)))?;
         let values: Vec<String> = values.split(',').map(|value| value.trim().to_owned()).collect();

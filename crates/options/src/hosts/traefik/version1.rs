@@ -54,7 +54,9 @@ fn add_router(
     options: &BTreeMap<&str, &str>,
     only_port: Option<u16>,
 ) -> Result<(), String> {
-    let (mut access, mut effects, mut port) = (Access::default(), Effects::default(), only_port);
+    let mut access = Access::default();
+    let mut effects = Effects::default();
+    let mut port = only_port;
     let (mut protocol, mut sticky) = (BackendProtocol::default(), false);
     for (option, value) in options {
         match *option {

@@ -18,7 +18,8 @@ const LOCAL_BYTES: u64 = 10_000;
 
 pub(crate) async fn run(swarm: &mut Swarm, report: &mut Report) -> Result {
     let nodes = swarm.store().node_counts().0;
-    let (replicas, everywhere) = (nodes.min(REPLICAS), LOCAL_BYTES + BYTES_PER_NODE * nodes as u64);
+    let replicas = nodes.min(REPLICAS);
+    let everywhere = LOCAL_BYTES + BYTES_PER_NODE * nodes as u64;
     let bytes = sent(swarm, async |swarm| swarm.join(1).await).await?;
     report.limited("bytes for one more node", bytes, everywhere);
     let mut services = Vec::new();

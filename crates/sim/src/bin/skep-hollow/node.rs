@@ -116,7 +116,9 @@ struct CountedUplink {
 impl CountedUplink {
     fn open_channels(&self, addr: &str, outgoing: mpsc::Receiver<AgentMessage>) -> Option<SessionStream> {
         let (_, manager) = lock(&self.network.managers).get(addr)?.clone();
-        let (handler, identity, peer) = (manager.handler(), self.identity, SocketAddr::from((self.addr, 0)));
+        let handler = manager.handler();
+        let identity = self.identity;
+        let peer = SocketAddr::from((self.addr, 0));
         let (sender, incoming) = mpsc::channel(IN_FLIGHT);
         manager
             .runtime()

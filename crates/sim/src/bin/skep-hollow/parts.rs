@@ -49,7 +49,9 @@ pub(crate) async fn idle(swarm: &Swarm, report: &Report) -> Result {
 pub(crate) async fn failure(swarm: &mut Swarm, report: &Report) -> Result {
     let leader = swarm.managers.iter().position(|local| local.manager.is_leading()).ok_or("there is no leader")?;
     let leader = swarm.managers.remove(leader);
-    let (node, sessions, began) = (leader.identity.node, leader.manager.sessions(), Instant::now());
+    let node = leader.identity.node;
+    let sessions = leader.manager.sessions();
+    let began = Instant::now();
     lock(&swarm.network.managers).remove(&leader.addr);
     swarm.agents.remove(&node);
     swarm.killed.push(node);

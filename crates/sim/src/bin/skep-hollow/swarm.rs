@@ -173,7 +173,8 @@ impl Swarm {
 
     /// Sends a request as the daemon does: only writes run on the threads of the manager.
     pub(crate) async fn call(&self, request: ControlRequest) -> Result<ControlResponse> {
-        let (manager, writes) = (self.manager().clone(), skep_manager::writes(&request));
+        let manager = self.manager().clone();
+        let writes = skep_manager::writes(&request);
         let call = async move { manager.call_for("bench", request).await };
         Ok(if writes { self.manager().runtime().spawn(call).await?? } else { call.await? })
     }

@@ -27,7 +27,9 @@ async fn next_turn() {
 
 /// Delays each edit until its turn. Only heartbeats overtake it.
 pub(crate) fn take_turns(incoming: SessionStream) -> SessionStream {
-    let (mut incoming, mut waiting, mut turn) = (incoming.fuse(), VecDeque::new(), None);
+    let mut incoming = incoming.fuse();
+    let mut waiting = VecDeque::new();
+    let mut turn = None;
     Box::pin(futures_util::stream::poll_fn(move |context| {
         while waiting.len() < MAX_WAITING
             && let Poll::Ready(Some(message)) = incoming.poll_next_unpin(context)
