@@ -239,7 +239,8 @@ fn sysctl(text: &str) -> Result<(String, String), NetError> {
     if !interface.eq_ignore_ascii_case("IFNAME") {
         return Err(format());
     }
-    let like = Path::new("/proc/sys/net").join(family).join(group).join("default").join(name);
+    // Not `default`: only the first network namespace has `neigh/default`.
+    let like = Path::new("/proc/sys/net").join(family).join(group).join("lo").join(name);
     if !is_part(group) || !is_part(name) || family != "mpls" && !like.is_file() {
         return Err(invalid(format!("{key} is not a sysctl of an interface")));
     }
