@@ -438,6 +438,10 @@ fn client(api: &Api, number: u64, seed: u64, deadline: Instant) -> u32 {
             let state = wait("a response", || {
                 let (got, _) = api.call(method, &path, &body).ok_or("none")?;
                 assert!(got == status || got == again, "{context}, repeated: {got}");
+                if operation == Operation::Restart {
+                    // The second restart may have overtaken the first one. A start waits for a restart in progress.
+                    api.post(&format!("/containers/{name}/start")).ok_or("none")?;
+                }
                 let (state, _) = settled(api, name);
                 // The name of a container is reserved while it is being created. If the daemon is killed then, it is free
                 // again.

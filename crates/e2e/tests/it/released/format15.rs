@@ -83,6 +83,9 @@ fn data_root_of_format_15_opens_completely() {
     if !is_isolated() {
         return;
     }
+    // An overlay, so that the machine does not keep the new directory.
+    let overlay = "mkdir /run/upper /run/work && mount -t overlay -o lowerdir=/var/lib,upperdir=/run/upper,workdir=/run/work lib /var/lib";
+    let _ = Run::of(Command::new("sh").args(["-c", overlay])).ok();
     let _ = Run::of(Command::new("mount").args(["-t", "tmpfs", "-o", "X-mount.mkdir", "tmpfs", HOST_FILES])).ok();
     unpack(&folder(FORMAT_15.commit).join("data-root.tar.xz"), Path::new(HOST_FILES), &["./host-files"]);
     let Some(host) = Released::start(FORMAT_15, "data-root.tar.xz") else { return };

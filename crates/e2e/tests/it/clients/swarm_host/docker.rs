@@ -23,6 +23,7 @@ fn docker_and_compose_use_all_nodes() {
     terminal_passes_size_and_interrupt(socket);
     output_continues_after_the_input_ends(socket);
     containers_on_different_nodes_work_together(socket);
+    socket.await_no_containers();
     compose_builds_and_replaces_containers(socket, &usr);
     socket.await_no_containers();
 }
@@ -165,13 +166,16 @@ fn compose_builds_and_replaces_containers(socket: Socket<'_>, usr: &Path) {
     for version in ["first", "second"] {
         std::fs::write(dir.join("Dockerfile"), format!("FROM busybox\nRUN echo {version} > /page\n")).expect("a Dockerfile");
         compose("up --build --wait");
+        // Replacements are placed while the old containers still count, so they can leave a host empty.
+        if version == "first" {
+            assert!(HOSTS.iter().all(|host| !socket.bed.containers(host).is_empty()), "each host runs a part of the project");
+        }
         await_page(socket, &compose("port web 80"), version);
         assert_eq!(compose("exec -T reader cat /www/index.html"), version);
         for number in 1..=3 {
             socket.await_output(&format!("exec shop-client-{number} wget -qO- http://site"), version);
         }
     }
-    assert!(HOSTS.iter().all(|host| !socket.bed.containers(host).is_empty()), "each host runs a part of the project");
     assert_eq!(compose("run --rm -T client wget -qO- http://web"), "second");
     compose("down --volumes");
     assert_eq!(socket.ok("volume ls -q") + &socket.ok("network ls -q --filter name=shop"), "");
