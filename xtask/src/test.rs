@@ -107,24 +107,23 @@ impl TestRun<'_> {
         let skipped = self.dir.join("skipped");
         write(&skipped, "")?;
         self.environment.push(("SKEP_SKIPPED", skipped.clone().into()));
-        let mut report = Report::default();
-        let mut has_passed = true;
+        let mut stages = Vec::new();
         for stage in [Stage::Unit, Stage::EndToEnd, Stage::Optimised] {
-            let filter = stage.filter(self.selection.is_long);
-            let tests = self.list(&filter)?;
-            if tests.is_empty() {
-                continue;
-            }
-            report.selected += tests.len();
+            stages.push((stage, self.list(&stage.filter(self.selection.is_long))?));
+        }
+        stages.retain(|(_, tests)| !tests.is_empty());
+        let long = if self.selection.is_long { 0 } else { self.list(LONG)?.len() };
+        if stages.is_empty() {
+            let hint = if long > 0 { ": add --long for the long ones that do" } else { "" };
+            return Err(format!("no test matches the selection{hint}"));
+        }
+        let mut report = Report { results: Vec::new(), selected: stages.iter().map(|(_, tests)| tests.len()).sum(), long };
+        let mut has_passed = true;
+        for (stage, tests) in stages {
             if has_passed || self.selection.options.contains(&"--no-fail-fast") {
                 self.prepare(stage, &tests)?;
-                has_passed &= self.stage(stage, &filter, &mut report)?;
+                has_passed &= self.stage(stage, &mut report)?;
             }
-        }
-        report.long = if self.selection.is_long { 0 } else { self.list(LONG)?.len() };
-        if report.selected == 0 {
-            let hint = if report.long > 0 { ": add --long for the long ones that do" } else { "" };
-            return Err(format!("no test matches the selection{hint}"));
         }
         let summary = report.summary(&read(&skipped)?);
         print!("{summary}");
@@ -150,11 +149,11 @@ impl TestRun<'_> {
         Ok(())
     }
 
-    fn stage(&self, stage: Stage, filter: &str, report: &mut Report) -> Result<bool, String> {
+    fn stage(&self, stage: Stage, report: &mut Report) -> Result<bool, String> {
         let junit = self.dir.join("junit.xml");
         write(&junit, "")?;
         write(&self.dir.join("nextest.toml"), &format!("[profile.default.junit]\npath = {junit:?}\n"))?;
-        let mut command = self.nextest("run", stage, filter);
+        let mut command = self.nextest("run", stage, &stage.filter(self.selection.is_long));
         command.arg(format!("--tool-config-file=xtask:{}", self.dir.join("nextest.toml").display()));
         let has_passed = passes(command.args(&self.selection.options))?;
         let mut results = report::read(&read(&junit)?)?;

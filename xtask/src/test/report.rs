@@ -38,7 +38,7 @@ pub(super) fn read(junit: &str) -> Result<Vec<TestResult>, String> {
 }
 
 /// The results of all stages.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Report {
     pub(super) results: Vec<TestResult>,
     /// Number of tests that were to run.
