@@ -18,7 +18,7 @@ use crate::{cache, packages, previous};
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str = "  test [-p CRATE]… [-E FILTERSET] [NAME…] [OPTIONS…]
                          run all tests except the long ones, or those of them that are selected; OPTIONS go to `cargo nextest run`
-  test --long …          select among the tests in modules named `long` instead
+  test --long …          select among the tests in modules named `long` instead; includes --sid
   test --swarm-host      run the tests of containers on one host through a swarm socket
   test --stress …        run each selected test ten times, while daemons are paused at random
   test --sid …           use Docker's clients of Debian sid, too

@@ -39,8 +39,9 @@ impl<'a> Selection<'a> {
                 "-h" | "--help" => return Err(format!("usage:\n{USAGE}")),
                 "-p" | "--package" => selection.packages.push(value()?),
                 "-E" | "--filterset" => selection.filters.push(value()?),
-                "--long" => selection.is_long = true,
-                "--sid" => {
+                // The oracle compares keys that only the newest Compose supports.
+                "--long" | "--sid" => {
+                    selection.is_long |= option == "--long";
                     selection.uses_sid = true;
                     selection.variables.push(("SKEP_SID", "1"));
                 }

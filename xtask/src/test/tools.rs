@@ -1,6 +1,7 @@
 //! Provides the programs that tests run beside Skep.
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use super::{E2E, Selection};
 use crate::ui::Page;
@@ -9,6 +10,8 @@ use crate::{cache, clients, packages};
 
 /// The release of nextest that is installed if there is none. The newest one may need a newer compiler.
 const NEXTEST: &str = "cargo-nextest@0.9.143";
+/// Age after which the clients of sid are downloaded again. Its packages change daily.
+const SID_AGE: Duration = Duration::from_secs(24 * 3600);
 
 /// Installs nextest if the machine lacks it.
 pub(super) fn provide_nextest() -> Result<(), String> {
@@ -46,8 +49,11 @@ pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Resul
     let docker = folder("SKEP_DOCKER", "docker")?;
     packages::unpack_docker(&docker, packages::STABLE_CLIENTS)?;
     if selection.uses_sid {
-        // Its packages change daily. The first run finds none to remove.
-        let _ = std::fs::remove_dir_all(docker.join("sid"));
+        let sid = docker.join("sid");
+        let age = sid.metadata().and_then(|folder| folder.created()).ok().and_then(|created| created.elapsed().ok());
+        if sid.exists() && age.is_none_or(|age| age > SID_AGE) {
+            std::fs::remove_dir_all(&sid).map_err(|e| format!("remove {}: {e}", sid.display()))?;
+        }
         packages::unpack_docker(&docker, "sid")?;
     }
     Ok(variables)
