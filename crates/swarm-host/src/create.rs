@@ -127,7 +127,7 @@ impl SwarmHost {
         // As on one host, a creation completes even if its client leaves. Only the wait for room ends then.
         let (host, (mut client, _present)) = (self.clone(), oneshot::channel());
         let created = tokio::spawn(async move { host.create_on_any_node(&request, &job, &mut client).await }).await;
-        created.map_err(|panic| ControlError::new(Code::Internal, format!("create a container: {panic}")))?.map_err(not_image)
+        created.map_err(|panic| ControlError::new(Code::Internal, format!("create a container: {panic}")))?
     }
 
     /// Tries again if the chosen node goes down: it counts as ready for some seconds after its failure.
