@@ -64,6 +64,25 @@ fn database_waits_for_its_node_during_a_reboot() {
 }
 
 #[test]
+fn database_waits_for_the_upgrade_of_its_outdated_node() {
+    let previous = skep_types::migrations::PREVIOUS.objects;
+    let mut w = database(3, "");
+    let home = w.place();
+    w.node(home, |n| {
+        n.description.engine_version = "0.1.0".into();
+        n.description.form = previous - 1;
+    });
+    let task = w.running()[0].clone();
+    w.report(&task, TaskState::Failed);
+    w.pass(10 * MINUTE);
+    assert_eq!(w.place(), 0);
+    assert_eq!(w.waits_for(), format!("waiting for host{home}, which has its volume pg and needs an upgrade"));
+    w.node(home, |n| n.description.form = previous);
+    w.pass(MINUTE);
+    assert_eq!(w.place(), home);
+}
+
+#[test]
 fn database_starts_elsewhere_when_its_node_stays_away() {
     let mut w = database(3, "");
     let home = w.place();
