@@ -36,6 +36,7 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     let name = |file: &Path| file.strip_prefix(&workspace.root).unwrap_or(file).to_string_lossy().into_owned();
     let sources = files.iter().map(|file| Ok((name(file), read(file)?))).collect::<Result<Vec<_>, String>>()?;
     findings.extend(builds::check(&workspace, &sources));
+    findings.extend(levels::undeclared(&sources));
     findings.extend(forms::check(&sources));
     let mut lengths = Vec::new();
     for (name, text) in &sources {

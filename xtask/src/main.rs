@@ -87,7 +87,11 @@ fn main() -> ExitCode {
         ["bench", "stack", options @ ..] => bench::run(bench::Script::Stack, options),
         ["bench", "engine", options @ ..] => bench::run(bench::Script::Engine, options),
         ["bench", "images", options @ ..] => bench::run(bench::Script::Images, options),
-        _ => Err(usage()),
+        [] | ["help" | "--help" | "-h"] => {
+            print!("{}", usage());
+            Ok(ExitCode::SUCCESS)
+        }
+        _ => Err(format!("unknown task {:?}: `cargo xtask help` lists all", words.join(" "))),
     };
     result.unwrap_or_else(|e| {
         eprintln!("xtask: {e}");

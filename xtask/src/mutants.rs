@@ -159,6 +159,10 @@ fn switch(file: &str, name: &str) -> String {
 /// Copies the tree with all bugs inserted, and returns the copy.
 fn with_bugs(workspace: &Workspace, all: &[Value]) -> Result<Workspace, String> {
     let mut files: BTreeMap<String, String> = BTreeMap::new();
+    // Warnings about the inserted code would hide its errors.
+    let lints = "[workspace.lints.rust]\n";
+    let manifest = crate::workspace::read(&workspace.root.join("Cargo.toml"))?;
+    files.insert("Cargo.toml".to_owned(), manifest.replace(lints, &format!("{lints}warnings = \"allow\"\n")));
     for m in all {
         let name = field(m, "name")?;
         for place in places(m) {

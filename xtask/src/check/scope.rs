@@ -8,7 +8,7 @@ use crate::ui::WEB;
 /// The directory of the end-to-end tests.
 pub(crate) const TESTS: &str = "crates/e2e/tests/it/";
 /// Files that affect all crates.
-const SHARED: [&str; 4] = ["Cargo.toml", "clippy.toml", "rust-toolchain.toml", ".cargo/config.toml"];
+const SHARED: [&str; 5] = ["Cargo.toml", "Cargo.lock", "clippy.toml", "rust-toolchain.toml", ".cargo/config.toml"];
 
 /// Beginnings of paths, each with the beginnings of the end-to-end tests that cover it best. A row should take about a minute. The
 /// first one has the smoke tests, for every change.
@@ -30,6 +30,7 @@ pub(crate) const RELATED: &[(&str, &[&str])] = &[
     ("crates/cli/", &["swarm::client::"]),
     ("crates/cli/src/commands/up", &["swarm::up::"]),
     ("crates/compose/", &["swarm::stacks::"]),
+    ("crates/e2e/released/", &["released::"]),
     ("crates/engine/", &["one_host::"]),
     ("crates/engine/src/net", &["networks::"]),
     ("crates/engine/src/volume_data", &["swarm::moved_volumes::", "swarm::backups::"]),

@@ -1,5 +1,6 @@
 //! Checks that each task and each test runs somewhere: in `.ci/run`, or in a job of `cargo xtask long`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::check::scope::{RELATED, TESTS};
@@ -20,6 +21,10 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
         .iter()
         .map(|task| format!("`cargo xtask {task}` never runs: add it to .ci/run or to xtask/src/long/jobs.rs"))
         .collect();
+    // The long jobs run only selections.
+    if !commands.iter().any(|command| command.ends_with("cargo xtask test")) {
+        findings.push(".ci/run must run `cargo xtask test` without a selection".to_owned());
+    }
     for (path, tests) in RELATED {
         let exists = |test: &str| {
             let (module, name) = test.rsplit_once("::").unwrap_or_default();
@@ -50,9 +55,33 @@ pub(super) fn check_source(name: &str, text: &str) -> Vec<String> {
     ignored.map(|(number, _)| format!("{name}:{number}: this test never runs: {remedy}")).collect()
 }
 
+/// Returns a finding for each file with tests that no module declares. `sources` has the path and the text of each Rust file.
+pub(super) fn undeclared(sources: &[(String, String)]) -> Vec<String> {
+    let texts: BTreeMap<&str, &str> = sources.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect();
+    let is_declared = |path: &str| {
+        let (dir, name) = path.trim_end_matches(".rs").rsplit_once('/').unwrap_or_default();
+        let is_root =
+            matches!(name, "lib" | "main") || dir.ends_with("/src/bin") || (dir.ends_with("/tests") && !dir.contains("/src"));
+        let parents = [".rs", "/lib.rs", "/main.rs"].map(|end| texts.get(format!("{dir}{end}").as_str()));
+        is_root || parents.iter().flatten().any(|text| text.contains(&format!("mod {name};")))
+    };
+    let with_tests = texts.iter().filter(|(_, text)| text.contains("#[test]") || text.contains("#[tokio::test"));
+    with_tests
+        .filter(|(path, _)| !is_declared(path))
+        .map(|(path, _)| format!("{path}: its tests never run: declare it with `mod`"))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn file_with_tests_needs_its_declaration() {
+        let files = [("it/main.rs", "mod a;"), ("it/a.rs", "#[test]"), ("it/b.rs", "#[test]")];
+        let findings = undeclared(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));
+        assert_eq!(findings, ["it/b.rs: its tests never run: declare it with `mod`"]);
+    }
 
     #[test]
     fn tasks_and_ignored_tests_need_a_level() {

@@ -29,8 +29,11 @@ pub(super) struct Tests<'a> {
 impl<'a> Tests<'a> {
     /// Builds the tests of some crates.
     pub(super) fn build(copy: &'a Workspace, packages: &[&str]) -> Result<Self, String> {
-        let programs =
-            if packages.is_empty() { Vec::new() } else { compile(copy, BuildProfile::Debug, packages, &["--tests"])? };
+        let programs = if packages.is_empty() {
+            Vec::new()
+        } else {
+            compile(copy, BuildProfile::Debug, packages, &["--tests", "--keep-going"])?
+        };
         let skep = packages.contains(&E2E).then(|| crate::build::build(copy, "skep", BuildProfile::Debug)).transpose()?;
         Ok(Self { copy, programs, skep })
     }
