@@ -98,6 +98,13 @@ fn swarm_is_hidden(socket: Socket<'_>) {
         let run = socket.run(line);
         assert_ne!(run.code, 0, "{run:?}");
     }
+    // The calls above are refused a second time on their way to the managers. Only the list of routes keeps clients from these.
+    for route in ["network/dump", "kept-volumes", "load/recorded"] {
+        let mut curl = std::process::Command::new("curl");
+        curl.args(["-so/dev/null", "-w%{http_code}", &format!("http://d/skep/v1/{route}"), "--unix-socket"]);
+        curl.arg(socket.bed.host(socket.manager).swarm_socket(&socket.bed.playground.place));
+        assert_eq!(Run::of(&mut curl).ok(), "403", "{route}");
+    }
 }
 
 /// Checks a container that was not created through the swarm socket, and its volume.
