@@ -3,8 +3,8 @@
 
 use super::report::{Outcome, TestResult};
 
-/// Words in the names of modules whose tests find lost data or a guard that fails. A second attempt would hide a rare fault.
-const NEVER_REPEATED: [&str; 22] = [
+/// The modules whose tests find lost data or a guard that fails. A second attempt would hide a rare fault.
+const NEVER_REPEATED: [&str; 24] = [
     "access",
     "authority",
     "backups",
@@ -17,11 +17,13 @@ const NEVER_REPEATED: [&str; 22] = [
     "import",
     "keys",
     "lifecycle",
+    "moved_volumes",
     "newest_files",
     "recovery",
     "released",
     "restore",
     "rounds",
+    "scheduled_backups",
     "secrets",
     "sequences",
     "standby",
@@ -42,7 +44,7 @@ pub(super) fn repeat(
     mut passes_alone: impl FnMut(&str) -> Result<bool, String>,
 ) -> Result<bool, String> {
     let failed: Vec<&mut TestResult> = results.iter_mut().filter(|result| result.outcome != Outcome::Passed).collect();
-    let is_final = |name: &str| name.rsplit("::").skip(1).any(|module| NEVER_REPEATED.iter().any(|word| module.contains(word)));
+    let is_final = |name: &str| name.rsplit("::").skip(1).any(|module| NEVER_REPEATED.contains(&module));
     if !(1..MAX_FAIL).contains(&failed.len()) || failed.iter().any(|result| is_final(&result.name)) {
         return Ok(false);
     }
