@@ -141,6 +141,13 @@ pub(crate) fn held_until(draft: &Draft<'_>, service: &Service, task: &Task) -> O
     task.not_before.filter(|due| early && *due > draft.now)
 }
 
+/// Returns the start of the update that would have replaced a task if it had not ended. The replacement belongs to that update, which
+/// would otherwise be complete while the slot is empty.
+fn update_replacing(service: &Service, task: &Task) -> Option<Time> {
+    let update = service.update_status.as_ref()?;
+    (update.state.is_under_way() && task.revision != service.revision).then_some(update.started_at)
+}
+
 /// Replaces the tasks in a slot that ended, whose node is down or drained, or whose node no longer meets their
 /// requirements.
 pub(crate) fn replace_dead(draft: &mut Draft<'_>, service: &Service, slot: &Slot) {
@@ -169,11 +176,15 @@ pub(crate) fn replace_dead(draft: &mut Draft<'_>, service: &Service, slot: &Slot
         // During an update another live task may exist in the slot.
         let alone = slot.desired_tasks().filter(|x| !x.status.state.is_terminal()).all(|x| x.id == t.id);
         if replace && alone && !replaced {
-            let (crashes, delay) = if at_once { (t.crashes, None) } else { next_delay(service, &p, t) };
+            let update = if at_once { None } else { update_replacing(service, t) };
+            let (crashes, delay) = if at_once || update.is_some() { (t.crashes, None) } else { next_delay(service, &p, t) };
             let not_before = delay.map(|wait| draft.now.after(wait));
             if let Some(new) = create(draft, service, TaskSlot::of(t), TaskState::Ready, not_before) {
-                let takes_over = t.takes_over;
-                draft.edit(new, |n| (n.crashes, n.takes_over) = (crashes, takes_over));
+                draft.edit(new, |n| {
+                    n.crashes = crashes;
+                    n.takes_over = t.takes_over;
+                    n.update = update;
+                });
             }
             replaced = true;
         }

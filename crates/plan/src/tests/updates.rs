@@ -1,5 +1,7 @@
 //! Tests of rolling updates and rollbacks.
 
+use skep_types::object::UpdateStatus;
+
 use super::*;
 
 #[test]
@@ -201,6 +203,31 @@ fn paused_update_leaves_one_task_in_slots_of_superseded_update() {
     w.settle();
     assert_eq!(w.update_state(), Some(UpdateState::Paused));
     assert_eq!((w.running().len(), most_in_a_place(&w)), (4, 1));
+}
+
+/// Entries hold requests only until an update is complete, and only the failures of its own tasks roll it back.
+#[test]
+fn update_owns_the_replacement_of_an_old_task_that_crashes() {
+    for (state, end) in
+        [(UpdateState::Updating, UpdateState::Completed), (UpdateState::RollbackStarted, UpdateState::RollbackCompleted)]
+    {
+        let mut w = Testbed::new(1);
+        w.service(1, |_| {});
+        w.settle();
+        let old = w.running().remove(0);
+        w.update(|s| s.task.container.image = "other".into());
+        let mut service = (**w.store.service(S).unwrap()).clone();
+        service.update_status =
+            Some(UpdateStatus { state, started_at: w.now, completed_at: None, message: String::new(), slots: 1 });
+        w.write(vec![Op::PutService(Box::new(service))]);
+        w.report(&old, TaskState::Failed);
+        w.plan();
+        assert_eq!(w.update_state(), Some(state));
+        w.settle();
+        assert_eq!(w.running().len(), 1, "the restart delay is for the version that has crashed");
+        w.pass(60);
+        assert_eq!(w.update_state(), Some(end));
+    }
 }
 
 /// A rejected task is retried once per restart delay. The update must not replace it as well.
