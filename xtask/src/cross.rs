@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 
 use crate::architecture::Architecture;
 use crate::build::BuildProfile;
-use crate::workspace::{Workspace, call, cargo};
+use crate::workspace::{Workspace, call, cargo, exit_code, passes};
 use crate::{cache, package, packages};
 
 /// Part of the usage of `cargo xtask`.
@@ -65,15 +65,12 @@ fn check(workspace: &Workspace, architecture: Architecture) -> Result<ExitCode, 
     let flags = provide_tools(architecture)?;
     let mut command = cargo_for("check", architecture);
     command.args(["--package", "skep"]).current_dir(&workspace.root).env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
-    let status = command.status().map_err(|e| format!("run cargo check: {e}"))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(&mut command).map(exit_code)
 }
 
-/// Installs the C compiler and the standard library for an architecture. Returns the options with which rustc finds the library.
+/// Installs the C compiler and the standard library for another architecture. Returns the options with which rustc finds the library.
 fn provide_tools(architecture: Architecture) -> Result<Vec<String>, String> {
-    if architecture != Architecture::HOST {
-        packages::for_cross_builds(architecture)?;
-    }
+    packages::for_cross_builds(architecture)?;
     let target = architecture.target();
     let mut flags: Vec<String> = std::env::var("RUSTFLAGS").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
     // These flags replace those of .cargo/config.toml.
@@ -87,22 +84,28 @@ fn provide_tools(architecture: Architecture) -> Result<Vec<String>, String> {
 /// Builds a statically linked binary, and returns its path.
 pub(crate) fn build(workspace: &Workspace, architecture: Architecture, profile: BuildProfile) -> Result<PathBuf, String> {
     let target = architecture.target();
-    let mut flags = provide_tools(architecture)?;
     let mut command = cargo_for("rustc", architecture);
-    command.args(["--package", "skep", "--bin", "skep"]).current_dir(&workspace.root);
-    command.args(["--profile", profile.name()]);
-    if profile == BuildProfile::Debug {
-        flags.extend(UNOPTIMISED.map(str::to_owned));
-    } else {
-        flags.push(STATIC.to_owned());
+    command.args(["--package", "skep", "--bin", "skep", "--profile", profile.name()]).current_dir(&workspace.root);
+    let mut output = workspace.target.clone();
+    // For this machine, only the last step differs from `cargo build`, so both use the same compiled crates.
+    if architecture != Architecture::HOST {
+        let mut flags = provide_tools(architecture)?;
+        if profile == BuildProfile::Debug {
+            flags.extend(UNOPTIMISED.map(str::to_owned));
+        }
+        command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+        output.push(target);
     }
-    command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")).arg("--").args(link_options(architecture)?);
-    let status = command.status().map_err(|e| format!("run cargo rustc: {e}"))?;
-    if !status.success() {
+    if !passes(command.arg("--").args(link_options(architecture)?))? {
         let remedy = "check that the static C library is installed (Debian: libc6-dev)";
-        return Err(format!("build skep for {target}: cargo rustc ended with {status}: {remedy}"));
+        return Err(format!("build skep for {target}: cargo rustc has failed: {remedy}"));
     }
-    Ok(workspace.target.join(target).join(profile.directory()).join("skep"))
+    let binary = output.join(profile.directory()).join("skep");
+    let dynamic = call(Command::new("readelf").arg("--dynamic").arg(&binary))?;
+    match dynamic.lines().find(|line| line.contains("(NEEDED)")) {
+        Some(line) => Err(format!("build skep for {target}: it needs a shared library: link that statically:\n{line}")),
+        None => Ok(binary),
+    }
 }
 
 /// Returns the options for the last step of a build, which link the C library into the binary.
@@ -128,9 +131,10 @@ fn toolchain() -> Result<PathBuf, String> {
 fn cargo_for(subcommand: &str, architecture: Architecture) -> Command {
     let mut command = cargo();
     let (target, machine) = (architecture.target(), architecture.kernel());
-    // With a target, options in `RUSTFLAGS` do not apply to macros and build scripts.
-    command.args([subcommand, "--target", target]);
+    command.arg(subcommand);
     if architecture != Architecture::HOST {
+        // With a target, options in `RUSTFLAGS` do not apply to macros and build scripts.
+        command.args(["--target", target]);
         command.args(["--config", &format!("target.{target}.linker='{machine}-linux-gnu-gcc'")]);
     }
     command
