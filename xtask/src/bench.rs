@@ -36,7 +36,7 @@ use self::turn::Turn;
 use crate::build::{BuildProfile, build};
 use crate::packages;
 use crate::test::E2E;
-use crate::workspace::{Workspace, given_program};
+use crate::workspace::{Workspace, exit_code, given_program};
 
 /// Usage text of all benchmarks.
 pub(crate) const USAGE: &str = "  bench swarm [--smoke] [--rounds N] [--skep-only] [--skep-bin FILE] [--against FILE] [--sockets A,B,C]…
@@ -285,7 +285,7 @@ fn race(
     for failure in &failed {
         println!("failed: {failure}");
     }
-    Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(exit_code(failed.is_empty()))
 }
 
 #[cfg(test)]

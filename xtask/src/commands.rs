@@ -3,7 +3,7 @@
 
 use std::process::ExitCode;
 
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::{Workspace, cargo, exit_code, passes};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str =
@@ -15,11 +15,11 @@ pub(crate) const USAGE: &str =
 /// If Cargo cannot be started.
 pub(crate) fn run() -> Result<ExitCode, String> {
     let root = Workspace::read()?.root;
-    let status = cargo()
-        .args(["test", "--package", "skep", "--lib", "reference_lists_all_commands"])
-        .env("SKEP_WRITE_REFERENCE", root.join("docs/reference.md"))
-        .current_dir(&root)
-        .status()
-        .map_err(|e| format!("run cargo test: {e}"))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(
+        cargo()
+            .args(["test", "--package", "skep", "--lib", "reference_lists_all_commands"])
+            .env("SKEP_WRITE_REFERENCE", root.join("docs/reference.md"))
+            .current_dir(&root),
+    )
+    .map(exit_code)
 }

@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode};
 
 use crate::cache;
 use crate::packages::{self, program};
-use crate::workspace::{Workspace, succeed};
+use crate::workspace::{Workspace, exit_code, passes, succeed};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str = "  ui                     build the web page into crates/ui/dist, which is committed
@@ -37,9 +37,7 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
             packages::for_tests()?;
             let named = arguments.iter().any(|a| a.ends_with(TEST));
             let all = if named { Vec::new() } else { page.tests()? };
-            let status = page.command("node").args(["--test", "--test-concurrency=1"]).args(arguments).args(all).status();
-            let status = status.map_err(|e| format!("run node --test: {e}"))?;
-            Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+            passes(page.command("node").args(["--test", "--test-concurrency=1"]).args(arguments).args(all)).map(exit_code)
         }
         ["--check"] => {
             let fresh = workspace.target.join("page");

@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 
 use super::table;
 use crate::build::{BuildProfile, build};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, exit_code, passes};
 
 /// Runs the benchmark in a directory of the target folder, because that is on a real disk, and removes the directory
 /// afterwards.
@@ -29,6 +29,5 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     println!("\nWatchers of a manager's tables, in one process.\n");
     let mut command = Command::new(&binary);
     command.arg("watch").args(if smoke { &["--seconds", "1"][..] } else { &[] });
-    let status = command.status().map_err(|e| format!("run {}: {e}", binary.display()))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(&mut command).map(exit_code)
 }

@@ -8,7 +8,7 @@ use super::turn::Turn;
 use crate::build::BuildProfile;
 use crate::packages;
 use crate::test::run_with;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, exit_code};
 
 /// Names of the parts.
 const PARTS: [&str; 6] = ["laptop", "layers", "orders", "cost", "losses", "pulls"];
@@ -56,7 +56,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
             status.map_err(|e| format!("run {}: {e}", driver.display()))?.success()
         };
     }
-    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(exit_code(is_good))
 }
 
 #[cfg(test)]

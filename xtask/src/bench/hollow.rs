@@ -6,7 +6,7 @@ use super::plan::ALLOCATOR;
 use super::table;
 use super::turn::Turn;
 use crate::build::{BuildProfile, build};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, exit_code, passes};
 
 const REAL_HOSTS: &str = "--real-hosts";
 
@@ -22,7 +22,5 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         (Command::new(&hollow), None)
     };
     println!("{}\nReal managers and agents, simulated containers.\n", table::machine());
-    let status = command.args(words.iter().filter(|word| **word != REAL_HOSTS)).envs(ALLOCATOR).status();
-    let status = status.map_err(|e| format!("run {}: {e}", hollow.display()))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(command.args(words.iter().filter(|word| **word != REAL_HOSTS)).envs(ALLOCATOR)).map(exit_code)
 }

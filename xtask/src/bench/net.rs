@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 use super::table;
 use super::turn::Turn;
 use crate::build::{BuildProfile, build};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, exit_code, passes};
 
 /// Number of endpoint changes: enough for a 99th percentile.
 const CHANGES: u64 = 100;
@@ -71,8 +71,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     command.env("SKEP_BIN", &skep);
     command.args(["--changes", &options.changes.unwrap_or(changes).to_string()]);
     command.args(["--requests", &options.requests.unwrap_or(requests).to_string()]);
-    let status = command.status().map_err(|e| format!("run {}: {e}", driver.display()))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(&mut command).map(exit_code)
 }
 
 #[cfg(test)]

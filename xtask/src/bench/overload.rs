@@ -7,7 +7,7 @@ use super::table;
 use super::turn::Turn;
 use crate::build::BuildProfile;
 use crate::packages;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, exit_code, passes};
 
 /// Time for which each run observes the swarm. Agents check their description every 20 s, so this contains two checks.
 const SECONDS: usize = 45;
@@ -57,8 +57,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let mut command = Command::new(&driver);
     command.arg("overload");
     command.args(numbers).env("SKEP_BIN", &skep);
-    let status = command.status().map_err(|e| format!("run {}: {e}", driver.display()))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(&mut command).map(exit_code)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 use super::table;
 use super::turn::Turn;
 use crate::build::BuildProfile;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, exit_code, passes};
 
 /// Runs the benchmark. Its namespaces end with it.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
@@ -19,7 +19,5 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let driver = super::driver(&workspace)?;
     let _turn = Turn::take()?;
     println!("{}\n", table::machine());
-    let status = Command::new(&driver).arg("page").args(words).env("SKEP_BIN", &skep).status();
-    let status = status.map_err(|e| format!("run {}: {e}", driver.display()))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(Command::new(&driver).arg("page").args(words).env("SKEP_BIN", &skep)).map(exit_code)
 }

@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 
 use super::table;
 use crate::build::{BuildProfile, build};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, exit_code, passes};
 
 /// The daemon configures its allocator in the same way (`linux::memory::keep_until_trimmed`), which other crates cannot do.
 pub(super) const ALLOCATOR: [(&str, &str); 3] =
@@ -16,7 +16,5 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let smoke = words.contains(&"--smoke");
     let binary = build(&workspace, "skep-bench", if smoke { BuildProfile::Debug } else { BuildProfile::Fast })?;
     println!("{}\nOne thread, no encoding.\n", table::machine());
-    let status = Command::new(&binary).arg("plan").args(words).envs(ALLOCATOR).status();
-    let status = status.map_err(|e| format!("run {}: {e}", binary.display()))?;
-    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    passes(Command::new(&binary).arg("plan").args(words).envs(ALLOCATOR)).map(exit_code)
 }
