@@ -149,8 +149,7 @@ impl Testbed {
     ) -> Self {
         let (number, claim) = claim();
         let runtime = Runtime::new().unwrap_or_else(|e| panic!("make a runtime: {e}"));
-        let data = crate::data_dir().join(format!("skep-t{number}"));
-        let place = PlaygroundConfig { data, swarm_sockets, ..PlaygroundConfig::test(number, program) };
+        let place = PlaygroundConfig { swarm_sockets, ..PlaygroundConfig::test(number, program, &crate::data_dir()) };
         let mut half = Half(Some(place.clone()));
         let flags = flags(&place);
         let playground = runtime

@@ -127,11 +127,11 @@ impl PlaygroundConfig {
     /// Returns the configuration of a test's playground. `number` (up to [`Self::LAST_TEST`]) distinguishes tests that
     /// run at the same time.
     #[must_use]
-    pub fn test(number: u8, binary: PathBuf) -> Self {
+    pub fn test(number: u8, binary: PathBuf, data_dir: &Path) -> Self {
         Self {
             name: format!("t{number}"),
             run: format!("/run/skep-t{number}").into(),
-            data: format!("/var/tmp/skep-t{number}").into(),
+            data: data_dir.join(format!("skep-t{number}")),
             lan: [10, 89, number],
             prefix: format!("skep-t{number}-"),
             bridge: format!("skep-lan{number}"),
