@@ -16,7 +16,7 @@ use std::process::{Command, ExitCode, Stdio};
 
 use crate::build::{BuildProfile, build, compile};
 use crate::packages;
-use crate::workspace::{Workspace, succeed};
+use crate::workspace::{Workspace, read, succeed};
 
 /// Usage text of `cargo xtask vm`.
 pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
@@ -61,6 +61,8 @@ const TESTS: RootContents = RootContents {
 };
 /// Tests whose results depend on the cgroup version or on systemd.
 const OF_CGROUPS: [&str; 6] = ["container_lifecycle", "killed_daemon", "devices::", "top_stats_pause", "limits::", "unit::"];
+/// Those of them that run once more through `.config/isolate`, whose code for cgroup v2 a machine with v1 never runs.
+const ISOLATED: &str = "container_lifecycle top_stats_pause limits::";
 /// The integration tests of one package.
 struct TestSet {
     package: &'static str,
@@ -118,6 +120,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
             fs::copy(&tool, &to).map_err(|e| format!("copy {} to {}: {e}", tool.display(), to.display()))?;
         }
     }
+    place(&root.join("root/isolate"), &read(&workspace.root.join(".config/isolate"))?, 0o755)?;
     place(&root.join("root/run"), &script(filters), 0o755)?;
     let disk = dir.join("disk.img");
     let _ = fs::remove_file(&disk);
@@ -197,12 +200,13 @@ fn strip(program: &Path, to: &Path) -> Result<(), String> {
 /// Returns the script that the machine runs at boot. It includes tests that are ignored elsewhere because they need
 /// such a machine, but no long ones.
 fn script(filters: &[&str]) -> String {
+    let tests = "./tests --test-threads=1 --color=never --skip long::";
+    let isolated = if filters == OF_CGROUPS { format!("./isolate {tests} {ISOLATED} || code=1\n") } else { String::new() };
     let filters = filters.join(" ");
     format!(
         "#!/bin/sh\nexec > /dev/ttyS0 2>&1\ndmesg -n 1\nuname -r\nfor m in {MODULES}; do modprobe $m; done\n\
          cd /root; export SKEP_BIN=/usr/local/bin/skep; code=0\n\
-         ./tests --test-threads=1 --color=never --include-ignored --skip long:: \
-         {filters} || code=1\necho \"{DONE}$code\"\npoweroff -f\n"
+         {tests} --include-ignored {filters} || code=1\n{isolated}echo \"{DONE}$code\"\npoweroff -f\n"
     )
 }
 
