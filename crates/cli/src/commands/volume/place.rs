@@ -214,11 +214,11 @@ impl<'a> Swarm<'a> {
     }
 }
 
-/// Returns the replaced files of a node. Docker has none.
+/// Returns the replaced files of a node. Docker has none, and the swarm socket refuses the route.
 pub(in crate::commands) async fn kept(client: &Client, filters: &str) -> Result<Vec<NodeVolume>, ClientError> {
     match client.get_as(&crate::client::query("/skep/v1/kept-volumes", &[("filters", filters)])).await {
         Ok(found) => Ok(found),
-        Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
+        Err(ClientError::Refused { status: 403 | 404, .. }) => Ok(Vec::new()),
         Err(e) => Err(e),
     }
 }

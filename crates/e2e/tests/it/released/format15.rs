@@ -5,6 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 use skep_e2e::released::folder;
+use skep_e2e::testbed::binary;
 use skep_e2e::{Run, is_isolated, missing, that, wait, web};
 use skep_testkit::skip;
 
@@ -56,6 +57,9 @@ fn check_swarm_socket(host: &Released) {
         assert!(differences.is_empty(), "{route}: {differences:#?}");
     };
     compare("/networks/{}", &read("network"));
+    let socket = format!("unix://{}", host.bed.swarm_socket(HOST).display());
+    let usage = Run::of(Command::new(binary()).args(["--host", &socket, "system", "df"])).ok();
+    assert!(usage.contains("Local Volumes"), "{usage}");
     for (kind, route) in [("container", "/containers/{}/json"), ("volume", "/volumes/{}")] {
         read(kind).as_array().expect("a list").iter().for_each(|old| compare(route, old));
     }
