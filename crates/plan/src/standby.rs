@@ -90,13 +90,13 @@ fn has_lost_files(store: &Store, standby: &Standby) -> bool {
     records(store, standby).any(|record| volume::is_missing(store, record))
 }
 
-/// True if the tasks must leave a primary that is ready.
+/// True if the tasks must leave a primary that is ready. An outdated one would get no order to stop them.
 fn is_leaving(store: &Store, standby: &Standby, primary: &Node) -> bool {
     let Some(node) = store.node(standby.node) else { return false };
     let ties = volume::tied(store, standby.volumes.iter().cloned());
     let is_drained = primary.spec.availability == Availability::Drain && !is_returning(primary);
     let is_excluded = |user: &User| user.excludes(primary).is_some() && user.tasks(store).any(|task| task.node.is_none());
-    is_drained || (ties.fit(node) && ties.users.iter().any(is_excluded))
+    !primary.description.is_outdated() && (is_drained || (ties.fit(node) && ties.users.iter().any(is_excluded)))
 }
 
 /// Returns the state of a standby's primary.
@@ -117,7 +117,7 @@ pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryStat
     }
 }
 
-/// True if a standby takes over from a primary that is ready.
+/// True if a standby takes over from a primary that is ready. An outdated one would get no order to stop them.
 pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
     let service = store.with_standbys().find(|service| service.standbys.contains(standby));
     let can_run = service.is_some_and(|service| can_take_over(store, service, standby));
@@ -240,7 +240,7 @@ fn begin(store: &Store, service: &Service, slot: u64, now: Time, ids: &mut dyn F
     let runs =
         |task: &&Arc<Task>| task.status.state == TaskState::Running && is_current(task) && !volume::is_displaced(store, task);
     let task = desired_task(store, service, slot).filter(runs)?;
-    let primary = store.node(task.node?).filter(|node| node.state == NodeState::Ready)?.id;
+    let primary = store.node(task.node?).filter(|node| node.state == NodeState::Ready && !node.description.is_outdated())?.id;
     if shared(store, service, slot).is_some() {
         return None;
     }

@@ -71,8 +71,9 @@ impl Link {
     }
 }
 
+/// True if a node answers calls. An outdated one is `Ready`, but gets no requests for tunnels.
 pub(crate) fn is_ready(store: &Store, node: NodeId) -> bool {
-    store.node(node).is_some_and(|node| node.state == NodeState::Ready)
+    store.node(node).is_some_and(|node| node.state == NodeState::Ready && !node.description.is_outdated())
 }
 
 impl SwarmHost {
