@@ -1,4 +1,4 @@
-//! The program of the previous release, for tests of mixed swarms. It is built from its commit, once for each machine.
+//! The programs of earlier releases, for tests of upgrades. Each is built from its commit, once for each machine.
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -8,10 +8,31 @@ use crate::cache;
 use crate::libraries::Libraries;
 use crate::workspace::{Workspace, call, cargo, given_program, succeed};
 
-/// Version 0.2.0.
-const COMMIT: &str = "549df71826339caf16e6bcfca8825591773708b0";
-/// The variable that names the program, for this task and for the tests.
-pub(crate) const VARIABLE: &str = "SKEP_PREVIOUS";
+/// A release whose program tests run.
+pub(crate) struct TestedRelease {
+    /// Its entry in the cache.
+    name: &'static str,
+    commit: &'static str,
+    /// The variable that names the program, for this task and for the tests.
+    pub(crate) variable: &'static str,
+    /// The module of its tests.
+    pub(crate) tests: &'static str,
+}
+
+/// Version 0.2.0, for mixed swarms.
+pub(crate) const PREVIOUS: TestedRelease = TestedRelease {
+    name: "previous",
+    commit: "549df71826339caf16e6bcfca8825591773708b0",
+    variable: "SKEP_PREVIOUS",
+    tests: "released::mixed::",
+};
+/// The release with the oldest shims that a daemon must take over.
+pub(crate) const FIRST: TestedRelease = TestedRelease {
+    name: "first",
+    commit: "c32f792907bfa8c485b3c48cf565bfffed75fe59",
+    variable: "SKEP_FIRST",
+    tests: "released::long::",
+};
 
 /// Part of the usage of `cargo xtask`.
 pub(crate) const USAGE: &str =
@@ -19,28 +40,28 @@ pub(crate) const USAGE: &str =
 
 /// Prints the path of the program.
 pub(crate) fn run() -> Result<ExitCode, String> {
-    println!("{}", provide(&Workspace::read()?)?.display());
+    println!("{}", provide(&Workspace::read()?, &PREVIOUS)?.display());
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the program, and builds it if necessary.
-pub(crate) fn provide(workspace: &Workspace) -> Result<PathBuf, String> {
-    if let Some(given) = given_program(VARIABLE)? {
+pub(crate) fn provide(workspace: &Workspace, release: &TestedRelease) -> Result<PathBuf, String> {
+    let TestedRelease { name, commit, variable, .. } = *release;
+    if let Some(given) = given_program(variable)? {
         return Ok(given);
     }
-    let _lock = cache::lock("previous")?;
-    let dir = cache::path("previous")?;
-    let program = dir.join(COMMIT).join("skep");
+    let _lock = cache::lock(name)?;
+    let dir = cache::path(name)?;
+    let program = dir.join(commit).join("skep");
     if program.exists() {
         return Ok(program);
     }
-    eprintln!("==> building the previous release from commit {COMMIT:.8}; {VARIABLE}=PROGRAM would save this");
+    eprintln!("==> building the {name} release from commit {commit:.8}; {variable}=PROGRAM would save this");
     let source = dir.join("source");
     let target = source.join("target");
     [&dir, &source].into_iter().try_for_each(|dir| cache::empty(dir))?;
-    call(workspace.git(&["archive", COMMIT, "--output"]).arg(source.join("source.tar"))).map_err(|e| {
-        format!("read the previous release: {e}: run `git fetch --unshallow`, or set {VARIABLE} to its program")
-    })?;
+    call(workspace.git(&["archive", commit, "--output"]).arg(source.join("source.tar")))
+        .map_err(|e| format!("read the {name} release: {e}: run `git fetch --unshallow`, or set {variable} to its program"))?;
     call(Command::new("tar").args(["--extract", "--file=source.tar"]).current_dir(&source))?;
     // With the current settings, many libraries are those of the cache.
     Libraries::of(workspace, &target, BuildProfile::Debug)?.restore()?;
@@ -49,7 +70,7 @@ pub(crate) fn provide(workspace: &Workspace) -> Result<PathBuf, String> {
         .args(["build", "--locked", "--config=profile.dev.debug=false", "--config"])
         .arg(workspace.root.join(".cargo/config.toml"));
     succeed(build.arg("--target-dir").arg(&target).env("CARGO_INCREMENTAL", "0").current_dir(&source))?;
-    cache::empty(&dir.join(COMMIT))?;
+    cache::empty(&dir.join(commit))?;
     let moved = std::fs::rename(stripped(&target.join("debug/skep"))?, &program);
     moved.and_then(|()| std::fs::remove_dir_all(&source)).map_err(|e| format!("write {}: {e}", program.display()))?;
     Ok(program)

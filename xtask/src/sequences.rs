@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use crate::build::{BuildProfile, build};
+use crate::previous::PREVIOUS;
 use crate::workspace::{Workspace, exit_code, passes};
 use crate::{packages, previous, test};
 
@@ -16,6 +17,6 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     packages::for_tests()?;
     let workspace = Workspace::read()?;
     let mut command = workspace.isolated(&build(&workspace, test::E2E, BuildProfile::Debug)?.with_file_name("sequences"));
-    command.env("SKEP_BIN", test::program(&workspace)?).env(previous::VARIABLE, previous::provide(&workspace)?);
+    command.env("SKEP_BIN", test::program(&workspace)?).env(PREVIOUS.variable, previous::provide(&workspace, &PREVIOUS)?);
     passes(command.args(options).current_dir(&workspace.root)).map(exit_code)
 }

@@ -30,8 +30,6 @@ pub(crate) const E2E: &str = "skep-e2e";
 pub(crate) const OPTIMISED: [&str; 2] = ["skep-plan", "skep-sim"];
 /// The tests of `cargo xtask long`.
 const LONG: &str = "test(/(^|::)long::/)";
-/// The tests that run the previous release.
-const MIXED: &str = "released::mixed::";
 /// Tests of hosts mostly wait: it takes this many to keep two cores busy.
 const THREADS: usize = 7;
 
@@ -138,8 +136,10 @@ impl TestRun<'_> {
             Stage::Unit => {}
             Stage::EndToEnd => {
                 self.environment.push(("SKEP_BIN", program(self.workspace)?.into()));
-                if packages::is_root() && tests.iter().any(|test| test.contains(MIXED)) {
-                    self.environment.push((previous::VARIABLE, previous::provide(self.workspace)?.into()));
+                for release in [previous::PREVIOUS, previous::FIRST] {
+                    if packages::is_root() && tests.iter().any(|test| test.contains(release.tests)) {
+                        self.environment.push((release.variable, previous::provide(self.workspace, &release)?.into()));
+                    }
                 }
             }
             Stage::Optimised => {

@@ -96,6 +96,7 @@ struct AcceptedSession {
     heartbeat: Duration,
     /// Pace for which the connection was opened. Its pings cannot change later.
     pace: Pace,
+    takes_reports: bool,
     tx: mpsc::Sender<AgentMessage>,
     stream: SessionStream,
 }
@@ -216,12 +217,8 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
     let pace = inner.pace();
     let mut stream = inner.config.uplink.session(&addr, rx, pace.period()).await.map_err(lost)?;
     match next(&mut stream).await? {
-        ManagerMessage::Welcome { images: false, .. } => {
-            warn_outdated(&addr);
-            Err(EndReason::Lost(format!("{addr} is outdated")))
-        }
-        ManagerMessage::Welcome { heartbeat, .. } => {
-            Ok(AcceptedSession { addr, description: hello.description, heartbeat, pace, tx, stream })
+        ManagerMessage::Welcome { heartbeat, images: takes_reports, .. } => {
+            Ok(AcceptedSession { addr, description: hello.description, heartbeat, pace, takes_reports, tx, stream })
         }
         ManagerMessage::Redirect { leader } => {
             // The leader may be a manager that this agent does not know yet.
@@ -238,7 +235,7 @@ async fn open(inner: &Arc<AgentState>, addr: String, hello: Hello) -> Result<Acc
     }
 }
 
-/// Logs that a manager is outdated. It does so only once, because a session can be attempted several times a second.
+/// Logs that a manager is outdated. It does so only once, because each of its heartbeats shows that.
 fn warn_outdated(addr: &str) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| tracing::warn!("agent: the manager at {addr} {}", skep_types::migrations::outdated_notice()));
@@ -254,6 +251,8 @@ struct ManagerSession<'a> {
     pace: Pace,
     /// The manager has sent its advice. Only an outdated one sends a heartbeat first.
     has_advice: bool,
+    /// The manager can read reports of loads and images. The first releases would end the session, and start its tasks a second time.
+    takes_reports: bool,
     tx: mpsc::Sender<AgentMessage>,
     stream: SessionStream,
     /// Time of the last message from the manager.
@@ -270,7 +269,7 @@ struct ManagerSession<'a> {
 
 impl<'a> ManagerSession<'a> {
     fn new(inner: &'a Arc<AgentState>, worker: &'a mut Worker, open: AcceptedSession) -> Self {
-        let AcceptedSession { addr, description, heartbeat, pace, tx, stream } = open;
+        let AcceptedSession { addr, description, heartbeat, pace, takes_reports, tx, stream } = open;
         Self {
             inner,
             worker,
@@ -278,6 +277,7 @@ impl<'a> ManagerSession<'a> {
             heartbeat: if heartbeat.is_zero() { HEARTBEAT } else { heartbeat },
             pace,
             has_advice: false,
+            takes_reports,
             tx,
             stream,
             last_message: Instant::now(),
@@ -405,6 +405,9 @@ impl<'a> ManagerSession<'a> {
 
     /// Sends a message. The session ends if the manager does not read its messages.
     fn send(&self, message: AgentMessage) -> Result<(), EndReason> {
+        if !self.takes_reports && matches!(message, AgentMessage::Load(_) | AgentMessage::Images(_)) {
+            return Ok(());
+        }
         self.tx.try_send(message).map_err(|_| EndReason::Lost(format!("{} does not read messages", self.addr)))
     }
 

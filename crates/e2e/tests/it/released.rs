@@ -4,6 +4,7 @@
 mod data;
 mod databases;
 mod format15;
+mod long;
 mod mixed;
 
 use std::path::{Path, PathBuf};
