@@ -13,7 +13,8 @@ use std::process::ExitCode;
 /// Runs a benchmark. Returns `None` if there is none of this name.
 pub(crate) fn run(name: &str, words: &[&str]) -> Option<ExitCode> {
     let main = match name {
-        "entry" => entry::main,
+        // `entry` is the proxy itself, which `net` starts.
+        "entries" => entry::main,
         "guests" => guests::main,
         "live" => live::main,
         "overload" => overload::main,

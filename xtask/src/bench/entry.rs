@@ -52,7 +52,7 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
             run_with(&[&["--no-capture", "-p", crate::test::E2E], *filter].concat(), &environment)? == ExitCode::SUCCESS
         } else {
             let _turn = Turn::take()?;
-            let status = Command::new(&driver).arg("entry").arg(part).env("SKEP_BIN", &skep).status();
+            let status = Command::new(&driver).arg("entries").arg(part).env("SKEP_BIN", &skep).status();
             status.map_err(|e| format!("run {}: {e}", driver.display()))?.success()
         };
     }

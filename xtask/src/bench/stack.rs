@@ -103,7 +103,7 @@ fn steps(contestant: &mut dyn Contestant, archive: &Path, setting: &Setting<'_>,
     });
     manager.call("POST", "/services/create", Some(&spec))?;
     let whole = || -> Result<bool, String> {
-        Ok(read_log(&docker, manager, "1")?.0 > 0 && read_log(&docker, manager, "all")?.0 == size.log)
+        Ok(read_log(&docker, manager, "1")?.0 > 0 && read_log(&docker, manager, "all")?.0 == lines * 100)
     };
     wait(Instant::now(), STEP, "the log to be written", whole)?;
     let (bytes, seconds) = read_log(&docker, manager, "all")?;

@@ -1,4 +1,4 @@
-//! `entry PART`: the parts of `cargo xtask bench entry` that are no tests.
+//! `entries PART`: the parts of `cargo xtask bench entry` that are no tests.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ pub(super) fn main(words: &[&str]) -> ExitCode {
         Some("losses") => losses::measure(100_000),
         Some("pulls") => pulls::measure(10, 1000),
         _ => {
-            eprintln!("entry: expected cost, losses or pulls");
+            eprintln!("entries: expected cost, losses or pulls");
             false
         }
     };
