@@ -2821,7 +2821,6 @@ function Preview({ request }) {
 	});
 }
 function explain(error) {
-	if (error instanceof ApiError && error.status === 404) return "This manager cannot compute a forecast.";
 	return `No forecast: ${error instanceof Error ? error.message : error}`;
 }
 // src/actions/node.tsx

@@ -4434,7 +4434,7 @@ function useEvents(paused) {
 		const abort = new AbortController();
 		let since = Math.floor(now()) - PAST;
 		let timer = 0;
-		let path = store.manages ? "/skep/v1/events" : "/events";
+		const path = store.manages ? "/skep/v1/events" : "/events";
 		const take = (line) => {
 			const { Node, Missing } = line;
 			if (Missing) return setState((old) => ({
@@ -4452,7 +4452,6 @@ function useEvents(paused) {
 				await stream(`${path}?since=${since}`, take, abort.signal);
 			} catch (error) {
 				if (abort.signal.aborted) return;
-				if (error instanceof ApiError && error.status === 404) path = "/events";
 				setState((old) => ({
 					...old,
 					error: error instanceof Error ? error.message : String(error)

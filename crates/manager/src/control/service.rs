@@ -246,7 +246,6 @@ fn revise(
     }
     service.spec = requested.clone();
     service.previous_spec = Some(Box::new(old.spec.clone()));
-    service.returns_to_volumes = true;
     // Jobs have no rolling updates: the next iteration uses the restored spec immediately.
     service.update_status = (rollback && !requested.mode.is_job()).then(|| UpdateStatus {
         state: UpdateState::RollbackStarted,

@@ -120,7 +120,7 @@ fn with_home(task: &Task, node: NodeId, now: Time) -> Task {
 
 /// Ends a move of these volumes that has switched, so that its source keeps its files. `None` if there is none.
 fn without_move(service: &Service, volumes: &BTreeSet<String>, now: Time) -> Option<Service> {
-    let mut service = Service { returns_to_volumes: true, ..service.clone() };
+    let mut service = service.clone();
     let concerns = |state: &VolumeMove| !state.step.is_final() && state.volumes.iter().any(|name| volumes.contains(name));
     let state = service.volume_move.as_deref_mut().filter(|state| concerns(state))?;
     (state.step, state.since) = (MoveStep::Cancelled, now);
@@ -131,7 +131,7 @@ fn without_move(service: &Service, volumes: &BTreeSet<String>, now: Time) -> Opt
 /// Returns the transaction after which the planner replaces a task on another node. Its volumes have no records.
 fn moved(task: &Task, service: &Service, node: NodeId, now: Time) -> Transaction {
     let next = without_move(service, &slot_volumes(service, task.slot), now);
-    let next = next.unwrap_or_else(|| Service { returns_to_volumes: true, ..service.clone() });
+    let next = next.unwrap_or_else(|| service.clone());
     let reads = vec![(ObjectKey::Task(task.id), task.meta.version), (ObjectKey::Service(service.id), service.meta.version)];
     Transaction::new(now, reads, vec![Op::PutTask(Box::new(with_home(task, node, now))), Op::PutService(Box::new(next))])
 }

@@ -376,7 +376,6 @@ fn prune_keeps_the_only_image_of_a_scheduled_job() {
     build(&bed, "manager", "report:1");
     build(&bed, "manager", "unused:1");
     let report = id(&bed, "manager", "report:1");
-    // The label has a spelling that needs this release.
     let labels = "--label skep.schedule=@yearly --label skep.schedule.pause=yes";
     let _ = m(&format!("service create --detach --name report --mode replicated-job {labels} report:1")).ok();
     let _ = m("image prune --all --force").ok();

@@ -1,6 +1,6 @@
 // Shows in a confirmation what the managers would do. They compute it on a copy of their tables and write nothing.
 import { useEffect, useState } from "preact/hooks";
-import { ApiError, call } from "../core/api.ts";
+import { call } from "../core/api.ts";
 import { store } from "../core/store.ts";
 import { Mark } from "../parts/mark.tsx";
 import type { Kind } from "../core/summary.ts";
@@ -56,7 +56,5 @@ export function Preview({ request }: { request: object | undefined }) {
 }
 
 function explain(error: unknown): string {
-  // An older manager has no forecasts. The action itself still works.
-  if (error instanceof ApiError && error.status === 404) return "This manager cannot compute a forecast.";
   return `No forecast: ${error instanceof Error ? error.message : error}`;
 }

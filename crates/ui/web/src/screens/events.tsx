@@ -1,6 +1,6 @@
 // Events of all nodes and of the swarm, as `docker events` prints them. Each event links to its object.
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { ApiError, stream } from "../core/api.ts";
+import { stream } from "../core/api.ts";
 import { now } from "../core/clock.ts";
 import { nextFrame } from "../core/draw.ts";
 import { moment, seconds, short } from "../core/format.ts";
@@ -93,7 +93,7 @@ function useEvents(paused: boolean) {
     const abort = new AbortController();
     let since = Math.floor(now()) - PAST;
     let timer = 0;
-    let path = store.manages ? "/skep/v1/events" : "/events";
+    const path = store.manages ? "/skep/v1/events" : "/events";
     const take = (line: unknown) => {
       const { Node, Missing } = line as Raw;
       if (Missing) return setState((old) => ({ ...old, missing: `Events of ${Node} are missing: ${Missing}` }));
@@ -108,8 +108,6 @@ function useEvents(paused: boolean) {
         await stream(`${path}?since=${since}`, take, abort.signal);
       } catch (error) {
         if (abort.signal.aborted) return;
-        // A daemon of an earlier release reports only its own events.
-        if (error instanceof ApiError && error.status === 404) path = "/events";
         setState((old) => ({ ...old, error: error instanceof Error ? error.message : String(error) }));
       }
       timer = window.setTimeout(follow, RETRY);
