@@ -117,7 +117,7 @@ pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryStat
     }
 }
 
-/// True if a standby takes over from a primary that is ready. An outdated one would get no order to stop them.
+/// True if a standby takes over from a primary that is ready.
 pub(crate) fn hands_over(store: &Store, standby: &Standby) -> bool {
     let service = store.with_standbys().find(|service| service.standbys.contains(standby));
     let can_run = service.is_some_and(|service| can_take_over(store, service, standby));
@@ -168,6 +168,11 @@ fn keeps_backups(ties: &Ties, node: &Node) -> bool {
         .any(|name| name == node.description.hostname || node.spec.name.as_deref() == Some(name) || name == node.id.to_string())
 }
 
+/// True if other services have their files on a node under one of these names. A failover to it would replace them.
+fn holds_any(store: &Store, node: NodeId, volumes: &[String]) -> bool {
+    volumes.iter().any(|name| volume::is_held(store, name, node))
+}
+
 /// Returns the best node for a new standby: one whose loss leaves a quorum, that suits all users of the volumes, that does not keep their
 /// backups, and that has few other parts of the service, standbys and tasks.
 fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Option<NodeId> {
@@ -180,6 +185,7 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
             && node.addr.is_some()
             && !node.description.has_full_disk
             && could_run(store, service, node)
+            && !holds_any(store, node.id, &names)
             && !names.iter().any(|name| volume::has_unrelated_files(store, node, name))
     };
     let rank = |node: &&Arc<Node>| {
@@ -201,6 +207,7 @@ fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -
     if standby.slot > service.spec.mode.replicas()
         || own.iter().any(|name| !standby.volumes.contains(name))
         || volume::names(store, service, standby.slot).iter().any(is_elsewhere)
+        || holds_any(store, standby.node, &standby.volumes)
     {
         return true;
     }

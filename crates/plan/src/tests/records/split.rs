@@ -1,5 +1,7 @@
 //! Tests of a database whose two volumes are on different nodes, and of remedies that must work in such a state.
 
+use skep_types::volume_record::VolumeRecord;
+
 use super::*;
 
 /// Returns a swarm in which `tables` is on node 1 and `wal` on node 2, without a service.
@@ -60,6 +62,32 @@ fn unprotected_task_that_gives_up_one_volume_keeps_the_other() {
     swarm.create(S, spec("db", &["tables", "wal"], &[]));
     swarm.pass(600);
     assert_eq!(swarm.place(S), 2);
+}
+
+#[test]
+fn standby_avoids_the_node_where_another_service_has_a_volume_of_its_name() {
+    let mut swarm = Swarm::new(3);
+    swarm.create(OTHER, on(2, spec("other", &["pg"], &[])));
+    swarm.create(S, on(1, spec("db", &["pg"], &[])));
+    assert!(swarm.0.store.volume("pg").unwrap().apart.contains(&S));
+    swarm.0.update(|db| {
+        db.task.placement.constraints = vec!["node.hostname!=host3".into()];
+        db.labels = spec("", &[], &[STANDBY]).labels;
+    });
+    swarm.follow_standbys(&StandbyReports::new());
+    assert_eq!(swarm.0.store.service(S).unwrap().standbys, []);
+
+    swarm.0.update(|db| db.task.placement.constraints.clear());
+    swarm.settle();
+    assert_eq!(swarm.protect(), 3);
+    swarm.0.node(3, |node| node.spec.availability = Availability::Pause);
+    let mut changes = skep_state::VolumeChanges::new(&swarm.0.store);
+    changes.put(VolumeRecord { holder: NodeId(3), ..swarm.0.store.volume("pg").unwrap().clone() });
+    let mut transaction = Transaction::new(swarm.0.now, Vec::new(), Vec::new());
+    changes.add_to(&mut transaction);
+    swarm.commit(Some(transaction));
+    swarm.follow_standbys(&StandbyReports::new());
+    assert_eq!(swarm.0.store.service(S).unwrap().standbys, []);
 }
 
 #[test]
