@@ -28,7 +28,10 @@ async fn daemons_with_own_roots_leave_each_other_alone() {
     let bed = Testbed::new("p", 1);
     let mut first = Host::open(&bed, 1, true).await;
     first.run(published("one", 1, 8001)).await;
-    let bridge = first.command("ip -o addr show docker0");
+    let bridge = skep_testkit::wait("the kernel to confirm the bridge's addresses", || {
+        let addresses = first.command("ip -o addr show docker0");
+        if addresses.contains("inet6") && !addresses.contains("tentative") { Ok(addresses) } else { Err(addresses) }
+    });
     let mut second = Host::open_second(&bed, 1).await;
     second.run(published("two", 2, 8002)).await;
 

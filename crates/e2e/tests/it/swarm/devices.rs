@@ -61,8 +61,15 @@ fn device_rules_are_enforced_in_container_and_exec() {
         let refused = run(flags, "true");
         assert!(refused.code != 0 && refused.err.contains(text), "{refused:?}");
     }
-    // The hosts that run these tests enforce neither SELinux nor AppArmor.
-    for (option, value) in [("label", "type:svirt_t"), ("apparmor", "mine")] {
+    // The hosts that run these tests do not enforce SELinux.
+    let mut without_effect = vec![("label", "type:svirt_t")];
+    if bed.d("manager", "info --format {{.SecurityOptions}}").ok().contains("name=apparmor") {
+        let refused = run("--security-opt apparmor=mine", "true");
+        assert!(refused.code == 125 && refused.err.contains("profile mine is not loaded"), "{refused:?}");
+    } else {
+        without_effect.push(("apparmor", "mine"));
+    }
+    for (option, value) in without_effect {
         let accepted = run(&format!("--security-opt {option}={value}"), "echo ran");
         assert!(accepted.err.contains(&format!("--security-opt {option}= has no effect")), "{accepted:?}");
         assert_eq!(accepted.ok(), "ran");
