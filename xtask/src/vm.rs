@@ -10,13 +10,14 @@ mod systemd;
 mod unpacked;
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use crate::build::{BuildProfile, build, compile};
 use crate::packages;
-use crate::workspace::{Workspace, read, succeed};
+use crate::workspace::{Workspace, exit_code, read, succeed};
 
 /// Usage text of `cargo xtask vm`.
 pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
@@ -38,9 +39,11 @@ pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
 
 const SUITE: &str = "bookworm";
 const KERNEL: &str = "linux-image-cloud-amd64";
-/// Kernel option that skips the check of the timer. On a busy host, the emulator delivers the first interrupts too late, and
-/// the kernel would stop.
-const TIMER: &str = "no_timer_check";
+/// Kernel options of all machines. On a busy host, the first interrupts are too late for the check of the timer. The others turn off work
+/// that is slow to emulate, and that no check depends on.
+const EMULATED: &str = "no_timer_check mitigations=off cryptomgr.notests init_on_alloc=0";
+/// The processor of x86-64 machines. With all features of the emulator, programs take four times as long to start.
+const PROCESSOR: &str = "Westmere";
 /// Time limit in seconds: an emulator is 10 to 20 times slower than its host.
 const LIMIT: &str = "1800";
 /// Kernel modules that the tests need and that nothing else loads in the machine.
@@ -60,7 +63,15 @@ const TESTS: RootContents = RootContents {
     )],
 };
 /// Tests whose results depend on the cgroup version or on systemd.
-const OF_CGROUPS: [&str; 6] = ["container_lifecycle", "killed_daemon", "devices::", "top_stats_pause", "limits::", "unit::"];
+const OF_CGROUPS: [&str; 7] = [
+    "container_lifecycle",
+    "killed_daemon_adopts",
+    "killed_daemons_resume",
+    "devices::",
+    "top_stats_pause",
+    "limits::",
+    "unit::",
+];
 /// Those of them that run once more through `.config/isolate`, whose code for cgroup v2 a machine with v1 never runs.
 const ISOLATED: &str = "container_lifecycle top_stats_pause limits::";
 /// The integration tests of one package.
@@ -200,7 +211,7 @@ fn strip(program: &Path, to: &Path) -> Result<(), String> {
 /// Returns the script that the machine runs at boot. It includes tests that are ignored elsewhere because they need
 /// such a machine, but no long ones.
 fn script(filters: &[&str]) -> String {
-    let tests = "./tests --test-threads=1 --color=never --skip long::";
+    let tests = "./tests --test-threads=1 --nocapture --color=never --skip long::";
     let isolated = if filters == OF_CGROUPS { format!("./isolate {tests} {ISOLATED} || code=1\n") } else { String::new() };
     let filters = filters.join(" ");
     format!(
@@ -216,26 +227,33 @@ fn place(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(fail)
 }
 
-/// Boots the machine and waits until it powers itself off.
+/// Boots the machine, and prints its output until it powers itself off.
 fn boot(root: &Path, disk: &Path) -> Result<ExitCode, String> {
     let kernel = first(&root.join("boot"), "vmlinuz-")?;
     let initrd = first(&root.join("boot"), "initrd.img-")?;
     let mut command = Command::new("timeout");
-    command.args([LIMIT, "qemu-system-x86_64", "-machine", "q35,accel=tcg", "-cpu", "max", "-m", "3072", "-smp", "1"]);
-    command.args(["-nographic", "-no-reboot", "-append", &format!("root=/dev/vda rw console=ttyS0 quiet {TIMER}")]);
+    command.args([LIMIT, "qemu-system-x86_64", "-machine", "q35,accel=tcg", "-cpu", PROCESSOR, "-m", "3072", "-smp", "1"]);
+    command.args([
+        "-nographic",
+        "-nic",
+        "none",
+        "-no-reboot",
+        "-append",
+        &format!("root=/dev/vda rw console=ttyS0 quiet {EMULATED}"),
+    ]);
     command.arg("-kernel").arg(kernel).arg("-initrd").arg(initrd);
     command.arg("-drive").arg(format!("file={},if=virtio,format=raw", disk.display()));
-    let output = command.stdin(Stdio::null()).output().map_err(|e| format!("run the emulator: {e}"))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    let lines: Vec<&str> = said.lines().map(str::trim_end).collect();
-    lines.iter().for_each(|line| println!("{line}"));
-    match lines.iter().find_map(|line| line.strip_prefix(DONE)) {
-        Some("0") => Ok(ExitCode::SUCCESS),
-        Some(_) => Ok(ExitCode::FAILURE),
-        None => {
-            Err(format!("the machine ended before the tests did: {}{}", output.status, String::from_utf8_lossy(&output.stderr)))
-        }
+    let fail = |e: std::io::Error| format!("run the emulator: {e}");
+    let mut emulator = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().map_err(fail)?;
+    let mut has_passed = None;
+    for line in emulator.stdout.take().into_iter().flat_map(|output| BufReader::new(output).split(b'\n')).map_while(Result::ok)
+    {
+        let line = String::from_utf8_lossy(line.trim_ascii_end());
+        println!("{line}");
+        has_passed = has_passed.or(line.strip_prefix(DONE).map(|code| code == "0"));
     }
+    let status = emulator.wait().map_err(fail)?;
+    has_passed.map(exit_code).ok_or_else(|| format!("the machine ended before the tests did, or ran for {LIMIT} s: {status}"))
 }
 
 fn first(dir: &Path, prefix: &str) -> Result<PathBuf, String> {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::native::{NativeNode, TAP};
-use super::{TIMER, first, succeed};
+use super::{EMULATED, PROCESSOR, first, succeed};
 use crate::architecture::Architecture;
 
 /// Name of the serial port that leads to the shell.
@@ -110,7 +110,7 @@ impl VirtualMachine {
             succeed(&mut create)?;
         }
         let (board, processor, terminal) = match place.architecture {
-            Architecture::Amd64 => ("q35", "max", "ttyS0"),
+            Architecture::Amd64 => ("q35", PROCESSOR, "ttyS0"),
             // The processor of a Raspberry Pi 4. Later ones sign pointers, which is slow to emulate.
             Architecture::Arm64 => ("virt", "cortex-a72", "ttyAMA0"),
         };
@@ -124,7 +124,7 @@ impl VirtualMachine {
         command.args(["-machine", &format!("{board},accel=tcg"), "-cpu", processor, "-m", "2560", "-smp", "1"]);
         command.args(["-display", "none", "-serial"]).arg(format!("file:{}", dir.join(name).display()));
         command.arg("-append").arg(format!(
-            "root=/dev/vda rw console={terminal} {TIMER} net.ifnames=0 systemd.hostname={name} lan=192.0.2.{}/24 {}",
+            "root=/dev/vda rw console={terminal} {EMULATED} net.ifnames=0 systemd.hostname={name} lan=192.0.2.{}/24 {}",
             place.number, place.options
         ));
         command.arg("-kernel").arg(kernel).arg("-initrd").arg(initrd);

@@ -14,14 +14,13 @@ use crate::package;
 use crate::workspace::Workspace;
 
 const DEBIAN: RootContents = RootContents { packages: "iproute2,procps,nftables,apparmor", units: &[CONSOLE, NETWORK] };
-/// The options turn off work that is slow to emulate, and that no check depends on.
 const PLACE: Place = Place {
     name: "debian",
     architecture: Architecture::Amd64,
     system: "system",
     number: 11,
     peer: "native",
-    options: "quiet mitigations=off cryptomgr.notests init_on_alloc=0 systemd.mask=getty.target",
+    options: "quiet systemd.mask=getty.target",
 };
 /// Checks on one host, each a function of [`CHECKS`].
 const ALONE: [&str; 7] = ["install", "limits", "nested_groups", "apparmor", "user_namespaces", "restart", "firewall"];
