@@ -2,7 +2,7 @@
 //! sockets, as far as connection tracking follows an association (RFC 9260).
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, connect, ipproto, recv, recvfrom, send, sendto, socket};
+use socket2::{SockFilter, Socket};
 
 use super::*;
 
@@ -63,7 +64,9 @@ fn parse(mut bytes: &[u8], v4: bool) -> Option<(u16, u16, u8, &[u8])> {
     }
     let mut plain = bytes.to_vec();
     plain.get_mut(8..12)?.fill(0);
-    if crc(&plain).to_le_bytes() != bytes[8..12] {
+    // The kernel leaves the checksum of its own packets to the device, and a virtual one computes none.
+    let is_kernels_abort = plain == bytes && bytes.get(12) == Some(&ABORT);
+    if !is_kernels_abort && crc(&plain).to_le_bytes() != bytes[8..12] {
         return None;
     }
     let number = |at: usize| Some(u16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?));
@@ -80,15 +83,36 @@ fn data(text: &[u8]) -> Vec<u8> {
     [&[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0][..], text].concat()
 }
 
+fn family(v4: bool) -> AddressFamily {
+    if v4 { AddressFamily::INET } else { AddressFamily::INET6 }
+}
+
 fn raw(v4: bool) -> io::Result<OwnedFd> {
-    let family = if v4 { AddressFamily::INET } else { AddressFamily::INET6 };
-    Ok(socket(family, SocketType::RAW, Some(ipproto::SCTP))?)
+    Ok(socket(family(v4), SocketType::RAW, Some(ipproto::SCTP))?)
+}
+
+/// A kernel with SCTP would abort the simulated associations, which it does not know. Until the result is dropped, it discards the
+/// packets for this port instead.
+fn silence_kernel(v4: bool, port: u16) -> io::Result<Option<Socket>> {
+    /// `BPF_RET`: keep this many bytes.
+    const KEEP: u16 = 6;
+    let any: IpAddr = if v4 { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let Ok(socket) = socket(family(v4), SocketType::STREAM, Some(ipproto::SCTP)).map(Socket::from) else { return Ok(None) };
+    if !v4 {
+        socket.set_only_v6(true)?;
+    }
+    socket.attach_filter(&[SockFilter::new(KEEP, 0, 0, 0)])?;
+    socket.bind(&SocketAddr::new(any, port).into())?;
+    socket.listen(1)?;
+    Ok(Some(socket))
 }
 
 /// Answers associations on port 80 with the task's name and the client's address, until the test ends.
 pub(crate) fn serve(name: &str, v4: bool) -> io::Result<()> {
     let (socket, name) = (raw(v4)?, name.to_owned());
+    let silence = silence_kernel(v4, 80)?;
     std::thread::spawn(move || {
+        let _silence = silence;
         let mut buf = [0; 2048];
         while let Ok((len, _, Some(peer))) = recvfrom(&socket, &mut buf, RecvFlags::empty()) {
             let Ok(peer) = SocketAddr::try_from(peer) else { continue };
@@ -96,7 +120,7 @@ pub(crate) fn serve(name: &str, v4: bool) -> io::Result<()> {
             let (kind, body) = match kind {
                 INIT => (INIT_ACK, greeting()),
                 COOKIE_ECHO => (COOKIE_ACK, Vec::new()),
-                DATA if body.ends_with(END) => (ABORT, Vec::new()),
+                DATA if body.ends_with(END) => (ABORT, END.to_vec()),
                 DATA => (DATA, data(format!("{name} {}", peer.ip()).as_bytes())),
                 _ => continue,
             };
@@ -113,6 +137,7 @@ pub(crate) struct Association {
     v4: bool,
     from: u16,
     to: u16,
+    _silence: Option<Socket>,
 }
 
 impl Association {
@@ -125,7 +150,7 @@ impl Association {
         // Packets from any other address are ignored.
         connect(&socket, &SocketAddr::new(to.ip(), 0))?;
         let from = if from == 0 { NEXT.fetch_add(1, Ordering::Relaxed) } else { from };
-        Ok(Self { socket, v4: to.is_ipv4(), from, to: to.port() })
+        Ok(Self { socket, v4: to.is_ipv4(), from, to: to.port(), _silence: silence_kernel(to.is_ipv4(), from)? })
     }
 
     /// Sends a chunk repeatedly until one of the requested kind is returned, as real clients do.
@@ -144,10 +169,10 @@ impl Association {
         let mut buf = [0; 2048];
         loop {
             let (len, _) = recv(&self.socket, &mut buf, RecvFlags::empty())?;
-            if let Some((from, to, kind, body)) = parse(&buf[..len], self.v4)
-                && (from, to, kind) == (self.to, self.from, expected)
-            {
-                return Ok(body.to_vec());
+            match parse(&buf[..len], self.v4).filter(|(from, to, ..)| (*from, *to) == (self.to, self.from)) {
+                Some((.., kind, body)) if kind == expected => return Ok(body.to_vec()),
+                Some((.., ABORT, body)) if body != END => return Err(Errno::CONNREFUSED.into()),
+                _ => {}
             }
         }
     }
@@ -188,11 +213,11 @@ pub(crate) fn ask_from(to: &str, port: u16) -> io::Result<String> {
     association.ask()
 }
 
-/// Checks for the error by which an SCTP client learns that its association was refused.
+/// Checks for the error by which an SCTP client learns that its association was refused: by ICMP, or by a kernel with SCTP.
 #[track_caller]
 fn is_refused(asked: io::Result<String>) {
     let error = asked.unwrap_err();
-    assert_eq!(error.raw_os_error(), Some(Errno::NOPROTOOPT.raw_os_error()), "{error}");
+    assert!(matches!(Errno::from_io_error(&error), Some(Errno::NOPROTOOPT | Errno::CONNREFUSED)), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
