@@ -253,12 +253,7 @@ impl Standbys {
     pub async fn hand_over(&self, has_containers: bool) {
         let primary = |role: &Role| if let Role::Primary(primary) = role { Some(Arc::clone(primary)) } else { None };
         let all: Vec<Arc<Primary>> = crate::lock(&self.roles).values().filter_map(primary).collect();
-        let hand_over = async |primary: Arc<Primary>| {
-            if !primary.hand_over(LAST_COPIES).await && has_containers {
-                primary.give_up().await;
-            }
-        };
-        join_all(all.into_iter().map(hand_over)).await;
+        join_all(all.iter().map(|primary| primary.stop(LAST_COPIES, has_containers))).await;
     }
 
     /// Returns the standby that this host keeps for a node.

@@ -217,6 +217,26 @@ fn stopped_daemon_loses_no_write_and_its_restart_causes_no_failover() {
 }
 
 #[test]
+fn stopping_daemon_does_not_wait_for_a_standby_that_has_taken_over() {
+    needs!();
+    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let [first, second] = db.await_standby("current");
+    db.kill_daemon(first);
+    db.await_task(second);
+    // The next daemon hears of the takeover only while it waits for an answer to its last copy.
+    db.pause_daemon(second, true);
+    db.pause_daemon("manager", true);
+    db.start_daemon(first);
+    std::thread::scope(|scope| {
+        scope.spawn(|| db.stop_daemon(first));
+        wait("the signal", || that(db.log(first).contains("received SIGTERM"), "it is not in the log"));
+        db.pause_daemon("manager", false);
+    });
+    let log = db.log(first);
+    assert!(!log.contains("no manager answers"), "{log}");
+}
+
+#[test]
 fn drain_and_shutdown_hand_over_without_loss() {
     needs!();
     let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };

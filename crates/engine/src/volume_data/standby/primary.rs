@@ -62,6 +62,8 @@ pub(super) struct Primary {
     /// Wakes the task that sends the lease to the containers.
     renewed: Notify,
     handover: watch::Sender<Handover>,
+    /// The standby has ended, and no container depends on its lease any more.
+    is_finished: watch::Sender<bool>,
 }
 
 impl Primary {
@@ -75,7 +77,8 @@ impl Primary {
         let writing = Mutex::default();
         let renewed = Notify::new();
         let handover = watch::Sender::new(Handover::Unrequested);
-        let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, handover });
+        let is_finished = watch::Sender::new(false);
+        let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, handover, is_finished });
         let tasks = [
             tokio::spawn(Arc::clone(&primary).send_heartbeats()),
             tokio::spawn(Arc::clone(&primary).enforce()),
@@ -296,9 +299,23 @@ impl Primary {
         Handover::Failed
     }
 
+    /// Prepares the end of the daemon. The leader may end the standby meanwhile, after which no copy is sent and no request is answered.
+    pub(super) async fn stop(&self, limit: Duration, has_containers: bool) {
+        let hand_over = async {
+            if !self.hand_over(limit).await && has_containers {
+                self.give_up().await;
+            }
+        };
+        let mut is_finished = self.is_finished.subscribe();
+        tokio::select! {
+            () = hand_over => {}
+            _ = is_finished.wait_for(|is_finished| *is_finished) => {}
+        }
+    }
+
     /// Freezes the containers until the next daemon gets a lease, and sends their last changes within `limit`. Returns true if a takeover
     /// would lose nothing.
-    pub(super) async fn hand_over(&self, limit: Duration) -> bool {
+    async fn hand_over(&self, limit: Duration) -> bool {
         let limit = self.now() + limit;
         // An outdated standby does not take over, so the containers would stay frozen for nothing.
         while crate::lock(&self.state).stored.duty.standby.step != StandbyStep::Outdated && self.now() < limit {
@@ -314,7 +331,7 @@ impl Primary {
     }
 
     /// Requests that the standby does not take over, and lets the containers run without a lease.
-    pub(super) async fn give_up(&self) {
+    async fn give_up(&self) {
         self.change(|state| state.lease.give_up());
         let (engine, limit) = (&self.around.engine, self.now() + LEASE);
         while crate::lock(&self.state).lease.limit().is_some() {
@@ -351,6 +368,7 @@ impl Primary {
                 engine.leases.set(self.id, &self.volumes, None);
                 engine.leases.wait_for_starts().await;
                 if engine.renew_leases(&self.volumes).await.is_ok() {
+                    self.is_finished.send_replace(true);
                     return;
                 }
             }
