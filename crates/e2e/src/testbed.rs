@@ -423,8 +423,11 @@ impl Testbed {
     }
 
     /// Stops only the daemon.
+    ///
+    /// # Panics
+    /// If it does not exit.
     pub fn stop_daemon(&self, host: &str) {
-        self.host(host).stop_daemon(&self.playground.place);
+        self.host(host).stop_daemon(&self.playground.place).unwrap_or_else(|e| panic!("{e}"));
     }
 
     /// Starts the daemon again.

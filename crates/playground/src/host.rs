@@ -16,6 +16,8 @@ use crate::{PlaygroundConfig, PlaygroundError, SwarmSockets};
 
 /// Time limit for a new daemon to answer. Only a daemon that hangs reaches it, and a busy machine needs a multiple of the usual time.
 const START_LIMIT: Duration = Duration::from_secs(120);
+/// Time limit for a daemon to exit after SIGTERM, as under systemd. The last copies for its standbys may take a minute.
+const STOP_LIMIT: Duration = Duration::from_secs(90);
 /// Time limit for killed processes to exit.
 const KILL_LIMIT: Duration = Duration::from_secs(60);
 
@@ -196,14 +198,21 @@ impl PlaygroundHost {
     }
 
     /// Stops the daemon with SIGTERM and waits for it to exit. Shims and containers keep running.
-    pub fn stop_daemon(&self, config: &PlaygroundConfig) {
-        if let Some(pid) = self.daemon(config) {
-            if let Some(id) = rustix::process::Pid::from_raw(pid) {
-                // The daemon may have exited already.
-                let _ = rustix::process::kill_process(id, rustix::process::Signal::TERM);
-            }
-            await_gone(&[pid]);
+    ///
+    /// # Errors
+    /// The daemon does not exit in time.
+    pub fn stop_daemon(&self, config: &PlaygroundConfig) -> Result<(), PlaygroundError> {
+        let Some(pid) = self.daemon(config) else { return Ok(()) };
+        if let Some(id) = rustix::process::Pid::from_raw(pid) {
+            // The daemon may have exited already.
+            let _ = rustix::process::kill_process(id, rustix::process::Signal::TERM);
         }
+        await_gone_within(&[pid], STOP_LIMIT);
+        if processes::any_alive(&[pid]) {
+            let cause = std::io::Error::from(std::io::ErrorKind::TimedOut);
+            return Err(PlaygroundError::host(format!("stop the daemon of {}", self.name), cause));
+        }
+        Ok(())
     }
 
     /// Simulates a power failure: kills the daemon, shims and containers at once, then removes the network and
@@ -237,7 +246,11 @@ impl PlaygroundHost {
 }
 
 fn await_gone(pids: &[i32]) {
-    let deadline = Instant::now() + KILL_LIMIT;
+    await_gone_within(pids, KILL_LIMIT);
+}
+
+fn await_gone_within(pids: &[i32], limit: Duration) {
+    let deadline = Instant::now() + limit;
     while processes::any_alive(pids) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(2));
     }
