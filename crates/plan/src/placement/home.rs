@@ -130,6 +130,8 @@ impl Destination {
             // A removed node does not return.
             (Some(_), None) => return without_files(),
             (Some(_), Some(node)) if is_returning(node) || serves(store, task, id) => None,
+            // Time in which the task waited for a running node, such as for its upgrade, must not shorten the time for a restart.
+            (Some(wait), Some(node)) if node.state != NodeState::Ready => Some(since.max(node.state_since).after(wait)),
             (Some(wait), Some(_)) => Some(since.after(wait)),
         };
         if until.is_some_and(|until| until <= now) { without_files() } else { Self::Wait { node: id, until, cause } }
