@@ -1,14 +1,34 @@
-//! Messages about nodes whose release is too old for this swarm.
+//! Messages and refusals for nodes whose release is too old for this swarm.
 
 use skep_state::Store;
 use skep_types::NodeId;
-use skep_types::control::ControlError;
+use skep_types::control::{Code, ControlError};
 use skep_types::migrations::outdated_notice;
 use skep_types::object::{Node, NodeState};
+use skep_types::spec::{Availability, NodeSpec, Role};
+
+use crate::error::rpc;
 
 /// Returns the status message of an outdated node.
 pub(crate) fn message(node: &Node) -> Option<String> {
     node.description.is_outdated().then(|| format!("it gets no tasks or changes, because it {}", outdated_notice()))
+}
+
+/// Refuses the changes that an outdated node cannot follow. A drain would cut its tasks off from requests, but not stop them.
+pub(crate) fn check_update(store: &Store, node: &Node, spec: &NodeSpec) -> Result<(), ControlError> {
+    if !node.description.is_outdated() {
+        return Ok(());
+    }
+    let runs_tasks = node.state == NodeState::Ready && store.tasks_of_node(node.id).any(|task| task.is_desired());
+    let change = if node.spec.role == Role::Worker && spec.role == Role::Manager {
+        "promoted"
+    } else if node.spec.availability != Availability::Drain && spec.availability == Availability::Drain && runs_tasks {
+        "drained"
+    } else {
+        return Ok(());
+    };
+    let name = &node.description.hostname;
+    Err(rpc(Code::FailedPrecondition, format!("node {name} cannot be {change}, because it {}", outdated_notice())))
 }
 
 /// Names an outdated manager in the error of a call to the leader. Such a leader does not answer calls that it cannot read.
@@ -23,8 +43,6 @@ pub(crate) fn explain(store: &Store, own: NodeId, error: ControlError) -> Contro
 mod tests {
     use skep_state::{Op, Transaction};
     use skep_types::Time;
-    use skep_types::control::Code;
-    use skep_types::spec::{Availability, Role};
 
     use super::*;
 

@@ -46,13 +46,7 @@ pub(crate) async fn update(
             if old.spec.is_voter() && !spec.is_voter() {
                 may_lose_vote(shared, store, old.id, spec.role)?;
             }
-            if old.spec.role == Role::Worker && spec.role == Role::Manager && old.description.is_outdated() {
-                let name = &old.description.hostname;
-                let notice = skep_types::migrations::outdated_notice();
-                return Err(
-                    rpc(Code::FailedPrecondition, format!("node {name} cannot be promoted, because it {notice}")).into()
-                );
-            }
+            crate::outdated::check_update(store, &old, spec)?;
             let mut n = (*old).clone();
             n.spec = spec.clone();
             if spec.role == Role::Worker {

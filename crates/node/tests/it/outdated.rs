@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use skep_types::migrations::{PREVIOUS, outdated_notice};
 use skep_types::object::NodeState;
-use skep_types::spec::{Role, ServiceMode};
+use skep_types::spec::{Availability, Role, ServiceMode};
 
 use crate::testbed::{Machine, allow_slow_restarts, cluster, create, nodes, set_node, spread, tasks, until, update, web};
 
@@ -30,6 +30,8 @@ async fn outdated_worker_is_named_and_keeps_its_tasks_until_its_upgrade() {
     until!("the message", is_named(&all[0]).await);
     let refusal = set_node(&all[0], worker, |spec| spec.role = Role::Manager).await.unwrap_err();
     assert!(refusal.message.contains(&outdated_notice()), "{refusal}");
+    let refusal = set_node(&all[0], worker, |spec| spec.availability = Availability::Drain).await.unwrap_err();
+    assert!(refusal.message.contains("cannot be drained"), "{refusal}");
     update(&all[0], |spec| spec.mode = ServiceMode::Replicated { replicas: 4 }).await;
     until!("new tasks on the manager only", spread(&all) == [3, 1]);
     assert_eq!(tasks(&all[0]).await.iter().filter(|task| task.node == Some(worker) && task.is_desired()).count(), 1);
