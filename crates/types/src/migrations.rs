@@ -77,8 +77,8 @@ pub fn is_outdated_version(version: &str) -> bool {
 pub fn outdated_notice() -> String {
     let previous = PREVIOUS.version;
     format!(
-        "runs a release before {previous}, which cannot work in one swarm with {}: first install {previous} on all hosts, or stop and \
-         upgrade all hosts together",
+        "runs a release before {previous}, which cannot work in one swarm with {}: upgrade it. If a manager is that old, first \
+         install {previous} on all hosts, or stop and upgrade all hosts together",
         env!("CARGO_PKG_VERSION")
     )
 }
