@@ -114,9 +114,6 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let tests = Tests::build(&copy, &Vec::from_iter(crates))?;
     let needs_simulator = selected.iter().any(|mutant| test_of(mutant).is_none());
     let simulator = if needs_simulator { build(&copy, "skep-sim", BuildProfile::Fast)? } else { PathBuf::new() };
-    if needs_simulator && let Some(violation) = in_simulator(&simulator, "")? {
-        return Err(format!("the simulator fails without any bug: {violation}"));
-    }
     let detect = |mutant: &Value, bug: &str| match test_of(mutant) {
         Some((PAGE, test)) => page.as_ref().ok_or("node or npm is missing")?.detect(&copy.root, bug, test),
         Some((package, filter)) => tests.detect(bug, package, filter),

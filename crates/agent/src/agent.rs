@@ -167,7 +167,7 @@ impl GossipHandler for GossipReceiver {
 pub struct Agent {
     inner: Arc<AgentState>,
     plane: Plane,
-    reporter: Arc<Reporter>,
+    pub(crate) reporter: Arc<Reporter>,
     join: JoinHandle<()>,
     /// Work beside the session, which ends with the agent.
     background: [JoinHandle<()>; 5],

@@ -15,6 +15,7 @@ mod demand;
 mod deploys;
 mod disks;
 mod executor;
+mod failover;
 mod host;
 mod large;
 mod lease;
@@ -36,12 +37,15 @@ pub use alerts::alerts_with_changing_leaders;
 pub use certificates::certificates_with_changing_leaders;
 pub use check::{Invariant, Violation};
 pub use deploys::deploys_with_changing_leaders;
+pub use failover::{
+    down_after_power_loss, pause_of_all_hosts, write_after_leader_loss, write_before_leader_loss, write_during_stall,
+};
 pub use large::large_swarm_with_observers;
 pub use lease::{LeaseOutcome, standby_under_faults};
 pub use liar::swarm_with_lying_worker;
 pub use overdue::down_after_unread_heartbeats;
 pub use previews::previews_with_changing_leaders;
-pub use run::{Report, down_after_power_loss, run, simulate, write_after_leader_loss, write_during_stall};
+pub use run::{Report, run, simulate};
 pub use schedule::Size;
 pub use shrink::shrink;
 pub use steady::numbers_under_steady_load;

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_types::control::ControlRequest;
-use skep_types::spec::{NetworkSpec, Role};
+use skep_types::spec::Role;
 use tokio::time::Instant;
 
 use crate::check::{Invariant, Violation, check_healthy, converged, planes_are_complete};
@@ -13,7 +12,7 @@ use crate::world::World;
 use crate::{operator, schedule};
 
 /// Maximum time until the swarm has converged after the last fault.
-const CONVERGE: Duration = Duration::from_secs(240);
+pub(crate) const CONVERGE: Duration = Duration::from_secs(240);
 /// Maximum interval between two checks while waiting for the next event.
 const LOOK: Duration = Duration::from_millis(500);
 
@@ -88,88 +87,6 @@ async fn simulation(seed: u64, size: Size, events: &Schedule) -> Report {
     world.hosts.iter().for_each(|h| h.kill(true));
     let (transactions, trace) = check.summary();
     Report { seconds: start.elapsed().as_secs(), transactions, trace, violation: check.violation() }
-}
-
-/// Measures how long a write takes that starts when the leader's host is cut off, through another manager of three.
-///
-/// # Errors
-/// A description of the operation that failed.
-///
-/// # Panics
-/// If the runtime cannot be created.
-pub fn write_after_leader_loss(seed: u64) -> Result<Duration, String> {
-    simulated(seed, async {
-        let size = Size { managers: 3, hosts: 3, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
-        // The leader is lost at any point between two of its heartbeats.
-        tokio::time::sleep(Duration::from_millis(5_000 + seed * 37 % 250)).await;
-        let leader = world.leading_host().ok_or("there is no leader")?;
-        let other = world.hosts[(leader + 1) % size.hosts].manager().ok_or("a manager is not running")?;
-        world.isolate(leader, true);
-        let begin = Instant::now();
-        let spec = NetworkSpec { name: "after".into(), ..NetworkSpec::default() };
-        other.call(ControlRequest::CreateNetwork { spec }).await.map_err(|e| e.message)?;
-        let took = begin.elapsed();
-        world.hosts.iter().for_each(|h| h.kill(true));
-        Ok(took)
-    })
-}
-
-/// Creates a network through the leader while one of three managers is off and the other one stalls for this time.
-///
-/// # Errors
-/// A description of the operation that failed.
-///
-/// # Panics
-/// If the runtime cannot be created.
-pub fn write_during_stall(seed: u64, name: &str, stall: Duration) -> Result<(), String> {
-    simulated(seed, async {
-        let size = Size { managers: 3, hosts: 3, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
-        let leader = world.leading_host().ok_or("there is no leader")?;
-        kill(&world, (leader + 1) % size.hosts, true);
-        tokio::time::sleep(Duration::from_millis(5_000 + seed * 37 % 250)).await;
-        world.hosts[(leader + 2) % size.hosts].gate.stall(stall);
-        let spec = NetworkSpec { name: name.into(), ..NetworkSpec::default() };
-        let answer = world.leader().ok_or("there is no leader")?.call(ControlRequest::CreateNetwork { spec }).await;
-        world.hosts.iter().for_each(|h| h.kill(true));
-        answer.map(drop).map_err(|e| e.message)
-    })
-}
-
-/// Measures how long a node is ready after its host has lost power in an idle swarm. The host is a worker or a manager.
-///
-/// # Errors
-/// A description of the operation that failed.
-///
-/// # Panics
-/// If the runtime cannot be created.
-pub fn down_after_power_loss(seed: u64) -> Result<Duration, String> {
-    simulated(seed, async {
-        let size = Size { managers: 3, hosts: 4, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
-        // The host is lost at any point between two of its heartbeats.
-        tokio::time::sleep(Duration::from_millis(30_000 + seed * 37 % 500)).await;
-        let leader = world.leading_host().ok_or("there is no leader")?;
-        let lost = if seed.is_multiple_of(2) { 3 } else { (leader + 1) % size.managers };
-        let (leader, node) =
-            (world.leader().ok_or("there is no leader")?, world.hosts[lost].node().ok_or("the host is no node")?);
-        kill(&world, lost, true);
-        let begin = Instant::now();
-        let is_down = || leader.store().node(node).is_some_and(|n| n.state == skep_types::object::NodeState::Down);
-        while !is_down() {
-            if begin.elapsed() > CONVERGE {
-                return Err("the node is never down".into());
-            }
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-        let took = begin.elapsed();
-        world.hosts.iter().for_each(|h| h.kill(true));
-        Ok(took)
-    })
 }
 
 pub(crate) async fn form(world: &Arc<World>, size: Size) -> Result<(), String> {

@@ -93,15 +93,24 @@ fn wait(mut test: Child, limit: Duration) -> Result<Option<bool>, String> {
 /// Runs the simulator. Returns how it has detected the bug, or `None`.
 pub(super) fn in_simulator(binary: &Path, bug: &str) -> Result<Option<String>, String> {
     for options in SIMULATIONS {
-        let output = crate::sim::simulator(binary).env(SWITCH, bug).args(["--shrink", "0"]).args(options).output();
-        let output = output.map_err(|e| format!("start the simulator: {e}"))?;
-        if !output.status.success() {
-            let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-            let line = text.lines().find(|line| line.contains("invariant") || line.contains("panicked"));
-            return line
-                .map(|line| Some(format!("{line:.160}")))
-                .ok_or_else(|| format!("the simulator ended with {}", output.status));
-        }
+        let Some(report) = violation(binary, bug, options)? else { continue };
+        let line = report.lines().find(|line| line.contains("invariant") || line.contains("panicked"));
+        let line = line.ok_or_else(|| format!("the simulator has failed without a violation:\n{report}"))?;
+        // Otherwise a real bug would seem to detect every mutant. A panic names no seed, so all are repeated.
+        let repeat = report.lines().find_map(|line| line.strip_prefix("repeat with: "));
+        let seed: Option<Vec<&str>> = repeat.map(|line| line.split(' ').skip_while(|word| !word.starts_with("--")).collect());
+        return match violation(binary, "", seed.as_deref().unwrap_or(options))? {
+            Some(report) => Err(format!("the simulator fails without any bug:\n{report}")),
+            None => Ok(Some(format!("{line:.160}"))),
+        };
     }
     Ok(None)
+}
+
+/// Returns the output of the simulator if it fails.
+fn violation(binary: &Path, bug: &str, options: &[&str]) -> Result<Option<String>, String> {
+    let output = crate::sim::simulator(binary).env(SWITCH, bug).args(["--shrink", "0"]).args(options).output();
+    let output = output.map_err(|e| format!("start the simulator: {e}"))?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    Ok((!output.status.success()).then(|| format!("{text}{}", output.status)))
 }

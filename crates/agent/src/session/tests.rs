@@ -12,7 +12,7 @@ use skep_types::dataplane::DataPlane;
 use skep_types::file::StoredFile;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::logs::LogMessage;
-use skep_types::object::ContainerStatus;
+use skep_types::object::{ContainerStatus, TaskStatus};
 use skep_types::spec::Availability;
 use skep_wire::SystemClock;
 use tokio_stream::wrappers::ReceiverStream;
@@ -30,6 +30,8 @@ struct Manager {
     /// Time of the welcome, then of each heartbeat.
     heartbeats: watch::Sender<Vec<Instant>>,
     descriptions: watch::Sender<Vec<NodeDescription>>,
+    /// The task of each status that it has received. It acknowledges none.
+    reported: watch::Sender<Vec<TaskId>>,
 }
 
 impl Manager {
@@ -40,6 +42,7 @@ impl Manager {
             agent: watch::channel(None).0,
             heartbeats: watch::channel(Vec::new()).0,
             descriptions: watch::channel(Vec::new()).0,
+            reported: watch::channel(Vec::new()).0,
         })
     }
 }
@@ -76,6 +79,10 @@ impl Uplink for Connection {
                     AgentMessage::Heartbeat => {
                         manager.heartbeats.send_modify(|all| all.push(Instant::now()));
                         vec![ManagerMessage::Heartbeat]
+                    }
+                    AgentMessage::Statuses { reports, .. } => {
+                        manager.reported.send_modify(|all| all.extend(reports.iter().map(|report| report.task)));
+                        Vec::new()
                     }
                     _ => Vec::new(),
                 };
@@ -230,7 +237,8 @@ async fn slow_executor_does_not_delay_heartbeats() {
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_answer_those_of_the_manager_and_continue_without_them() {
-    let (manager, host) = (Manager::new(HEARTBEAT, Vec::new()), SlowHost::new(Duration::ZERO));
+    let manager = Manager::new(HEARTBEAT, Vec::new());
+    let host = SlowHost::new(Duration::ZERO);
     let agent = start(&manager, &host, &watch::channel(BTreeMap::new()).0).await;
     let mut heartbeats = manager.heartbeats.subscribe();
     heartbeats.wait_for(|all| all.len() == 2).await.unwrap();
@@ -248,6 +256,20 @@ async fn heartbeats_answer_those_of_the_manager_and_continue_without_them() {
     assert_eq!(all[2..2 + sent.len()], sent);
     assert_eq!(all[2 + sent.len()] - sent[sent.len() - 1], HEARTBEAT.mul_f64(ANSWER_WITHIN));
     drop(agent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unacknowledged_status_is_reported_in_the_next_session() {
+    let manager = Manager::new(HEARTBEAT, Vec::new());
+    let host = SlowHost::new(Duration::ZERO);
+    let agent = start(&manager, &host, &watch::channel(BTreeMap::new()).0).await;
+    manager.heartbeats.subscribe().wait_for(|all| all.len() > 3).await.unwrap();
+    let mut reported = manager.reported.subscribe();
+    agent.reporter.put(TaskId(1), &TaskStatus::default());
+    reported.wait_for(|all| all == &[TaskId(1)]).await.unwrap();
+    agent.reconnect();
+    let again = tokio::time::timeout(100 * HEARTBEAT, reported.wait_for(|all| all == &[TaskId(1); 2])).await;
+    assert!(again.is_ok(), "the managers never learn the status");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

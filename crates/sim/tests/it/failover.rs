@@ -14,6 +14,21 @@ fn write_through_other_manager_succeeds_soon_after_leader_loss() {
 }
 
 #[test]
+fn write_whose_answer_is_lost_is_not_reported_as_a_conflict() {
+    let errors: Vec<String> =
+        (0..20).filter_map(|ms| skep_sim::write_before_leader_loss(0, Duration::from_millis(ms)).err()).collect();
+    assert!(!errors.is_empty(), "no answer was lost");
+    assert!(errors.iter().all(|error| error.contains("the request may have been executed")), "{errors:#?}");
+}
+
+#[test]
+fn leader_does_not_take_its_own_pause_for_silence() {
+    for seconds in [4, 20] {
+        assert_eq!(skep_sim::pause_of_all_hosts(0, Duration::from_secs(seconds)), Ok(()), "{seconds} s");
+    }
+}
+
+#[test]
 fn short_stall_of_the_last_follower_fails_no_call() {
     for seed in 0..6 {
         assert_eq!(skep_sim::write_during_stall(seed, "new", Duration::from_millis(1500)), Ok(()), "seed {seed}");
