@@ -38,3 +38,31 @@ pub(crate) fn empty(dir: &Path) -> Result<(), String> {
     let removed = if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) };
     removed.and_then(|()| fs::create_dir_all(dir)).map_err(|e| format!("empty {}: {e}", dir.display()))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use crate::workspace::call;
+
+    #[test]
+    fn checkout_has_exactly_the_commit_and_keeps_the_build() {
+        let dir = tempfile::tempdir().unwrap();
+        let shell = |line: &str| {
+            let mut command = Command::new("bash");
+            command.args(["-euc", line]).current_dir(dir.path()).env("SKEP_CACHE", "../cache");
+            call(command.env("CHECKOUT", concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/checkout")))
+        };
+        let commit = "git add --all; git -c user.name=a -c user.email=a@example.com -c commit.gpgsign=false commit -qm files";
+        shell(&format!("git init -q a; cd a; echo /target >.gitignore; echo 1 | tee same changed damaged removed; {commit}"))
+            .unwrap();
+        let build = "mkdir target/debug; touch -d @1 same changed target/debug/built target/report stray; echo 0 >damaged";
+        shell(&format!(r#"cd a; "$CHECKOUT" sh -c '{build}; git status'"#)).unwrap();
+
+        shell(&format!("git clone -q a b; cd b; rm removed; echo 2 >changed; {commit}")).unwrap();
+        let output = |line: &str| shell(&format!(r#"cd b; "$CHECKOUT" sh -c '{line}' | tail -n +2 | xargs"#)).unwrap();
+        assert_eq!(output("find * -type f; cat changed damaged").trim(), "changed damaged same target/debug/built 2 1");
+        assert_eq!(output("find * -type f ! -newermt @1").trim(), "same target/debug/built");
+        assert!(shell(r#"cd b; "$CHECKOUT" false"#).is_err());
+    }
+}

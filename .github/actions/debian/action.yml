@@ -21,12 +21,14 @@ runs:
       env:
         COMMAND: ${{ inputs.run }}
       # The cache is an archive, because its files belong to root. Results of long jobs stay out of it, so that each run checks again.
+      # So does the target directory, which is larger than GitHub's caches.
       run: |
         cache=$RUNNER_TEMP/cache
         mkdir "$cache"
         [ ! -e "$cache.tar" ] || sudo tar --extract --directory "$cache" --file "$cache.tar"
         version=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
         docker run --rm --init --privileged --cgroupns host --env COMMAND --env SKEP_CACHE=/cache --workdir /skep \
+          --env CARGO_TARGET_DIR=/skep/target \
           --volume "$PWD:/skep" --volume "$cache:/cache" --volume /dev:/dev --volume /lib/modules:/lib/modules:ro \
           --volume /tmp --volume /var/tmp "rust:$version-bookworm" bash -euc '
             git config --global --add safe.directory /skep
