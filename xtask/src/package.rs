@@ -84,7 +84,7 @@ pub(crate) fn run(options: &[&str]) -> Result<ExitCode, String> {
     let (binary, compression) = match profile {
         BuildProfile::Debug => (debug_binary(&workspace, architecture)?, PackageCompression::Fast),
         BuildProfile::Fast | BuildProfile::Release => {
-            report("compiling Skep: this takes several minutes the first time");
+            report("compiling Skep: the first time, this takes about half an hour on two cores");
             (cross::build(&workspace, architecture, profile)?, PackageCompression::Small)
         }
     };
