@@ -1,5 +1,6 @@
 //! One fault in an idle swarm, at a moment that generated schedules rarely hit.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use skep_types::control::ControlRequest;
@@ -11,6 +12,17 @@ use crate::run::{CONVERGE, form, kill, simulated};
 use crate::schedule::Size;
 use crate::world::World;
 
+/// Forms a swarm, runs a scenario in it, and stops its hosts.
+fn in_swarm<T>(seed: u64, size: Size, scenario: impl AsyncFnOnce(&Arc<World>) -> Result<T, String>) -> Result<T, String> {
+    simulated(seed, async {
+        let world = World::new(seed, size, Instant::now());
+        form(&world, size).await?;
+        let result = scenario(&world).await;
+        world.hosts.iter().for_each(|h| h.kill(true));
+        result
+    })
+}
+
 /// Measures how long a write takes that starts when the leader's host is cut off, through another manager of three.
 ///
 /// # Errors
@@ -19,10 +31,8 @@ use crate::world::World;
 /// # Panics
 /// If the runtime cannot be created.
 pub fn write_after_leader_loss(seed: u64) -> Result<Duration, String> {
-    simulated(seed, async {
-        let size = Size { managers: 3, hosts: 3, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
+    let size = Size { managers: 3, hosts: 3, ..Size::default() };
+    in_swarm(seed, size, async |world| {
         // The leader is lost at any point between two of its heartbeats.
         tokio::time::sleep(Duration::from_millis(5_000 + seed * 37 % 250)).await;
         let leader = world.leading_host().ok_or("there is no leader")?;
@@ -31,9 +41,7 @@ pub fn write_after_leader_loss(seed: u64) -> Result<Duration, String> {
         let begin = Instant::now();
         let spec = NetworkSpec { name: "after".into(), ..NetworkSpec::default() };
         other.call(ControlRequest::CreateNetwork { spec }).await.map_err(|e| e.message)?;
-        let took = begin.elapsed();
-        world.hosts.iter().for_each(|h| h.kill(true));
-        Ok(took)
+        Ok(begin.elapsed())
     })
 }
 
@@ -45,17 +53,14 @@ pub fn write_after_leader_loss(seed: u64) -> Result<Duration, String> {
 /// # Panics
 /// If the runtime cannot be created.
 pub fn write_during_stall(seed: u64, name: &str, stall: Duration) -> Result<(), String> {
-    simulated(seed, async {
-        let size = Size { managers: 3, hosts: 3, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
+    let size = Size { managers: 3, hosts: 3, ..Size::default() };
+    in_swarm(seed, size, async |world| {
         let leader = world.leading_host().ok_or("there is no leader")?;
-        kill(&world, (leader + 1) % size.hosts, true);
+        kill(world, (leader + 1) % size.hosts, true);
         tokio::time::sleep(Duration::from_millis(5_000 + seed * 37 % 250)).await;
         world.hosts[(leader + 2) % size.hosts].gate.stall(stall);
         let spec = NetworkSpec { name: name.into(), ..NetworkSpec::default() };
         let answer = world.leader().ok_or("there is no leader")?.call(ControlRequest::CreateNetwork { spec }).await;
-        world.hosts.iter().for_each(|h| h.kill(true));
         answer.map(drop).map_err(|e| e.message)
     })
 }
@@ -68,17 +73,15 @@ pub fn write_during_stall(seed: u64, name: &str, stall: Duration) -> Result<(), 
 /// # Panics
 /// If the runtime cannot be created.
 pub fn down_after_power_loss(seed: u64) -> Result<Duration, String> {
-    simulated(seed, async {
-        let size = Size { managers: 3, hosts: 4, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
+    let size = Size { managers: 3, hosts: 4, ..Size::default() };
+    in_swarm(seed, size, async |world| {
         // The host is lost at any point between two of its heartbeats.
         tokio::time::sleep(Duration::from_millis(30_000 + seed * 37 % 500)).await;
         let leader = world.leading_host().ok_or("there is no leader")?;
         let lost = if seed.is_multiple_of(2) { 3 } else { (leader + 1) % size.managers };
         let (leader, node) =
             (world.leader().ok_or("there is no leader")?, world.hosts[lost].node().ok_or("the host is no node")?);
-        kill(&world, lost, true);
+        kill(world, lost, true);
         let begin = Instant::now();
         let is_down = || leader.store().node(node).is_some_and(|n| n.state == NodeState::Down);
         while !is_down() {
@@ -87,9 +90,7 @@ pub fn down_after_power_loss(seed: u64) -> Result<Duration, String> {
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        let took = begin.elapsed();
-        world.hosts.iter().for_each(|h| h.kill(true));
-        Ok(took)
+        Ok(begin.elapsed())
     })
 }
 
@@ -101,20 +102,17 @@ pub fn down_after_power_loss(seed: u64) -> Result<Duration, String> {
 /// # Panics
 /// If the runtime cannot be created.
 pub fn write_before_leader_loss(seed: u64, head_start: Duration) -> Result<(), String> {
-    simulated(seed, async {
-        let size = Size { managers: 3, hosts: 3, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
+    let size = Size { managers: 3, hosts: 3, ..Size::default() };
+    in_swarm(seed, size, async |world| {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let leader = world.leading_host().ok_or("there is no leader")?;
         let other = world.hosts[(leader + 1) % size.hosts].manager().ok_or("a manager is not running")?;
         let loss = async {
             tokio::time::sleep(head_start).await;
-            kill(&world, leader, true);
+            kill(world, leader, true);
         };
         let spec = NetworkSpec { name: "new".into(), ..NetworkSpec::default() };
         let answer = tokio::join!(other.call(ControlRequest::CreateNetwork { spec }), loss).0;
-        world.hosts.iter().for_each(|h| h.kill(true));
         answer.map(drop).map_err(|e| e.message)
     })
 }
@@ -127,10 +125,8 @@ pub fn write_before_leader_loss(seed: u64, head_start: Duration) -> Result<(), S
 /// # Panics
 /// If the runtime cannot be created.
 pub fn pause_of_all_hosts(seed: u64, pause: Duration) -> Result<(), String> {
-    simulated(seed, async {
-        let size = Size { managers: 1, hosts: 3, ..Size::default() };
-        let world = World::new(seed, size, Instant::now());
-        form(&world, size).await?;
+    let size = Size { managers: 1, hosts: 3, ..Size::default() };
+    in_swarm(seed, size, async |world| {
         // A new leader is more patient.
         tokio::time::sleep(Duration::from_secs(30)).await;
         let leader = world.leader().ok_or("there is no leader")?;
@@ -143,7 +139,6 @@ pub fn pause_of_all_hosts(seed: u64, pause: Duration) -> Result<(), String> {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        world.hosts.iter().for_each(|h| h.kill(true));
         Ok(())
     })
 }
