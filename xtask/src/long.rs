@@ -17,6 +17,9 @@ pub(crate) const USAGE: &str =
   long --list            list the jobs with their results
 ";
 
+/// The manual, as Git's exclusions. `.ci/run` has all of its tests, and writing down the time of a job must not void its result.
+const MANUAL: [&str; 2] = [":(exclude)docs", ":(exclude,glob)*.md"];
+
 /// Runs or lists jobs. A failed job does not stop the others.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     let names: Vec<&str> = words.iter().copied().filter(|word| !matches!(*word, "--again" | "--list")).collect();
@@ -87,14 +90,35 @@ fn passed_in(job: &Job, tree: &str) -> Result<Option<u64>, String> {
     Ok(read(&record(job)?).ok().and_then(|text| text.strip_prefix(tree)?.trim().parse().ok()))
 }
 
-/// Returns Git's ID for the current files. It stays the same when they are committed.
+/// Returns Git's ID for the current files, without the manual. It stays the same when they are committed.
 fn tree(workspace: &Workspace) -> Result<String, String> {
     // Its own index and objects leave the repository as it is, which may belong to another user than root.
     let dir = workspace.target.join(format!("long-{}", std::process::id()));
     cache::empty(&dir)?;
     let git =
         |words: &[&str]| call(workspace.git(words).env("GIT_INDEX_FILE", dir.join("index")).env("GIT_OBJECT_DIRECTORY", &dir));
-    let tree = git(&["-c", "core.compression=0", "add", "--all"]).and_then(|_| git(&["write-tree"]));
+    let add = [&["-c", "core.compression=0", "add", "--all", "--"][..], &MANUAL].concat();
+    let tree = git(&add).and_then(|_| git(&["write-tree"]));
     std::fs::remove_dir_all(&dir).map_err(|e| format!("remove {}: {e}", dir.display()))?;
     Ok(tree?.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_file_except_the_manual_voids_the_results() {
+        let dir = tempfile::tempdir().unwrap();
+        let workspace = Workspace { root: dir.path().join("clone"), target: dir.path().join("target"), packages: Vec::new() };
+        write(&workspace.root.join("Cargo.toml"), "").unwrap();
+        call(&mut workspace.git(&["init", "--quiet"])).unwrap();
+        let voids = |file: &str| {
+            let before = tree(&workspace).unwrap();
+            write(&workspace.root.join(file), "new").unwrap();
+            tree(&workspace).unwrap() != before
+        };
+        assert_eq!(["README.md", "docs/internals/checks.md", "docs/page.png"].map(voids), [false; 3]);
+        assert_eq!(["Cargo.toml", "crates/e2e/input.md", "crates/e2e/docs/host.sh"].map(voids), [true; 3]);
+    }
 }
