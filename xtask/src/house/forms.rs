@@ -9,8 +9,8 @@ struct Form {
 }
 
 const FORMS: [Form; 2] = [
-    Form { name: "`let` of a tuple of values", instead: "one `let` for each value", is_in: is_tuple_let, max: 1457 },
-    Form { name: "`filter` that ignores its argument", instead: "`if`", is_in: |line| line.contains(".filter(|_|"), max: 171 },
+    Form { name: "`let` of a tuple of values", instead: "one `let` for each value", is_in: is_tuple_let, max: 1456 },
+    Form { name: "`filter` that ignores its argument", instead: "`if`", is_in: |line| line.contains(".filter(|_|"), max: 170 },
 ];
 
 fn is_tuple_let(line: &str) -> bool {

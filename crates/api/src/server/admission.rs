@@ -181,7 +181,7 @@ mod tests {
         let router = Router::new().route("/containers/json", get(async || vec![b' '; READ + REST])).layer(from_fn(limit));
         let (near, mut client) = tokio::net::UnixStream::pair().expect("a pair");
         let free = COPIES.available_permits();
-        let server = BoundaryStream::new(near, BoundaryStream::marker());
+        let server = BoundaryStream::new(near);
         let app = app(&Arc::new(Daemon::default()));
         let serving = tokio::spawn(serve_client(server, router, app, ClientIdentity::default()));
         let request = b"GET /containers/json HTTP/1.1\r\nHost: d\r\nConnection: close\r\n\r\n";

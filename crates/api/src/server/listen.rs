@@ -218,7 +218,6 @@ impl Drop for Listener {
 pub async fn serve(mut listener: Listener, app: ApiState) {
     let router = app.router();
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let marker = BoundaryStream::marker();
     loop {
         // The semaphore is never closed.
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { return };
@@ -231,11 +230,12 @@ pub async fn serve(mut listener: Listener, app: ApiState) {
                 continue;
             }
         };
-        let (router, app, marker) = (router.clone(), app.clone(), marker.clone());
+        let router = router.clone();
+        let app = app.clone();
         tokio::spawn(async move {
             match accepted {
                 Accepted::Unix(stream) => {
-                    serve_client(BoundaryStream::new(stream, marker), router, app, ClientIdentity::default()).await;
+                    serve_client(BoundaryStream::new(stream), router, app, ClientIdentity::default()).await;
                 }
                 Accepted::Tcp(stream, None) => serve_client(stream, router, app, ClientIdentity::tcp()).await,
                 Accepted::Tcp(stream, Some(tls)) => {
