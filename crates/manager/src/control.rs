@@ -36,7 +36,7 @@ pub(crate) use hosts::{needs_dns_hook, own_certificates, status as entry_status}
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;
 pub(crate) use node::removal as node_removal;
-pub(crate) use service::{DecisionError, add as add_service, replace_spec};
+pub(crate) use service::{DecisionError, add as add_service, delete as delete_service, replace_spec};
 pub(crate) use validate::reads_of_files;
 
 use std::iter::once;

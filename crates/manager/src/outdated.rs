@@ -4,7 +4,7 @@ use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::migrations::outdated_notice;
-use skep_types::object::{Node, NodeState};
+use skep_types::object::{Node, NodeState, Service};
 use skep_types::spec::{Availability, NodeSpec, Role};
 
 use crate::error::rpc;
@@ -29,6 +29,16 @@ pub(crate) fn check_update(store: &Store, node: &Node, spec: &NodeSpec) -> Resul
     };
     let name = &node.description.hostname;
     Err(rpc(Code::FailedPrecondition, format!("node {name} cannot be {change}, because it {}", outdated_notice())))
+}
+
+/// Refuses a change that ends all tasks of a service while an outdated node runs one of them. That task would keep running, and its
+/// replacement would wait for its volumes.
+pub(crate) fn check_tasks_can_end(store: &Store, service: &Service) -> Result<(), ControlError> {
+    let mut nodes =
+        store.tasks_of_service(service.id).filter(|task| task.is_desired()).filter_map(|task| store.node(task.node?));
+    let Some(node) = nodes.find(|node| node.state == NodeState::Ready && node.description.is_outdated()) else { return Ok(()) };
+    let cause = format!("node {} {}", node.description.hostname, outdated_notice());
+    Err(rpc(Code::FailedPrecondition, format!("the tasks of service {} cannot be stopped, because {cause}", service.spec.name)))
 }
 
 /// Names an outdated manager in the error of a call to the leader. Such a leader does not answer calls that it cannot read.

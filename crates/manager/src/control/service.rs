@@ -14,6 +14,7 @@ use tokio::sync::MutexGuard;
 
 use super::{expiry, history, lookup, options, traefik, userns, validate};
 use crate::error::{WriteError, rpc};
+use crate::outdated;
 use crate::shared::Shared;
 use crate::zones::TimeZones;
 
@@ -200,6 +201,9 @@ pub(crate) fn replace_spec(
     let options = validate::service(store, requested, Some(old.id))?;
     expiry::check(&requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, &options, rollback, now);
+    if service.revision != old.revision {
+        outdated::check_tasks_can_end(store, old)?;
+    }
     ops.extend(revision);
     options::apply(store, zones, &options, Some(old), &mut service, rollback, now)?;
     allocate::service(store, &mut service).map_err(|e| rpc(Code::FailedPrecondition, e))?;
@@ -259,13 +263,21 @@ fn revise(
     (service, ops)
 }
 
+/// Returns the operations that remove a service.
+///
+/// # Errors
+/// Fails if its tasks cannot be stopped.
+pub(crate) fn delete(store: &Store, old: &Service, now: Time) -> Result<Vec<Op>, ControlError> {
+    outdated::check_tasks_can_end(store, old)?;
+    Ok([history::remove(store, old, now), vec![Op::DeleteService(old.id)]].concat())
+}
+
 pub(crate) async fn remove(shared: &Shared, target: &str) -> Result<ControlResponse, ControlError> {
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = lookup::service(store, target)?;
             let now = shared.clock.now();
-            let mut ops = history::remove(store, &old, now);
-            ops.push(Op::DeleteService(old.id));
+            let ops = delete(store, &old, now)?;
             // Clients remove the services of a stack concurrently. One of the requests must see that it is the last, and delete the history.
             let sibling = history::sibling(store, &old).map(|other| (ObjectKey::Service(other.id), other.meta.version));
             Ok((Transaction::new(now, sibling.into_iter().collect(), ops), ()))

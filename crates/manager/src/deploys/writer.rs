@@ -1,11 +1,11 @@
 //! Collects the changes of a deploy's services for one transaction.
 
 use skep_plan::deploy::{ServiceWrite, ServiceWriter};
-use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_state::{ObjectKey, Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::{ServiceId, Time};
 
-use crate::control::{add_service, reads_of_files, record_removal, replace_spec};
+use crate::control::{add_service, delete_service, reads_of_files, replace_spec};
 use crate::error::rpc;
 use crate::shared::Shared;
 
@@ -42,7 +42,7 @@ impl<'a> Batch<'a> {
             (ServiceWrite::Create(spec), _) => add_service(store, zones, ServiceId(self.shared.clock.new_id()), spec, now)?,
             (ServiceWrite::Update(spec), Some(old)) => replace_spec(store, zones, old, spec, false, now)?,
             (ServiceWrite::RollBack(spec), Some(old)) => replace_spec(store, zones, old, spec, true, now)?,
-            (ServiceWrite::Remove(_), Some(old)) => [record_removal(store, old, now), vec![Op::DeleteService(old.id)]].concat(),
+            (ServiceWrite::Remove(_), Some(old)) => delete_service(store, old, now)?,
             (ServiceWrite::Remove(_), None) => Vec::new(),
             (_, None) => return Err(rpc(Code::NotFound, format!("service {name} not found"))),
         };

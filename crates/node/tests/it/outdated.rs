@@ -2,11 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use skep_types::control::ControlRequest;
 use skep_types::migrations::{PREVIOUS, outdated_notice};
 use skep_types::object::NodeState;
 use skep_types::spec::{Availability, Role, ServiceMode};
 
-use crate::testbed::{Machine, allow_slow_restarts, cluster, create, nodes, set_node, spread, tasks, until, update, web};
+use crate::testbed::{
+    Machine, allow_slow_restarts, cluster, create, nodes, service, set_node, spread, tasks, until, update, web,
+};
 
 async fn restart(machine: &mut Machine, format: u32) {
     machine.node.stop().await;
@@ -32,6 +35,14 @@ async fn outdated_worker_is_named_and_keeps_its_tasks_until_its_upgrade() {
     assert!(refusal.message.contains(&outdated_notice()), "{refusal}");
     let refusal = set_node(&all[0], worker, |spec| spec.availability = Availability::Drain).await.unwrap_err();
     assert!(refusal.message.contains("cannot be drained"), "{refusal}");
+    let old = service(&all[0]).await;
+    let mut spec = Box::new(old.spec.clone());
+    spec.task.force_update += 1;
+    let replace = ControlRequest::UpdateService { target: "web".into(), version: old.meta.version, spec, rollback: false };
+    for request in [replace, ControlRequest::RemoveService { target: "web".into() }] {
+        let refusal = all[0].node.call(request).await.unwrap_err();
+        assert!(refusal.message.contains("the tasks of service web cannot be stopped, because node two"), "{refusal}");
+    }
     update(&all[0], |spec| spec.mode = ServiceMode::Replicated { replicas: 4 }).await;
     until!("new tasks on the manager only", spread(&all) == [3, 1]);
     assert_eq!(tasks(&all[0]).await.iter().filter(|task| task.node == Some(worker) && task.is_desired()).count(), 1);
