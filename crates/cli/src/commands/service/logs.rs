@@ -153,7 +153,7 @@ async fn print_lines(mut stream: ResponseStream, mut sources: TaskNames<'_>) -> 
         // Errors of the log are sent as stream 3.
         if head[0] == 3 {
             out.flush()?;
-            return Err(Failure::new(format!("Error grabbing logs: {}", String::from_utf8_lossy(&bytes).trim_end())));
+            return Err(Failure::new(String::from_utf8_lossy(&bytes).trim_end().to_owned()));
         }
         let buffer = out.buffer_for(head[0])?;
         for one in bytes.split_inclusive(|b| *b == b'\n') {

@@ -94,6 +94,7 @@ fn service_logs_include_all_nodes() {
         let partly = client.line(&bed, "manager", "service logs --raw ws");
         assert_eq!((partly.code, partly.out.lines().count()), (1, 2), "{partly:?}");
         assert!(partly.err.contains("warning: incomplete log stream") && partly.err.contains("is not available"), "{partly:?}");
+        assert_eq!(partly.err.matches("Error grabbing logs").count(), 1, "{partly:?}");
     }
 }
 
