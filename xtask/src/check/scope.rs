@@ -51,8 +51,10 @@ pub(crate) const RELATED: &[(&str, &[&str])] = &[
     ("crates/runner/", &["swarm::options::"]),
     ("crates/skep/", &["daemon::"]),
     ("crates/swarm-host/", &["clients::swarm_host::guards::", "clients::swarm_host::docker::"]),
+    ("crates/types/src/migrations.rs", &["released::"]),
     ("crates/ui/src/", &["page::access::"]),
     ("crates/ui/web/", &["page::browser::"]),
+    ("xtask/src/previous.rs", &["released::mixed::"]),
 ];
 
 /// The crates and tests that `cargo xtask check` covers.
