@@ -16,6 +16,8 @@ use crate::{cgroup, host, processes, share};
 
 /// Time limit for the kernel to delete the links of namespaces that have just ended.
 const LINKS_LIMIT: Duration = Duration::from_secs(5);
+/// The cgroup of the daemon's unit. systemd leaves it behind if a process, such as the spawner, ends only after the daemon.
+const UNIT_CGROUP: &str = "/system.slice/skep.service";
 
 /// Runs the command. Prints everything that remains to standard error, and returns the exit code.
 #[must_use]
@@ -39,6 +41,7 @@ fn remove(exec_root: &Path, data_root: &Path) -> Vec<String> {
     }
     processes::kill_entry(exec_root);
     end_containers(exec_root);
+    cgroup::remove(UNIT_CGROUP);
     // Without the profile, the containers of another daemon would be unconfined.
     if !crate::apparmor::is_default_in_use() {
         crate::apparmor::unload_default();
