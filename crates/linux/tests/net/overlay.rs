@@ -127,9 +127,18 @@ async fn large_service_gets_all_flows_and_a_removed_backend_loses_only_its_own()
     let (host, client) = (&hosts[0], hosts[0].ns_of(11));
     let backends: Vec<u8> = (100..133).collect();
     let tasks: Vec<(u8, u8)> = TASKS.into_iter().chain(backends.iter().map(|n| (*n, 2))).collect();
-    let flows = || {
+    // In an emulator, the test can take longer than the usual 30 s of an unanswered flow.
+    host.command_in(&client, "sysctl --write net.netfilter.nf_conntrack_udp_timeout=600");
+    let read = || {
         let table = host.command_in(&client, &format!("cat {TABLE}"));
         backends.iter().map(|n| table.matches(&format!("src=10.0.1.{n} ")).count()).collect::<Vec<_>>()
+    };
+    // The file is not a snapshot: older kernels skip lines when flows of any namespace end during a read.
+    let flows = || {
+        skep_testkit::wait("two equal reads of the flows", || {
+            let [first, second] = [read(), read()];
+            if first == second { Ok(first) } else { Err(format!("{first:?}, then {second:?}")) }
+        })
     };
     host.manager().set_dataplane(node(1), underlay(1), plane(1, &tasks, &backends)).await.unwrap();
     let socket = host.socket(&client, "0.0.0.0:0");
