@@ -138,6 +138,17 @@ fn wait_is_as_long_as_the_label_says() {
 }
 
 #[test]
+fn wait_is_as_long_as_the_label_says_if_the_node_stays_ready() {
+    let mut w = database(2, "1h");
+    let home = w.place();
+    w.set_availability(home, Availability::Drain, "");
+    w.pass(60 * MINUTE - 1);
+    assert_eq!(w.place(), 0);
+    w.pass(1);
+    assert_eq!(w.place(), 3 - home);
+}
+
+#[test]
 fn service_of_an_earlier_release_waits_like_any_other() {
     let mut w = database(2, "");
     let home = w.place();
