@@ -147,7 +147,7 @@ fn standard_library(architecture: Architecture) -> Result<PathBuf, String> {
     let version = call(Command::new("rustc").arg("--version"))?;
     // "rustc 1.95.0 (…)"
     let version = version.split_whitespace().nth(1).ok_or_else(|| format!("rustc: unknown version {version:?}"))?;
-    let sysroot = cache::path(&format!("sysroot-{version}"))?;
+    let sysroot = cache::path(&format!("sysroot-{version}-bitcode"))?;
     let libraries = sysroot.join("lib/rustlib").join(target).join("lib");
     if libraries.exists() {
         return Ok(sysroot);
@@ -183,7 +183,8 @@ fn compile_library(work: &Path, version: &str, architecture: Architecture) -> Re
     command.args(["--features", "backtrace,panic-unwind", "--target-dir"]).arg(&output);
     command.arg("--manifest-path").arg(source.join("lib/rustlib/src/rust/library/Cargo.toml"));
     // The library uses unstable features. Its dependencies must stay hidden from crates that have their own `libc`.
-    command.env("RUSTC_BOOTSTRAP", "1").env("CARGO_ENCODED_RUSTFLAGS", "-Zforce-unstable-if-unmarked");
+    // Release builds optimise at link time, which needs the bitcode.
+    command.env("RUSTC_BOOTSTRAP", "1").env("CARGO_ENCODED_RUSTFLAGS", "-Zforce-unstable-if-unmarked\x1f-Cembed-bitcode=yes");
     call(&mut command)?;
     Ok(output.join(architecture.target()).join("release/deps"))
 }
