@@ -91,11 +91,14 @@ impl Engine {
         let is_disabled = info.config.network_disabled;
         let mut joins = if is_disabled { Vec::new() } else { record.networks.clone() };
         let known = |n: &NetworkJoin| self::mode(&n.network) == mode;
+        // On the default bridge, other containers would reach a task without the checks of the entry.
+        let is_on_ingress = record.ingress_address.is_some() && !is_swarm_container(&info.id, &info.config.labels);
+        let has_no_network = joins.is_empty() && !is_on_ingress;
         if mode != "none"
             && !is_disabled
             && !record.explicit
             && !joins.iter().any(known)
-            && (joins.is_empty() || !info.host.network_mode.is_empty())
+            && (has_no_network || !info.host.network_mode.is_empty())
         {
             joins.insert(0, NetworkJoin { network: mode.to_owned(), ..NetworkJoin::default() });
         }

@@ -181,9 +181,17 @@ pub(super) fn segment_size(link: &str, mtu: u32, version: IpVersion) -> Vec<Rule
     ]
 }
 
-/// Chain `forw`: the ingress network gives access only to containers.
-pub(super) fn forward(link: &str) -> Rule {
-    join(vec![iif(link), bits(LoadedProperty::CtStatus, STATUS_DNAT, true), verdict(Verdict::Drop)])
+/// Chain `forw`: only requests to published ports are routed into or out of the ingress network. Others would reach a task without the
+/// checks of the entry.
+pub(super) fn forward(link: &str) -> [Rule; 2] {
+    [iif(link), oif(link)]
+        .map(|side| join(vec![side, bits(LoadedProperty::CtStatus, STATUS_DNAT, true), verdict(Verdict::Drop)]))
+}
+
+/// Chain `forw`: drops the VXLAN packets of containers. After masquerading, other members would accept them as those of this host.
+pub(super) fn forged(port: u16) -> Rule {
+    let from_container = in_set(LoadedProperty::IifName, "bridges", true);
+    join(vec![from_container, udp_to(port), in_set(LoadedProperty::IpDaddr, "members", true), verdict(Verdict::Drop)])
 }
 
 /// Chain `post`: masquerades requests that another node sends back to a task on this node. Otherwise, they would arrive with

@@ -71,11 +71,14 @@ fn of_version(facts: &Facts, remote: &RemoteEntries, version: IpVersion, state: 
         pre.extend(mesh::published(mesh, version));
         out.extend(mesh::published(None, version));
     }
+    let sized = mesh.zip(facts.member.as_ref().map(SwarmMember::mesh_mtu));
+    let mut forwarded = forward(&bridges, sized, version, direct(facts, &bridges, version, table));
     // Nodes communicate only over IPv4.
     if version == IpVersion::V4
         && let Some(member) = facts.member.as_ref()
     {
         table.sets.insert("members".to_owned(), Set::new(&[Field::Ipv4], SetData::None).with(&remote.members));
+        forwarded.push(mesh::forged(vxlan_port(member)));
         raw.push(tunnel::plain_in(instance, member));
         raw.extend(tunnel::untracked(member, LoadedProperty::IpSaddr));
         let leaving = tunnel::untracked(member, LoadedProperty::IpDaddr).into();
@@ -85,13 +88,11 @@ fn of_version(facts: &Facts, remote: &RemoteEntries, version: IpVersion, state: 
         let rules = vec![tunnel::plain_out(instance, member)];
         table.chains.insert("output".to_owned(), base(ChainKind::Filter, HookPoint::Output, 0, rules));
     }
-    let direct = direct(facts, &bridges, version, table);
-    let sized = mesh.zip(facts.member.as_ref().map(SwarmMember::mesh_mtu));
     let mut chain = |name: &str, chain| table.chains.insert(name.to_owned(), chain);
     chain("raw", base(ChainKind::Filter, HookPoint::Prerouting, -300, raw));
     chain("pre", base(ChainKind::Nat, HookPoint::Prerouting, -100, pre));
     chain("out", base(ChainKind::Nat, HookPoint::Output, -100, out));
-    chain("forw", base(ChainKind::Filter, HookPoint::Forward, 0, forward(&bridges, sized, version, direct)));
+    chain("forw", base(ChainKind::Filter, HookPoint::Forward, 0, forwarded));
     chain("post", base(ChainKind::Nat, HookPoint::Postrouting, 100, masquerade(&bridges, mesh, version)));
 }
 
@@ -186,7 +187,7 @@ fn forward(bridges: &[&Bridge], mesh: Option<(&str, u32)>, version: IpVersion, d
     let mut rules = mesh.map(|(link, mtu)| mesh::segment_size(link, mtu, version)).unwrap_or_default();
     rules.push(join(vec![bits(LoadedProperty::CtState, ESTABLISHED_RELATED, false), verdict(Verdict::Accept)]));
     if let Some((link, _)) = mesh {
-        rules.push(mesh::forward(link));
+        rules.extend(mesh::forward(link));
     }
     for bridge in bridges {
         let same = join(vec![iif(&bridge.link), oif(&bridge.link)]);
