@@ -114,9 +114,14 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let manager = text(&info["Swarm"]["NodeID"]);
     let (uploads, mut notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
     let outdated = build::all(app, matches, &builds).await?;
-    // A dry run has not built these images, and a registry could only have others with the same name.
-    for service in stack.services.iter_mut().filter(|service| outdated.contains(&service.image)) {
-        service.pull = PullPolicy::Never;
+    for service in &mut stack.services {
+        if outdated.contains(&service.image) {
+            // A dry run has not built this image, and a registry could only have another one with the same name.
+            service.pull = PullPolicy::Never;
+        } else if !matches.on("no-build") && builds.iter().any(|build| build.image == service.image) {
+            // The policy concerns registries. The lookup of a built image returns the daemon's latest one.
+            service.pull = PullPolicy::Always;
+        }
     }
     image_volumes::add(app, &mut stack, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
     plan::prefer_rollback(&mut stack);
