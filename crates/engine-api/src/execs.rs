@@ -16,6 +16,10 @@ pub trait Execs: Send + Sync + 'static {
     async fn check(&self, id: &str) -> Result<ExecInfo>;
     /// Starts an exec.
     async fn start(&self, id: &str) -> Result<Stdio>;
+    /// Starts a command that the managers have sent to this host. Its other processes end together with it.
+    async fn start_command(&self, id: &str) -> Result<Stdio> {
+        self.start(id).await
+    }
     /// Records that a client has left an exec with the detach keys.
     async fn detached(&self, id: &str) -> Result<()>;
     /// Ends an exec because its terminal has gone: with a hang-up signal, and forcibly if it ignores that.

@@ -270,7 +270,7 @@ pub struct ExecRequest {
     pub tty: bool,
     /// True if standard input is a pipe; otherwise it is `/dev/null`.
     pub stdin: bool,
-    /// True if the process gets all capabilities and no seccomp filter.
+    /// True if the process gets all capabilities.
     pub privileged: bool,
     /// The current value of [`ShimConfig::host_paths`], for a container that has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -278,7 +278,27 @@ pub struct ExecRequest {
     /// Initial size of the terminal: rows, columns.
     #[serde(default)]
     pub console_size: Option<(u16, u16)>,
+    /// Shims of the previous release and other runtimes treat all values as [`Orphans::Unmanaged`].
+    #[serde(default)]
+    pub orphans: Orphans,
 }
+
+/// The treatment of processes that a program leaves behind. PostgreSQL takes the death of an unknown child for a crash, so those of
+/// Skep's own commands must not pass to the container's first process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
+pub enum Orphans {
+    /// They become children of process 1.
+    #[default]
+    Unmanaged,
+    /// A supervisor kills and reaps them when the program ends.
+    Killed,
+    /// They keep running below a supervisor, and the exec lasts until the last one ends. All output goes to standard output. If the
+    /// program leaves any, standard error gets [`EXIT_MARK`] and one byte with the exit code.
+    Kept,
+}
+
+/// See [`Orphans::Kept`].
+pub const EXIT_MARK: &[u8] = b"\0skep-exit\0";
 
 /// A request to a shim. After `Attach` and `Exec`, the connection carries the streams of a process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

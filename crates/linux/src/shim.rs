@@ -16,6 +16,7 @@ mod files;
 mod helper;
 mod host_program;
 mod host_root;
+mod inherited;
 mod init;
 mod late;
 mod launch;
@@ -28,6 +29,7 @@ mod rootfs;
 mod server;
 mod session;
 pub mod spawner;
+mod supervisor;
 mod targets;
 mod trees;
 mod ulimits;
@@ -132,6 +134,7 @@ fn run(bundle: &Path) -> Result<(), ShimStartError> {
     // Otherwise `ps` shows the spawner's name. A failure has no other effect.
     let _ = nix::sys::prctl::set_name(c"skep-shim");
     nix::unistd::setsid().map_err(|e| ShimError::new("start a session", e))?;
+    inherited::reset_scheduling();
     let path = bundle.join(CONFIG_FILE);
     let bytes = std::fs::read(&path).map_err(|e| ShimError::new(&format!("read {}", path.display()), e))?;
     let mut config: ShimConfig =

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use rustix::fs::statvfs;
+use rustix::fs::{Mode, statvfs};
 use skep_api::ApiState;
 use skep_build::BuildService;
 use skep_buildkit::{BuildKitServer, WorkerFacts};
@@ -82,6 +82,8 @@ pub(crate) fn main(args: &[String], as_dockerd: bool) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    // Containers inherit the mask, and their users must be able to read the files that the daemon writes for them.
+    rustix::process::umask(Mode::WGRP | Mode::WOTH);
     let mut replaced = Vec::new();
     for (name, value) in &config.proxies {
         replaced.extend(
@@ -427,6 +429,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         builds.close().await;
     }
     cluster.stop().await;
+    engine.save_health();
     if with_containers || with_host {
         entry.stop().await;
         let stop = async {

@@ -92,7 +92,9 @@ struct ExecClient {
 /// Starts an exec and carries its streams until it ends or the client leaves.
 async fn run(app: &ApiState, info: ExecInfo, mut connection: Box<dyn AgentConnection>, client: ExecClient) {
     let ExecClient { is_raw, size, hangs_up, detach_keys } = client;
-    let stdio = match app.execs.start(&info.id).await {
+    // With a terminal, it is the shell of a user, who may leave a process behind on purpose.
+    let starting = if hangs_up && !info.config.tty { app.execs.start_command(&info.id) } else { app.execs.start(&info.id) };
+    let stdio = match starting.await {
         Ok(stdio) => stdio,
         Err(e) => {
             // The response has been sent, so the error goes into the stream, as in Docker. `inspect` returns the exit code.

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use skep_engine_api::{Execs, Result, Stdio};
+use skep_host_api::shim::Orphans;
 use skep_types::container::{ExecConfig, ExecInfo};
 
 use super::LocalObjects;
@@ -21,7 +22,11 @@ impl Execs for LocalObjects {
     }
 
     async fn start(&self, id: &str) -> Result<Stdio> {
-        self.0.exec_start(id).await.map(super::stdio)
+        self.0.exec_start(id, Orphans::Unmanaged).await.map(super::stdio)
+    }
+
+    async fn start_command(&self, id: &str) -> Result<Stdio> {
+        self.0.exec_start(id, Orphans::Killed).await.map(super::stdio)
     }
 
     async fn detached(&self, id: &str) -> Result<()> {

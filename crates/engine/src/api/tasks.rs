@@ -6,6 +6,7 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use skep_engine_api::{Containers, Phase, Result, TaskEngine};
+use skep_host_api::shim::{EXIT_MARK, Orphans};
 use skep_types::attach::HeldAddress;
 use skep_types::container::{ContainerInfo, CreateContainer};
 use skep_types::control::{ControlError, NodeLocalNetwork};
@@ -134,8 +135,12 @@ impl TaskEngine for LocalObjects {
 
     async fn run(&self, container: &str, command: ExecConfig) -> Result<(i32, String)> {
         let id = self.0.exec_create(container, ExecConfig { attach_stdout: true, attach_stderr: true, ..command }).await?;
-        let (mut stream, mut output) = (self.0.exec_start(&id).await?, Vec::new());
-        while let Some((_, data)) = stream.output.recv().await {
+        let (mut stream, mut output) = (self.0.exec_start(&id, Orphans::Kept).await?, Vec::new());
+        while let Some((is_error, data)) = stream.output.recv().await {
+            // Processes in the background keep the exec running.
+            if is_error && let Some([code]) = data.strip_prefix(EXIT_MARK) {
+                return Ok((i32::from(*code), String::from_utf8_lossy(&output).into_owned()));
+            }
             output.extend_from_slice(&data);
             output.drain(..output.len().saturating_sub(MAX_OUTPUT));
         }

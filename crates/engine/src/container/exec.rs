@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use futures_util::future::BoxFuture;
 use skep_host_api::reach::{ReachOutcome, ReachRefusal, ReachRequest, ReachWork, Root};
-use skep_host_api::shim::{ExecRequest, Response, ShimRequest};
+use skep_host_api::shim::{ExecRequest, Orphans, Response, ShimRequest};
 use skep_types::container::{Event, ExecConfig, ExecInfo};
 
 use super::attach::{AttachStream, OutputEnd, call_shim, channel, pump};
@@ -175,12 +175,12 @@ impl Engine {
     ///
     /// # Errors
     /// The errors of [`Engine::exec_check`], and 400 if the program cannot be run.
-    pub fn exec_start<'a>(self: &'a Arc<Self>, id: &'a str) -> BoxFuture<'a, Result<AttachStream>> {
+    pub fn exec_start<'a>(self: &'a Arc<Self>, id: &'a str, orphans: Orphans) -> BoxFuture<'a, Result<AttachStream>> {
         let (engine, id) = (Arc::clone(self), id.to_owned());
-        Box::pin(uninterrupted(async move { engine.run_exec(&id).await }))
+        Box::pin(uninterrupted(async move { engine.run_exec(&id, orphans).await }))
     }
 
-    async fn run_exec(&self, id: &str) -> Result<AttachStream> {
+    async fn run_exec(&self, id: &str, orphans: Orphans) -> Result<AttachStream> {
         let info = self.exec_check(id)?;
         let container = self.find(&info.container)?;
         let record = container.info();
@@ -200,6 +200,7 @@ impl Engine {
             privileged: info.config.privileged,
             host_paths: self.config.defaults.host_programs.paths.clone(),
             console_size: info.config.console_size,
+            orphans,
         });
         self.execs.change(id, |e| e.running = true);
         match run(&container.bundle, &request).await {

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use skep_host_api::shim::ShimRequest;
+use skep_host_api::shim::{Orphans, ShimRequest};
 use skep_types::container::{ContainerState, ExecConfig};
 use skep_types::health::{BUSY_CODE, BUSY_LABEL, Health, HealthConfig, HealthStatus, Probe};
 
@@ -57,6 +57,15 @@ impl Engine {
         });
     }
 
+    /// Writes the latest probes to disk, for the next daemon.
+    pub fn save_health(&self) {
+        for container in self.containers().iter().filter(|c| c.is_running() && c.read(|info| info.health.is_some())) {
+            if let Err(error) = container.update(false, |_| {}) {
+                tracing::warn!(%error, "the latest results of a health check are not kept");
+            }
+        }
+    }
+
     fn note_health(&self, container: &Container, config: &HealthConfig, probe: Probe, early: bool) {
         let mut changed = None;
         let was_busy = container.watch().borrow().is_busy;
@@ -90,7 +99,7 @@ async fn probe(engine: &Weak<Engine>, container: &Container, config: &HealthConf
         added => added.ok()?,
     };
     let mut output = Vec::new();
-    let started = match tokio::time::timeout(START_LIMIT, engine.exec_start(&id)).await {
+    let started = match tokio::time::timeout(START_LIMIT, engine.exec_start(&id, Orphans::Killed)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(e)) => Err(e.message),
         Err(_) => Err("timed out starting health check for container".to_owned()),

@@ -62,8 +62,15 @@ impl CreatedContainer {
             r.info.error.clear();
             r.info.exit_code = 0;
             r.info.oom_killed = false;
-            r.info.health =
-                r.info.config.health.as_ref().and_then(|h| h.command(&r.info.config.shell)).map(|_| Health::default());
+            // The probes of the last run may explain the restart.
+            let log = r.info.health.take().map(|health| health.log).unwrap_or_default();
+            r.info.health = r
+                .info
+                .config
+                .health
+                .as_ref()
+                .and_then(|h| h.command(&r.info.config.shell))
+                .map(|_| Health { log, ..Health::default() });
             if restarts {
                 r.info.restart_count += 1;
             }

@@ -8,7 +8,7 @@ use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use skep_host_api::shim::{ExecRequest, FailureReason, ShimConfig};
+use skep_host_api::shim::{ExecRequest, FailureReason, Orphans, ShimConfig};
 use skep_types::userns::IdRange;
 
 use super::external::{self, External};
@@ -41,6 +41,7 @@ struct ExecPlan {
     /// The nested control group of the first process. The kernel accepts no process in a group whose children have controllers.
     group: Option<String>,
     host_program: Option<HostProgram>,
+    orphans: Orphans,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,6 +58,7 @@ pub(crate) struct Pending {
     console: Option<Console>,
     /// The file in which the helper leaves an [`ExecOutcome`].
     outcome: PathBuf,
+    orphans: Orphans,
 }
 
 fn all_capabilities() -> Vec<String> {
@@ -76,6 +78,7 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
         "terminal": request.tty, "args": request.args, "env": request.env, "cwd": "/",
         "user": {"uid": 0, "gid": 0}, "noNewPrivileges": config.spec["process"]["noNewPrivileges"],
         "rlimits": config.spec["process"]["rlimits"], "apparmorProfile": config.spec["process"]["apparmorProfile"],
+        "oomScoreAdj": config.spec["process"]["oomScoreAdj"],
     });
     set_identity(&mut process, &identity);
     let find = || HostProgram::of(&process, user, &request.cwd, &request.host_paths);
@@ -92,17 +95,19 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
         |path: &Path, text: String| fs::write(path, text).map_err(|e| ShimError::new(&format!("write {}", path.display()), e));
     write(&file("process"), process.to_string())?;
     let console = if request.tty { Some(Console::listen(bundle, &format!("x{short}.tty"))?) } else { None };
+    let orphans = if external.is_some() { Orphans::Unmanaged } else { request.orphans };
     let plan = ExecPlan {
         runtime_root: config.runtime_root.clone(),
         runtime_id: runtime_id(&config.id).to_owned(),
         process: file("process"),
         console: console.as_ref().map(|c| c.path.clone()),
         capabilities,
-        seccomp: if !request.privileged { config.seccomp.clone() } else { None },
+        seccomp: config.seccomp.clone(),
         cwd: request.cwd.clone(),
         console_size: if request.tty { request.console_size } else { None },
         external,
         host_program,
+        orphans,
         init,
         ids: config.users.as_ref().map(|users| users.ids),
         group: cgroup::nested_group(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), init),
@@ -111,7 +116,7 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
     let outcome = file("outcome");
     let helper =
         Helper::fork(given, || run_helper(plan, &outcome)).map_err(|e| ShimError::new("start the helper of an exec", e))?;
-    Ok(Pending { id: request.id.clone(), helper, streams, console, outcome })
+    Ok(Pending { id: request.id.clone(), helper, streams, console, outcome, orphans })
 }
 
 /// Takes over the process after its helper has exited. `last` is true if no other helper is running.
@@ -130,7 +135,7 @@ pub(crate) fn finish(config: &ShimConfig, pending: Pending, last: bool) -> Resul
                 Some(console) => Streams::terminal(console.receive()?),
                 None => pending.streams,
             };
-            Ok(ProcessSession::new(Some(pending.id), pid, streams)?)
+            Ok(ProcessSession { orphans: pending.orphans, ..ProcessSession::new(Some(pending.id), pid, streams)? })
         }
         Some(ExecOutcome::Failed { message, reason }) => Err(ShimStartError { message, reason }),
         None => Err(ShimError("exec: the helper process ended without a result".to_owned()).into()),
@@ -164,7 +169,7 @@ fn join(plan: ExecPlan) -> Result<i32, ShimStartError> {
     let filter = load_filter(plan.seccomp.as_deref())?;
     let directory = WorkingDirectory::new(&plan.cwd, false);
     let namespace = plan.ids.map(|ids| UserNamespace::of_process(plan.init, ids)).transpose()?;
-    let workload = Workload::new(&plan.capabilities, filter, directory).sized(plan.console_size);
+    let workload = Workload::new(&plan.capabilities, filter, directory).sized(plan.console_size).with_orphans(plan.orphans);
     let mut builder = ContainerBuilder::new(plan.runtime_id.clone(), SyscallType::Linux)
         .with_root_path(&plan.runtime_root)
         .map_err(|e| ShimError(chain(&e)))?

@@ -31,8 +31,7 @@ impl Helper {
         }
         // A panic must not return to the shim's loop.
         let code = catch_unwind(AssertUnwindSafe(|| leave_shim(streams).map_or(1, |()| work())));
-        // SAFETY: ends this copy of the shim without running its exit handlers or flushing its buffers.
-        unsafe { libc::_exit(code.unwrap_or(1)) }
+        init::exit(code.unwrap_or(1))
     }
 
     /// Returns a descriptor that becomes readable when the process ends.

@@ -11,7 +11,7 @@ use libcontainer::syscall::syscall::SyscallType;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_host_api::resources::{CgroupLimits, CgroupResources, DeviceRule};
-use skep_host_api::shim::{FailureReason, ShimConfig};
+use skep_host_api::shim::{FailureReason, Orphans, ShimConfig};
 
 use super::external::External;
 use super::host_program::HostProgram;
@@ -71,12 +71,16 @@ pub(crate) fn create(
     fs::write(&file, spec.to_string()).map_err(|e| ShimError::new(&format!("write {}", file.display()), e))?;
     let filter = load_filter(config.seccomp.as_deref())?;
     let size = if config.tty { config.console_size } else { None };
+    let mut namespaces = config.spec["linux"]["namespaces"].as_array().into_iter().flatten();
+    let joins_pids = namespaces.any(|namespace| namespace["type"] == "pid" && namespace["path"].is_string());
+    let orphans = if joins_pids { Orphans::Killed } else { Orphans::Unmanaged };
     let mut builder = ContainerBuilder::new(runtime_id(&config.id).to_owned(), SyscallType::Linux)
         .with_root_path(&config.runtime_root)
         .map_err(|e| ShimError(chain(&e)))?
         .with_executor(
             Workload::new(&config.capabilities, filter, directory)
                 .under_init(config.init)
+                .with_orphans(orphans)
                 .sized(size)
                 .with_mounts(late)
                 .of_host(program)
@@ -105,7 +109,7 @@ pub(crate) fn create(
         let pid =
             container.pid().map(nix::unistd::Pid::as_raw).ok_or_else(|| ShimError("container has no process".to_owned()))?;
         restrict(config, &resources)?;
-        ProcessSession::new(None, pid, streams)
+        ProcessSession::new(None, pid, streams).map(|session| ProcessSession { orphans, ..session })
     };
     let session = begin(&container).inspect_err(|_| {
         // Otherwise its process would wait forever. The first error is the one to report.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use skep_host_api::shim::{Exit, PROTOCOL, Response, SOCKET_FILE, ShimConfig, ShimRequest};
+use skep_host_api::shim::{Exit, Orphans, PROTOCOL, Response, SOCKET_FILE, ShimConfig, ShimRequest};
 
 use super::client::{ClientFrame, ClientRole, ShimClient};
 use super::fence::Fence;
@@ -171,6 +171,9 @@ impl ShimServer {
             } else {
                 fds.push(PollFd::new(&session.pidfd, PollFlags::IN));
             }
+            if session.kill_at.is_some() {
+                at_most(ORPHANS);
+            }
             if blocked(session, &self.clients) {
                 at_most(Duration::from_millis(500));
             } else {
@@ -229,6 +232,13 @@ impl ShimServer {
                 // No other client can attach to an exec. It may hold a lock until its input ends.
                 ClientRole::Attached { exec: Some(id), stdin: true, .. } => {
                     self.execs.get_mut(&id).into_iter().for_each(|exec| exec.stdin_ends = true);
+                }
+                // The daemon has ended during a health check, so its timeout would never come.
+                ClientRole::Attached { exec: Some(id), .. } => {
+                    if let Some(check) = self.execs.get_mut(&id).filter(|exec| exec.orphans == Orphans::Killed) {
+                        // Fails if it has ended.
+                        let _ = check.signal(libc::SIGKILL);
+                    }
                 }
                 _ => {}
             }
@@ -320,7 +330,7 @@ impl ShimServer {
                 }
                 None => missing("exec"),
             },
-            ShimRequest::KillExec { exec, signal } => match self.execs.get(&exec) {
+            ShimRequest::KillExec { exec, signal } => match self.execs.get_mut(&exec) {
                 Some(session) => done(session.signal(signal)),
                 None => missing("exec"),
             },
@@ -360,7 +370,7 @@ impl ShimServer {
             self.kept = Kept::open(&[&self.bundle, &state], self.config.seccomp.as_deref());
             // Other runtimes may keep the program in a sandbox, where its process is not visible.
             if matches!(self.container, Created::Own(_)) {
-                executed::wait(self.init.pid, self.config.init);
+                executed::wait(self.init.pid, self.config.init || self.init.orphans != Orphans::Unmanaged);
             }
         }
         Response::Started { pid: self.init.pid }

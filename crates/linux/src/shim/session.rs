@@ -1,12 +1,14 @@
 //! A process of the container and its streams: the first process, or an exec.
 
 use std::os::fd::{AsFd, OwnedFd};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::pipe::{PipeFlags, pipe_with};
 use rustix::process::{Pid, PidfdFlags, WaitOptions, pidfd_open};
+use skep_host_api::shim::Orphans;
 
 use super::ShimError;
+use super::supervisor::KILL_ALL;
 
 /// Max input in bytes that waits for a program that does not read. Beyond it, the client's frames stay in its socket.
 pub(crate) const MAX_STDIN: usize = 256 << 10;
@@ -14,6 +16,9 @@ pub(crate) const MAX_STDIN: usize = 256 << 10;
 /// Size of the pipes for a container's output in bytes. A program that writes much then waits for the shim less often. The kernel
 /// allocates memory only for output that has not been read.
 const PIPE: usize = 256 << 10;
+
+/// Time for a supervisor to kill its descendants, before it is killed itself. It may be stopped, or lack the permission.
+const KILLING: Duration = Duration::from_secs(5);
 
 /// The shim's ends of a process's streams.
 #[derive(Debug, Default)]
@@ -84,19 +89,37 @@ pub(crate) struct ProcessSession {
     pub(crate) stdin_ends: bool,
     /// Exit code, and the time at which the end was noticed.
     pub(crate) exited: Option<(i32, Instant)>,
+    /// Unless they are unmanaged, the process is a supervisor.
+    pub(crate) orphans: Orphans,
+    /// Time at which the supervisor gets SIGKILL.
+    pub(crate) kill_at: Option<Instant>,
 }
 
 impl ProcessSession {
     pub(crate) fn new(exec: Option<String>, pid: i32, streams: Streams) -> Result<Self, ShimError> {
         let id = Pid::from_raw(pid).ok_or_else(|| ShimError(format!("{pid} is no process id")))?;
         let pidfd = pidfd_open(id, PidfdFlags::empty()).map_err(|e| ShimError::new(&format!("watch process {pid}"), e))?;
-        Ok(Self { exec, pid, pidfd, streams, stdin_buffer: Vec::new(), stdin_ends: false, exited: None })
+        Ok(Self {
+            exec,
+            pid,
+            pidfd,
+            streams,
+            stdin_buffer: Vec::new(),
+            stdin_ends: false,
+            exited: None,
+            orphans: Orphans::Unmanaged,
+            kill_at: None,
+        })
     }
 
     /// Reaps the process if it has ended.
     pub(crate) fn reap(&mut self) {
         if self.exited.is_some() {
             return;
+        }
+        if self.kill_at.take_if(|at| *at <= Instant::now()).is_some() {
+            // Fails if it has just ended.
+            let _ = self.send(libc::SIGKILL);
         }
         match rustix::process::waitpid(Pid::from_raw(self.pid), WaitOptions::NOHANG) {
             Ok(Some((_, status))) => self.exited = Some((super::init::exit_code(status), Instant::now())),
@@ -106,7 +129,15 @@ impl ProcessSession {
         }
     }
 
-    pub(crate) fn signal(&self, signal: i32) -> std::io::Result<()> {
+    pub(crate) fn signal(&mut self, signal: i32) -> std::io::Result<()> {
+        if signal != libc::SIGKILL || self.orphans == Orphans::Unmanaged || self.exited.is_some() {
+            return self.send(signal);
+        }
+        self.kill_at.get_or_insert(Instant::now() + KILLING);
+        self.send(KILL_ALL)
+    }
+
+    fn send(&self, signal: i32) -> std::io::Result<()> {
         let Some(signal) = rustix::process::Signal::from_named_raw(signal) else {
             // Real-time signals have no names. The process is an unreaped child of the shim, so its ID cannot have been
             // reused.

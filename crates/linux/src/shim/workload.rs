@@ -15,12 +15,13 @@ use caps::{CapSet, Capability};
 use libcontainer::oci_spec::runtime::Spec;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use rustix::fs::FileType;
+use skep_host_api::shim::Orphans;
 
 use super::host_program::HostProgram;
-use super::init;
 use super::late::LateMounts;
 use super::mapping::UserNamespace;
 use super::rootfs::make_dir_inside;
+use super::{inherited, init, supervisor};
 use crate::seccomp::{Insn, load};
 
 /// Restrictions of a process.
@@ -30,6 +31,7 @@ pub(crate) struct Workload {
     filter: Option<Rc<Vec<Insn>>>,
     /// Makes a small init the first process, with the program as its child.
     init: bool,
+    orphans: Orphans,
     /// Rows and columns of the terminal.
     size: Option<(u16, u16)>,
     late: Option<Rc<LateMounts>>,
@@ -79,6 +81,7 @@ impl Workload {
             capabilities: Rc::new(capabilities),
             filter: filter.map(Rc::new),
             init: false,
+            orphans: Orphans::Unmanaged,
             size: None,
             late: None,
             namespace: None,
@@ -89,6 +92,10 @@ impl Workload {
 
     pub(crate) fn under_init(self, init: bool) -> Self {
         Self { init, ..self }
+    }
+
+    pub(super) fn with_orphans(self, orphans: Orphans) -> Self {
+        Self { orphans, ..self }
     }
 
     /// Sets the size of the terminal on standard input.
@@ -140,6 +147,18 @@ impl Workload {
         }
     }
 
+    /// Confines an init or a supervisor. They never call `execve`, which would close the descriptors, apply the AppArmor profile, and
+    /// take the capabilities from users other than root.
+    fn confine_parent(&self, spec: &Spec) -> Result<(), String> {
+        init::close_descriptors();
+        if let Some(profile) = spec.process().as_ref().and_then(|process| process.apparmor_profile().as_ref()) {
+            crate::apparmor::change_profile(profile).map_err(|e| format!("apply the AppArmor profile {profile}: {e}"))?;
+        }
+        let is_root = rustix::process::geteuid().is_root();
+        self.confine()?;
+        if is_root { Ok(()) } else { caps::clear(None, CapSet::Permitted).map_err(|e| format!("clear capabilities: {e}")) }
+    }
+
     fn confine(&self) -> Result<(), String> {
         for cap in caps::all() {
             if !self.capabilities.contains(&cap) && caps::has_cap(None, CapSet::Bounding, cap).unwrap_or(false) {
@@ -172,26 +191,9 @@ pub(super) fn give_streams(owner: u32) -> std::io::Result<()> {
 }
 
 /// Ends the first process with an error in the container's log. After the start, the library passes on no error.
-#[allow(unsafe_code)]
 fn exit_with(error: &str) -> ! {
     let _ = writeln!(std::io::stderr(), "{error}");
-    // SAFETY: ends this copy of the shim without running its exit handlers or flushing its buffers.
-    unsafe { libc::_exit(255) }
-}
-
-/// Restores the signal state that programs expect. This process ignores SIGPIPE, as all Rust programs do, and the signals that
-/// were ignored when the daemon started, for example SIGQUIT after `&` in a script.
-#[allow(unsafe_code)]
-fn reset_signals() {
-    // SAFETY: plain calls on this thread; the set is initialised by sigemptyset before use.
-    unsafe {
-        for signal in 1..=libc::SIGRTMAX() {
-            libc::signal(signal, libc::SIG_DFL);
-        }
-        let mut set = std::mem::zeroed::<libc::sigset_t>();
-        libc::sigemptyset(&raw mut set);
-        libc::sigprocmask(libc::SIG_SETMASK, &raw const set, std::ptr::null_mut());
-    }
+    init::exit(init::LOST)
 }
 
 /// Finds the program like a shell. The errors have Docker's texts, from which clients derive the exit codes 126 and
@@ -224,24 +226,20 @@ impl Executor for Workload {
     fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {
         self.directory.enter().map_err(ExecutorError::Other)?;
         let (file, args) = self.program(spec).map_err(ExecutorError::Other)?;
-        if self.init {
-            init::close_descriptors();
-            // The library has set the profile for the next `execve`, which the init never calls.
-            if let Some(profile) = spec.process().as_ref().and_then(|process| process.apparmor_profile().as_ref()) {
-                crate::apparmor::change_profile(profile)
-                    .map_err(|e| ExecutorError::Other(format!("apply the AppArmor profile {profile}: {e}")))?;
-            }
-        }
         if let Some((rows, columns)) = self.size {
             let size = rustix::termios::Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
             // The program runs even if the size cannot be set.
             let _ = rustix::termios::tcsetwinsize(rustix::stdio::stdin(), size);
         }
-        self.confine().map_err(ExecutorError::Other)?;
-        if self.init {
-            init::become_parent().map_err(ExecutorError::Other)?;
+        if self.orphans != Orphans::Unmanaged {
+            supervisor::begin(self.orphans, || self.confine_parent(spec)).and_then(|()| self.confine())
+        } else if self.init {
+            self.confine_parent(spec).and_then(|()| init::become_parent())
+        } else {
+            self.confine()
         }
-        reset_signals();
+        .map_err(ExecutorError::Other)?;
+        inherited::reset_signals();
         let text = |s: &str| CString::new(s).map_err(|_| ExecutorError::Other("an argument holds a zero byte".to_owned()));
         let path = text(&file.to_string_lossy())?;
         let argv = args.iter().map(|a| text(a)).collect::<Result<Vec<_>, _>>()?;
@@ -282,7 +280,7 @@ mod tests {
         unsafe {
             shell.pre_exec(|| {
                 libc::signal(libc::SIGUSR1, libc::SIG_IGN);
-                super::reset_signals();
+                super::inherited::reset_signals();
                 Ok(())
             });
         }

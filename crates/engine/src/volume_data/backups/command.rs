@@ -1,7 +1,9 @@
 //! A command of a backup that runs in a container.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use skep_host_api::shim::Orphans;
 use skep_types::backup::ContainerCommand;
 use skep_types::container::ExecConfig;
 
@@ -11,6 +13,8 @@ use crate::error::{EngineError, Result, conflict};
 
 /// Max bytes of error messages that are reported: the last ones.
 const MAX_ERRORS: usize = 300;
+/// Time for an abandoned command to release its lock at the end of its input. Then it ends with all its processes.
+const RELEASE: Duration = Duration::from_secs(2);
 
 /// Runs the command in `$1` with the first shell that has `pipefail`. Older versions of dash lack it, but most of their images have bash.
 const WITH_PIPEFAIL: &str = r#"for shell in /bin/sh bash; do
@@ -42,7 +46,7 @@ impl RunningCommand {
         let cmd = arguments(&order.command);
         let config = ExecConfig { cmd, attach_stdin: true, attach_stdout: true, attach_stderr: true, ..ExecConfig::default() };
         let id = engine.exec_create(&order.container, config).await?;
-        let stream = engine.exec_start(&id).await?;
+        let stream = engine.exec_start(&id, Orphans::Killed).await?;
         Ok(Self { engine: Arc::clone(engine), label, id, stream, errors: Vec::new(), has_ended: false })
     }
 
@@ -91,10 +95,10 @@ impl Drop for RunningCommand {
         if self.has_ended {
             return;
         }
-        // The signals reach only the shell, but other processes of the command may read the input.
         let _ = self.stream.input.try_send(None);
         let (engine, id) = (Arc::clone(&self.engine), self.id.clone());
         tokio::spawn(async move {
+            tokio::time::sleep(RELEASE).await;
             if let Err(error) = engine.exec_hang_up(&id).await {
                 tracing::warn!(%error, "backups: a command in a container was not ended");
             }
