@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use rustix::fs::{AtFlags, OFlags, unlinkat};
 use skep_archive::{Extract, decompress, extract, open_in, open_root, pack_all};
 use skep_dockerfile::Ignore;
-use skep_engine_api::{AgentConnection, BuildEvent, Upload};
+use skep_engine_api::{AgentConnection, BuildEvent, TransferPool, Upload};
 use skep_image::Chunks;
 use skep_types::host::RegistryAuth;
 use skep_types::sync::lock;
@@ -90,7 +90,7 @@ pub(crate) async fn unpack(archive: Upload, to: PathBuf) -> Result<(), BuildFail
         extract(decompress(archive)?, &open_root(&to)?, Path::new(""), how)?;
         Ok(())
     };
-    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+    let done = TransferPool::BuildIn.spawn(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
     done.map_err(|e| BuildFailure::invalid(format!("unpack the build context: {e}")))
 }
 
@@ -159,7 +159,7 @@ impl BuildClient for UploadClient {
         };
         let from = from.to_owned();
         let work = move || pack_all(&open_root(&from)?, BufWriter::with_capacity(SENT_PIECE, Pieces(events)));
-        let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+        let done = TransferPool::BuildOut.spawn(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
         done.map_err(|e| BuildFailure::new(format!("send the files of the result: {e}")))
     }
 }

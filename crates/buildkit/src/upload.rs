@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::StreamExt;
 use skep_archive::{Extract, decompress, extract, open_root, read_in};
 use skep_build::{BuildFailure, Builder, Scratch};
+use skep_engine_api::TransferPool;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::OnceCell;
 use tokio_util::io::StreamReader;
@@ -90,6 +91,6 @@ async fn unpack(archive: impl AsyncRead + Send + Unpin + 'static, to: PathBuf) -
         extract(decompress(BlockingStream { runtime, inner: archive })?, &open_root(&to)?, Path::new(""), how)?;
         Ok(())
     };
-    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+    let done = TransferPool::BuildIn.spawn(work).await.unwrap_or_else(|e| Err(io::Error::other(e)));
     done.map_err(|e| BuildFailure::invalid(format!("unpack the context from standard input: {e}")))
 }

@@ -37,6 +37,7 @@ mod nodes;
 mod settings;
 mod steps;
 mod tasks;
+mod transfers;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -64,6 +65,7 @@ pub use nodes::{SwarmImages, SwarmVolumes, VolumeLink};
 pub use settings::{merge_with_container, merge_with_image};
 pub use steps::{BuildEngine, StepEnd, StepProgram};
 pub use tasks::{Phase, TaskEngine, TaskImages};
+pub use transfers::TransferPool;
 pub use volumes::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, S3Access, Volumes};
 
 /// Result of a call. The error has a class and a text for the client.

@@ -1,16 +1,17 @@
 //! Reads `json-file` logs across rotated files, with the options tail, since, until and follow.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+mod reader;
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use flate2::read::MultiGzDecoder;
-use serde::Deserialize;
-use skep_host_api::logfiles::{self, Old};
 use skep_types::host::{LogOptions, LogRecord};
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+
+use self::reader::LogReader;
 
 /// Records buffered for a client. Reading pauses while the buffer is full.
 const QUEUE: usize = 256;
@@ -20,15 +21,6 @@ const POLL: Duration = Duration::from_millis(50);
 const MAX_TAIL: usize = 1_000_000;
 /// Max records of one line, which together have 1 MiB. The rest of a longer line counts as another line.
 const MAX_PARTS: usize = 64;
-
-#[derive(Deserialize)]
-struct StoredLine {
-    log: String,
-    stream: String,
-    time: String,
-    #[serde(default)]
-    attrs: BTreeMap<String, String>,
-}
 
 /// The last lines of a log. A long line consists of several records.
 struct Tail {
@@ -79,69 +71,49 @@ pub fn stream(
     running: impl Fn() -> bool + Send + Sync + 'static,
 ) -> mpsc::Receiver<LogRecord> {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    tokio::task::spawn_blocking(move || {
-        // Treat an unreadable log as empty: the container may never have started.
-        let _ = send_all(&path, &options, &running, &sender);
+    tokio::spawn(async move {
+        tokio::select! {
+            // Treat an unreadable log as empty: the container may never have started.
+            _ = send_all(path, &options, &running, &sender) => {}
+            () = sender.closed() => {}
+        }
     });
     receiver
 }
 
-fn send_all(
-    path: &Path,
+/// Takes a thread only for each batch, so that clients which are slow or wait for output occupy none.
+async fn send_all(
+    path: PathBuf,
     options: &LogOptions,
-    running: &dyn Fn() -> bool,
+    running: &(dyn Fn() -> bool + Sync),
     sender: &mpsc::Sender<LogRecord>,
-) -> std::io::Result<()> {
+) -> io::Result<()> {
     let mut tail = options.tail.map(|n| Tail::new(n.min(MAX_TAIL)));
-    let mut give = |record: LogRecord| -> std::io::Result<()> {
-        match &mut tail {
-            None => sender.blocking_send(record).map_err(std::io::Error::other),
-            Some(tail) => {
-                tail.push(record);
-                Ok(())
-            }
-        }
-    };
-    let (rotated, current) = logfiles::open_all(path)?;
-    for old in rotated {
-        match old {
-            Old::Plain(file) => _ = records_of(&mut BufReader::new(file), options, &mut give)?,
-            Old::Packed(file) => {
-                let read = records_of(&mut BufReader::new(MultiGzDecoder::new(file)), options, &mut give);
-                // Continue with the other files if one is damaged.
-                if let Err(e) = read.as_ref()
-                    && !sender.is_closed()
-                {
-                    tracing::warn!(log = %path.display(), error = %e, "compressed log file is damaged; skipping the rest of it");
-                } else {
-                    read?;
-                }
-            }
-        }
-    }
-    let mut reader = BufReader::new(current);
-    read_records(&mut reader, options, &mut give)?;
-    for record in tail.into_iter().flat_map(|tail| tail.lines).flatten() {
-        sender.blocking_send(record).map_err(std::io::Error::other)?;
-    }
-    if !options.follow {
-        return Ok(());
-    }
+    let mut reader = spawn_blocking(move || LogReader::open(path)).await??;
     loop {
         // Check before reading: a record written before the container ended must still be sent.
-        let more = running();
-        let mut send = |record: LogRecord| sender.blocking_send(record).map_err(std::io::Error::other);
-        read_records(&mut reader, options, &mut send)?;
-        let current = reader.get_ref().metadata()?.ino();
-        if std::fs::metadata(path).is_ok_and(|m| m.ino() != current) {
-            read_records(&mut reader, options, &mut send)?;
-            reader = BufReader::new(std::fs::File::open(path)?);
-            continue;
+        let is_last = !(options.follow && running());
+        let follows = options.follow && tail.is_none();
+        let batch;
+        (batch, reader) = spawn_blocking(move || (reader.batch(follows), reader)).await?;
+        let mut batch = batch?;
+        let is_at_end = batch.is_empty();
+        batch.retain(|record| is_selected(options, record));
+        if is_at_end {
+            batch.extend(tail.take().into_iter().flat_map(|tail| tail.lines).flatten());
         }
-        if !more || sender.is_closed() {
-            return Ok(());
+        for record in batch {
+            match &mut tail {
+                Some(tail) => tail.push(record),
+                None => sender.send(record).await.map_err(io::Error::other)?,
+            }
         }
-        std::thread::sleep(POLL);
+        if is_at_end && follows == options.follow {
+            if is_last {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL).await;
+        }
     }
 }
 
@@ -149,53 +121,13 @@ fn send_all(
 #[doc(hidden)]
 #[must_use]
 pub fn records(log: &[u8], options: &LogOptions) -> Vec<LogRecord> {
-    let mut all = Vec::new();
-    let mut give = |record| {
-        all.push(record);
-        Ok(())
-    };
-    // Reading from memory cannot fail.
-    let _ = read_records(&mut BufReader::new(std::io::Cursor::new(log)), options, &mut give);
-    all
-}
-
-/// Reads all complete records. An incomplete record at the end is left for the next call.
-fn read_records<R: Read + Seek>(
-    reader: &mut BufReader<R>,
-    options: &LogOptions,
-    give: &mut dyn FnMut(LogRecord) -> std::io::Result<()>,
-) -> std::io::Result<()> {
-    let unfinished = records_of(reader, options, give)?;
-    if unfinished > 0 {
-        reader.seek(SeekFrom::Current(-(i64::try_from(unfinished).unwrap_or(0))))?;
-    }
-    Ok(())
-}
-
-/// Reads all complete records and returns the number of bytes of an incomplete record at the end.
-fn records_of(
-    reader: &mut impl BufRead,
-    options: &LogOptions,
-    give: &mut dyn FnMut(LogRecord) -> std::io::Result<()>,
-) -> std::io::Result<usize> {
-    let mut line = Vec::new();
-    loop {
-        line.clear();
-        let n = reader.read_until(b'\n', &mut line)?;
-        if !line.ends_with(b"\n") {
-            return Ok(n);
-        }
-        // Skip a record that was only partly written when the power failed.
-        let Ok(raw) = serde_json::from_slice::<StoredLine>(&line) else { continue };
-        let record = LogRecord { stderr: raw.stream == "stderr", time: raw.time, line: raw.log, attrs: raw.attrs };
-        if is_selected(options, &record) {
-            give(record)?;
-        }
-    }
+    log.split_inclusive(|byte| *byte == b'\n').filter_map(reader::parse).filter(|record| is_selected(options, record)).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

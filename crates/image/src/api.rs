@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use skep_dockerfile::Platform;
 use skep_engine_api::{
     Archive, Containers, Distribution, EventPublisher, ImageRules, ImageStep, Images, ImportParameters, LayerPiece,
-    MissingLayer, NewImage, Result, Transfer, Upload, merge_with_container,
+    MissingLayer, NewImage, Result, Transfer, TransferPool, Upload, merge_with_container,
 };
 use skep_types::container::ContainerInfo;
 use skep_types::control::{Code, ControlError};
@@ -298,7 +298,7 @@ impl Images for LocalImages {
         }
         let (sender, receiver) = mpsc::channel(QUEUE);
         let store = Arc::clone(&self.store);
-        tokio::task::spawn_blocking(move || {
+        TransferPool::ImageOut.spawn(move || {
             let out = std::io::BufWriter::with_capacity(PIECE, Pieces(sender.clone()));
             if let Err(e) = store.save_for(&names, &platforms, out) {
                 // Fails if the client has disconnected.

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use skep_archive::{ArchiveReader, Compression, decompress};
 use skep_dockerfile::{Platform, or_default};
-use skep_engine_api::ImageRules;
+use skep_engine_api::{ImageRules, TransferPool};
 use skep_types::host::Progress;
 use skep_types::reference::{Reference, valid_digest};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -121,7 +121,7 @@ impl ImageStore {
     ) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let (store, archive) = (self.clone(), Blocking::new(archive));
-            let loaded = tokio::task::spawn_blocking(move || store.load_for(archive, &platforms, rules.as_deref())).await;
+            let loaded = TransferPool::ImageIn.spawn(move || store.load_for(archive, &platforms, rules.as_deref())).await;
             let names = loaded.map_err(|e| ImageError::io("load", "archive", io::Error::other(e)))??;
             for name in &names {
                 let what = if name.starts_with("sha256:") { "Loaded image ID: " } else { "Loaded image: " };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde_json::json;
 use skep_dockerfile::{Platform, RunConfig};
-use skep_engine_api::ImportParameters;
+use skep_engine_api::{ImportParameters, TransferPool};
 use tokio::io::AsyncRead;
 
 use crate::archive::Blocking;
@@ -36,7 +36,7 @@ impl ImageStore {
             let (store, archive) = (Arc::clone(self), Blocking::new(archive));
             // The thread continues even if the client disconnects.
             let work = move || store.import_from(archive, &import, run, platform);
-            let done = tokio::task::spawn_blocking(work).await;
+            let done = TransferPool::ImageIn.spawn(work).await;
             done.map_err(|e| ImageError::io("import", "archive", io::Error::other(e)))?
         })
     }

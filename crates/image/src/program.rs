@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek};
 use std::sync::Arc;
 
 use skep_dockerfile::RunConfig;
-use skep_engine_api::ImportParameters;
+use skep_engine_api::{ImportParameters, TransferPool};
 use skep_types::clock;
 use skep_types::host::ImageInfo;
 use skep_types::program::{ARCHIVES, Program};
@@ -54,7 +54,7 @@ impl ImageStore {
             });
         }
         let (store, content) = (Arc::clone(self), Blocking::new(self.download(&url).await?));
-        let done = tokio::task::spawn_blocking(move || store.keep_program(content, &url, &digest)).await;
+        let done = TransferPool::ImageIn.spawn(move || store.keep_program(content, &url, &digest)).await;
         done.map_err(|e| ImageError::io("import", text, io::Error::other(e)))?
     }
 

@@ -67,7 +67,8 @@ pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStr
     let store = reads::best_store(shared).await?;
     let task = control::find_task(&store, target)?;
     let state = task.status.state;
-    if state != TaskState::Running {
+    // The container of a starting task runs, and only its node knows why it is not healthy.
+    if !matches!(state, TaskState::Starting | TaskState::Running) {
         return Err(rpc(Code::FailedPrecondition, format!("task {} is not running: its state is {}", task.id, state.as_str())));
     }
     let node = task.node.filter(|n| store.node(*n).is_some_and(|n| n.state == NodeState::Ready));
@@ -165,7 +166,7 @@ async fn open_stream(
         biased;
         answer = tokio::time::timeout(ANSWER_TIMEOUT, arrived) => match answer {
             Ok(Ok((incoming, out))) => {
-                return Ok(tunnel::stream(Box::pin(futures_util::StreamExt::take_until(incoming, gone)), out, ()));
+                return Ok(tunnel::client_stream(Box::pin(futures_util::StreamExt::take_until(incoming, gone)), out));
             }
             _ => timeout_text(),
         },

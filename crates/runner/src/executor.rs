@@ -38,16 +38,12 @@ use crate::container::{TASK_LABEL, request};
 use crate::creations::Creations;
 use crate::entry::{self, HostEntry};
 use crate::starts::Starts;
-use crate::{expand, hooks, lenders, listening, unhealthy};
+use crate::{expand, hooks, lenders, listening, logs, unhealthy};
 
 /// Timeout for a task's networks to appear in the data plane.
 const NETWORK_WAIT: Duration = Duration::from_secs(30);
 /// Max time to wait for the end of the proxy for host names when the host leaves the swarm.
 const ENTRY_STOP: Duration = Duration::from_secs(5);
-/// Interval for checking whether a container exists whose log is being followed.
-const LOG_POLL: Duration = Duration::from_millis(100);
-/// Max log records that are read ahead.
-const LOG_QUEUE: usize = 64;
 /// Max IPv6 addresses that a host reports. All other hosts store them.
 const MOST_ADDRESSES: usize = 16;
 
@@ -437,31 +433,7 @@ impl Executor for TaskRunner {
     }
 
     async fn logs(&self, task: TaskId, options: LogOptions) -> Result<mpsc::Receiver<LogRecord>, ExecError> {
-        let (tx, rx) = mpsc::channel(LOG_QUEUE);
-        let engine = Arc::clone(&self.engine);
-        tokio::spawn(async move {
-            let label = task.to_string();
-            let container = loop {
-                let found = engine.labelled(TASK_LABEL, &label);
-                match found {
-                    Some(info) if !options.follow || info.started_at.0 != 0 => break info,
-                    None if !options.follow => return,
-                    // The task is still being prepared and has no log.
-                    _ => {}
-                }
-                if tokio::time::timeout(LOG_POLL, tx.closed()).await.is_ok() {
-                    return;
-                }
-            };
-            // The log driver may not support reading, which means that there are no records.
-            let Ok(mut records) = engine.logs(&container.id, options).await else { return };
-            while let Some(record) = records.recv().await {
-                if tx.send(record).await.is_err() {
-                    return;
-                }
-            }
-        });
-        Ok(rx)
+        Ok(logs::stream(Arc::clone(&self.engine), task, options))
     }
 
     async fn requests(&self, host: &str, options: LogOptions) -> mpsc::Receiver<LogRecord> {

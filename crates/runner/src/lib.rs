@@ -21,6 +21,7 @@ mod fixtures;
 mod hooks;
 mod lenders;
 mod listening;
+mod logs;
 mod starts;
 mod unhealthy;
 

@@ -1,6 +1,7 @@
 //! Presents the messages of a tunnel as a byte stream, for both ends.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use skep_types::file::Bytes;
 use skep_types::tunnel::TunnelMessage;
@@ -12,13 +13,30 @@ use crate::TunnelStream;
 
 /// Max buffered bytes per direction. When the buffer is full, the writer waits.
 const BUFFER: usize = 64 << 10;
+/// Interval for checking that the stream of a client still exists.
+const PROBE: Duration = Duration::from_secs(1);
 /// Max bytes per message.
 const CHUNK: usize = 32 << 10;
 
 /// Returns the stream of a tunnel. As with TCP, each direction can be closed separately; a broken tunnel closes both.
 /// `kept` is dropped when both directions have ended.
 #[must_use]
-pub fn stream(mut incoming: TunnelStream, out: mpsc::Sender<TunnelMessage>, kept: impl Send + 'static) -> DuplexStream {
+pub fn stream(incoming: TunnelStream, out: mpsc::Sender<TunnelMessage>, kept: impl Send + 'static) -> DuplexStream {
+    open(incoming, out, kept, false)
+}
+
+/// Like [`stream`], for the side that has requested the tunnel. Dropping it ends the tunnel, even if the other side has more to send.
+#[must_use]
+pub fn client_stream(incoming: TunnelStream, out: mpsc::Sender<TunnelMessage>) -> DuplexStream {
+    open(incoming, out, (), true)
+}
+
+fn open(
+    mut incoming: TunnelStream,
+    out: mpsc::Sender<TunnelMessage>,
+    kept: impl Send + 'static,
+    is_client: bool,
+) -> DuplexStream {
     let (near, far) = tokio::io::duplex(BUFFER);
     let (mut read, mut write) = tokio::io::split(far);
     tokio::spawn(async move {
@@ -46,7 +64,18 @@ pub fn stream(mut incoming: TunnelStream, out: mpsc::Sender<TunnelMessage>, kept
         };
         let receive = async {
             let mut readable = true;
-            while let Some(message) = incoming.next().await {
+            let mut probes = tokio::time::interval_at(tokio::time::Instant::now() + PROBE, PROBE);
+            loop {
+                let message = tokio::select! {
+                    message = incoming.next() => message,
+                    _ = probes.tick(), if is_client => {
+                        if write.write(&[]).await.is_err() {
+                            return false;
+                        }
+                        continue;
+                    }
+                };
+                let Some(message) = message else { return false };
                 match message {
                     TunnelMessage::Begin { .. } => {}
                     // The reader may have closed its side, but data in the other direction can still be on its way.
@@ -54,7 +83,6 @@ pub fn stream(mut incoming: TunnelStream, out: mpsc::Sender<TunnelMessage>, kept
                     TunnelMessage::End => return write.shutdown().await.is_ok(),
                 }
             }
-            false
         };
         let complete = {
             tokio::pin!(send, receive);

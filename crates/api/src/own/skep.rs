@@ -85,7 +85,7 @@ use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
 use crate::fields::unsigned;
 use crate::query::QueryFields;
-use crate::server::hijack::Hijack;
+use crate::server::hijack::{Hijack, relay};
 use crate::swarm::cluster::unexpected;
 use crate::swarm::membership::{advertise, data_path, listen_address};
 use crate::swarm::nodes::read_role;
@@ -208,12 +208,12 @@ async fn join(mut request: Request, far: impl Future<Output = ApiResult<DuplexSt
     if !hijack.is_upgrade() {
         return Err(ApiError::invalid("a tunnel requires a connection upgrade (headers Connection: Upgrade, Upgrade: tcp)"));
     }
-    let mut far = far.await?;
+    let far = far.await?;
     let (response, opening) = hijack.accept(true);
     tokio::spawn(async move {
-        if let Some(mut near) = opening.await {
+        if let Some(near) = opening.await {
             // Ends when either side closes. An error has the same meaning.
-            let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+            let _ = relay(near, far).await;
         }
     });
     Ok(response)

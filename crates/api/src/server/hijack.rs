@@ -15,7 +15,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use skep_engine_api::{AgentConnection, Stdio};
 use skep_types::host::LogRecord;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -28,6 +28,8 @@ use crate::version::{ApiVersion, NEWEST};
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for the process's reaction to the last input of a client whose session ends with its input.
 const LAST_OUTPUT: Duration = Duration::from_millis(500);
+/// Interval for checking that the client of a silent process still exists.
+const PROBE: Duration = Duration::from_secs(1);
 /// Max bytes read from a client at once.
 const CHUNK: usize = 32 << 10;
 /// Max chunks buffered for a client without an upgrade.
@@ -171,6 +173,38 @@ pub(crate) struct ProcessStreams {
     pub(crate) detach_keys: Option<DetachKeys>,
 }
 
+/// Waits for `next`, or fails when the client is gone. The end of its input does not show that, but a write fails even without data.
+async fn while_connected<T>(client: &mut (impl AsyncWrite + Unpin), next: impl Future<Output = T>) -> std::io::Result<T> {
+    let mut next = std::pin::pin!(next);
+    loop {
+        match tokio::time::timeout(PROBE, &mut next).await {
+            Ok(value) => return Ok(value),
+            Err(_) => _ = client.write(&[]).await?,
+        }
+    }
+}
+
+/// Copies data between a client and a tunnel, until both have closed their sides or one of them is gone.
+pub(crate) async fn relay(client: Box<dyn AgentConnection>, tunnel: DuplexStream) -> std::io::Result<()> {
+    let (mut from_client, mut to_client) = tokio::io::split(client);
+    let (mut from_tunnel, mut to_tunnel) = tokio::io::split(tunnel);
+    let send = async {
+        tokio::io::copy(&mut from_client, &mut to_tunnel).await?;
+        to_tunnel.shutdown().await
+    };
+    let receive = async {
+        let mut chunk = vec![0; CHUNK];
+        loop {
+            match while_connected(&mut to_client, from_tunnel.read(&mut chunk)).await?? {
+                0 => return to_client.shutdown().await,
+                count => to_client.write_all(&chunk[..count]).await?,
+            }
+            to_client.flush().await?;
+        }
+    };
+    tokio::try_join!(send, receive).map(drop)
+}
+
 /// Copies data between a client and a process until the output ends or the client disconnects. Returns true if the client used the
 /// detach keys.
 pub(crate) async fn carry(connection: Box<dyn AgentConnection>, session: ProcessStreams) -> bool {
@@ -219,7 +253,7 @@ pub(crate) async fn carry(connection: Box<dyn AgentConnection>, session: Process
             }
         }
         if let Some(output) = &mut output {
-            while let Some((stderr, data)) = output.recv().await {
+            while let Some((stderr, data)) = while_connected(&mut write, output.recv()).await? {
                 let is_requested = if stderr { has_stderr } else { has_stdout };
                 if is_requested {
                     write.write_all(&frame(FrameSource::of(stderr), is_raw, &data)).await?;

@@ -31,7 +31,12 @@ const QUEUE: usize = 16;
 /// are not joined, because that would hold back the beginning of a line.
 pub(crate) async fn join_lines(mut items: mpsc::Receiver<LogItem>, sender: mpsc::Sender<LogItem>) {
     let mut unfinished: BTreeMap<(TaskId, bool), (NodeId, ServiceId, LogRecord)> = BTreeMap::new();
-    while let Some(item) = items.recv().await {
+    loop {
+        let item = tokio::select! {
+            item = items.recv() => item,
+            () = sender.closed() => return,
+        };
+        let Some(item) = item else { break };
         let item = match item {
             LogItem::Record { node, service, task, record } => {
                 let (key, continues) = ((task, record.stderr), record.continues());

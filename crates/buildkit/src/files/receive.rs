@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use skep_archive::{open_root, remove_tree, resolve};
 use skep_build::{BuildFailure, ContextSelection};
+use skep_engine_api::TransferPool;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -215,7 +216,7 @@ impl WriterThread {
         let (jobs, mut queue) = mpsc::channel(QUEUE);
         let is_needed = Arc::new(AtomicBool::new(true));
         let (directory, still_needed) = (directory.to_owned(), Arc::clone(&is_needed));
-        let thread = tokio::task::spawn_blocking(move || {
+        let thread = TransferPool::BuildIn.spawn(move || {
             let mut writer = TreeWriter::new(&directory)?;
             while let Some(job) = queue.blocking_recv() {
                 if !still_needed.load(Ordering::Relaxed) {

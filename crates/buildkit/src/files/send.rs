@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{major, minor};
 use skep_build::BuildFailure;
+use skep_engine_api::TransferPool;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
@@ -41,9 +42,8 @@ pub(crate) async fn send_directory(session: &ClientSession, from: &Path, number:
     let (packets, outgoing) = mpsc::channel(QUEUE);
     let (requested, requests) = mpsc::channel(REQUESTS);
     let from = from.to_owned();
-    let sending = tokio::task::spawn_blocking(move || {
-        FileSender { packets, files: BTreeMap::new(), seen: BTreeMap::new() }.run(&from, requests)
-    });
+    let sending = TransferPool::BuildOut
+        .spawn(move || FileSender { packets, files: BTreeMap::new(), seen: BTreeMap::new() }.run(&from, requests));
     let opened = session.stream(FILE_SEND, output(number), ReceiverStream::new(outgoing)).await;
     let received = match opened {
         Ok(replies) => pass_requests(replies, requested).await,
@@ -180,7 +180,7 @@ pub(crate) async fn send_archive(session: &ClientSession, from: &Path, number: u
     // The client treats the end of the stream as the end of the archive, so keep the stream open if packing fails.
     let mut keep_open = Some(chunks.clone());
     let from = from.to_owned();
-    let packing = tokio::task::spawn_blocking(move || {
+    let packing = TransferPool::BuildOut.spawn(move || {
         skep_archive::pack_all(&skep_archive::open_root(&from)?, BufWriter::with_capacity(CHUNK, ChunkWriter(chunks)))
     });
     let finish = async {

@@ -128,7 +128,9 @@ impl Container {
         if self.is_running() {
             self.connect_attached(&request, ends).await?;
         } else {
-            crate::lock(&self.pending).push(PendingClient { request, ends });
+            let mut pending = crate::lock(&self.pending);
+            pending.retain(|client| !client.ends.output.is_closed());
+            pending.push(PendingClient { request, ends });
         }
         Ok(stream)
     }
