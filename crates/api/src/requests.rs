@@ -6,14 +6,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
 
 use crate::server::framing::Framing;
 
 /// First bytes of a client that speaks HTTP/2 without an HTTP/1 upgrade.
 const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// Time for a request whose client has closed its side right after sending it. At the end of the input, `hyper` drops the request.
+const LAST_REQUEST: Duration = Duration::from_secs(1);
 const UNDECIDED: u8 = 0;
 const REFUSED: u8 = 1;
 const UPGRADED: u8 = 2;
@@ -52,11 +56,34 @@ pub(crate) struct Requests<I> {
     ahead: Vec<u8>,
     /// Text that is passed on first.
     ending: Vec<u8>,
+    /// Delays the end of the input while the last request is new and has no response.
+    unanswered: Option<Pin<Box<Sleep>>>,
+    /// False if the end of the input is never delayed.
+    completes_requests: bool,
 }
 
 impl<I> Requests<I> {
     pub(crate) fn new(inner: I) -> Self {
-        Self { inner, framing: Framing::default(), upgrade: Arc::default(), ahead: Vec::new(), ending: Vec::new() }
+        Self {
+            inner,
+            framing: Framing::default(),
+            upgrade: Arc::default(),
+            ahead: Vec::new(),
+            ending: Vec::new(),
+            unanswered: None,
+            completes_requests: false,
+        }
+    }
+
+    /// Lets a request run that arrives together with the end of the input.
+    pub(crate) fn completing(self) -> Self {
+        Self { completes_requests: true, ..self }
+    }
+
+    fn resume(&mut self, is_upgraded: bool) {
+        self.framing.resume(is_upgraded);
+        self.completes_requests &= !is_upgraded;
+        self.unanswered = None;
     }
 
     /// Returns the place to which the responses to requests for another protocol are reported.
@@ -85,7 +112,7 @@ impl<I: AsyncRead + Unpin> Requests<I> {
         }
         let is_http2 = self.ahead.starts_with(HTTP2);
         if is_http2 {
-            self.framing.resume(true);
+            self.resume(true);
         }
         Ok(is_http2)
     }
@@ -93,7 +120,7 @@ impl<I: AsyncRead + Unpin> Requests<I> {
     /// Waits for the response to a request for another protocol. Returns false if the client has disconnected.
     fn poll_upgrade(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         if let Poll::Ready(is_upgraded) = self.upgrade.poll(cx) {
-            self.framing.resume(is_upgraded);
+            self.resume(is_upgraded);
             return Poll::Ready(Ok(true));
         }
         // Reading shows whether the client is still connected. Once it has sent data, this no longer matters.
@@ -129,7 +156,10 @@ impl<I: AsyncRead + Unpin> AsyncRead for Requests<I> {
             }
             let new = &mut buf.filled_mut()[start..];
             if new.is_empty() {
-                return Poll::Ready(Ok(()));
+                return this.unanswered.as_mut().map_or(Poll::Ready(()), |limit| limit.as_mut().poll(cx)).map(Ok);
+            }
+            if this.completes_requests {
+                this.unanswered.get_or_insert_with(|| Box::pin(tokio::time::sleep(LAST_REQUEST)));
             }
             let filtered = this.framing.filter(new);
             if filtered.read < new.len() {
@@ -145,9 +175,19 @@ impl<I: AsyncRead + Unpin> AsyncRead for Requests<I> {
     }
 }
 
+impl<I: Unpin> Requests<I> {
+    /// Returns the connection for a response, and wakes the task if it may be waiting for the delayed end of the input.
+    fn answering(&mut self, cx: &Context<'_>) -> Pin<&mut I> {
+        if self.unanswered.take().is_some() {
+            cx.waker().wake_by_ref();
+        }
+        Pin::new(&mut self.inner)
+    }
+}
+
 impl<I: AsyncWrite + Unpin> AsyncWrite for Requests<I> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().inner).poll_write(cx, bytes)
+        self.get_mut().answering(cx).poll_write(cx, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -159,7 +199,7 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Requests<I> {
     }
 
     fn poll_write_vectored(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().inner).poll_write_vectored(cx, bytes)
+        self.get_mut().answering(cx).poll_write_vectored(cx, bytes)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -256,7 +256,7 @@ pub async fn serve(mut listener: Listener, app: ApiState) {
 
 /// Serves a client of a socket until the connection closes.
 pub(crate) async fn serve_client<I: AgentConnection + 'static>(io: I, router: Router, app: ApiState, peer: ClientIdentity) {
-    let mut io = erased(io);
+    let mut io = erased(io).completing();
     match tokio::time::timeout(HEAD_LIMIT, io.speaks_http2()).await {
         Ok(Ok(true)) => http2::serve(io, router, app, peer).await,
         Ok(Ok(false)) => serve_requests(io, router, app, peer).await,
