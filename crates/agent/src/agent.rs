@@ -34,6 +34,8 @@ use crate::{choice, gossip, load, logs, tunnel};
 const MANAGERS: &str = "managers.json";
 /// Max buffered events. The process handles them one by one. A missed role change is repeated in the next session.
 const EVENTS: usize = 16;
+/// Delay before a failed write is repeated.
+const DISK_RETRY: Duration = Duration::from_secs(10);
 /// Max time for announcing a stop. It includes the election of a leader, which may have stopped just before.
 const ANNOUNCING: Duration = Duration::from_secs(3);
 
@@ -149,7 +151,12 @@ impl AgentState {
 async fn save_managers(files: AgentFiles, mut managers: watch::Receiver<Vec<(NodeId, String)>>) {
     while managers.changed().await.is_ok() {
         let latest = managers.borrow_and_update().clone();
-        files.put_named(MANAGERS, &latest, true);
+        if !files.put_named(MANAGERS, &latest, true) {
+            if let Ok(Err(_)) = tokio::time::timeout(DISK_RETRY, managers.changed()).await {
+                return;
+            }
+            managers.mark_changed();
+        }
     }
 }
 
@@ -220,7 +227,7 @@ impl Agent {
         let worker = Worker::start(inner.config.executor.clone(), inner.config.clock.clone(), files).await;
         let (plane, reporter) = (worker.plane.clone(), worker.reporter.clone());
         let gossip = tokio::spawn(gossip::run(inner.config.uplink.clone(), plane.clone()));
-        let describing = tokio::spawn(inner.description.clone().follow(inner.config.executor.clone()));
+        let describing = tokio::spawn(inner.description.clone().follow(inner.config.executor.clone(), plane.lag.clone()));
         let (executor, clock) = (inner.config.executor.clone(), inner.config.clock.clone());
         let measuring = tokio::spawn(load::follow(inner.loads.clone(), executor.clone(), clock));
         let counting = tokio::spawn(load::follow_ports(inner.ports.clone(), executor.clone()));

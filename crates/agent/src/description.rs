@@ -7,6 +7,7 @@ use std::time::Duration;
 use skep_types::object::{DaemonStop, NodeDescription};
 use tokio::sync::watch;
 
+use crate::lag::Lag;
 use crate::{Executor, Uplink};
 
 /// Interval for checking whether the description has changed.
@@ -28,10 +29,13 @@ impl Description {
     }
 
     /// Keeps the description up to date until the future is dropped.
-    pub(crate) async fn follow(self: Arc<Self>, executor: Arc<dyn Executor>) {
+    pub(crate) async fn follow(self: Arc<Self>, executor: Arc<dyn Executor>, lag: Lag) {
         let mut requests = self.requests.subscribe();
         loop {
-            let current = self.with_certificate(executor.describe().await);
+            let mut current = self.with_certificate(executor.describe().await);
+            let mut warnings = lag.warnings();
+            warnings.extend(Some(current.warning).filter(|own| !own.is_empty()));
+            current.warning = warnings.join("; ");
             self.latest.send_if_modified(|latest| {
                 let is_new = latest.as_ref() != Some(&current);
                 *latest = Some(current);

@@ -25,7 +25,7 @@ use crate::{ContainerEvent, ExecError, Executor, Started};
 /// Delay before a failed step is repeated.
 const RETRY: Duration = Duration::from_secs(1);
 /// Default time between the stop signal and SIGKILL.
-const GRACE: Duration = Duration::from_secs(10);
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
 
 /// Requested state of the task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,10 +10,13 @@ use skep_types::dataplane::{DataPlane, SharedPart};
 use skep_types::entry::{EntryFiles, EntryView};
 use tokio::sync::watch;
 
+use crate::lag::{Lag, Part};
 use crate::stored::TaskFiles;
 
 /// Max time to wait for the entry before a data plane is confirmed. The managers stop a task after two seconds in any case.
 const WAIT: Duration = Duration::from_millis(1500);
+/// Time after which an attempt is replaced by one with the latest configuration.
+const ATTEMPT: Duration = Duration::from_secs(10);
 
 /// Configuration of the entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,13 +34,20 @@ pub struct EntryConfig {
 pub(crate) struct EntryTarget {
     /// Number of the data plane. 0 until the first one.
     number: u64,
+    /// The network has applied this data plane, too.
+    is_applied: bool,
     node: Option<NodeId>,
     view: Option<SharedPart<EntryView>>,
 }
 
 impl EntryTarget {
     pub(crate) fn new(number: u64, plane: &DataPlane) -> Self {
-        Self { number, node: plane.node, view: plane.entry.clone() }
+        Self { number, is_applied: true, node: plane.node, view: plane.entry.clone() }
+    }
+
+    /// Returns a target that the entry follows, and that is not confirmed to the managers.
+    pub(crate) fn unconfirmed(self) -> Self {
+        Self { is_applied: false, ..self }
     }
 }
 
@@ -69,8 +79,37 @@ impl NeededFiles {
 pub(crate) async fn follow<F: Future<Output = ()>>(
     apply: impl Fn(Option<EntryConfig>) -> F,
     stored: TaskFiles,
-    mut target: watch::Receiver<EntryTarget>,
+    target: watch::Receiver<EntryTarget>,
     done: watch::Sender<u64>,
+    lag: Lag,
+) {
+    let used = watch::Sender::new(0);
+    tokio::select! {
+        biased;
+        () = confirm(target.clone(), used.subscribe(), &done) => {}
+        () = configure(apply, &stored, target, &used, &lag) => {}
+    }
+}
+
+/// Confirms each data plane when the entry uses it, or after [`WAIT`].
+async fn confirm(mut target: watch::Receiver<EntryTarget>, mut used: watch::Receiver<u64>, done: &watch::Sender<u64>) {
+    let is_new = |target: &EntryTarget| target.is_applied && target.number > *done.borrow();
+    loop {
+        let Ok(number) = target.wait_for(is_new).await.map(|target| target.number) else { return };
+        if tokio::time::timeout(WAIT, used.wait_for(|used| *used >= number)).await.is_err() {
+            tracing::warn!("agent: the entry does not confirm its configuration; tasks may lose requests when they stop");
+        }
+        done.send_replace(number);
+    }
+}
+
+/// Sends the latest configuration until the entry has confirmed it.
+async fn configure<F: Future<Output = ()>>(
+    apply: impl Fn(Option<EntryConfig>) -> F,
+    stored: &TaskFiles,
+    mut target: watch::Receiver<EntryTarget>,
+    used: &watch::Sender<u64>,
+    lag: &Lag,
 ) {
     let (mut last, mut needed) = (None, NeededFiles::default());
     loop {
@@ -78,17 +117,18 @@ pub(crate) async fn follow<F: Future<Output = ()>>(
         let current = target.borrow_and_update().clone();
         if current.number > 0 {
             let view = current.view.as_deref().cloned();
-            let files = needed.follow(view.clone().unwrap_or_default(), &stored);
+            let files = needed.follow(view.clone().unwrap_or_default(), stored);
             let config = current.node.zip(view).map(|(node, view)| EntryConfig { node, view, files });
-            if last.as_ref() != Some(&config) {
-                if tokio::time::timeout(WAIT, apply(config.clone())).await.is_err() {
-                    tracing::warn!(
-                        "agent: the entry does not confirm its configuration; tasks may lose requests when they stop"
-                    );
+            // After an attempt without an answer, the entry may have either configuration.
+            if last.take().as_ref() != Some(&config) {
+                lag.begin(Part::Entry);
+                if tokio::time::timeout(ATTEMPT, apply(config.clone())).await.is_err() {
+                    continue;
                 }
-                last = Some(config);
+                lag.end(Part::Entry);
             }
-            done.send_if_modified(|done| std::mem::replace(done, current.number) != current.number);
+            last = Some(config);
+            used.send_replace(current.number);
         }
         tokio::select! {
             changed = target.changed() => if changed.is_err() { return },

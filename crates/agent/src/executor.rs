@@ -142,7 +142,7 @@ pub trait Executor: Send + Sync + 'static {
     async fn set_dataplane(&self, plane: DataPlane) -> Result<(), ExecError>;
 
     /// Configures the proxy for the host names of services. Returns when it uses the configuration. `None` means that this
-    /// node has no host names. The latest call takes precedence, and takes effect even if the future is dropped.
+    /// node has no host names. The latest call takes precedence. One whose future is dropped must be repeated.
     async fn set_entry(&self, config: Option<EntryConfig>) {
         drop(config);
     }

@@ -15,6 +15,7 @@ mod entry;
 mod executor;
 mod files;
 mod gossip;
+mod lag;
 mod load;
 mod logs;
 mod plane;

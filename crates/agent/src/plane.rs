@@ -17,6 +17,7 @@ use skep_types::{NetworkId, NodeId, TaskId};
 use tokio::sync::{Notify, watch};
 
 use crate::entry::{self, EntryTarget};
+use crate::lag::{Lag, Part};
 use crate::stored::TaskFiles;
 use crate::{Attachments, Executor};
 
@@ -106,6 +107,43 @@ impl PlaneTarget {
     }
 }
 
+/// Applies the latest version until that succeeds, and passes it on to the entry. Ends with the sender of `target`.
+async fn follow(
+    executor: Arc<dyn Executor>,
+    mut target: watch::Receiver<PlaneTarget>,
+    done: watch::Sender<u64>,
+    routed: watch::Sender<EntryTarget>,
+    lag: Lag,
+) {
+    while target.changed().await.is_ok() {
+        executor.wait_for_dataplane().await;
+        let (number, plane) = {
+            let target = target.borrow_and_update();
+            (target.number, target.effective())
+        };
+        let Some(plane) = plane else { continue };
+        let for_entry = EntryTarget::new(number, &plane);
+        lag.begin(Part::Network);
+        match executor.set_dataplane(plane).await {
+            Ok(()) => {
+                lag.end(Part::Network);
+                done.send_replace(number);
+                routed.send_replace(for_entry);
+            }
+            Err(e) => {
+                tracing::warn!(error = %e, "agent: cannot apply the data plane, retrying");
+                lag.fail(Part::Network, e.message);
+                // The executor has applied what it could, and the former tasks stop in any case.
+                routed.send_replace(for_entry.unconfirmed());
+                if let Ok(Err(_)) = tokio::time::timeout(RETRY, target.changed()).await {
+                    return;
+                }
+                target.mark_changed();
+            }
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Plane {
     target: watch::Sender<PlaneTarget>,
@@ -119,6 +157,7 @@ pub(crate) struct Plane {
     request_added: Arc<Notify>,
     /// Last report that was sent to the other nodes.
     announced: watch::Sender<Gossip>,
+    pub(crate) lag: Lag,
 }
 
 impl Plane {
@@ -138,39 +177,13 @@ impl Plane {
             let host = host.clone();
             async move { host.set_entry(config).await }
         };
-        tokio::spawn(entry::follow(apply, stored, entry, confirmed_by_entry));
-        tokio::spawn(async move {
-            while rx.changed().await.is_ok() {
-                loop {
-                    executor.wait_for_dataplane().await;
-                    let (number, plane) = {
-                        let target = rx.borrow_and_update();
-                        (target.number, target.effective())
-                    };
-                    let Some(plane) = plane else { break };
-                    let for_entry = EntryTarget::new(number, &plane);
-                    match executor.set_dataplane(plane).await {
-                        Ok(()) => {
-                            done.send_replace(number);
-                            routed.send_replace(for_entry);
-                            break;
-                        }
-                        Err(e) => {
-                            tracing::warn!(error = %e, "agent: cannot apply the data plane, retrying");
-                            tokio::select! {
-                                biased;
-                                () = tokio::time::sleep(RETRY) => {}
-                                c = rx.changed() => if c.is_err() { return },
-                            }
-                        }
-                    }
-                }
-            }
-        });
+        let lag = Lag::default();
+        tokio::spawn(entry::follow(apply, stored, entry, confirmed_by_entry, lag.clone()));
+        tokio::spawn(follow(executor, rx, done, routed, lag.clone()));
         let progress = watch::channel(DrainProgress::default()).0;
         let announced = watch::channel(Gossip::default()).0;
         let (requests, request_added) = (Arc::default(), Arc::default());
-        Self { target, applied, confirmed, progress, requests, request_added, announced }
+        Self { target, applied, confirmed, progress, requests, request_added, announced, lag }
     }
 
     /// Returns the digest of the managers' latest version, or 0 if there is none.

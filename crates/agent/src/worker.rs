@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::driver::{DesiredTask, Driver, addresses, is_out_of_service};
+use crate::driver::{DesiredTask, Driver, GRACE, addresses, is_out_of_service};
 use crate::files::AgentFiles;
 use crate::plane::Plane;
 use crate::reporter::Reporter;
@@ -173,12 +173,13 @@ impl Worker {
     fn remove_unknown(&self, id: TaskId) {
         let executor = self.executor.clone();
         self.runtime.spawn(async move {
-            let done = match executor.shutdown(id, std::time::Duration::from_secs(10)).await {
-                Ok(()) => executor.remove(id).await,
-                e => e,
+            let remove = async || {
+                executor.shutdown(id, GRACE).await?;
+                executor.remove(id).await
             };
-            if let Err(e) = done {
-                tracing::warn!(task = %id, error = %e, "agent: cannot remove the container of an unknown task");
+            while let Err(e) = remove().await {
+                tracing::warn!(task = %id, error = %e, "agent: cannot remove the container of an unknown task, retrying");
+                tokio::time::sleep(GRACE).await;
             }
         });
     }

@@ -52,8 +52,14 @@ pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment
     nodes.extend(notices(swarm.nodes));
     let is_lost =
         |node: &&Value| text(node, "/ManagerStatus/Reachability") == "unreachable" && text(node, "/Status/State") == "ready";
-    let lost = swarm.nodes.iter().filter(is_lost).map(|node| names.node(text(node, "/ID")));
-    nodes.extend(lost.map(|name| format!("The other managers cannot reach {name}.")));
+    nodes.extend(swarm.nodes.iter().filter(is_lost).map(|node| {
+        let name = names.node(text(node, "/ID"));
+        match text(node, "/Status/Message") {
+            "" => format!("The other managers cannot reach {name}."),
+            // A manager with a full disk is reachable, but stores nothing.
+            _ => format!("Manager {name} does not store the leader's changes, so it does not count for the quorum."),
+        }
+    }));
     let mut found = Vec::new();
     let by_service = grouped(swarm.tasks, "ServiceID");
     for object in services {

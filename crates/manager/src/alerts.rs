@@ -104,8 +104,9 @@ impl Shared {
         let members = self.raft.members();
         let lost = members.iter().filter(|member| !member.reachable);
         let lost = lost.filter_map(|member| member.peer.node_id.parse().ok());
-        // Managers that are still joining have no status.
-        let lost = lost.filter(|id| store.node(*id).is_some_and(|node| node.manager.is_some()));
+        // Managers that are still joining have no status, and a full disk has its own alert.
+        let lost =
+            lost.filter(|id| store.node(*id).is_some_and(|node| node.manager.is_some() && !node.description.has_full_disk));
         notices.extend(lost.map(|id| (id, "cannot be reached by the other managers".to_owned())));
         notices
     }

@@ -8,6 +8,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use skep_agent::MovingVolumes;
@@ -25,6 +26,8 @@ use crate::node::NodeContext;
 
 /// Max received pieces of a pass that wait to be written: 1 MiB.
 const WAITING: usize = 4;
+/// Interval for checking whether this host has its list of managers.
+const POLL: Duration = Duration::from_millis(100);
 
 fn unavailable(text: impl Into<String>) -> ControlError {
     ControlError::new(Code::Unavailable, text)
@@ -35,8 +38,14 @@ struct VolumeServer(Weak<NodeContext>);
 
 impl VolumeServer {
     /// Rejects a former manager. Its orders could send any volume to any node.
-    fn check_manager(&self, caller: NodeId) -> Result<(), ControlError> {
-        let view = self.0.upgrade().ok_or_else(|| unavailable("this node is stopping"))?.view();
+    async fn check_manager(&self, caller: NodeId) -> Result<(), ControlError> {
+        // A daemon that starts or stops has no list of managers. A refusal would fail the backup, while an unanswered order is repeated.
+        let view = loop {
+            match self.0.upgrade().map(|shared| shared.view()) {
+                Some(view) if !view.managers.is_empty() => break view,
+                _ => tokio::time::sleep(POLL).await,
+            }
+        };
         if view.is_manager(caller) {
             return Ok(());
         }
@@ -53,7 +62,7 @@ impl VolumeServer {
 #[async_trait]
 impl VolumeHandler for VolumeServer {
     async fn order(&self, caller: Identity, order: VolumeOrder) -> Result<VolumeReport, ControlError> {
-        self.check_manager(caller.node)?;
+        self.check_manager(caller.node).await?;
         self.volumes()?.order(order).await
     }
 
@@ -135,5 +144,16 @@ impl NodeVolumeLink {
         let is_heartbeat = matches!(call.request, VolumeRequest::Heartbeat | VolumeRequest::Release);
         let client = if is_heartbeat { &self.heartbeats } else { &self.files };
         client.call(call).await.map_err(|e| explain(self.ip, e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stopping_node_does_not_refuse_an_order() {
+        let server = VolumeServer(Weak::new());
+        assert!(tokio::time::timeout(Duration::from_secs(60), server.check_manager(NodeId(1))).await.is_err());
     }
 }

@@ -1,5 +1,6 @@
 //! Handles the agent's events and renews the certificate before it expires. A failed renewal is always retried.
 
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -9,7 +10,7 @@ use skep_types::control::{ControlError, LocalState};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::error::expired;
+use crate::error::{expired, internal};
 use crate::node::NodeContext;
 use crate::{leave, lock, resume, role};
 
@@ -17,6 +18,8 @@ use crate::{leave, lock, resume, role};
 const LOOK: Duration = Duration::from_secs(60);
 /// Min interval between two checks.
 const LEAST: Duration = Duration::from_millis(100);
+/// Delay before an event is handled again that could not be stored.
+const DISK_RETRY: Duration = Duration::from_secs(10);
 
 /// State of the certificate renewal.
 #[derive(Debug, Default)]
@@ -66,6 +69,8 @@ pub(crate) fn agent(shared: &Arc<NodeContext>, mut events: mpsc::Receiver<AgentE
     tokio::spawn(async move {
         let mut renewal = Renewal::default();
         let mut pause = LEAST;
+        // The latest event of each kind that has not been handled. The managers do not repeat it.
+        let mut open: Vec<AgentEvent> = Vec::new();
         loop {
             let event = tokio::select! {
                 biased;
@@ -79,7 +84,16 @@ pub(crate) fn agent(shared: &Arc<NodeContext>, mut events: mpsc::Receiver<AgentE
             match event {
                 None => {}
                 Some(AgentEvent::Renew) => renewal.asked = true,
-                Some(e) => take(&shared, e).await,
+                Some(e) => {
+                    open.retain(|earlier| discriminant(earlier) != discriminant(&e));
+                    open.push(e);
+                }
+            }
+            for event in std::mem::take(&mut open) {
+                if let Err(error) = take(&shared, event.clone()).await {
+                    tracing::warn!(%error, "swarm: cannot apply a change of the managers, retrying");
+                    open.push(event);
+                }
             }
             let Some(due) = role::due(&shared).await else { return };
             if renewal.is_due(due) {
@@ -87,7 +101,7 @@ pub(crate) fn agent(shared: &Arc<NodeContext>, mut events: mpsc::Receiver<AgentE
             }
             let Some(due) = role::due(&shared).await else { return };
             show_expiry(&shared).await;
-            pause = renewal.pause(due);
+            pause = renewal.pause(due).min(if open.is_empty() { LOOK } else { DISK_RETRY });
         }
     });
 }
@@ -106,22 +120,16 @@ async fn show_expiry(shared: &Arc<NodeContext>) {
     }
 }
 
-async fn take(shared: &Arc<NodeContext>, event: AgentEvent) {
+async fn take(shared: &Arc<NodeContext>, event: AgentEvent) -> Result<(), ControlError> {
     match event {
         AgentEvent::RoleChanged(_) => role::change(shared).await,
-        AgentEvent::Roots(pem) => {
-            if let Err(e) = role::trust(shared, pem).await {
-                tracing::error!(error = %e, "swarm: cannot use the new root");
-            }
-        }
+        AgentEvent::Roots(pem) => role::trust(shared, pem).await?,
         AgentEvent::Managers(m) => {
             let mut slot = shared.running.lock().await;
             if let Some(r) = slot.as_mut() {
                 r.disk.managers.clone_from(&m);
-                if let Err(e) = shared.files.save(&r.disk) {
-                    tracing::warn!(error = %e, "swarm: cannot write state");
-                }
                 shared.set_view(|v| v.managers = m);
+                shared.files.save(&r.disk).map_err(|e| internal("write swarm state", e))?;
             }
         }
         AgentEvent::Removed => {
@@ -131,12 +139,11 @@ async fn take(shared: &Arc<NodeContext>, event: AgentEvent) {
                 v.error = "this node was removed from the swarm; leave it to join another one".into();
             });
             // The managers have rescheduled its tasks and do not request their removal.
-            if let Err(e) = leave::clean_host(shared).await {
-                tracing::warn!(error = %e, "swarm: cannot remove all containers of the swarm");
-            }
+            leave::clean_host(shared).await?;
         }
         AgentEvent::Renew => {}
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -50,6 +50,9 @@ pub fn judge(alerts: &Alerts, found: &[Problem], now: Time) -> Alerts {
         known.since = known.since.min(now);
         known.gone_at = match found.iter().find(|problem| problem.subject == known.subject) {
             Some(problem) => {
+                if known.is_warning && !problem.is_warning {
+                    (known.is_warning, known.is_reported, known.since) = (false, false, now);
+                }
                 if !known.is_reported {
                     known.since = problem.since.unwrap_or(known.since);
                 }
@@ -63,7 +66,14 @@ pub fn judge(alerts: &Alerts, found: &[Problem], now: Time) -> Alerts {
         let is_new = new.problems.iter().all(|known| known.subject != problem.subject);
         if is_new && new.problems.len() < MAX_PROBLEMS {
             let (since, text) = (problem.since.unwrap_or(now).min(now), problem.text.clone());
-            new.problems.push(KnownProblem { subject: problem.subject, text, since, gone_at: None, is_reported: false });
+            new.problems.push(KnownProblem {
+                subject: problem.subject,
+                text,
+                since,
+                gone_at: None,
+                is_reported: false,
+                is_warning: problem.is_warning,
+            });
         }
     }
     if new.message.is_none() {
@@ -87,6 +97,7 @@ fn message(alerts: &mut Alerts, found: &[Problem], delay: Duration, now: Time) -
         // The description may have changed since the problem began.
         if let Some(problem) = found.iter().find(|problem| problem.subject == known.subject) {
             known.text.clone_from(&problem.text);
+            known.is_warning = problem.is_warning;
         }
         known.is_reported = true;
         add(known);

@@ -64,6 +64,8 @@ fn reported(n: &Node) -> usize {
     labels(&description.engine_labels)
         + plugins
         + description.entry_error.len()
+        + description.disk_warning.len()
+        + description.warning.len()
         + generic.chain(tls).chain(attached).sum::<usize>()
 }
 

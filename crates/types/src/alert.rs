@@ -148,6 +148,9 @@ pub struct KnownProblem {
     /// A message about the problem was created.
     #[serde(default)]
     pub is_reported: bool,
+    /// The object still works. It is reported again if it fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_warning: bool,
 }
 
 /// A line of a message.

@@ -193,6 +193,12 @@ pub struct NodeDescription {
     /// The disk with the daemon's data has less free space than [`crate::host::MIN_FREE_SPACE`].
     #[serde(default)]
     pub has_full_disk: bool,
+    /// The largest data on a disk that is almost full. Empty otherwise.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub disk_warning: String,
+    /// Problems with which the node continues: changes that it has not applied, and damaged files. Empty if there are none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub warning: String,
     /// Problems of the entry for host names, such as `port 443 is in use by nginx (pid 812)`. Empty if there are none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub entry_error: String,
@@ -208,6 +214,19 @@ pub struct NodeDescription {
     /// The daemon has announced that it stops. The next one reports `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop: Option<DaemonStop>,
+}
+
+impl NodeDescription {
+    /// Returns `full` or `almost full`, with the largest data if they are known. `None` if the disk has room.
+    #[must_use]
+    pub fn disk_state(&self) -> Option<String> {
+        match (self.has_full_disk, self.disk_warning.as_str()) {
+            (false, "") => None,
+            (true, "") => Some("full".to_owned()),
+            (false, largest) => Some(format!("almost full ({largest})")),
+            (true, largest) => Some(format!("full ({largest})")),
+        }
+    }
 }
 
 /// The way in which a daemon stops on purpose.

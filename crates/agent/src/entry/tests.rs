@@ -34,7 +34,7 @@ fn start(delay: Duration) -> (Calls, TaskFiles, watch::Sender<EntryTarget>, watc
         seen.lock().unwrap().push(config.map(|config| config.files.len()));
         tokio::time::sleep(delay)
     };
-    tokio::spawn(follow(apply, stored.clone(), wanted, done));
+    tokio::spawn(follow(apply, stored.clone(), wanted, done, Lag::default()));
     (calls, stored, target, confirmed)
 }
 
@@ -72,4 +72,26 @@ async fn broken_entry_delays_the_confirmation_only_for_a_limited_time() {
     target.send_replace(EntryTarget::new(1, &plane(&[])));
     confirmed.wait_for(|number| *number == 1).await.unwrap();
     assert_eq!(begin.elapsed(), WAIT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn configuration_is_repeated_and_reported_until_the_entry_has_it() {
+    let (target, wanted) = watch::channel(EntryTarget::default());
+    let (done, confirmed) = watch::channel(0);
+    let (applied, mut has_routes) = watch::channel(false);
+    let lag = Lag::default();
+    let recovery = tokio::time::Instant::now() + 6 * ATTEMPT;
+    let apply = move |_| {
+        let applied = applied.clone();
+        async move {
+            tokio::time::sleep_until(recovery).await;
+            applied.send_replace(true);
+        }
+    };
+    tokio::spawn(follow(apply, TaskFiles::default(), wanted, done, lag.clone()));
+    target.send_replace(EntryTarget::new(1, &plane(&[])).unconfirmed());
+    tokio::time::sleep(3 * ATTEMPT).await;
+    assert!(lag.warnings()[0].starts_with("its entry has not confirmed"));
+    tokio::time::timeout(9 * ATTEMPT, has_routes.changed()).await.unwrap().unwrap();
+    assert_eq!((lag.warnings().len(), *confirmed.borrow()), (0, 0));
 }

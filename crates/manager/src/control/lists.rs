@@ -50,7 +50,7 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
     if node.state == NodeState::Ready
         && let Some(message) = outdated::message(n)
             .or_else(|| ingress::message(n, full?))
-            .or_else(|| full_disk(n))
+            .or_else(|| own_problems(n))
             .or_else(|| ingress::missing(store))
     {
         Arc::make_mut(&mut node).message = message;
@@ -59,6 +59,10 @@ fn node_view(store: &Store, n: &Arc<Node>, health: &NodeHealth, full: Option<&Ar
         let reason = crate::liveness::reason_of_delay(n);
         Arc::make_mut(&mut node).message =
             format!("{}; {reason}, so its tasks are replaced later, at {}", n.message, at.rfc3339());
+    }
+    if n.state == NodeState::Down && n.description.certificate.is_some_and(|(_, until)| until <= now) {
+        let token = if n.manager.is_some() { "" } else { " --token TOKEN" };
+        Arc::make_mut(&mut node).message = format!("its certificate has expired: run `skep swarm renew{token}` on it");
     }
     let tasks = node_tasks(store, n.id);
     NodeView { node, tasks, health: if n.manager.is_some() { health.managers.get(&n.id).copied() } else { None } }
@@ -69,11 +73,13 @@ fn node_tasks(store: &Store, node: NodeId) -> NodeTasks {
     NodeTasks { running: store.running_on(node), nano_cpus: reserved.nano_cpus, memory: reserved.memory }
 }
 
-/// The message of a node whose disk is full.
-fn full_disk(n: &Node) -> Option<String> {
-    let text =
-        "its disk is full: `skep system df` on it shows what takes the space, and `skep system prune` removes unused data";
-    n.description.has_full_disk.then(|| text.to_owned())
+/// Returns the problems that a node reports itself.
+fn own_problems(n: &Node) -> Option<String> {
+    let advice = "`skep system df` on it shows what takes the space, and `skep system prune` removes unused data";
+    let disk = n.description.disk_state().map(|state| format!("its disk is {state}: {advice}"));
+    let all: Vec<&str> =
+        disk.iter().chain([&n.description.warning]).map(String::as_str).filter(|text| !text.is_empty()).collect();
+    (!all.is_empty()).then(|| all.join("; "))
 }
 
 pub(super) fn task_view(store: &Store, t: &Arc<Task>) -> TaskView {

@@ -60,6 +60,8 @@ pub(super) fn limit_description(description: &mut NodeDescription) {
         name.retain(|c| !c.is_control());
     }
     limit_text(&mut description.entry_error);
+    limit_text(&mut description.disk_warning);
+    limit_text(&mut description.warning);
     let mut fits = within(MAX_LIST, |bytes: &usize| *bytes);
     description.engine_labels.retain(|key, value| fits(&(key.len() + value.len() + 8)));
     keep_within(&mut description.plugins, MAX_LIST, |(kind, name)| kind.len() + name.len() + 8);
@@ -161,6 +163,8 @@ mod tests {
             architecture: long(),
             engine_version: long(),
             entry_error: long(),
+            disk_warning: long(),
+            warning: long(),
             engine_labels: many().collect(),
             plugins: many().collect(),
             generic: many().map(|(kind, id)| GenericResource::Named { kind, id }).collect(),

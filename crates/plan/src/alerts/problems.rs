@@ -43,17 +43,15 @@ pub struct Problem {
     pub since: Option<Time>,
     /// Description for users.
     pub text: String,
+    /// The object still works.
+    pub is_warning: bool,
 }
 
 /// Returns all present problems. `notices` are problems of nodes that are not in the tables.
 #[must_use]
 pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) -> Vec<Problem> {
     let nodes = store.nodes().filter_map(|node| node_problem(node, notices.get(&node.id)));
-    let disks = store.nodes().filter(|node| node.description.has_full_disk).map(|node| Problem {
-        subject: AlertSubject::Disk(node.id),
-        since: None,
-        text: format!("the disk of node {} is full", name(node)),
-    });
+    let disks = store.nodes().filter_map(|node| disk_problem(node));
     let certificates = super::certificates::problems(store, now);
     let services = store.visible_services().filter_map(|service| {
         // Last, because it lasts until the next update, and would hide all other problems.
@@ -62,7 +60,7 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
             .or_else(|| Some((None, certificates.get(&service.id)?.clone())))
             .or_else(label)?;
         let text = format!("service {}: {text}", service.spec.name);
-        Some(Problem { subject: AlertSubject::Service(service.id), since, text })
+        Some(Problem { subject: AlertSubject::Service(service.id), since, text, is_warning: false })
     });
     // The texts contain output of commands, and reports of nodes.
     nodes.chain(disks).chain(services).map(|problem| Problem { text: brief(&problem.text, MAX_TEXT), ..problem }).collect()
@@ -78,9 +76,23 @@ fn node_problem(node: &Node, notice: Option<&String>) -> Option<Problem> {
         NodeState::Down => (since, "does not answer".to_owned()),
         NodeState::Disconnected => (since, "has left the swarm".to_owned()),
         _ if node.busy => (None, "is overloaded".to_owned()),
+        _ if notice.is_none() && !node.description.warning.is_empty() => {
+            let text = format!("node {}: {}", name(node), node.description.warning);
+            return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, is_warning: true });
+        }
         _ => (None, notice?.clone()),
     };
-    Some(Problem { subject: AlertSubject::Node(node.id), since, text: format!("node {} {text}", name(node)) })
+    Some(Problem {
+        subject: AlertSubject::Node(node.id),
+        since,
+        text: format!("node {} {text}", name(node)),
+        is_warning: false,
+    })
+}
+
+fn disk_problem(node: &Node) -> Option<Problem> {
+    let text = format!("the disk of node {} is {}", name(node), node.description.disk_state()?);
+    Some(Problem { subject: AlertSubject::Disk(node.id), since: None, text, is_warning: !node.description.has_full_disk })
 }
 
 /// The tasks of one slot.

@@ -24,7 +24,7 @@ fn alerts() -> Alerts {
 }
 
 fn problem(subject: AlertSubject) -> Problem {
-    Problem { subject, since: None, text: "x".to_owned() }
+    Problem { subject, since: None, text: "x".to_owned(), is_warning: false }
 }
 
 /// Judges at each of the given seconds whether the problems are present. Returns the second and the kind of each message.
@@ -242,4 +242,15 @@ fn texts_keep_the_cause_and_have_no_control_characters() {
     (node.description.hostname, node.state) = ("\x1b[31mw1\n".into(), NodeState::Down);
     tables.write(1, Op::PutNode(Box::new(node)));
     assert_eq!(tables.problems(1)[0].1, "node  [31mw1  does not answer");
+}
+
+#[test]
+fn warning_does_not_hide_the_failure_that_follows() {
+    let mut alerts = alerts();
+    let mut reported = Vec::new();
+    for (second, is_warning) in [(0, true), (60, true), (100, false), (160, false), (170, true), (180, false), (300, false)] {
+        alerts = judge(&alerts, &[Problem { is_warning, ..problem(DISK) }], at(second));
+        reported.extend(alerts.message.take().map(|_| second));
+    }
+    assert_eq!(reported, [60, 160]);
 }
