@@ -17,6 +17,7 @@ mod metadata;
 mod pack;
 pub mod pass;
 mod reader;
+pub mod record;
 mod remove;
 mod root;
 mod size;

@@ -1,10 +1,11 @@
 //! JSON files that survive a crash: written to a temporary file, synced, then renamed.
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use skep_archive::record::{self, copy_of};
 
 /// Replaces a file with the JSON of a value. With `durable`, both content and name survive a power failure.
 ///
@@ -38,49 +39,38 @@ fn write(path: &Path, bytes: &[u8], durable: bool) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Writes a file that need not survive a crash. It is neither emptied nor replaced, because ext4 would then write it to the disk at once.
-pub(crate) fn overwrite(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let mut file = std::fs::File::options().write(true).create(true).truncate(false).open(path)?;
-    file.write_all(bytes)?;
-    file.set_len(bytes.len() as u64)
-}
-
-/// Reads a JSON file.
+/// Reads a JSON file. A damaged one is named in the log, because many callers can continue without it.
 ///
 /// # Errors
 /// When the file is missing or does not match the type.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> std::io::Result<T> {
-    Ok(serde_json::from_slice(&std::fs::read(path)?)?)
+    let read = serde_json::from_slice(&std::fs::read(path)?);
+    Ok(read.inspect_err(
+        |error| tracing::warn!(file = %path.display(), %error, "file is damaged and is ignored. Check the disk"),
+    )?)
 }
 
-/// Returns the path of the copy of a file that [`write_with_copy`] has written.
-fn copy_of(path: &Path) -> PathBuf {
-    path.with_extension("copy")
-}
-
-/// Replaces a file as [`write_json`] does, and then a copy of it. [`read_with_copy`] uses the copy if the file is damaged.
+/// Replaces a file as [`write_json`] does, and then a copy of it. See [`record`].
 ///
 /// # Errors
 /// When writing the file fails. The old file is kept.
 pub fn write_with_copy(path: &Path, value: &impl Serialize, durable: bool) -> std::io::Result<()> {
     let bytes = serde_json::to_vec(value)?;
-    replace(path, &bytes, durable)?;
-    // Never synced: the file itself is on disk by then, or need not be. An outdated copy would be worse than none.
-    if overwrite(&copy_of(path), &bytes).is_err() {
-        let _ = std::fs::remove_file(copy_of(path));
-    }
-    Ok(())
+    record::write(path, &bytes, || replace(path, &bytes, durable))
 }
 
-/// Reads a file of [`write_with_copy`]. If it is damaged, restores it from its copy and logs that.
+/// Reads a file of [`write_with_copy`]. If it is damaged or missing, restores it from its copy and logs that. A removal must therefore
+/// delete the copy first.
 ///
 /// # Errors
-/// When the file is missing, or when neither the file nor its copy can be read. The error is that of the file.
+/// When neither the file nor its copy can be read. The error is that of the file.
 pub fn read_with_copy<T: DeserializeOwned + Serialize>(path: &Path) -> std::io::Result<T> {
-    let damage = match read_json(path) {
-        // Without the file, a copy is only a remnant of an incomplete deletion.
-        Err(e) if e.kind() != std::io::ErrorKind::NotFound => e,
-        result => return result,
+    let damage = match std::fs::read(path).and_then(|bytes| Ok((serde_json::from_slice(&bytes)?, bytes))) {
+        Ok((value, bytes)) => {
+            record::refresh_copy(path, &bytes);
+            return Ok(value);
+        }
+        Err(damage) => damage,
     };
     let Ok(value) = read_json::<T>(&copy_of(path)) else { return Err(damage) };
     tracing::warn!(file = %path.display(), error = %damage, "file is damaged: restored from its copy. Check the disk");
@@ -108,9 +98,10 @@ mod tests {
         std::fs::write(&path, "").expect("damaged");
         std::fs::write(copy_of(&path), "").expect("damaged");
         assert!(read_with_copy::<String>(&path).is_err());
-        // A deleted file must not be restored from its copy.
         write_with_copy(&path, &"third", false).expect("written");
         std::fs::remove_file(&path).expect("removed");
+        assert_eq!(read_with_copy::<String>(&path).expect("restored"), "third");
+        std::fs::remove_file(copy_of(&path)).and_then(|()| std::fs::remove_file(&path)).expect("removed");
         assert_eq!(read_with_copy::<String>(&path).expect_err("missing").kind(), std::io::ErrorKind::NotFound);
         std::fs::remove_dir_all(&dir).expect("removed");
     }

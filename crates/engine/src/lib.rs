@@ -155,15 +155,21 @@ impl Engine {
         self.runtime.facts()
     }
 
-    /// Returns warnings for `docker info`.
-    pub fn warnings(&self) -> Vec<String> {
+    /// Explains the containers and volumes whose records could not be read.
+    pub(crate) fn damage(&self) -> Vec<String> {
         let root = self.config.data_root.display();
-        let damaged = self.damaged_records.iter().map(|id| {
+        let containers = self.damaged_records.iter().map(|id| {
             format!(
-                "WARNING: Container {id} is not listed, because its record {root}/containers/{id}*/container.json is damaged: restore \
+                "Container {id} is not listed, because its record {root}/containers/{id}*/container.json is damaged: restore \
                  the file from a backup and restart the daemon, or delete the directory"
             )
         });
+        self.volumes.damaged().map(|(_, text)| text).chain(containers).collect()
+    }
+
+    /// Returns warnings for `docker info`.
+    pub fn warnings(&self) -> Vec<String> {
+        let damaged = self.damage().into_iter().map(|text| format!("WARNING: {text}"));
         let filter = self.facts().no_device_filter.map(|why| format!("WARNING: {}", without_device_filter(&why)));
         let remaps = self.config.defaults.userns;
         let unconfined = container::confinement_warning(&self.facts(), remaps);

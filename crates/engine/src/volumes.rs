@@ -24,8 +24,10 @@ use skep_types::volume::{self, Filesystem};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use crate::error::{EngineError, Result, conflict, internal, invalid, not_found};
-use crate::files::{read_json, write_json};
+use crate::files::{read_json, read_with_copy, write_json, write_with_copy};
 
+/// Name of the file with the record of a volume.
+const RECORD_FILE: &str = "volume.json";
 /// Name of the file that lists the mounts of a plugin's volume.
 const MOUNTS_FILE: &str = "mounts.json";
 
@@ -57,6 +59,8 @@ pub struct VolumeStore {
     /// Files that a user has removed or replaced.
     discarded: Mutex<stamps::Discarded>,
     changes: watch::Sender<()>,
+    /// Volumes that had files and no readable record when the daemon started.
+    unreadable: Vec<String>,
 }
 
 /// Parameters for creating a volume.
@@ -107,6 +111,11 @@ pub(crate) fn name_conflict(existing: &VolumeInfo) -> EngineError {
     ))
 }
 
+/// False if the creation of a volume was interrupted. It was then never reported to a client.
+fn is_complete(dir: &Path) -> bool {
+    dir.join(RECORD_FILE).exists() || std::fs::read_dir(dir.join("_data")).is_ok_and(|mut files| files.next().is_some())
+}
+
 impl VolumeStore {
     /// Loads the existing volumes.
     ///
@@ -120,9 +129,10 @@ impl VolumeStore {
         complete_removals(&root.join(REMOVED))?;
         let mut volumes = BTreeMap::new();
         let mut plugin_mounts = BTreeMap::new();
+        let mut unreadable = Vec::new();
         for entry in std::fs::read_dir(&root)?.flatten() {
-            // A volume without a record was never reported to a client: its creation was interrupted.
-            if let Ok(mut info) = read_json::<VolumeInfo>(&entry.path().join("volume.json")) {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if let Ok(mut info) = read_with_copy::<VolumeInfo>(&entry.path().join(RECORD_FILE)) {
                 if info.driver() == "local" {
                     // The data root may have been moved.
                     info.mountpoint = entry.path().join("_data").display().to_string();
@@ -131,15 +141,31 @@ impl VolumeStore {
                     plugin_mounts.insert(info.name.clone(), mounts);
                 }
                 volumes.insert(info.name.clone(), info);
+            } else if valid(&name) && is_complete(&entry.path()) {
+                unreadable.push(name);
             }
         }
         Ok(Self {
+            unreadable,
             discarded: Mutex::new(stamps::read_discarded(&root)),
             root,
             volumes: Mutex::new(volumes),
             plugin_mounts: Mutex::new(plugin_mounts),
             starting: Mutex::default(),
             changes: watch::Sender::new(()),
+        })
+    }
+
+    /// Returns the volumes that are not listed because of their record, each with an explanation.
+    pub(crate) fn damaged(&self) -> impl Iterator<Item = (&str, String)> {
+        self.unreadable.iter().filter(|name| self.get(name).is_err() && self.root.join(name).exists()).map(|name| {
+            let record = self.root.join(name).join(RECORD_FILE);
+            let text = format!(
+                "Volume {name} is not listed, because its record {} is damaged. Its files are kept: restore the record and restart \
+                 the daemon, or write a new one with `skep volume create {name}` on this host",
+                record.display()
+            );
+            (name.as_str(), text)
         })
     }
 
@@ -178,7 +204,7 @@ impl VolumeStore {
             ..VolumeInfo::default()
         };
         std::fs::create_dir_all(&data)
-            .and_then(|()| write_json(&dir.join("volume.json"), &info, true))
+            .and_then(|()| write_with_copy(&dir.join(RECORD_FILE), &info, true))
             .map_err(|e| internal(&format!("create volume {name}"), e))?;
         volumes.insert(name, info.clone());
         self.note_change(&info);
@@ -196,7 +222,7 @@ impl VolumeStore {
         }
         let dir = self.root.join(&info.name);
         std::fs::create_dir_all(&dir)
-            .and_then(|()| write_json(&dir.join("volume.json"), &info, true))
+            .and_then(|()| write_with_copy(&dir.join(RECORD_FILE), &info, true))
             .map_err(|e| internal(&format!("create volume {}", info.name), e))?;
         volumes.insert(info.name.clone(), info.clone());
         Ok(info)

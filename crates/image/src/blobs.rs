@@ -70,6 +70,11 @@ impl Blobs {
         fs::read(&path).map_err(|e| ImageError::io("read blob", digest, e))
     }
 
+    /// True if a blob exists and matches its digest.
+    pub(crate) fn is_intact(&self, digest: &str) -> bool {
+        self.open_blob(digest).is_ok_and(|file| crate::digest::digest_stream(file).is_ok_and(|(actual, _)| actual == digest))
+    }
+
     /// Returns the compression format of a blob.
     pub(crate) fn compression(&self, digest: &str) -> Result<Compression> {
         let mut head = Vec::new();

@@ -12,12 +12,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
+use skep_archive::record::refresh_copy;
 use skep_types::Time;
 use skep_types::clock;
 use skep_types::sync::lock;
 
-use crate::error::{ImageError, Result};
-use crate::files::rename;
+use crate::error::Result;
+use crate::files::{rename, write_record};
 use crate::keep::ImageLayer;
 use crate::store::ImageStore;
 
@@ -88,7 +89,8 @@ impl Cache {
     /// kernel.
     pub(crate) fn open(root: &Path, boot: &str) -> Self {
         let file = root.join("cache.json");
-        let read = fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        let read =
+            fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes).inspect(|_| refresh_copy(&file, &bytes))?));
         let mut entries: BTreeMap<String, CacheEntry> = read.unwrap_or_else(|error: io::Error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(path = %file.display(), %error, "the build cache is unreadable and starts empty");
@@ -125,12 +127,7 @@ impl Cache {
         if self.has_news.load(Ordering::Relaxed) || next != *entries {
             let tmp = self.file.with_extension("tmp");
             // Not synced: after a power failure, an older index or an empty cache does no harm.
-            let saved = serde_json::to_vec(&next).map_err(io::Error::from).and_then(|bytes| fs::write(&tmp, bytes));
-            saved.and_then(|()| rename(&tmp, &self.file)).map_err(|e| {
-                // A partial file would waste space on a full disk.
-                let _ = fs::remove_file(&tmp);
-                ImageError::io("write", self.file.display(), e)
-            })?;
+            write_record(&self.file, &next, |bytes| fs::write(&tmp, bytes).and_then(|()| rename(&tmp, &self.file)))?;
             *entries = next;
             // Uses are counted under the same lock.
             self.has_news.store(false, Ordering::Relaxed);

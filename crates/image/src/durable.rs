@@ -17,7 +17,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use skep_types::sync::lock;
 
-use crate::digest::digest_stream;
 use crate::error::Result;
 use crate::files::remove;
 use crate::index::{LayerDigests, StoredImage};
@@ -114,8 +113,7 @@ impl ImageStore {
             return Ok(());
         }
         for digest in digests {
-            let intact = |file: File| digest_stream(file).is_ok_and(|(actual, _)| actual == *digest);
-            if !self.blobs.open_blob(digest).is_ok_and(intact) {
+            if !self.blobs.is_intact(digest) {
                 let _ = self.blobs.path(digest).map(|path| remove(&path));
             }
             // The files of a layer cannot be checked.

@@ -7,13 +7,25 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
 pub(crate) use skep_archive::remove_tree as remove;
+
+use crate::error::{ImageError, Result};
 
 /// Renames a file or directory.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     #[cfg(test)]
     crash::look(to);
     fs::rename(from, to)
+}
+
+/// Stores a value as JSON with a copy, which lets a full disk take a smaller version. `replace` writes it through `NAME.tmp`.
+pub(crate) fn write_record(path: &Path, value: &impl Serialize, replace: impl FnOnce(&[u8]) -> io::Result<()>) -> Result<()> {
+    let failed = |e| ImageError::io("write", path.display(), e);
+    let bytes = serde_json::to_vec(value).map_err(|e| failed(e.into()))?;
+    // A partial file would waste space on a full disk.
+    let replace = || replace(&bytes).inspect_err(|_| _ = fs::remove_file(path.with_extension("tmp")));
+    skep_archive::record::write(path, &bytes, replace).map_err(failed)
 }
 
 /// Renames a file or directory that is no longer needed. Returns its new path, or `None` if it does not exist.

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use skep_archive::record;
 
 use crate::durable::Unsynced;
 use crate::error::{ImageError, Result};
-use crate::files::rename;
+use crate::files::{rename, write_record};
 use skep_types::Time;
 use skep_types::reference::{Reference, familiar};
 
@@ -72,22 +73,34 @@ fn heir<'a>(mut ids: impl Iterator<Item = &'a String> + Clone, prefer: Prefer<'_
     ids.clone().find(|id| prefer(id)).or_else(|| ids.next()).cloned()
 }
 
+/// Returns the paths of the index's copy, and of its previous version. Only the latter is certain to be on disk after a power failure.
+fn copies(path: &Path) -> [PathBuf; 2] {
+    [record::copy_of(path), path.with_extension("old")]
+}
+
 impl Index {
-    /// Reads the index. Returns `None` if the file is damaged.
+    /// Reads the index. Returns `None` if the file is damaged, or if only its copies are left.
     pub(crate) fn load(path: &Path) -> Result<Option<Self>> {
         match fs::read(path) {
-            Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Some(Self::default())),
+            Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok().inspect(|_| record::refresh_copy(path, &bytes))),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                Ok((!copies(path).iter().any(|copy| copy.exists())).then(Self::default))
+            }
             Err(e) => Err(ImageError::io("read", path.display(), e)),
         }
     }
 
-    /// Writes the index, and keeps the previous version in case the file is damaged later.
+    /// Returns the latest intact copy of the index.
+    pub(crate) fn load_copy(path: &Path) -> Option<Self> {
+        copies(path).iter().find_map(|copy| serde_json::from_slice(&fs::read(copy).ok()?).ok())
+    }
+
+    /// Writes the index and its copy, and keeps the previous version.
     pub(crate) fn save(&self, path: &Path) -> Result<()> {
-        let (tmp, old) = (path.with_extension("tmp"), path.with_extension("old"));
-        let write = || -> io::Result<()> {
+        let (tmp, [_, old]) = (path.with_extension("tmp"), copies(path));
+        let replace = |bytes: &[u8]| -> io::Result<()> {
             let mut file = File::create(&tmp)?;
-            file.write_all(&serde_json::to_vec(self)?)?;
+            file.write_all(bytes)?;
             file.sync_all()?;
             // Both can fail because the file does not exist yet. Without the copy, only names would be lost.
             let _ = fs::remove_file(&old);
@@ -96,11 +109,7 @@ impl Index {
             // Without this sync, a crash could bring the old file back.
             path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
         };
-        write().map_err(|e| {
-            // A partial file would waste space on a full disk.
-            let _ = fs::remove_file(&tmp);
-            ImageError::io("write", path.display(), e)
-        })
+        write_record(path, self, replace)
     }
 
     /// Finds an image by name, full ID or unique ID prefix and returns its ID.

@@ -61,8 +61,15 @@ impl LayerStore {
 
     /// Returns the size of a layer's files in bytes.
     pub(crate) fn size(&self, diff_id: &str) -> u64 {
-        let text = self.home(diff_id).ok().and_then(|home| fs::read_to_string(home.join("size")).ok());
-        text.and_then(|t| t.parse().ok()).unwrap_or(0)
+        let Ok(file) = self.home(diff_id).map(|home| home.join("size")) else { return 0 };
+        let measure = || {
+            let size = skep_archive::size(&self.path(diff_id).ok().filter(|files| files.exists())?).ok()?;
+            tracing::warn!(file = %file.display(), "file is damaged: the layer was measured again. Check the disk");
+            // If this fails, the next call measures again.
+            let _ = fs::write(&file, size.to_string());
+            Some(size)
+        };
+        fs::read_to_string(&file).ok().and_then(|text| text.parse().ok()).or_else(measure).unwrap_or(0)
     }
 
     /// Unpacks a blob and returns its uncompressed digest. Fails if that is not the expected one.

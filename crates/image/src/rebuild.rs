@@ -1,4 +1,4 @@
-//! Restores the index of the images after its file was damaged: from the previous version of the file, and from the manifests in
+//! Restores the index of the images after its file was damaged: from a copy of the file, and from the manifests in
 //! the store.
 //!
 //! Without this, the daemon could not start, and all containers would stay unmanaged.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs;
 
-use crate::config::{Document, ImageConfig, OCI_MANIFEST};
+use crate::config::{Document, ImageConfig, ImageManifest, OCI_MANIFEST};
 use crate::error::{ImageError, Result};
 use crate::index::{Index, LayerDigests, StoredImage};
 use crate::store::ImageStore;
@@ -16,17 +16,18 @@ use crate::store::ImageStore;
 const MAX_MANIFEST: u64 = 8 << 20;
 
 impl ImageStore {
-    /// Replaces a damaged index. Images that the previous version does not list have no names afterwards.
+    /// Replaces a damaged index. Images that the copy does not list have no names afterwards.
     ///
     /// # Errors
     /// The directories of the store cannot be read, or the new index cannot be written.
     pub(crate) fn rebuild_index(&self) -> Result<()> {
         let file = &self.index_file;
         let damaged = file.with_extension("damaged");
-        let previous = file.with_extension("old");
         // Otherwise, the next change would replace the previous version by the damaged one.
-        fs::rename(file, &damaged).map_err(|e| ImageError::io("rename", file.display(), e))?;
-        let mut known = Index::load(&previous).ok().flatten().unwrap_or_default();
+        if file.exists() {
+            fs::rename(file, &damaged).map_err(|e| ImageError::io("rename", file.display(), e))?;
+        }
+        let mut known = Index::load_copy(file).unwrap_or_default();
         let has = |digest: &str| self.blobs.has(digest);
         let is_whole = |(id, image): (&String, &StoredImage)| {
             has(id) && has(&image.manifest) && image.layers.iter().all(|layer| has(&layer.blob))
@@ -43,7 +44,7 @@ impl ImageStore {
         tracing::error!(
             images = known.images.len(),
             nameless,
-            damaged = %damaged.display(),
+            file = %file.display(),
             "the list of images was damaged and has been restored; 'docker image ls' shows images without a name, which \
              'docker tag' can name again"
         );
@@ -51,6 +52,25 @@ impl ImageStore {
             *index = known;
             Ok(())
         })
+    }
+
+    /// Logs the images whose configuration, manifest or archives are missing or have another size, and deletes such files, so that a pull
+    /// replaces them. Reading all layers would delay the start by minutes.
+    pub(crate) fn check_blobs(&self) {
+        let index = self.index();
+        for (id, image) in &index.images {
+            let manifest =
+                self.blobs.read(&image.manifest).ok().and_then(|bytes| serde_json::from_slice::<ImageManifest>(&bytes).ok());
+            let layers = manifest.iter().flat_map(|manifest| &manifest.layers);
+            let odd = layers.filter(|layer| self.blobs.size(&layer.digest) != layer.size).map(|layer| &layer.digest);
+            for digest in odd.chain([id, &image.manifest]).filter(|digest| !self.blobs.is_intact(digest)) {
+                let Ok(file) = self.blobs.path(digest) else { continue };
+                let names = index.names(id).0.join(" ");
+                tracing::error!(%id, names, file = %file.display(), "a file of the image is damaged or missing: pull, load or build the image again");
+                // Fails if it is missing.
+                let _ = fs::remove_file(file);
+            }
+        }
     }
 
     /// Returns the images whose manifests and layers are in the store, by ID.
@@ -99,6 +119,7 @@ mod tests {
             if !has_previous {
                 fs::remove_file(file.with_extension("old")).expect("removed");
             }
+            fs::remove_file(file.with_extension("copy")).expect("removed");
             let store = open();
             assert_eq!(store.get("first:1").is_ok(), has_previous);
             assert_eq!(store.list().iter().filter(|image| [&first, &second].contains(&&image.id)).count(), 2);

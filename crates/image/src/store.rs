@@ -139,6 +139,7 @@ impl ImageStore {
             store.rebuild_index()?;
         }
         store.recover()?;
+        store.check_blobs();
         store.collect()?;
         store.delete_abandoned_layers(SystemTime::now());
         Ok(store)

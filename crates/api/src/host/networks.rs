@@ -17,7 +17,7 @@ use skep_types::object::Network;
 use skep_types::{IpNet, Ipv4Net, NetworkId};
 
 use super::network_status;
-use super::prune::PruneFilter;
+use super::prune::{Failures, PruneFilter};
 use crate::body::{JsonBody, no_content};
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
@@ -306,10 +306,15 @@ pub(crate) async fn remove(State(app): State<ApiState>, Path(target): Path<Strin
 pub(crate) async fn prune(State(app): State<ApiState>, QueryFields(query): QueryFields<ListQuery>) -> Handled {
     let filter = PruneFilter::read(query.filters.as_deref(), &[])?;
     let mut deleted = Vec::new();
+    let mut failures = Failures::default();
     for n in app.networks.list().await {
         let predefined = matches!(n.name.as_str(), "bridge" | "host" | "none" | "docker_gwbridge");
         // Removing a network that is in use fails.
-        if !predefined && !n.config_only && filter.matches(n.created, &n.labels) && app.networks.remove(&n.id).await.is_ok() {
+        if !predefined
+            && !n.config_only
+            && filter.matches(n.created, &n.labels)
+            && failures.check(app.networks.remove(&n.id).await).is_some()
+        {
             deleted.push(n.name);
         }
     }
@@ -317,12 +322,13 @@ pub(crate) async fn prune(State(app): State<ApiState>, QueryFields(query): Query
         for n in
             swarm_networks(&app).await.iter().filter(|n| !n.spec.ingress && filter.matches(n.meta.created_at, &n.spec.labels))
         {
-            if app.cluster.call(ControlRequest::RemoveNetwork { target: n.id.to_string() }).await.is_ok() {
+            if failures.check(app.cluster.call(ControlRequest::RemoveNetwork { target: n.id.to_string() }).await).is_some() {
                 deleted.push(n.spec.name.clone());
             }
         }
     }
     app.events.pruned("network", 0);
+    failures.finish("networks")?;
     Ok(Json(json!({"NetworksDeleted": deleted})).into_response())
 }
 

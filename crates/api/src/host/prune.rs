@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_types::Time;
 use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL};
-use skep_types::control::ControlRequest;
+use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::host::{ImageInfo, Removed};
 use skep_types::spec::Labels;
 
@@ -54,24 +54,53 @@ impl PruneFilter {
     }
 }
 
+/// The removals of one call that have failed. The others continue, because they may free the space that these need.
+#[derive(Default)]
+pub(crate) struct Failures {
+    first: Option<ControlError>,
+    count: usize,
+}
+
+impl Failures {
+    /// Returns the result of a removal. An object that is in use or gone is skipped, and does not count as a failure.
+    pub(crate) fn check<T>(&mut self, removal: Result<T, ControlError>) -> Option<T> {
+        match removal {
+            Err(error) if error.code == Code::Internal => {
+                self.count += 1;
+                self.first.get_or_insert(error);
+                None
+            }
+            other => other.ok(),
+        }
+    }
+
+    /// Fails with the first error, if there was one.
+    pub(crate) fn finish(self, objects: &str) -> Handled<()> {
+        let Some(ControlError { code, message, .. }) = self.first else { return Ok(()) };
+        Err(ApiError::new(code, format!("prune {objects}: {} could not be removed: {message}", self.count)))
+    }
+}
+
 pub(crate) async fn containers(State(app): State<ApiState>, QueryFields(query): QueryFields<PruneQuery>) -> Handled {
     let filter = PruneFilter::read(query.filters.as_deref(), &[])?;
     let is_stopped = |c: &ContainerInfo| !matches!(c.state, ContainerState::Running | ContainerState::Restarting);
     // The swarm removes the containers of its tasks.
     let is_task = |c: &ContainerInfo| c.config.labels.contains_key(TASK_LABEL);
     let (mut deleted, mut space) = (Vec::new(), 0u64);
+    let mut failures = Failures::default();
     for c in admission::containers(&app).await? {
         if !is_stopped(&c) || is_task(&c) || !filter.matches(c.created, &c.config.labels) {
             continue;
         }
         let size = app.containers.size(&c.id).await.unwrap_or(0);
         // Fails if the container was started or removed in the meantime.
-        if app.containers.remove(&c.id, false, false).await.is_ok() {
+        if failures.check(app.containers.remove(&c.id, false, false).await).is_some() {
             space += size;
             deleted.push(c.id);
         }
     }
     app.events.pruned("container", space);
+    failures.finish("containers")?;
     Ok(Json(json!({"ContainersDeleted": list(deleted), "SpaceReclaimed": space})).into_response())
 }
 
@@ -87,6 +116,7 @@ pub(crate) async fn images(State(app): State<ApiState>, QueryFields(query): Quer
     let needed = needed_by_services(&app).await?;
     let before = layer_bytes(&app).await;
     let mut removed = Vec::new();
+    let mut failures = Failures::default();
     for image in app.images.list().await {
         if needed.contains(&image.id) || !(all || image.repo_tags.is_empty()) || !filter.matches(image.created, &image.labels) {
             continue;
@@ -94,7 +124,9 @@ pub(crate) async fn images(State(app): State<ApiState>, QueryFields(query): Quer
         // Fails for the last name of an image that a container uses.
         for name in names(&image, &containers) {
             // Images for other platforms can have the same name, and may not match the filters.
-            removed.extend(app.images.remove(&name, std::slice::from_ref(&image.id), false).await.unwrap_or_default());
+            removed.extend(
+                failures.check(app.images.remove(&name, std::slice::from_ref(&image.id), false).await).unwrap_or_default(),
+            );
         }
     }
     let rows = removed.iter().map(|r| match r {
@@ -103,6 +135,7 @@ pub(crate) async fn images(State(app): State<ApiState>, QueryFields(query): Quer
     });
     let space = before.saturating_sub(layer_bytes(&app).await);
     app.events.pruned("image", space);
+    failures.finish("images")?;
     Ok(Json(json!({"ImagesDeleted": list(rows.collect::<Vec<_>>()), "SpaceReclaimed": space})).into_response())
 }
 
@@ -150,6 +183,7 @@ pub(crate) async fn volumes(
     let all = filter.filters.flag("all")?.unwrap_or(version < ApiVersion(1, 42));
     let containers = admission::containers(&app).await?;
     let (mut deleted, mut space) = (Vec::new(), 0u64);
+    let mut failures = Failures::default();
     for v in app.volumes.list().await.0 {
         // Volumes of other drivers may be in use on other hosts. Docker also keeps them.
         let is_candidate = v.driver() == "local" && (all || v.anonymous) && users(&containers, &v) == 0;
@@ -158,12 +192,13 @@ pub(crate) async fn volumes(
         }
         let size = app.volumes.size(&v.name).await.unwrap_or(0);
         // Fails if a container uses the volume by now.
-        if app.volumes.remove(&v.name, false).await.is_ok() {
+        if failures.check(app.volumes.remove(&v.name, false).await).is_some() {
             space += size;
             deleted.push(v.name);
         }
     }
     app.events.pruned("volume", space);
+    failures.finish("volumes")?;
     Ok(Json(json!({"VolumesDeleted": list(deleted), "SpaceReclaimed": space})).into_response())
 }
 

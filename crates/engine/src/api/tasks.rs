@@ -76,6 +76,7 @@ impl TaskEngine for LocalObjects {
             architecture: facts.architecture,
             nano_cpus: facts.cpus * 1_000_000_000,
             memory: facts.memory,
+            warning: self.0.damage().join("; "),
             plugins: own.chain(plugins).chain(runtimes).chain(self.0.config.defaults.host_programs.drivers()).collect(),
             ..NodeDescription::default()
         }

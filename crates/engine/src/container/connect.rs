@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use skep_archive::record::overwrite;
 use skep_types::container::NetworkJoin;
 
 use super::network::{check_default_bridge, endpoint_infos, mode, own_addresses, ports, request_of};
 use super::{Container, ContainerRecord, etc};
 use crate::dns::host_dns;
 use crate::error::{Code, EngineError, Result, internal, invalid, not_found};
-use crate::files::overwrite;
 use crate::net::{LocalNetwork, Sandbox, SandboxEndpoint};
 use crate::{Engine, uninterrupted};
 

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 
+use skep_archive::record::overwrite;
 use skep_types::container::{ContainerInfo, MountPoint};
-
-use crate::files::overwrite;
 
 /// Returns the container's names for `/etc/hosts`: the full name and, if it has a domain, the short one. The host name may contain the
 /// domain.

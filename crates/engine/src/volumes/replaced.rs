@@ -24,7 +24,7 @@ fn read(dir: &Path) -> Option<KeptFiles> {
     let name = parts.next()?.to_owned();
     let until = parts.next()?.parse().ok()?;
     let id = parts.next()?.parse().ok()?;
-    let stamp = read_json::<VolumeInfo>(&dir.join("volume.json")).ok().map(|info| info.stamp);
+    let stamp = read_json::<VolumeInfo>(&dir.join(super::RECORD_FILE)).ok().map(|info| info.stamp);
     let until = Time::from_unix_seconds(until);
     Some(KeptFiles { name, id, until, stamp, path: dir.join("_data") }).filter(|kept| kept.path.is_dir())
 }

@@ -12,9 +12,9 @@ use skep_types::volume::is_on_disk;
 use skep_types::{MoveId, OriginId};
 use tokio::sync::watch;
 
-use super::VolumeStore;
+use super::{RECORD_FILE, VolumeStore};
 use crate::error::{Code, EngineError, Result, internal, not_found};
-use crate::files::{read_json, write_json};
+use crate::files::{read_json, write_json, write_with_copy};
 
 /// Name of the file with the discarded files.
 const DISCARDED: &str = ".discarded.json";
@@ -73,7 +73,8 @@ impl VolumeStore {
         let mut all: Vec<_> = all.into_iter().collect();
         // If there are too many, those that the swarm has used matter most.
         all.sort_by_key(|(_, info)| info.as_ref().is_some_and(|info| info.stamp.generation == 0));
-        let has_more = all.len() > MAX_VOLUMES;
+        // The managers must not take a damaged record for lost files.
+        let has_more = all.len() > MAX_VOLUMES || self.damaged().next().is_some();
         let described = all.into_iter().take(MAX_VOLUMES).map(|(name, info)| (self.describe(&name, info.as_ref()), name));
         NodeVolumes { by_name: described.map(|(volume, name)| (name, volume)).collect(), has_more }
     }
@@ -84,6 +85,9 @@ impl VolumeStore {
     /// 412 if it has other files, or none.
     pub fn admit(&self, claim: &VolumeClaim) -> Result<Admission> {
         let name = &claim.name;
+        if let Some((_, text)) = self.damaged().find(|(damaged, _)| damaged == name) {
+            return Err(EngineError::new(Code::FailedPrecondition, text));
+        }
         let volume = self.describe(name, self.get(name).ok().as_ref());
         let cause = match claim.admit(&volume) {
             Admission::Refused if volume.files.is_some() => "this node has other files under its name",
@@ -152,7 +156,7 @@ impl VolumeStore {
         let info = volumes.get_mut(name).ok_or_else(|| not_found(format!("get {name}: no such volume")))?;
         let next = VolumeInfo { stamp: change(info.stamp), ..info.clone() };
         if next != *info {
-            write_json(&self.root.join(name).join("volume.json"), &next, true)
+            write_with_copy(&self.root.join(name).join(RECORD_FILE), &next, true)
                 .map_err(|e| internal(&format!("stamp volume {name}"), e))?;
             *info = next;
             self.changes.send_replace(());
