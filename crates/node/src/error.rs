@@ -68,13 +68,12 @@ pub(crate) fn wrong_unlock_key() -> ControlError {
 /// Returns the status of a host whose certificate has expired, as shown by `info`.
 pub(crate) fn expired(role: Role) -> String {
     let token = if role == Role::Manager { "" } else { " --token TOKEN" };
-    format!("{EXPIRED} Or keep this node: skep swarm renew{token}")
+    // Docker advises leaving, which on the last manager deletes the swarm.
+    format!("Swarm certificates have expired. To replace them, run on this host: skep swarm renew{token}")
 }
 
-const EXPIRED: &str = "Swarm certificates have expired. To replace them, leave the swarm and join again.";
-
-pub(crate) fn certificates_expired() -> ControlError {
-    unavailable(EXPIRED)
+pub(crate) fn certificates_expired(role: Role) -> ControlError {
+    unavailable(expired(role))
 }
 
 /// Docker continues the attempt in the background. Skep stops it.

@@ -1,7 +1,9 @@
 //! The swarm state on this host's disk: `state.json`, `certificates/`, `raft/` and `worker/`.
 //!
-//! `state.json` is written last when the host joins a swarm and removed first when it leaves. A directory without it is
-//! incomplete and is deleted. Only root can read the files with keys.
+//! `state.json` completes the attempt to join a swarm, and `worker/` exists only together with it. A directory with neither is incomplete
+//! and is deleted. Only root can read the files with keys.
+//!
+//! The copies of `state.json` and of the root certificate are in `certificates/`, which each release deletes when the host leaves.
 
 use std::io::Write;
 use std::net::Ipv4Addr;
@@ -84,52 +86,103 @@ impl NodeFiles {
         self.0.join("worker")
     }
 
+    pub(crate) fn key_file(&self) -> PathBuf {
+        self.certificates().join(KEYS)
+    }
+
+    fn copy_of(&self, path: &Path) -> PathBuf {
+        self.certificates().join(path.file_name().unwrap_or_default()).with_extension("copy")
+    }
+
+    fn write_with_copy(&self, path: &Path, bytes: &[u8], mode: u32) -> std::io::Result<()> {
+        write(path, bytes, mode)?;
+        self.refresh_copy(path, bytes);
+        Ok(())
+    }
+
+    fn refresh_copy(&self, path: &Path, bytes: &[u8]) {
+        let copy = self.copy_of(path);
+        if !read(&copy).is_ok_and(|stored| stored == bytes) && write(&copy, bytes, 0o600).is_err() {
+            // An outdated copy would be worse than none.
+            let _ = std::fs::remove_file(copy);
+        }
+    }
+
+    /// Reads a file. If it is damaged or missing, restores it from its copy and logs that.
+    fn read_with_copy<T>(&self, path: &Path, mode: u32, parse: impl Fn(&[u8]) -> Result<T, String>) -> std::io::Result<T> {
+        let load = |path: &Path| {
+            let bytes = read(path)?;
+            let value = parse(&bytes).map_err(|e| std::io::Error::other(format!("{} is damaged: {e}", path.display())))?;
+            std::io::Result::Ok((value, bytes))
+        };
+        match load(path) {
+            Ok((value, bytes)) => {
+                self.refresh_copy(path, &bytes);
+                Ok(value)
+            }
+            Err(error) => {
+                let Ok((value, bytes)) = load(&self.copy_of(path)) else { return Err(error) };
+                tracing::warn!(%error, "swarm: a damaged file was restored from its copy. Check the disk");
+                // If this fails, the next start uses the copy again.
+                let _ = write(path, &bytes, mode);
+                Ok(value)
+            }
+        }
+    }
+
+    /// True if this host is in a swarm, even if its state is damaged.
+    pub(crate) fn is_member(&self) -> bool {
+        self.state().exists() || self.worker().exists()
+    }
+
     /// Returns the stored state, or `None` if this host is not in a swarm.
     pub(crate) fn load(&self) -> std::io::Result<Option<NodeRecord>> {
-        match read(&self.state()) {
-            Ok(b) => match serde_json::from_slice(&b) {
-                Ok(disk) => Ok(Some(disk)),
-                Err(e) => Err(std::io::Error::other(format!("{} is damaged: {e}", self.state().display()))),
-            },
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(e),
+        match self.read_with_copy(&self.state(), 0o600, |bytes| serde_json::from_slice(bytes).map_err(|e| e.to_string())) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound && !self.is_member() => Ok(None),
+            result => result.map(Some),
         }
     }
 
     pub(crate) fn save(&self, d: &NodeRecord) -> std::io::Result<()> {
-        write(&self.state(), &serde_json::to_vec_pretty(d)?, 0o600)
+        self.write_with_copy(&self.state(), &serde_json::to_vec_pretty(d)?, 0o600)
     }
 
     pub(crate) fn root(&self) -> std::io::Result<String> {
-        String::from_utf8(read(&self.certificates().join(ROOT))?).map_err(std::io::Error::other)
+        self.read_with_copy(&self.certificates().join(ROOT), 0o644, |bytes| {
+            let pem = String::from_utf8_lossy(bytes).into_owned();
+            skep_pki::certificates(&pem).map_err(|e| e.to_string())?;
+            Ok(pem)
+        })
     }
 
     pub(crate) fn save_root(&self, pem: &str) -> std::io::Result<()> {
         std::fs::create_dir_all(self.certificates())?;
-        write(&self.certificates().join(ROOT), pem.as_bytes(), 0o644)
+        self.write_with_copy(&self.certificates().join(ROOT), pem.as_bytes(), 0o644)
     }
 
     /// Reads the key file, which may be encrypted.
     pub(crate) fn keys(&self) -> std::io::Result<Vec<u8>> {
-        read(&self.certificates().join(KEYS))
+        read(&self.key_file())
     }
 
     /// Writes the key file. The certificate is also stored separately for tools that check its age; Skep reads only the
     /// key file.
     pub(crate) fn save_keys(&self, bytes: &[u8], chain: &str) -> std::io::Result<()> {
         std::fs::create_dir_all(self.certificates())?;
-        write(&self.certificates().join(KEYS), bytes, 0o600)?;
+        write(&self.key_file(), bytes, 0o600)?;
         write(&self.certificates().join(CHAIN), chain.as_bytes(), 0o644)
     }
 
-    /// Removes all files, starting with the state file. Missing files are ignored.
+    /// Removes all files. The host is a member until the state file is gone. Missing files are ignored.
     pub(crate) fn wipe(&self) -> std::io::Result<()> {
         let ignore = |r: std::io::Result<()>| match r {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
             r => r,
         };
+        ignore(std::fs::remove_dir_all(self.worker()))?;
+        ignore(std::fs::remove_file(self.copy_of(&self.state())))?;
         ignore(std::fs::remove_file(self.state()))?;
-        for d in [self.certificates(), self.raft(), self.worker()] {
+        for d in [self.certificates(), self.raft()] {
             ignore(std::fs::remove_dir_all(d))?;
         }
         Ok(())

@@ -68,14 +68,20 @@ impl Keys {
         let failed = |cause: &dyn std::fmt::Display| {
             KeyError::Failed(internal("read keys of the swarm", format!("{cause}. Put the file back, or {JOIN_AGAIN}")))
         };
+        let damaged = |cause: KeyFileError| failed(&format!("{}: {cause}", files.key_file().display()));
         let bytes = files.keys().map_err(|e| failed(&e))?;
         let file = KeyFile::decode(&bytes, kek).map_err(|e| match e {
             KeyFileError::Locked => KeyError::Locked,
             KeyFileError::WrongKey => KeyError::WrongKey,
-            e @ KeyFileError::Damaged(_) => failed(&e),
+            e @ KeyFileError::Damaged(_) => damaged(e),
         })?;
-        let sealed = KeyFile::is_sealed(&bytes).map_err(|e| failed(&e))?;
-        let root = files.root().map_err(|e| failed(&e))?;
+        let sealed = KeyFile::is_sealed(&bytes).map_err(damaged)?;
+        let root = files.root().map_err(|e| {
+            KeyError::Failed(internal(
+                "read keys of the swarm",
+                format!("{e}. Copy the file from another node, and restart the daemon"),
+            ))
+        })?;
         Ok(Self { root, file, kek: kek.filter(|_| sealed).cloned() })
     }
 
@@ -203,12 +209,13 @@ mod tests {
         let dir = tempfile::TempDir::new().unwrap();
         let files = NodeFiles(dir.path().to_path_buf());
         let kek = UnlockKey::new([3; 32]);
-        let keys = Keys::new("ROOT".into(), &cert(Role::Manager, &kek.to_string(), 5), "THE KEY".into()).unwrap();
+        let root = skep_pki::RootCa::create(std::time::SystemTime::now()).unwrap();
+        let keys = Keys::new(root.cert_pem().into(), &cert(Role::Manager, &kek.to_string(), 5), "THE KEY".into()).unwrap();
         keys.save(&files).unwrap();
         assert!(matches!(Keys::open(&files, None), Err(KeyError::Locked)));
         assert!(matches!(Keys::open(&files, Some(&UnlockKey::new([4; 32]))), Err(KeyError::WrongKey)));
         let back = Keys::open(&files, Some(&kek)).unwrap();
-        assert_eq!((back.key(), back.chain(), back.root()), ("THE KEY", "CHAIN", "ROOT"));
+        assert_eq!((back.key(), back.chain(), back.root()), ("THE KEY", "CHAIN", root.cert_pem()));
         // While catching up, a manager sees older versions of the cluster, which must not change the keys.
         assert!(back.resealed(&Secret::default(), Version(5)).unwrap().is_none());
         assert!(back.resealed(&Secret(kek.to_string()), Version(6)).unwrap().is_none());

@@ -64,7 +64,7 @@ pub(crate) async fn leave(shared: &Arc<NodeContext>, force: bool) -> Result<(), 
             m.stop().await;
         }
     }
-    // The state file is removed first, so that after a crash the host is no longer in a swarm.
+    // The files are removed first, so that after a crash the host is no longer in a swarm.
     shared.files.wipe().map_err(|e| internal("empty swarm directory", e))?;
     shared.set_view(|v| *v = MembershipView::default());
     clean_host(shared).await

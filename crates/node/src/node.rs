@@ -418,7 +418,7 @@ impl SwarmNode {
         match (v.manager, v.state, v.role) {
             (Some(m), _, _) => Ok(m),
             (None, LocalState::Locked, _) => Err(locked()),
-            (None, LocalState::Error, _) if v.expired => Err(certificates_expired()),
+            (None, LocalState::Error, _) if v.expired => Err(certificates_expired(v.role)),
             (None, LocalState::Inactive, _) => Err(no_manager_inactive()),
             (None, LocalState::Pending, _) | (None, _, Role::Manager) => Err(no_manager_yet(&v.error)),
             (None, _, Role::Worker) => Err(no_manager_worker()),
@@ -428,7 +428,7 @@ impl SwarmNode {
     /// True if the state in `dir` belongs to a member of a swarm.
     #[must_use]
     pub fn is_member(dir: &Path) -> bool {
-        NodeFiles(dir.to_path_buf()).state().exists()
+        NodeFiles(dir.to_path_buf()).is_member()
     }
 
     /// Sends this host's description to the managers now if it has changed.

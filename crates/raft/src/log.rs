@@ -6,6 +6,7 @@
 //! one is on disk, so a crash can only damage the last frame of the log. Acknowledged data is never overwritten.
 
 mod disk;
+mod end;
 mod frame;
 mod header;
 mod replay;
@@ -73,6 +74,17 @@ pub enum LogError {
         offset: u64,
         /// Description of the damage.
         what: String,
+    },
+    /// The log ends before a change that was acknowledged.
+    #[error(
+        "{path} is damaged: it has lost changes that this manager has acknowledged. {REMEDY}, or delete {note} and restart the \
+             daemon to continue without these changes"
+    )]
+    Shortened {
+        /// Segment with the last acknowledged change.
+        path: PathBuf,
+        /// The file that records the end of the log.
+        note: PathBuf,
     },
     /// The log or snapshot of this member is missing. Without it, the member could vote twice in the same term.
     #[error("{path} is missing, and with it changes that this manager has acknowledged. {REMEDY}")]

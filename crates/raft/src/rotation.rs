@@ -1,5 +1,6 @@
 //! Changes the key for all data on disk. A key must be kept as long as any file needs it.
 
+use crate::incoming::IncomingSnapshot;
 use crate::{LogError, LogKey, OpenError, Raft};
 use async_recursion::async_recursion as boxed;
 
@@ -16,7 +17,8 @@ impl Raft {
         // new key.
         self.snapshots.rekey(key.clone()).await.map_err(io)?;
         self.log.rekey(key.clone()).await.map_err(io)?;
-        // A snapshot may have been received with the old key in the meantime.
+        // A snapshot may have been received with the old key in the meantime. If it is incomplete, its sender starts again.
+        *self.incoming.lock().await = IncomingSnapshot::default();
         self.snapshots.rekey(key).await.map_err(io)?;
         let used = self.keys_in_use();
         self.snapshots.forget_keys(|k| used.contains(&k.id()));

@@ -304,11 +304,17 @@ async fn certificates_are_renewed_before_they_expire() {
     b.reopen().await;
     let info = b.node.info();
     assert_eq!(info.state, LocalState::Error);
-    assert!(info.error.starts_with("Swarm certificates have expired. To replace them, leave the swarm and join again."));
+    assert!(
+        info.error
+            .starts_with("Swarm certificates have expired. To replace them, run on this host: skep swarm renew --token TOKEN")
+    );
     let e = b.node.call(ControlRequest::ListNodes).await.unwrap_err();
     assert_eq!(
         (e.code, e.message.as_str()),
-        (Code::Unavailable, "Swarm certificates have expired. To replace them, leave the swarm and join again.")
+        (
+            Code::Unavailable,
+            "Swarm certificates have expired. To replace them, run on this host: skep swarm renew --token TOKEN"
+        )
     );
     let mut wrong = c.worker_token.clone();
     let last = if wrong.pop() == Some('1') { '2' } else { '1' };

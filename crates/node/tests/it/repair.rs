@@ -190,6 +190,7 @@ async fn damaged_files_are_reported_and_wiped_manager_rejoins() {
         std::fs::rename(file, &kept).unwrap();
         if *file == state {
             std::fs::write(file, "{").unwrap();
+            std::fs::remove_file(file.with_file_name("certificates/state.copy")).unwrap();
         }
         all[2].reopen().await;
         let info = all[2].node.info();

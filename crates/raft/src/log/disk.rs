@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::LogError;
+use super::end::{self, EndNote, LogEnd};
 use super::frame::{self, FramePosition, LogChange};
 use super::header::{HEAD, Header, VERSION};
 use super::replay::{self, ReplayedLog};
@@ -49,6 +50,7 @@ pub(crate) struct LogSegments {
     closed: VecDeque<Closed>,
     open: Option<OpenSegment>,
     segment_bytes: u64,
+    end: EndNote,
 }
 
 fn segment_name(number: u64) -> String {
@@ -81,8 +83,14 @@ impl LogSegments {
         }
         numbers.sort_unstable();
         let mut content = ReplayedLog::default();
-        let mut disk =
-            Self { storage: storage.clone(), key: keys.current.clone(), closed: VecDeque::new(), open: None, segment_bytes };
+        let mut disk = Self {
+            storage: storage.clone(),
+            key: keys.current.clone(),
+            closed: VecDeque::new(),
+            open: None,
+            segment_bytes,
+            end: EndNote::open(&**storage),
+        };
         for (i, &number) in numbers.iter().enumerate() {
             let name = segment_name(number);
             let path = storage.locate(&name);
@@ -102,6 +110,13 @@ impl LogSegments {
             }
         }
         content.finish().map_err(|what| LogError::Damaged { path: storage.locate(DIR), offset: 0, what })?;
+        let found = disk.open.as_ref().map_or(LogEnd::default(), |open| LogEnd { segment: open.number, size: open.size });
+        if let Some(noted) = disk.end.read().filter(|noted| *noted > found) {
+            return Err(LogError::Shortened {
+                path: storage.locate(&segment_name(noted.segment)),
+                note: storage.locate(end::FILE),
+            });
+        }
         // The member may now act on everything that was read, so it must survive the next power failure.
         if let Some(o) = &disk.open {
             o.file.sync().map_err(fail(storage, "sync", DIR))?;
@@ -132,6 +147,7 @@ impl LogSegments {
         open.torn = false;
         open.size += buf.len() as u64;
         open.highest = open.highest.max(highest(records));
+        self.end.write(LogEnd { segment: open.number, size: open.size });
         Ok(())
     }
 
@@ -234,6 +250,7 @@ impl LogSegments {
         self.key = key.clone();
         self.closed.push_back(Closed { number, highest, size, key: key.id() });
         storage.sync_dir(DIR).map_err(fail(&storage, "sync directory", DIR))?;
+        self.end.write(LogEnd { segment: number, size });
         while self.drop_oldest(|c| c.number < number)? {}
         Ok(())
     }

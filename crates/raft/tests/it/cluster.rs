@@ -126,6 +126,7 @@ async fn member_with_older_disk_receives_missing_entries() {
             std::fs::copy(f.path(), to.join(f.file_name())).unwrap();
         }
     };
+    let older_end = std::fs::read(dir.path().join("3/log-end")).unwrap();
     copy(&disk, &older);
     for i in 0..20 {
         write_any(&all, &format!("{i}")).await;
@@ -136,6 +137,9 @@ async fn member_with_older_disk_receives_missing_entries() {
     three.shutdown().await;
     drop(three);
     copy(&older, &disk);
+    // Like the segments, it is a new file: the former writer may still have the old one open.
+    std::fs::remove_file(dir.path().join("3/log-end")).unwrap();
+    std::fs::write(dir.path().join("3/log-end"), older_end).unwrap();
     all.push(start(&net, dir.path(), 3).await);
     let lines = &all[2].1;
     until("it has all again", || lines.count() == 21).await;

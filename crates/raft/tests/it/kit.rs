@@ -36,6 +36,8 @@ pub struct Net {
     pub parts: AtomicU64,
     /// One in this many snapshot parts is lost; 0 means none.
     pub lose_part: AtomicU64,
+    /// All parts of snapshots after this one are lost.
+    pub last_part: Mutex<Option<u64>>,
 }
 
 pub struct Wire {
@@ -72,7 +74,7 @@ impl Transport for Wire {
         if kind == MessageKind::Snapshot {
             let n = self.net.parts.fetch_add(1, Ordering::Relaxed) + 1;
             let every = self.net.lose_part.load(Ordering::Relaxed);
-            if every > 0 && n.is_multiple_of(every) {
+            if every > 0 && n.is_multiple_of(every) || self.net.last_part.lock().unwrap().is_some_and(|last| n > last) {
                 return Err(lost("lost"));
             }
         }

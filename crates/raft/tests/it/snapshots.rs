@@ -17,7 +17,8 @@ async fn block_a_snapshot(member: &Raft, lines: &Lines) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_continue_while_a_snapshot_is_written() {
-    let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
+    let net = Arc::new(Net::default());
+    let root = tempfile::tempdir().unwrap();
     let (one, lines) = start(&net, root.path(), 1).await;
     one.initialize(&peer(1)).await.unwrap();
     block_a_snapshot(&one, &lines).await;
@@ -32,9 +33,24 @@ async fn writes_continue_while_a_snapshot_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn interrupted_snapshot_transfer_is_resumed() {
+async fn rotate_key_restarts_a_snapshot_that_is_being_received() {
     let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
-    let (one, lines) = start(&net, root.path(), 1).await;
+    let (one, _) = with_large_snapshot(&net, root.path()).await;
+    *net.last_part.lock().unwrap() = Some(2);
+    let (two, _) = start(&net, root.path(), 2).await;
+    let adding = one.clone();
+    tokio::spawn(async move { while adding.add_learner_then_voter(&peer(2)).await.is_err() {} });
+    until("the first parts", || net.parts.load(Ordering::Relaxed) > 2).await;
+    let new = skep_raft::LogKey::new([9; 32]);
+    two.rotate_key(new.clone()).await.unwrap();
+    *net.last_part.lock().unwrap() = None;
+    until("the snapshot", || two.metrics().snapshot > 600).await;
+    assert_eq!(two.keys_in_use().into_iter().collect::<Vec<_>>(), [new.id()]);
+}
+
+/// Starts a member whose snapshot has more than six parts, and replaces the start of its log.
+async fn with_large_snapshot(net: &Arc<Net>, root: &std::path::Path) -> (skep_raft::Raft, Arc<Lines>) {
+    let (one, lines) = start(net, root, 1).await;
     one.initialize(&peer(1)).await.unwrap();
     let large = "x".repeat(1_000_000);
     for i in 0..6 {
@@ -44,6 +60,13 @@ async fn interrupted_snapshot_transfer_is_resumed() {
         write(&[&one], &format!("{i}")).await;
     }
     until("a snapshot that replaces some of the log", || one.metrics().snapshot > 600).await;
+    (one, lines)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn interrupted_snapshot_transfer_is_resumed() {
+    let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
+    let (one, lines) = with_large_snapshot(&net, root.path()).await;
     net.lose_part.store(3, Ordering::Relaxed);
     let (two, got) = start(&net, root.path(), 2).await;
     // Encrypting and decrypting the parts takes long in a debug build on a busy machine.

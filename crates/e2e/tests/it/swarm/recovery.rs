@@ -290,7 +290,7 @@ fn expired_certificates_are_renewed_after_long_downtime() {
         }
     }
     bed.d("manager", "node ls").fails("Swarm certificates have expired.");
-    assert!(bed.d("manager", "info").ok().contains("Or keep this node: skep swarm renew\n"));
+    assert!(bed.d("manager", "info").ok().contains("run on this host: skep swarm renew\n"));
     bed.skep("worker2", &["swarm", "renew"]).fails("--token");
     for host in ["manager", "worker1"] {
         assert_eq!(bed.skep(host, &["swarm", "renew"]).ok(), "Certificate renewed.");

@@ -83,11 +83,17 @@ async fn acknowledged_records_survive_reopening() {
 }
 
 #[tokio::test]
-async fn incomplete_last_frame_is_dropped() {
+async fn incomplete_last_frame_is_dropped_unless_it_was_acknowledged() {
     let dir = TempDir::new().unwrap();
     settle(fill(&dir, 0..5, 1 << 20).await, &dir).await;
     let path = segments(&dir).pop().unwrap();
     let whole = std::fs::read(&path).unwrap();
+    for cut in 0..whole.len() {
+        std::fs::write(&path, &whole[..cut]).unwrap();
+        assert!(matches!(reopen(&dir), Err(LogError::Shortened { .. })), "{cut}");
+    }
+    // A crash during a write leaves no note of its end.
+    std::fs::remove_file(dir.path().join("log-end")).unwrap();
     for cut in 0..whole.len() {
         std::fs::write(&path, &whole[..cut]).unwrap();
         let c = reopen(&dir).unwrap();
