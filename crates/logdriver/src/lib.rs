@@ -203,6 +203,14 @@ pub fn with_defaults(
     }
 }
 
+/// Limits a log that would grow without end to the size that the driver `local` has by default.
+pub fn with_limit(driver: &str, options: &mut BTreeMap<String, String>) {
+    if driver == logdriver::DEFAULT && !options.contains_key("max-size") {
+        options.insert("max-size".to_owned(), "20m".to_owned());
+        options.entry("max-file".to_owned()).or_insert_with(|| "5".to_owned());
+    }
+}
+
 /// Draws an ID for the parts of one message. Without random numbers, all messages have the same one.
 fn random_id<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];

@@ -84,8 +84,7 @@ pub struct TaskRunner {
     starts: Starts,
     /// Set after the runner has been created, because the API needs the agent.
     tunnels: OnceLock<Arc<dyn TunnelApi>>,
-    /// Returns true if the disk with the daemon's data is full. It may block.
-    disk_check: OnceLock<Arc<DiskCheck>>,
+    disk: Mutex<DiskState>,
     /// The images of this host, for other nodes.
     shared_images: OnceLock<Arc<dyn SharedImages>>,
     /// The proxy for the host names of services.
@@ -95,7 +94,14 @@ pub struct TaskRunner {
     volumes: OnceLock<Arc<dyn MovingVolumes>>,
 }
 
-type DiskCheck = dyn Fn() -> bool + Send + Sync;
+/// The state of the disk with the daemon's data.
+#[derive(Debug, Clone, Default)]
+pub struct DiskState {
+    /// See [`NodeDescription::has_full_disk`].
+    pub is_full: bool,
+    /// See [`NodeDescription::disk_warning`].
+    pub largest: String,
+}
 
 impl std::fmt::Debug for TaskRunner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -150,7 +156,7 @@ impl TaskRunner {
             orders: swarm_host::Orders::default(),
             starts: Starts::default(),
             tunnels: OnceLock::new(),
-            disk_check: OnceLock::new(),
+            disk: Mutex::default(),
             shared_images: OnceLock::new(),
             entry: OnceLock::new(),
             local_backends: Mutex::default(),
@@ -188,16 +194,9 @@ impl TaskRunner {
         let _ = self.tunnels.set(api);
     }
 
-    /// Sets the function that returns true if the disk with the daemon's data is full. The managers report it.
-    pub fn check_disk(&self, is_full: impl Fn() -> bool + Send + Sync + 'static) {
-        // Cannot fail: it is set only once.
-        let _ = self.disk_check.set(Arc::new(is_full));
-    }
-
-    async fn has_full_disk(&self) -> bool {
-        let Some(is_full) = self.disk_check.get().map(Arc::clone) else { return false };
-        // A panic means that the answer is unknown.
-        tokio::task::spawn_blocking(move || is_full()).await.unwrap_or(false)
+    /// Changes the state of the disk. The next description of the node contains it.
+    pub fn set_disk(&self, state: DiskState) {
+        *lock(&self.disk) = state;
     }
 
     /// Creates the container of a task. This completes even if the caller is cancelled.
@@ -322,6 +321,7 @@ impl Executor for TaskRunner {
             tracing::warn!(error = error as &dyn std::error::Error, "encrypted networks will not reach this host");
         });
         let settings = self.settings.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let disk = lock(&self.disk).clone();
         // The agent adds the certificate information.
         NodeDescription {
             engine_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -330,7 +330,8 @@ impl Executor for TaskRunner {
             wireguard: wireguard.ok(),
             ipv6: self.engine.has_ipv6().then(|| (self.addresses6)(MOST_ADDRESSES)),
             form: OBJECT_FORMAT,
-            has_full_disk: self.has_full_disk().await,
+            has_full_disk: disk.is_full,
+            disk_warning: disk.largest,
             has_standbys: self.volumes.get().is_some_and(|volumes| volumes.has_standbys()),
             stop: None,
             devices: self.engine.devices().await,

@@ -27,4 +27,4 @@ mod unhealthy;
 
 pub use attachments::{AgentAttachments, evict_lost};
 pub use entry::{HostEntry, HostEntryInput};
-pub use executor::{NodeSettings, TaskRunner, TunnelApi};
+pub use executor::{DiskState, NodeSettings, TaskRunner, TunnelApi};

@@ -4,6 +4,7 @@
 mod authorizer;
 mod cluster_api;
 mod config;
+mod disk;
 mod entry;
 mod images;
 mod logging;
@@ -24,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use rustix::fs::{Mode, statvfs};
+use rustix::fs::Mode;
 use skep_api::ApiState;
 use skep_build::BuildService;
 use skep_buildkit::{BuildKitServer, WorkerFacts};
@@ -39,7 +40,6 @@ use skep_linux::runtime::LinuxRuntime;
 use skep_node::SwarmNode;
 use skep_runner::{AgentAttachments, TaskRunner};
 use skep_swarm_host::{NodeServer, SwarmHost};
-use skep_types::host::MIN_FREE_SPACE;
 use skep_types::object::DaemonStop;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -203,8 +203,8 @@ fn lock(root: &Path, name: &str, flag: &str) -> Result<File, AnyError> {
         // No other task is running yet, so blocking is fine.
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
-    file.set_len(0)?;
-    write!(file, "{}", std::process::id())?;
+    // Only the error above needs the number. The daemon must start on a full disk, because it is needed to clean it.
+    let _ = file.set_len(0).and_then(|()| write!(file, "{}", std::process::id()));
     Ok(file)
 }
 
@@ -319,10 +319,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let runner = TaskRunner::new(Arc::clone(&objects) as _, Arc::clone(&images) as _, attachments, session, addresses6);
     let runner = Arc::new(runner);
     runner.configure(config.node_settings());
-    let data_root = config.data_root.clone();
-    // An error means that the free space is unknown.
-    runner
-        .check_disk(move || statvfs(&data_root).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_SPACE));
+    tokio::spawn(disk::watch(Arc::clone(&engine), Arc::clone(&runner), config.data_root.clone()));
     let limit = config.image_upload_limit.map(skep_image::UploadLimit::new);
     runner.share_images(Arc::new(images::HostedImages { images: Arc::clone(&images), store: Arc::clone(&store), limit }));
     let entry = Arc::new(entry::NodeEntry::new(&config.exec_root));

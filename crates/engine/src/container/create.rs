@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use skep_engine_api::merge_with_image;
 use skep_logdriver::with_defaults;
-use skep_types::container::{ContainerInfo, ContainerState, CreateContainer, EngineRestart, HostConfig, PortMap};
+use skep_types::container::{ContainerInfo, ContainerState, CreateContainer, EngineRestart, HostConfig, PortMap, TASK_LABEL};
 use skep_types::host::ImageInfo;
 use skep_types::sharing::other_container;
 use skep_types::spec::Protocol;
@@ -46,6 +46,10 @@ impl Engine {
         }
         self.oci_runtime(&host.runtime.name)?;
         with_defaults(&mut host.log_driver, &mut host.log_opts, &self.config.log_driver, &self.config.log_opts);
+        // Tasks run unattended. Those with a given ID are containers of the swarm socket, which behave like Docker's.
+        if request.config.labels.contains_key(TASK_LABEL) && request.id.is_none() {
+            skep_logdriver::with_limit(&host.log_driver, &mut host.log_opts);
+        }
         skep_logdriver::check(&host.log_driver, &host.log_opts)?;
         self.check_host(&request.host, &request.config.hostname)?;
         let image = self.images.image(request.image_id.as_ref().unwrap_or(&request.config.image))?;

@@ -55,8 +55,8 @@ fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure>
     let spec = &service["Spec"];
     let mut task = spec["TaskTemplate"].clone();
     task["RestartPolicy"] = json!({"Condition": "none"});
-    // Other drivers may not return the output.
-    task["LogDriver"] = json!({"Name": "json-file"});
+    // Other drivers may not return the output, and a limit would drop a part of it.
+    task["LogDriver"] = json!({"Name": "json-file", "Options": {"max-size": "-1"}});
     // Requests for the service must not reach the job.
     items(&mut task, "/Networks").for_each(|network| network["Aliases"] = json!([]));
     for mount in items(&mut task, "/ContainerSpec/Mounts").filter(|mount| mount["Type"] == "volume") {

@@ -1,0 +1,110 @@
+//! Watches the disk of the data root, and finds the largest data while there is still time to act.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::fs::statvfs;
+use skep_cli::output::human::unsigned_size;
+use skep_engine::Engine;
+use skep_runner::{DiskState, TaskRunner};
+use skep_types::host::MIN_FREE_SPACE;
+use tokio::time::Instant;
+
+/// Interval for reading the free space.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Interval for measuring the data on a disk that stays almost full. This reads all directories.
+const MEASURING: Duration = Duration::from_secs(3600);
+/// A large disk with this many free bytes has room, whatever their share is.
+const PLENTY: u64 = 20 << 30;
+/// Number of the largest parts that fit into the line of an alert.
+const NAMED: usize = 3;
+
+/// Bytes of a file system, as `df` shows them.
+#[derive(Debug, Clone, Copy)]
+struct Space {
+    used: u64,
+    free: u64,
+}
+
+impl Space {
+    fn of(root: &Path) -> Option<Self> {
+        let disk = statvfs(root).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Some(Self { used: bytes(disk.f_blocks.saturating_sub(disk.f_bfree)), free: bytes(disk.f_bavail) })
+    }
+
+    /// True from 90 % on. An existing warning ends only with a fifth more room, so that it does not come and go.
+    fn is_low(self, has_warning: bool) -> bool {
+        let limit = (self.used.saturating_add(self.free) / 10).min(PLENTY);
+        self.free < if has_warning { limit + limit / 5 } else { limit }
+    }
+}
+
+/// Returns the directories of the data root that can grow, by the names that users know.
+fn parts(engine: &Engine, root: &Path) -> Vec<(String, PathBuf)> {
+    let volumes = engine.volumes.list().into_iter().filter(|volume| volume.is_plain());
+    let volumes = volumes.map(|volume| (format!("volume {}", volume.name), volume.mountpoint.into()));
+    let containers = engine.list().into_iter();
+    let containers =
+        containers.map(|info| (format!("container {} with its log", info.name), root.join("containers").join(info.id)));
+    let others = [("images", "image"), ("build cache", "build"), ("replaced volumes", "volumes/.kept")];
+    volumes.chain(containers).chain(others.map(|(name, dir)| (name.to_owned(), root.join(dir)))).collect()
+}
+
+/// Names the largest of these parts, and the rest of the used space if it is among them.
+fn largest(mut sizes: Vec<(u64, String)>, used: u64) -> String {
+    sizes.push((used.saturating_sub(sizes.iter().map(|(size, _)| size).sum()), "other files".to_owned()));
+    sizes.sort();
+    let named = sizes.iter().rev().take(NAMED).map(|(size, name)| format!("{name}: {}", unsigned_size(*size)));
+    named.collect::<Vec<_>>().join(", ")
+}
+
+/// Keeps the state of the disk up to date for the managers.
+pub(super) async fn watch(engine: Arc<Engine>, runner: Arc<TaskRunner>, root: PathBuf) {
+    let mut state = DiskState::default();
+    let mut measured = Instant::now();
+    loop {
+        if let Some(space) = tokio::task::block_in_place(|| Space::of(&root)) {
+            let was_full = std::mem::replace(&mut state.is_full, space.free < MIN_FREE_SPACE);
+            if !space.is_low(!state.largest.is_empty()) {
+                state.largest.clear();
+            } else if state.largest.is_empty() || state.is_full != was_full || measured.elapsed() >= MEASURING {
+                // Measuring can take minutes.
+                runner.set_disk(state.clone());
+                let sizes = parts(&engine, &root)
+                    .into_iter()
+                    .filter_map(|(name, dir)| Some((skep_archive::data_size(&dir).ok()?, name)));
+                state.largest = tokio::task::block_in_place(|| largest(sizes.collect(), space.used));
+                measured = Instant::now();
+                tracing::warn!(
+                    free = unsigned_size(space.free),
+                    largest = state.largest,
+                    "the disk of the data root is almost full"
+                );
+            }
+            runner.set_disk(state.clone());
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warning_begins_at_nine_tenths_and_ends_later() {
+        let is_low = |used: u64, free: u64| {
+            [false, true].map(|has_warning| Space { used: used << 30, free: free << 30 }.is_low(has_warning))
+        };
+        assert_eq!([is_low(91, 9), is_low(89, 11), is_low(87, 13)], [[true, true], [false, true], [false, false]]);
+        assert_eq!(is_low(4000, 100), [false, false]);
+    }
+
+    #[test]
+    fn largest_parts_include_the_files_of_other_programs() {
+        let sizes = [(1000, "images"), (9000, "volume db"), (10, "build cache")].map(|(size, name)| (size, name.to_owned()));
+        assert_eq!(largest(sizes.into(), 12_010), "volume db: 9kB, other files: 2kB, images: 1kB");
+    }
+}
