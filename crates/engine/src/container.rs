@@ -17,6 +17,7 @@ mod lifecycle;
 mod links;
 mod log;
 mod mounts;
+mod name_servers;
 mod namespaces;
 mod network;
 mod pause;

@@ -68,7 +68,7 @@ pub struct ImageStore {
     /// Images that other nodes read while they are being pulled.
     pub(crate) sharing: Sharing,
     /// Created when a registry is first needed, because that reads the host's certificates.
-    clients: OnceLock<Clients>,
+    clients: Mutex<Option<Arc<Clients>>>,
 }
 
 /// Returns the size of an image's files in bytes.
@@ -133,7 +133,7 @@ impl ImageStore {
             resolved: ResolvedImages::default(),
             uploads: Uploads::default(),
             sharing: Sharing::default(),
-            clients: OnceLock::new(),
+            clients: Mutex::default(),
         });
         if is_damaged {
             store.rebuild_index()?;
@@ -156,12 +156,12 @@ impl ImageStore {
     }
 
     /// Returns the HTTP clients for registries.
-    pub(crate) fn clients(&self) -> Result<&Clients> {
-        if let Some(clients) = self.clients.get() {
-            return Ok(clients);
+    pub(crate) fn clients(&self) -> Result<Arc<Clients>> {
+        let mut kept = lock(&self.clients);
+        match &*kept {
+            Some(clients) if clients.is_current() => Ok(Arc::clone(clients)),
+            _ => Ok(Arc::clone(kept.insert(Arc::new(Clients::new()?)))),
         }
-        let clients = Clients::new()?;
-        Ok(self.clients.get_or_init(|| clients))
     }
 
     /// Returns the current index.

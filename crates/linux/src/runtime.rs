@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use skep_archive::pass::{DiskWrites, Inode};
@@ -27,6 +27,8 @@ use crate::{apparmor, bpf, cgroup, clock, counters, limits, processes, seccomp, 
 const MAX_LAUNCH: u64 = 64 << 10;
 /// Time limit for a shim to create its container. A disk that is slower than this is considered broken.
 const LAUNCH_LIMIT: Duration = Duration::from_secs(120);
+/// Max age of the numbers of processors and memory, which providers change while a server runs. Each start of a container needs them.
+const CAPACITY_AGE: Duration = Duration::from_secs(10);
 /// Time limit for `ps`, which lists a hundred thousand processes within a few seconds.
 const PS_LIMIT: Duration = Duration::from_secs(30);
 
@@ -36,7 +38,8 @@ pub struct LinuxRuntime {
     exec_root: PathBuf,
     /// Files of compiled filters by capability set.
     filters: Mutex<BTreeMap<BTreeSet<String>, PathBuf>>,
-    facts: HostFacts,
+    /// With the time at which the capacity was read.
+    facts: Mutex<(HostFacts, Instant)>,
     spawner: Arc<Spawner>,
 }
 
@@ -47,7 +50,12 @@ impl LinuxRuntime {
     /// The exec root cannot be created.
     pub fn new(exec_root: &Path) -> std::io::Result<Self> {
         std::fs::create_dir_all(exec_root.join("seccomp"))?;
-        Ok(Self { exec_root: exec_root.to_owned(), filters: Mutex::default(), facts: facts(), spawner: Arc::default() })
+        Ok(Self {
+            exec_root: exec_root.to_owned(),
+            filters: Mutex::default(),
+            facts: Mutex::new((facts(), Instant::now())),
+            spawner: Arc::default(),
+        })
     }
 
     /// Stores a compiled filter where shims find it. The file is named after its content, because containers of an
@@ -64,7 +72,7 @@ impl LinuxRuntime {
 
 fn facts() -> HostFacts {
     let uname = rustix::system::uname();
-    let info = rustix::system::sysinfo();
+    let (cpus, memory) = capacity();
     let release = std::fs::read_to_string("/etc/os-release").unwrap_or_default();
     let pretty = release.lines().find_map(|l| l.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux").trim_matches('"');
     HostFacts {
@@ -72,8 +80,8 @@ fn facts() -> HostFacts {
         kernel: uname.release().to_string_lossy().into_owned(),
         architecture: uname.machine().to_string_lossy().into_owned(),
         os: pretty.to_owned(),
-        cpus: std::thread::available_parallelism().map_or(1, |n| n.get() as u64),
-        memory: info.totalram.saturating_mul(u64::from(info.mem_unit)),
+        cpus,
+        memory,
         cgroup_version: if cgroup::is_v2() { 2 } else { 1 },
         max_processes: ["pid_max", "threads-max"].into_iter().filter_map(kernel_number).min().unwrap_or(0),
         limits: cgroup::limit_support(),
@@ -81,6 +89,12 @@ fn facts() -> HostFacts {
         selinux: std::fs::read_to_string("/sys/fs/selinux/enforce").is_ok_and(|t| t.trim() == "1"),
         apparmor: apparmor::prepare(),
     }
+}
+
+/// Returns the number of processors and the bytes of memory.
+fn capacity() -> (u64, u64) {
+    let info = rustix::system::sysinfo();
+    (std::thread::available_parallelism().map_or(1, |n| n.get() as u64), info.totalram.saturating_mul(u64::from(info.mem_unit)))
 }
 
 /// Reads a setting of the kernel.
@@ -153,7 +167,7 @@ impl Runtime for LinuxRuntime {
     }
 
     fn probe_userns(&self, dir: &Path) -> Result<(), String> {
-        userns::probe(&self.facts.kernel, dir)
+        userns::probe(&self.facts().kernel, dir)
     }
 
     fn readonly_cgroups(&self) -> Vec<String> {
@@ -168,7 +182,12 @@ impl Runtime for LinuxRuntime {
     }
 
     fn facts(&self) -> HostFacts {
-        self.facts.clone()
+        let (facts, read) = &mut *lock(&self.facts);
+        if read.elapsed() >= CAPACITY_AGE {
+            (facts.cpus, facts.memory) = capacity();
+            *read = Instant::now();
+        }
+        facts.clone()
     }
 
     fn clear(&self, bundle: &Path, cgroup: &str) {

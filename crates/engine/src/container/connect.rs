@@ -311,12 +311,9 @@ fn store_networks(container: &Container, networks: Vec<NetworkJoin>, sandbox: Op
         let before = former.as_ref().map(own_addresses).unwrap_or_default();
         let names = etc::own_names(&container.info(), &sandbox.request.hostname);
         let hosts = rewrite(&dir.join("hosts"), &names, &before, &own_addresses(sandbox));
-        let resolver = if sandbox.resolver.is_some() && former.is_some_and(|f| f.resolver.is_none()) {
-            // Write in place: the file is bind-mounted into the container.
-            overwrite(&dir.join("resolv.conf"), sandbox.resolv_conf(&host_dns()).as_bytes())
-        } else {
-            Ok(())
-        };
+        let host = host_dns();
+        let former = former.map(|former| former.resolv_conf(&host)).unwrap_or_default();
+        let resolver = super::name_servers::update(&dir, former, &sandbox.resolv_conf(&host));
         if let Err(e) = hosts.and(resolver) {
             tracing::warn!(container = %container.id, error = %e, "the container's /etc files could not be updated after a network change");
         }

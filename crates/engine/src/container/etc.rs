@@ -94,7 +94,7 @@ pub(super) fn write(
     };
     overwrite(&dir.join("hosts"), hosts.as_bytes())?;
     overwrite(&dir.join("hostname"), format!("{hostname}\n").as_bytes())?;
-    overwrite(&dir.join("resolv.conf"), resolv_conf.as_bytes())
+    super::name_servers::write(dir, resolv_conf)
 }
 
 #[cfg(test)]

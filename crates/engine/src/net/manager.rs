@@ -219,6 +219,16 @@ impl NetworkManager {
         self.shown.get().networks.values().cloned().collect()
     }
 
+    /// Lets the resolvers of all containers use the host's current name servers.
+    pub(crate) async fn refresh_resolvers(&self) {
+        let refresh = self.with(|core| {
+            core.refresh_tables();
+            Ok(())
+        });
+        // Building the tables cannot fail.
+        let _ = refresh.await;
+    }
+
     /// Finds a local network by ID, name or ID prefix.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use reqwest::{Certificate, Client, ClientBuilder, Identity};
 use skep_types::net::{Ipv4Net, Ipv6Net};
@@ -121,6 +121,15 @@ pub(crate) struct Clients {
     unverified: [Client; 3],
     /// Insecure registries with the time of the last check and whether they use TLS.
     probed: Mutex<BTreeMap<String, (Instant, bool)>>,
+    /// The result of [`authorities_changed`] when the clients read the certificates.
+    authorities: Vec<Option<SystemTime>>,
+}
+
+/// Returns the times of the last changes in the places where hosts keep their certificate authorities.
+fn authorities_changed() -> Vec<Option<SystemTime>> {
+    let usual = ["/etc/ssl/certs", "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"].map(Into::into);
+    let chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter_map(std::env::var_os);
+    chosen.chain(usual).map(|path| std::fs::metadata(path).ok()?.modified().ok()).collect()
 }
 
 impl Clients {
@@ -133,7 +142,17 @@ impl Clients {
                 client(RegistryTimeout::Upload)?,
             ])
         };
-        Ok(Self { verified: both(false)?, unverified: both(true)?, probed: Mutex::default() })
+        Ok(Self {
+            authorities: authorities_changed(),
+            verified: both(false)?,
+            unverified: both(true)?,
+            probed: Mutex::default(),
+        })
+    }
+
+    /// False if the host's certificate authorities have changed.
+    pub(crate) fn is_current(&self) -> bool {
+        self.authorities == authorities_changed()
     }
 
     /// Returns the client for requests that concern no registry.
