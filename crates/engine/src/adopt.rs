@@ -164,6 +164,7 @@ impl Engine {
             crate::lock(&engine.first_starts).extend(start);
         }
         tokio::spawn(Self::pack_logs(Arc::downgrade(&engine)));
+        tokio::spawn(Self::report_fences(Arc::downgrade(&engine)));
         tokio::spawn(Self::follow_name_servers(Arc::downgrade(&engine)));
         tokio::spawn(Plugins::watch(Arc::downgrade(&engine.plugins)));
         tokio::spawn(Self::record_load(Arc::downgrade(&engine)));

@@ -169,13 +169,13 @@ impl Engine {
 
     /// Returns warnings for `docker info`.
     pub fn warnings(&self) -> Vec<String> {
-        let damaged = self.damage().into_iter().map(|text| format!("WARNING: {text}"));
+        let objects = self.damage().into_iter().chain(self.fence_notices()).map(|text| format!("WARNING: {text}"));
         let filter = self.facts().no_device_filter.map(|why| format!("WARNING: {}", without_device_filter(&why)));
         let remaps = self.config.defaults.userns;
         let unconfined = container::confinement_warning(&self.facts(), remaps);
         let unmapped = if remaps { self.without_userns() } else { None };
         let unmapped = unmapped.map(|why| format!("WARNING: userns-remap is set, but this host has no user namespaces: {why}"));
-        filter.into_iter().chain(self.net.warnings()).chain(damaged).chain(unconfined).chain(unmapped).collect()
+        filter.into_iter().chain(self.net.warnings()).chain(objects).chain(unconfined).chain(unmapped).collect()
     }
 
     /// Returns the path of a container's cgroup.

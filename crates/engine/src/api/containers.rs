@@ -52,6 +52,9 @@ impl LocalObjects {
     /// Returns a container with all fields.
     fn info(&self, container: &Container, related: &Related) -> ContainerInfo {
         let mut record = container.record();
+        if let Some(notice) = self.0.fence_notice(container) {
+            (record.info.paused, record.info.error) = (true, notice);
+        }
         self.0.name_links(&mut record.info.host.sharing.links);
         let of = |all: &BTreeMap<String, Vec<String>>| all.get(&container.id).cloned().unwrap_or_default();
         let (linked_as, exec_ids) = (of(&related.linked), of(&related.execs));

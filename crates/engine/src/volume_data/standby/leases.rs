@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -24,6 +24,9 @@ const START_WAIT: Duration = LEASE.saturating_mul(2);
 /// Time that must remain of a lease for a start, and the interval at which a start checks that.
 const START_MARGIN: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
+
+/// Interval for logging the containers that have lost their lease.
+const REPORT: Duration = Duration::from_secs(5);
 
 /// The volumes that need a lease.
 #[derive(Debug, Default)]
@@ -100,6 +103,32 @@ impl Engine {
     /// True if a container must stay frozen, because its lease has ended.
     pub(crate) fn is_fenced(&self, container: &Container) -> bool {
         self.leases.of(container).is_some_and(|until| until <= self.runtime.uptime())
+    }
+
+    /// Explains why a running container is frozen, if its lease has ended.
+    pub(crate) fn fence_notice(&self, container: &Container) -> Option<String> {
+        (container.is_running() && self.is_fenced(container)).then(|| {
+            format!(
+                "Container {} is frozen, because the standby of its volumes may have taken over. It continues or stops when this \
+                 node reaches the standby or a manager",
+                container.info().name
+            )
+        })
+    }
+
+    pub(crate) fn fence_notices(&self) -> Vec<String> {
+        self.containers().iter().filter_map(|container| self.fence_notice(container)).collect()
+    }
+
+    /// Logs each container that loses its lease, until the engine is dropped. No manager may be there to report it.
+    pub(crate) async fn report_fences(engine: Weak<Self>) {
+        let mut reported = Vec::new();
+        loop {
+            tokio::time::sleep(REPORT).await;
+            let Some(notices) = engine.upgrade().map(|engine| engine.fence_notices()) else { return };
+            notices.iter().filter(|notice| !reported.contains(*notice)).for_each(|notice| tracing::warn!("{notice}"));
+            reported = notices;
+        }
     }
 
     /// Gives a created container its lease, if it needs one. The caller holds the guard until the container counts as running.
