@@ -97,9 +97,12 @@ fn not_restarted(service: &Value, tasks: &[Value], nodes: &[Value], names: &Name
     let accepts_tasks = |n: &&Value| text(n, "/Status/State") == "ready" && text(n, "/Spec/Availability") == "active";
     let available: BTreeSet<&str> = nodes.iter().filter(accepts_tasks).map(|n| text(n, "/ID")).collect();
     let may_run = |t: &Value| t["Slot"].as_u64().unwrap_or(0) > 0 || available.contains(text(t, "/NodeID"));
-    let ended = |t: &&Value| matches!(text(t, "/Status/State"), "complete" | "failed" | "rejected") && may_run(t);
-    let slots: BTreeSet<_> = tasks.iter().filter(ended).map(slot).filter(|p| !live.contains(p)).collect();
     let policy = &service["Spec"]["TaskTemplate"]["RestartPolicy"];
+    // With this condition, a replica is not even replaced after the loss of its node.
+    let is_given_up = |t: &Value| policy["Condition"] == "none" && t["DesiredState"] == "shutdown" && t["Slot"].is_u64();
+    let ended =
+        |t: &&Value| (matches!(text(t, "/Status/State"), "complete" | "failed" | "rejected") || is_given_up(t)) && may_run(t);
+    let slots: BTreeSet<_> = tasks.iter().filter(ended).map(slot).filter(|p| !live.contains(p)).collect();
     let attempts = match policy["MaxAttempts"].as_u64() {
         None | Some(0) => String::new(),
         Some(n) => format!(", at most {n} attempts"),

@@ -51,10 +51,7 @@ pub(crate) fn plan_node(draft: &mut Draft<'_>, service: &Service, id: NodeId) {
             if service.spec.mode.is_job() && t.status.state == TaskState::Complete {
                 continue;
             }
-            draft.edit(t.id, |t| {
-                t.desired = TaskState::Shutdown;
-                t.given_up = unfit.then(|| restart::UNFIT.to_owned());
-            });
+            restart::give_up(draft, service, t, unfit.then_some(restart::UNFIT));
         }
     } else {
         restart::replace_dead(draft, service, &s);

@@ -39,8 +39,15 @@ fn trim(draft: &mut Draft<'_>, id: ServiceId, mut tasks: Vec<Arc<Task>>) {
     let attempts = attempts.map(|m| i64::try_from(m).unwrap_or(i64::MAX).saturating_add(1));
     let limit = attempts.unwrap_or_else(|| draft.tables.cluster().map_or(5, |c| c.spec.task_history_limit));
     let Ok(limit) = usize::try_from(limit) else { return };
+    // Tasks on lost nodes cannot be deleted yet, and must not displace the attempts.
+    let limit = limit.saturating_add(tasks.iter().filter(|t| t.is_evicted && !t.status.state.is_terminal()).count());
     let Some(mut surplus) = tasks.len().checked_sub(limit).filter(|s| *s > 0) else { return };
-    tasks.sort_by_key(|t| (t.status.timestamp, t.meta.created_at, t.id));
+    let counts = |t: &Task| {
+        attempts.is_some()
+            && crate::restart::is_attempt(t)
+            && service.as_ref().is_some_and(|s| s.revision == t.revision && s.iteration() == t.iteration)
+    };
+    tasks.sort_by_key(|t| (counts(t), t.status.timestamp, t.meta.created_at, t.id));
     let last = tasks.iter().max_by_key(|t| (t.meta.created_at, t.id)).map(|t| t.id);
     for t in tasks {
         // The newest task shows whether the slot is filled, so it is kept even with a history limit of 0.

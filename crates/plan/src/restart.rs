@@ -10,7 +10,7 @@ use skep_types::spec::{Availability, RestartCondition, RestartPolicy};
 use crate::constraint::admits;
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
-use crate::slot::{Slot, read_slot};
+use crate::slot::{Slot, ended_on_its_own, read_slot};
 use crate::{drain, group, has_stopped, is_node_lost, moving, volume};
 
 /// Maximum time that a replacement waits for the previous task to stop.
@@ -48,14 +48,29 @@ pub(crate) fn allowed(policy: &RestartPolicy, slot: &Slot, task: &Task) -> bool 
     if !should_restart(policy, task.status.state) {
         return false;
     }
-    if policy.max_attempts == 0 {
+    if policy.max_attempts == 0 || !is_attempt(task) {
         return true;
     }
-    let same = slot.tasks.iter().filter(|x| x.revision == task.revision && x.iteration == task.iteration);
-    // The first task of a revision in the slot is not a restart; all later ones are.
-    let restarts =
-        same.skip(1).filter(|x| policy.window.is_zero() || task.status.timestamp.since(x.meta.created_at) <= policy.window);
+    let same = || slot.tasks.iter().filter(|x| x.revision == task.revision && x.iteration == task.iteration);
+    let restarts = same().zip(same().skip(1)).filter(|(before, restart)| {
+        is_attempt(before) && (policy.window.is_zero() || task.status.timestamp.since(restart.meta.created_at) <= policy.window)
+    });
     (restarts.count() as u64) < policy.max_attempts
+}
+
+/// True if the end of a task uses up an attempt. A node that returns after a power failure reports its evicted tasks as failed.
+pub(crate) fn is_attempt(task: &Task) -> bool {
+    ended_on_its_own(task) && !task.is_evicted
+}
+
+/// Tells a task to stop. Only a limit of attempts needs the mark of an eviction.
+pub(crate) fn give_up(draft: &mut Draft<'_>, service: &Service, task: &Task, reason: Option<&str>) {
+    let is_evicted = !task.status.state.is_terminal() && policy(draft, service, task).max_attempts > 0;
+    draft.edit(task.id, |task| {
+        task.desired = TaskState::Shutdown;
+        task.given_up = reason.map(str::to_owned);
+        task.is_evicted = is_evicted;
+    });
 }
 
 /// Why a task must be replaced.
@@ -158,7 +173,7 @@ pub(crate) fn replace_dead(draft: &mut Draft<'_>, service: &Service, slot: &Slot
         }
         let Some(Loss { reason, at_once }) = loss(draft, service, t) else { continue };
         let p = policy(draft, service, t);
-        // A move is not a restart, so it does not count as an attempt.
+        // A move is not a restart, so the condition does not apply.
         let replace = allowed(&p, slot, t)
             || (must_move(draft, t) && !t.status.state.is_terminal())
             || group::displacement(draft, service, t).is_some();
@@ -169,10 +184,7 @@ pub(crate) fn replace_dead(draft: &mut Draft<'_>, service: &Service, slot: &Slot
             draft.wake_slot(due, service.id, t.slot_key());
             continue;
         }
-        draft.edit(t.id, |t| {
-            t.desired = TaskState::Shutdown;
-            t.given_up = reason.map(str::to_owned);
-        });
+        give_up(draft, service, t, reason);
         // During an update another live task may exist in the slot.
         let alone = slot.desired_tasks().filter(|x| !x.status.state.is_terminal()).all(|x| x.id == t.id);
         if replace && alone && !replaced {

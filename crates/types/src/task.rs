@@ -187,6 +187,9 @@ pub struct Task {
     /// Reason why the managers stopped the task. Shown if the task itself reports no error.
     #[serde(default)]
     pub given_up: Option<String>,
+    /// The managers stopped the task because of its node or its volumes, so its end does not count as a restart attempt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_evicted: bool,
     /// Number of consecutive crashes of earlier tasks in the same slot. Only counted if the service's restart delay
     /// grows with each crash.
     #[serde(default)]
@@ -264,6 +267,7 @@ impl Task {
             update: None,
             given_up: None,
             crashes: 0,
+            is_evicted: false,
             takes_over: false,
             home: None,
             volumes: None,

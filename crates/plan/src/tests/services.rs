@@ -369,3 +369,26 @@ fn swarm_scoped_host_networks_allocate_no_addresses() {
     assert_eq!(w.running().len(), 2);
     assert!(w.running().iter().all(|t| t.networks.iter().map(|a| a.network).eq([mesh])));
 }
+
+#[test]
+fn outages_neither_use_up_nor_renew_restart_attempts() {
+    for end in [TaskState::Shutdown, TaskState::Failed] {
+        let mut w = Testbed::new(1);
+        w.service(1, |s| s.task.restart = Some(RestartPolicy { max_attempts: 2, delay: Duration::ZERO, ..Default::default() }));
+        w.settle();
+        for _crash in 0..3 {
+            for _outage in 0..4 {
+                let task = w.running()[0].clone();
+                w.node(1, |n| n.state = NodeState::Down);
+                w.plan();
+                w.node(1, |n| n.state = NodeState::Ready);
+                w.report(&task, end);
+                w.pass(100);
+            }
+            let task = w.running()[0].clone();
+            w.report(&task, TaskState::Failed);
+            w.pass(100);
+        }
+        assert!(w.running().is_empty());
+    }
+}
