@@ -8,7 +8,7 @@ use skep_state::{Change, Store};
 use skep_types::attach::HeldAddress;
 use skep_types::dataplane::{IngressBackend, IngressPort, IngressView, OverlayEndpoint, OverlayView, Peer, ServiceView};
 use skep_types::list::List;
-use skep_types::object::{Network, Node, NodeState, Service, Task, TaskState};
+use skep_types::object::{DaemonStop, Network, Node, NodeState, Service, Task, TaskState};
 use skep_types::spec::{NetworkAttachmentSpec, PortConfig, Protocol, PublishMode, ServiceMode};
 use skep_types::{Ipv4Net, NodeId};
 
@@ -53,7 +53,15 @@ fn shown(t: &Task) -> impl PartialEq + '_ {
 
 /// The fields of a node that the data plane contains.
 fn shown_of_node(n: &Node) -> impl PartialEq + '_ {
-    (n.addr, n.ingress_addr, n.description.wireguard, &n.description.ipv6, &n.attached, n.state == NodeState::Down)
+    (
+        n.addr,
+        n.ingress_addr,
+        n.description.wireguard,
+        &n.description.ipv6,
+        &n.attached,
+        n.state == NodeState::Down,
+        has_lost_containers(n),
+    )
 }
 
 /// Whether the managers need to know when clients connect: the service may have no task, and no user has stopped it.
@@ -122,13 +130,21 @@ pub(super) fn task_endpoint(t: &Task, node: NodeId, addr: Ipv4Addr) -> OverlayEn
     OverlayEndpoint { addr, node, task_name: t.container_name(), container, aliases: Vec::new() }
 }
 
-pub(super) fn held_endpoint(node: NodeId, held: &HeldAddress) -> OverlayEndpoint {
+/// True if the node is down, and has not announced that its containers keep running.
+fn has_lost_containers(n: &Node) -> bool {
+    n.state == NodeState::Down && n.description.stop != Some(DaemonStop::KeepsContainers)
+}
+
+/// The container of a lost node keeps its address, because the node may return, but its names no longer lead there.
+pub(super) fn held_endpoint(node: &Node, held: &HeldAddress) -> OverlayEndpoint {
+    let id = short(&held.container);
+    let names = if has_lost_containers(node) { std::slice::from_ref(&id) } else { &held.names };
     OverlayEndpoint {
         addr: held.addr.addr,
-        node,
-        task_name: held.names.first().cloned().unwrap_or_default(),
-        container: Some(short(&held.container)),
-        aliases: held.names.iter().skip(1).cloned().collect(),
+        node: node.id,
+        task_name: names.first().cloned().unwrap_or_default(),
+        aliases: names.iter().skip(1).cloned().collect(),
+        container: Some(id),
     }
 }
 

@@ -227,7 +227,7 @@ impl Views {
             self.count_container(node.id, held.network, is_present, memberships);
             set(
                 &mut self.networks.entry(held.network).or_default().endpoints,
-                dataplane::held_endpoint(node.id, held),
+                dataplane::held_endpoint(node, held),
                 is_present,
             );
         }
