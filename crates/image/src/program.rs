@@ -53,7 +53,14 @@ impl ImageStore {
                 Ok(id)
             });
         }
-        let (store, content) = (Arc::clone(self), Blocking::new(self.download(&url).await?));
+        let file = self.remote_file(&url).await?;
+        if let Some(size) = file.size.filter(|size| *size > MAX_ARCHIVE) {
+            let limit = MAX_ARCHIVE >> 30;
+            return Err(ImageError::Rejected(format!(
+                "download {url}: it has {size} bytes, but an archive can have {limit} GiB: use an image"
+            )));
+        }
+        let (store, content) = (Arc::clone(self), Blocking::new(file.content));
         let done = TransferPool::ImageIn.spawn(move || store.keep_program(content, &url, &digest)).await;
         done.map_err(|e| ImageError::io("import", text, io::Error::other(e)))?
     }
@@ -82,5 +89,25 @@ impl ImageStore {
         io::copy(&mut content, &mut file)?;
         file.rewind()?;
         Ok((file, content.finish()?.1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn announced_size_above_the_limit_is_refused_before_the_download() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let text = format!("archive:http://{}/a.tar@sha256:{}", server.local_addr().unwrap(), "0".repeat(64));
+        std::thread::spawn(move || {
+            let (mut client, _) = server.accept().unwrap();
+            assert!(client.read(&mut [0; 4096]).unwrap() > 0);
+            io::Write::write_all(&mut client, b"HTTP/1.1 200 OK\r\nContent-Length: 18253611008\r\n\r\n").unwrap();
+        });
+        let dir = tempfile::tempdir().unwrap();
+        let store = ImageStore::open(dir.path(), crate::RegistryOptions::default()).unwrap();
+        let error = store.fetch_program(&text).await.unwrap_err().to_string();
+        assert!(error.contains("an archive can have 16 GiB"), "{error}");
     }
 }

@@ -76,7 +76,7 @@ impl Index {
         self.digests.insert(full, id);
     }
 
-    /// Returns the images that no registry has, those with the latest names first. `size` returns the size of an image.
+    /// Returns the images that no registry has, those with the latest tags first. `size` returns the size of an image.
     pub(crate) fn held(&self, size: impl Fn(&str, &StoredImage) -> u64) -> Vec<HeldImage> {
         let mut found: BTreeMap<&String, Vec<String>> = BTreeMap::new();
         let tags = self.tags.keys().filter_map(|full| Some((full, self.only_here(full)?)));
@@ -91,7 +91,8 @@ impl Index {
             size: 0,
         };
         let mut held: Vec<HeldImage> = found.into_iter().map(image).collect();
-        held.sort_by_key(|image| std::cmp::Reverse(image.named));
+        // Each build leaves an image without a tag. These must not displace a name that a service may still use.
+        held.sort_by_key(|image| (image.names.iter().all(|name| name.contains('@')), std::cmp::Reverse(image.named)));
         held.truncate(MAX_REPORTED);
         for image in &mut held {
             image.size = self.images.get(&image.id).map_or(0, |stored| size(&image.id, stored));
@@ -177,5 +178,16 @@ mod tests {
         assert_eq!(held(&index), Vec::<String>::new());
         index.refer(API, "sha256:1", "old");
         assert!(index.unpublished.is_empty(), "the registry still has it");
+    }
+
+    #[test]
+    fn old_tag_is_reported_before_many_newer_images_without_one() {
+        let mut index = Index::default();
+        index.tags.insert("docker.io/library/blog:1".to_owned(), "blog".to_owned());
+        for id in (0..=MAX_REPORTED).map(|n| n.to_string()) {
+            index.refer("docker.io/library/shop", &id, &id);
+            index.tagged_at.insert(id, clock::now());
+        }
+        assert_eq!(index.held(|_, _| 0)[0].id, "blog");
     }
 }

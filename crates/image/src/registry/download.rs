@@ -21,6 +21,8 @@ pub struct RemoteFile {
     pub content: Pin<Box<dyn AsyncRead + Send>>,
     /// Time of the last change, if the server has sent it.
     pub modified: Option<SystemTime>,
+    /// Size in bytes, if the server has announced it.
+    pub size: Option<u64>,
 }
 
 impl ImageStore {
@@ -53,8 +55,9 @@ impl ImageStore {
         }
         let modified = response.headers().get(LAST_MODIFIED).and_then(|time| time.to_str().ok());
         let modified = modified.and_then(|time| httpdate::parse_http_date(time).ok());
+        let size = response.content_length();
         let content: Pin<Box<dyn AsyncRead + Send>> =
             Box::pin(StreamReader::new(response.bytes_stream().map_err(io::Error::other)));
-        Ok(RemoteFile { content, modified })
+        Ok(RemoteFile { content, modified, size })
     }
 }
