@@ -98,14 +98,19 @@ impl Engine {
     }
 
     fn free_ids(&self, container: &Container, size: u32) -> Result<IdRange> {
-        let lines = match std::fs::read_to_string(SUBUID) {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => String::new(),
-            read => read.map_err(|e| internal(&format!("read {SUBUID}"), e))?,
+        let read = |file: &str| match std::fs::read(file) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
+            read => {
+                read.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|e| internal(&format!("read {file}"), e))
+            }
         };
+        let lines = read(SUBUID)?;
+        let mut used = assigned(&[lines.clone(), read("/etc/subgid")?], &[read("/etc/passwd")?, read("/etc/group")?]);
+        used.extend(nspawn_ranges());
         // A container that is starting holds its lock until its record says that it runs.
         let is_active =
             |other: &&Arc<Container>| other.id != container.id && (other.ops.try_lock().is_err() || other.has_started());
-        let used: Vec<_> = self.containers().iter().filter(is_active).filter_map(|other| other.read(|info| info.ids)).collect();
+        used.extend(self.containers().iter().filter(is_active).filter_map(|other| other.read(|info| info.ids)));
         free_range(&pools(&lines)?, &used, size, u32::from_le_bytes(crate::random()?)).ok_or_else(|| {
             conflict(format!(
                 "no {size} IDs are free for a user namespace: stop a container, or give skep more IDs in {SUBUID}"
@@ -136,6 +141,21 @@ fn pools(lines: &str) -> Result<Vec<IdRange>> {
     let own = lines.lines().filter_map(|line| line.strip_prefix("skep:"));
     let pools = own.map(|numbers| parse(numbers).ok_or_else(|| refuse(numbers))).collect::<Result<Vec<_>>>()?;
     Ok(if pools.is_empty() { vec![DEFAULT_POOL] } else { pools })
+}
+
+/// Returns the IDs that the host has given to others, from files like [`SUBUID`] and files like `/etc/passwd`.
+fn assigned(subordinate: &[String], accounts: &[String]) -> Vec<IdRange> {
+    let number = |line: &str, field| line.split(':').nth(field)?.trim().parse::<u32>().ok();
+    let range = |first: u32, size: u32| IdRange { first, size: size.min(u32::MAX - first) };
+    let others = subordinate.iter().flat_map(|file| file.lines()).filter(|line| !line.starts_with("skep:"));
+    let accounts = accounts.iter().flat_map(|file| file.lines()).filter_map(|line| Some(range(number(line, 2)?, 1)));
+    others.filter_map(|line| Some(range(number(line, 1)?, number(line, 2)?))).chain(accounts).collect()
+}
+
+/// Returns the IDs of systemd's running containers. Each has a lock file that is named after its first ID.
+fn nspawn_ranges() -> impl Iterator<Item = IdRange> {
+    let locks = std::fs::read_dir("/run/systemd/nspawn-uid").into_iter().flatten().flatten();
+    locks.filter_map(|lock| Some(IdRange { first: lock.file_name().to_str()?.parse().ok()?, size: DEFAULT_SIZE }))
 }
 
 /// Finds a free range. The search begins at a random position, so that a container rarely gets the IDs of an earlier one, or of a
@@ -184,6 +204,16 @@ mod tests {
         assert_eq!(pools("skeptic:0:65536").expect("valid"), [DEFAULT_POOL]);
         for line in ["skep:0:65536", "skep:100000", "skep:4294967295:65536"] {
             assert!(pools(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn ids_of_other_users_are_skipped() {
+        let lines = "skep:200000:196608\nann:199999:2\nall:4294967290:99\n";
+        let used = assigned(&[lines.to_owned()], &["bob:x:340000:100::/:/bin/sh".to_owned()]);
+        for random in 0..3 {
+            let found = free_range(&pools(lines).unwrap(), &used, DEFAULT_SIZE, random);
+            assert_eq!(found.map(|range| range.first), Some(265_536));
         }
     }
 }
