@@ -63,14 +63,15 @@ fn compose_file(tree: &Tree<'_>) -> Value {
     let mut file = json!({"name": tree.stack});
     let prefix = tree.stack.as_ref().map(|stack| format!("{stack}_")).unwrap_or_default();
     let mut bytes = 0;
+    let mut host = ports::HostPorts::default();
     for unit in &tree.units {
         let mut main = Service::new(&unit.name, &prefix);
         for other in tree.dependencies(unit) {
             main.keys["depends_on"][other] = json!({"condition": "service_healthy"});
         }
         let services = match unit.kind {
-            Kind::App => vec![app::convert(&unit.field, main)],
-            Kind::Pod => pod::convert(&unit.field, main),
+            Kind::App => vec![app::convert(&unit.field, main, &mut host)],
+            Kind::Pod => pod::convert(&unit.field, main, &mut host),
             Kind::Job => vec![chronos::convert(&unit.field, main, tree)],
         };
         for service in services {

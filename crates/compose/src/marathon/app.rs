@@ -6,7 +6,7 @@ use super::input::Field;
 use super::service::Service;
 use super::{container, health, placement, ports, volumes};
 
-pub(super) fn convert(app: &Field<'_>, mut service: Service) -> Service {
+pub(super) fn convert(app: &Field<'_>, mut service: Service, host: &mut ports::HostPorts) -> Service {
     let container = app.get("container");
     let secrets = app.get("secrets");
     service.keys["deploy"]["replicas"] = json!(app.get("instances").count().unwrap_or(1));
@@ -16,7 +16,7 @@ pub(super) fn convert(app: &Field<'_>, mut service: Service) -> Service {
     service.labels(&app.get("labels"));
     service.resources(app, &app.get("resourceLimits"));
     service.restart_delay(&app.get("backoffSeconds"));
-    let ports = ports::of_app(&mut service, app);
+    let ports = ports::of_app(&mut service, app, host);
     service.environment(&app.get("env"), &secrets);
     service.shell(&app.get("cmd"));
     service.arguments(&app.get("args"));

@@ -6,13 +6,13 @@ use skep_options::GROUP;
 use super::input::Field;
 use super::ports::Port;
 use super::service::Service;
-use super::tree::valid_name;
+use super::tree::{MAX_NAME, valid_name};
 use super::{health, placement, ports, volumes};
 
 /// Max containers in a pod. Each gets a copy of the pod's variables and labels.
 const MAX_CONTAINERS: usize = 64;
 
-pub(super) fn convert(pod: &Field<'_>, mut main: Service) -> Vec<Service> {
+pub(super) fn convert(pod: &Field<'_>, mut main: Service, host: &mut ports::HostPorts) -> Vec<Service> {
     let containers = pod.get("containers").items();
     if !(1..=MAX_CONTAINERS).contains(&containers.len()) {
         pod.get("containers").error(&format!("must have 1 to {MAX_CONTAINERS} entries"));
@@ -21,12 +21,17 @@ pub(super) fn convert(pod: &Field<'_>, mut main: Service) -> Vec<Service> {
     let owner = main.name.clone();
     pod.get("scaling").get("kind").skip();
     main.keys["deploy"]["replicas"] = json!(pod.get("scaling").get("instances").count().unwrap_or(1));
-    let ports = ports::of_pod(&mut main, pod);
+    let ports = ports::of_pod(&mut main, pod, host);
     containers[0].get("name").skip();
     container(&mut main, &containers[0], pod, &owner, &ports);
     let mut services = Vec::new();
     for item in &containers[1..] {
-        let name = valid_name(&format!("{owner}-{}", item.get("name").text().unwrap_or_default()));
+        let own = item.get("name").text().unwrap_or_default();
+        let mut name = valid_name(&format!("{owner}-{own}"));
+        // The stack of a single pod already has its name.
+        if main.prefix.len() + name.len() > MAX_NAME {
+            name = valid_name(&own);
+        }
         let mut member = Service::new(&name, &main.prefix);
         member.keys["network_mode"] =
             main.keys.get("network_mode").cloned().unwrap_or_else(|| json!(format!("service:{owner}")));

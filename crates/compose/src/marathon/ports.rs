@@ -1,5 +1,7 @@
 //! Converts networks and ports. Marathon chooses free ports of each host; in a swarm, tasks with their own network can all use the same.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::input::Field;
@@ -13,6 +15,24 @@ pub(super) enum Network {
     Host,
     Bridge,
     Overlay,
+}
+
+/// The ports of the hosts that the applications of a file have so far.
+#[derive(Default)]
+pub(super) struct HostPorts {
+    fixed: BTreeSet<u16>,
+    last_chosen: Option<u16>,
+}
+
+impl HostPorts {
+    /// Returns the fixed port, or else one that no earlier application has.
+    fn take(&mut self, fixed: Option<u16>) -> u16 {
+        self.fixed.extend(fixed);
+        fixed.unwrap_or_else(|| {
+            let next = self.last_chosen.map_or(FIRST_CHOSEN, |last| last.saturating_add(1));
+            *self.last_chosen.insert((next..u16::MAX).find(|port| !self.fixed.contains(port)).unwrap_or(u16::MAX))
+        })
+    }
 }
 
 /// A port on which the tasks listen.
@@ -46,7 +66,7 @@ pub(super) fn use_host_network(service: &mut Service) {
 }
 
 /// Converts the ports of an application, and sets their variables.
-pub(super) fn of_app(service: &mut Service, app: &Field<'_>) -> Vec<Port> {
+pub(super) fn of_app(service: &mut Service, app: &Field<'_>, host: &mut HostPorts) -> Vec<Port> {
     let docker = app.get("container").get("docker");
     let mappings = app.get("container").get("portMappings").or(docker.get("portMappings"));
     let implied = if app.get("ipAddress").value.is_object() {
@@ -58,7 +78,7 @@ pub(super) fn of_app(service: &mut Service, app: &Field<'_>) -> Vec<Port> {
     };
     let is_required = app.get("requirePorts").flag() == Some(true);
     let ports = match listed_network(app).or(network(&docker.get("network"))).unwrap_or(implied) {
-        Network::Host => definitions(service, app, is_required),
+        Network::Host => definitions(service, app, is_required, host),
         network => {
             if mappings.is_set() {
                 // Marathon's responses repeat the service ports there.
@@ -83,7 +103,7 @@ pub(super) fn of_app(service: &mut Service, app: &Field<'_>) -> Vec<Port> {
 }
 
 /// Converts the endpoints of all containers in a pod. They belong to the service that owns the network.
-pub(super) fn of_pod(main: &mut Service, pod: &Field<'_>) -> Vec<Port> {
+pub(super) fn of_pod(main: &mut Service, pod: &Field<'_>, host: &mut HostPorts) -> Vec<Port> {
     let network = listed_network(pod).unwrap_or(Network::Host);
     if network == Network::Host {
         use_host_network(main);
@@ -95,8 +115,9 @@ pub(super) fn of_pod(main: &mut Service, pod: &Field<'_>) -> Vec<Port> {
         }
         item.get("protocol").skip();
         let fixed = fixed(&item.get("hostPort"));
-        occupy(main, &item, fixed.is_none().then_some(free));
-        described(&item, fixed.unwrap_or(free))
+        let number = host.take(fixed);
+        occupy(main, &item, fixed.is_none().then_some(number));
+        described(&item, number)
     };
     endpoints.zip(FIRST_CHOSEN..u16::MAX).map(convert).collect()
 }
@@ -131,7 +152,7 @@ fn mapping(service: &mut Service, item: &Field<'_>, network: Network, free: u16)
 }
 
 /// Converts the ports of an application in the network of its host. If its command takes them from variables, it gets its own network.
-fn definitions(service: &mut Service, app: &Field<'_>, is_required: bool) -> Vec<Port> {
+fn definitions(service: &mut Service, app: &Field<'_>, is_required: bool, host: &mut HostPorts) -> Vec<Port> {
     let command = app.get("cmd").or(app.get("args"));
     let is_movable = !is_required && variables(&command.value.to_string()).any(|name| name.starts_with("PORT"));
     let list = app.get("portDefinitions").or(app.get("ports"));
@@ -149,7 +170,7 @@ fn definitions(service: &mut Service, app: &Field<'_>, is_required: bool) -> Vec
     let convert = |(item, free): (&Field<'_>, u16)| {
         let is_object = item.value.is_object();
         let fixed = if is_object { fixed(&item.get("port")) } else { fixed(item) };
-        let number = fixed.unwrap_or(free);
+        let number = if is_movable { fixed.unwrap_or(free) } else { host.take(fixed) };
         let protocols = if is_object { protocols(&item.get("protocol")) } else { vec!["tcp"] };
         if is_movable {
             protocols.into_iter().for_each(|protocol| publish(service, number, fixed, protocol, None));

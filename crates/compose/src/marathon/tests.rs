@@ -206,3 +206,19 @@ fn capacities_are_rounded_within_their_limits() {
         check(&specs["web_web"], &json!({"UpdateConfig": {"Order": order, "Parallelism": parallelism}}));
     }
 }
+
+#[test]
+fn applications_in_the_network_of_the_host_get_different_ports() {
+    let app =
+        |id: &str, port: u16| json!({"id": id, "container": {"docker": {"image": "i"}}, "portDefinitions": [{"port": port}]});
+    let (specs, _) = converted(&json!([app("/s/a", 0), app("/s/b", 20001), app("/s/c", 0)]).to_string());
+    check(&specs["s_a"], &json!({"~/Env/0": "PORT0=20000"}));
+    check(&specs["s_c"], &json!({"~/Env/0": "PORT0=20002"}));
+}
+
+#[test]
+fn long_name_of_a_pod_is_not_repeated_for_its_containers() {
+    let container = |name: &str| json!({"name": name, "image": {"kind": "DOCKER", "id": "i"}});
+    let pod = json!({"id": "/pod-with-multiple-containers", "containers": [container("sleep1"), container("sleep2")]});
+    assert!(converted(&pod.to_string()).0["pod-with-multiple-containers_sleep2"].is_object());
+}

@@ -7,7 +7,7 @@ use super::input::Field;
 /// Max definitions in a file: as many services as one deploy can have.
 const MAX_UNITS: usize = 1000;
 /// Max length of a service's name, including its stack.
-const MAX_NAME: usize = 63;
+pub(super) const MAX_NAME: usize = 63;
 
 /// The parts of an absolute ID.
 type Id = Vec<String>;
