@@ -91,14 +91,32 @@ impl Lane {
     }
 }
 
+/// Returns the secret with the user's own certificate for each host name that has one. Services without a certificate use it, too.
+/// While services differ, that with the first path decides.
+///
+/// Names below a wildcard use its secret, unless the authority has issued them a certificate: their visitors may not trust the other one.
+#[must_use]
+pub fn own_certificates(store: &Store) -> BTreeMap<&str, &str> {
+    let mut found = BTreeMap::new();
+    for (name, id) in store.hosts() {
+        if let Some(secret) = store.service(id).and_then(|service| service.spec.labels.get(hosts::CERTIFICATE)) {
+            found.entry(name.host.as_str()).or_insert(secret.as_str());
+        }
+    }
+    for host in store.hosts().map(|(name, _)| name.host.as_str()) {
+        if let Some(secret) = wildcard_of(host).and_then(|wildcard| found.get(wildcard.as_str()).copied())
+            && store.site(host).is_none_or(|site| site.certificate.is_none())
+        {
+            found.entry(host).or_insert(secret);
+        }
+    }
+    found
+}
+
 /// Returns the host names without a certificate of the user, each with its service.
 pub fn managed_hosts(store: &Store) -> impl Iterator<Item = (&str, ServiceId)> {
-    // A certificate of the user is for all host names of a service, and for all services of a host name.
-    let requests = |service: &Service| store.options(service.id).hosts().iter().all(|options| options.certificate.is_none());
-    let all = move || store.hosts().map(|(name, id)| (name.host.as_str(), id));
-    let own: BTreeSet<&str> =
-        all().filter(|(_, id)| !store.service(*id).is_some_and(|service| requests(service))).map(|(host, _)| host).collect();
-    all().filter(move |(host, _)| !own.contains(host))
+    let own = own_certificates(store);
+    store.hosts().map(|(name, id)| (name.host.as_str(), id)).filter(move |(host, _)| !own.contains_key(host))
 }
 
 /// Returns the host names that need a certificate from the authority.

@@ -20,7 +20,6 @@ use skep_types::spec::{PortConfig, Protocol, ServiceSpec};
 use skep_types::{ServiceId, Time, htpasswd};
 
 use self::sharing::SharedHosts;
-pub(crate) use self::sharing::own_certificates;
 use self::warnings::Warnings;
 use super::traefik::Translator;
 use crate::ca;
@@ -195,7 +194,7 @@ fn node_error(node: &Node) -> String {
 pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
     let mut services: BTreeMap<ServiceId, Option<String>> = BTreeMap::new();
     let traefik = Translator::new(store, None);
-    let certificates = own_certificates(store);
+    let certificates = certificates::own_certificates(store);
     let warnings = Warnings::new(store, &traefik);
     let mut hosts_of_services = Vec::new();
     for (name, id) in store.hosts() {

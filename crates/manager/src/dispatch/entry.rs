@@ -6,7 +6,7 @@ mod auth;
 use std::collections::{BTreeMap, BTreeSet};
 
 use skep_options::hosts;
-use skep_plan::certificates::served;
+use skep_plan::certificates::{own_certificates, served};
 use skep_plan::constraint::fits_all;
 use skep_state::{Change, Store};
 use skep_types::dataplane::{IngressBackend, SharedPart};
@@ -22,7 +22,6 @@ use skep_types::{FileId, ServiceId};
 
 pub(crate) use self::auth::auth_route;
 use super::dataplane::counts_connections;
-use crate::control::own_certificates;
 
 /// True if a node is among those that accept requests for host names.
 pub(crate) fn has_entry(store: &Store, node: &Node) -> bool {

@@ -19,18 +19,6 @@ pub(super) struct SharedHosts<'a> {
     routes: BTreeMap<&'a str, Vec<(&'a HostPath, &'a Service)>>,
 }
 
-/// Returns the secret with the user's own certificate for each host name that has one. Services without a certificate use it, too.
-/// While services differ, that with the first path decides.
-pub(crate) fn own_certificates(store: &Store) -> BTreeMap<&str, &str> {
-    let mut found = BTreeMap::new();
-    for (name, id) in store.hosts() {
-        if let Some(secret) = store.service(id).and_then(|service| service.spec.labels.get(CERTIFICATE)) {
-            found.entry(name.host.as_str()).or_insert(secret.as_str());
-        }
-    }
-    found
-}
-
 impl<'a> SharedHosts<'a> {
     pub(super) fn new(store: &'a Store, traefik: &'a Translator<'a>) -> Self {
         let mut routes: BTreeMap<&str, Vec<_>> = BTreeMap::new();

@@ -90,7 +90,10 @@ pub(super) fn covers(start: &str, path: &str) -> bool {
 fn matched(matcher: &str, values: Vec<String>) -> Result<Vec<Condition>, String> {
     let instead = match matcher {
         "Host" | "HostHeader" => {
-            let of_host = |host: String| Condition { host: Some(host.to_ascii_lowercase()), path: String::new() };
+            let of_host = |host: String| Condition {
+                host: Some(host.strip_suffix('.').unwrap_or(&host).to_ascii_lowercase()),
+                path: String::new(),
+            };
             return Ok(values.into_iter().map(of_host).collect());
         }
         "PathPrefix" => return values.into_iter().map(|path| of_path(&path)).collect(),
@@ -244,6 +247,7 @@ mod tests {
     fn rules_become_host_names_with_paths() {
         for (rule, expected) in [
             ("Host(`App.test`)", "app.test/"),
+            ("Host(`a.test.`)", "a.test/"),
             ("Host(\"a.test\", 'b.test')", "a.test/ b.test/"),
             ("Host(`a.test`)||Host(`*.b.test`)", "*.b.test/ a.test/"),
             ("Host(`a.test`) && PathPrefix(`/api/`)", "a.test/api"),

@@ -148,3 +148,15 @@ fn alert_reports_each_cause_of_a_missed_renewal_until_it_succeeds() {
     world.succeed(MINUTE, MINUTE);
     assert!(world.alerts().is_empty());
 }
+
+#[test]
+fn own_wildcard_serves_the_names_that_have_no_certificate_yet() {
+    let mut world = World::new(1, 90 * DAY);
+    world.succeed(MINUTE, MINUTE);
+    let mut wildcard = service(8, "*.example.com");
+    wildcard.spec.labels.insert(hosts::CERTIFICATE.to_owned(), "own".to_owned());
+    world.write([wildcard, service(9, "new.example.com")].map(|service| Op::PutService(Box::new(service))).into());
+    world.succeed(MINUTE, MINUTE);
+    assert_eq!(world.orders.len(), 1);
+    assert_eq!(own_certificates(&world.store), [("*.example.com", "own"), ("new.example.com", "own")].into());
+}
