@@ -17,7 +17,7 @@ use crate::node::{Map, Value, YamlNode};
 use crate::report::{FileErrors, ProblemReport};
 use crate::stack::PullPolicy;
 use crate::volumes::SELINUX;
-pub use braces::BRACES_LABEL;
+pub use braces::{BRACES_LABEL, escape_braces};
 pub(crate) use groups::{NAMESPACES, lender};
 pub(crate) use pre_start::{IMAGE_OF, IS_STEP};
 

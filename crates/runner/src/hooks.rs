@@ -18,7 +18,10 @@ async fn run(engine: &dyn TaskEngine, container: &str, kind: &str, hooks: &[Exec
         let cause = match engine.run(container, hook.clone()).await {
             Ok((0, _)) => continue,
             Ok((code, output)) => {
-                format!("exit code {code}{}", output.trim().lines().last().map(|line| format!(": {line}")).unwrap_or_default())
+                format!(
+                    "exit code {code}{}",
+                    output.trim().lines().last().map(|line| format!(": {}", crate::unhealthy::line(line))).unwrap_or_default()
+                )
             }
             Err(error) => error.message,
         };

@@ -6,7 +6,7 @@ use skep_types::container::ContainerInfo;
 const MAX_PART: usize = 200;
 
 /// Returns the beginning of a text as one line.
-fn line(text: &str) -> String {
+pub(crate) fn line(text: &str) -> String {
     let words: Vec<&str> = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty()).collect();
     let mut line = words.join(" ");
     if let Some((end, _)) = line.char_indices().nth(MAX_PART) {

@@ -98,6 +98,16 @@ pub fn raw<'a>(format: &'a str, quiet: bool, of_id: &'a str, all: &'a str) -> &'
     }
 }
 
+/// Returns a row whose texts cannot break a table or send commands to the terminal. The user's own format may contain colours.
+fn without_controls(value: &Value) -> Value {
+    match value {
+        Value::String(text) => skep_units::text::printable(text).into(),
+        Value::Array(items) => items.iter().map(without_controls).collect(),
+        Value::Object(fields) => fields.iter().map(|(key, field)| (key.clone(), without_controls(field))).collect(),
+        other => other.clone(),
+    }
+}
+
 impl List<'_> {
     fn style(&self, format: &str, quiet: bool) -> Result<Style, Failure> {
         // Trim spaces only: a line break at the end is part of the user's format.
@@ -139,7 +149,7 @@ impl List<'_> {
                 out += &heading(&template, &Value::Object(heads))?;
                 out.push('\n');
                 for row in &self.rows {
-                    out += &run(&template, row)?;
+                    out += &run(&template, &without_controls(row))?;
                     out.push('\n');
                 }
             }

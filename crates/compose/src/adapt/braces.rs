@@ -8,7 +8,9 @@ pub const BRACES_LABEL: &str = "com.skep.braces";
 /// Starts of the swarm's placeholders, which keep their meaning.
 const PLACEHOLDERS: [&str; 4] = [".Service.", ".Node.", ".Task.", "index .Service."];
 
-fn escape(text: &str) -> String {
+/// Returns a template that yields this text in a service with [`BRACES_LABEL`].
+#[must_use]
+pub fn escape_braces(text: &str) -> String {
     let mut parts = text.split("{{");
     let mut escaped = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -27,7 +29,7 @@ pub(super) fn adapt(root: &mut YamlNode) {
         for key in ["environment", "labels"] {
             for (_, entry) in service.get_mut(key).and_then(YamlNode::map_mut).into_iter().flatten() {
                 let Value::Str(text) = &mut entry.node.value else { continue };
-                let escaped = escape(text);
+                let escaped = escape_braces(text);
                 has_escapes |= escaped != *text;
                 *text = escaped;
             }

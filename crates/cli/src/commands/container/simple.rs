@@ -2,6 +2,7 @@
 //! `rename` and others.
 
 use serde_json::Value;
+use skep_units::text::printable;
 
 use super::output::copy;
 use crate::app::{App, Failure};
@@ -129,7 +130,9 @@ pub(crate) async fn top(app: &App, matches: &Matches) -> Result<u8, Failure> {
         .await?
         .call("GET", &query(&format!("/containers/{}/top", escape(matches.arg(0))), &[("ps_args", &args)]), None)
         .await?;
-    let row = |r: &Value| r.as_array().into_iter().flatten().filter_map(Value::as_str).collect::<Vec<_>>().join("\t") + "\n";
+    let row = |r: &Value| {
+        r.as_array().into_iter().flatten().filter_map(Value::as_str).map(printable).collect::<Vec<_>>().join("\t") + "\n"
+    };
     let mut out = row(&found["Titles"]);
     out += &found["Processes"].as_array().into_iter().flatten().map(row).collect::<String>();
     print(&table::columns(&out))?;

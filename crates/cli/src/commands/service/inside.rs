@@ -2,6 +2,7 @@
 //! connection to a task's container goes through the manager (`DaemonAddress::Task`) and otherwise behaves like a local one.
 
 use serde_json::Value;
+use skep_units::text::printable;
 
 use crate::app::{App, Failure};
 use crate::client::{Client, query};
@@ -117,7 +118,7 @@ pub(super) async fn top(app: &App, matches: &Matches) -> Result<u8, Failure> {
         };
         let row = |first: &str, second: &str, r: &Value| {
             let cells = r.as_array().into_iter().flatten().filter_map(Value::as_str);
-            [first, second].into_iter().chain(cells).collect::<Vec<_>>().join("\t") + "\n"
+            [first, second].into_iter().chain(cells).map(printable).collect::<Vec<_>>().join("\t") + "\n"
         };
         match found {
             Ok(found) => {

@@ -7,6 +7,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_compose::{BRACES_LABEL, escape_braces};
 use skep_options::{EXPIRES, GROUP, USERNS, VOLUME_WAIT};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -28,8 +29,8 @@ pub(super) const FLAGS: &str = "
 const POLL: Duration = Duration::from_millis(200);
 /// Exit code if the command could not run, as with `docker run`.
 const NOT_RUN: u8 = 125;
-/// Labels of the service that decide where the job runs and how it is confined, or that its variables need.
-const LABELS: [&str; 5] = [EXPIRES, GROUP, USERNS, VOLUME_WAIT, skep_compose::BRACES_LABEL];
+/// Labels of the service that decide where the job runs and how it is confined.
+const LABELS: [&str; 4] = [EXPIRES, GROUP, USERNS, VOLUME_WAIT];
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -97,7 +98,7 @@ fn apply_options(container: &mut Value, matches: &Matches) {
         let name = given.split('=').next();
         let inherited = std::env::var(given).map(|value| format!("{given}={value}"));
         let others = container["Env"].as_array().into_iter().flatten().filter(|old| text(old).split('=').next() != name);
-        container["Env"] = others.cloned().chain([json!(inherited.as_ref().unwrap_or(given))]).collect();
+        container["Env"] = others.cloned().chain([json!(escape_braces(inherited.as_ref().unwrap_or(given)))]).collect();
     }
 }
 
@@ -136,6 +137,7 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if std::fs::metadata("/dev/stdin").is_ok_and(|input| input.is_file() || input.file_type().is_fifo()) {
         warn("WARNING: the command gets no input. To send some, use service exec -i");
     }
+    spec["Labels"][BRACES_LABEL] = json!("{{");
     apply_options(&mut spec["TaskTemplate"]["ContainerSpec"], matches);
     let name = text(&spec["Name"]);
     let image = text(&spec["TaskTemplate"]["ContainerSpec"]["Image"]);
