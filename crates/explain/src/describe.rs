@@ -196,7 +196,8 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     let schedule = schedule::lines(service, now);
     let labels = labels::lines(service);
     if schedule::is_idle(service) {
-        return Explanation { lines: [schedule, labels].concat(), errors: latest_errors(tasks, names) };
+        let obstacle = Vec::from_iter(schedule::without_node(service, swarm.nodes));
+        return Explanation { lines: [schedule, obstacle, labels].concat(), errors: latest_errors(tasks, names) };
     }
     let service_name = text(service, "/Spec/Name");
     let active: Vec<&Value> = tasks.iter().filter(|t| is_active(t)).collect();

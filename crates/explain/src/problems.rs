@@ -18,7 +18,7 @@ fn age(task: &Value, now: Moment) -> Moment {
 }
 
 /// True if the service does not run as it should.
-fn has_problem(service: &Value, tasks: &[&Value], now: Moment) -> bool {
+fn has_problem(service: &Value, tasks: &[&Value], nodes: &[Value], now: Moment) -> bool {
     let active: Vec<&Value> = tasks.iter().copied().filter(|task| is_active(task)).collect();
     let (running, starting): (Vec<&Value>, Vec<&Value>) =
         active.into_iter().partition(|task| text(task, "/Status/State") == "running");
@@ -32,6 +32,7 @@ fn has_problem(service: &Value, tasks: &[&Value], now: Moment) -> bool {
         || tasks.iter().copied().filter(failed).count() > 1
         || schedule::has_failed(service)
         || schedule::is_stuck(service)
+        || schedule::without_node(service, nodes).is_some()
         || !labels::lines(service).is_empty()
         || backups::has_failed(service)
         || standby::has_failed(service)
@@ -39,9 +40,10 @@ fn has_problem(service: &Value, tasks: &[&Value], now: Moment) -> bool {
 
 /// Returns the services that do not run as they should. For those with a `ServiceStatus`, `tasks` may lack the running and stopped ones.
 #[must_use]
-pub fn troubled(mut services: Vec<Value>, tasks: &[Value], now: Moment) -> Vec<Value> {
+pub fn troubled(mut services: Vec<Value>, tasks: &[Value], nodes: &[Value], now: Moment) -> Vec<Value> {
     let by_service = grouped(tasks, "ServiceID");
-    services.retain(|service| has_problem(service, by_service.get(text(service, "/ID")).map_or(&[], Vec::as_slice), now));
+    services
+        .retain(|service| has_problem(service, by_service.get(text(service, "/ID")).map_or(&[], Vec::as_slice), nodes, now));
     services
 }
 
@@ -64,7 +66,7 @@ pub fn problems(services: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment
     let by_service = grouped(swarm.tasks, "ServiceID");
     for object in services {
         let own = by_service.get(text(object, "/ID")).map_or(&[][..], Vec::as_slice);
-        if has_problem(object, own, now) {
+        if has_problem(object, own, swarm.nodes, now) {
             let own: Vec<Value> = own.iter().copied().cloned().collect();
             let mut explanation = service(object, &own, swarm, names, now);
             // They are the same for all services.
@@ -126,8 +128,21 @@ mod tests {
             counted[running]["ServiceStatus"] = json!({"RunningTasks": 1});
         }
         let few: Vec<Value> = tasks.iter().filter(|task| task["Status"]["State"] != "running").cloned().collect();
-        assert!(troubled(counted, &few, NOW).iter().map(|service| text(service, "/ID")).eq(["waits", "crashes", "missing"]));
+        assert!(
+            troubled(counted, &few, &[], NOW).iter().map(|service| text(service, "/ID")).eq(["waits", "crashes", "missing"])
+        );
         assert_eq!(found[1].errors[0].count, 2);
         assert_eq!(problems(&services[..1], Swarm { nodes: &[], tasks: &tasks }, &names, NOW), []);
+    }
+
+    #[test]
+    fn job_without_a_suitable_node_is_a_problem_before_it_is_due() {
+        let nodes = [json!({"ID": "a", "Description": {"Hostname": "a"}})];
+        let job = |host: &str| {
+            let task = json!({"Placement": {"Constraints": [format!("node.hostname=={host}")]}});
+            json!({"ID": host, "Spec": {"Name": host, "TaskTemplate": task}, "Schedule": {}})
+        };
+        let found = problems(&[job("a"), job("b")], Swarm { nodes: &nodes, tasks: &[] }, &Names::new([], &nodes), NOW);
+        assert!(matches!(&found[..], [only] if only.lines[1].contains("no node meets its constraints")), "{found:?}");
     }
 }

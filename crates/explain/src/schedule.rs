@@ -5,7 +5,7 @@ use skep_options::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_ZONE};
 use skep_units::date::{Moment, parse, span};
 
 use crate::scale::clock;
-use crate::text;
+use crate::{permitted_nodes, text};
 
 /// A day in nanoseconds.
 const DAY: Moment = 86_400_000_000_000;
@@ -86,6 +86,14 @@ fn last_result(service: &Value) -> Option<String> {
         (_, Some(took)) => format!("the last took {} and {outcome}", took.to_lowercase()),
         _ => format!("the last was {outcome}"),
     })
+}
+
+/// Returns a line for a job whose next run would wait without end.
+pub(crate) fn without_node(service: &Value, nodes: &[Value]) -> Option<String> {
+    let is_excluded =
+        is_idle(service) && !is_paused(service) && !nodes.is_empty() && permitted_nodes(&service["Spec"], nodes) == 0;
+    is_excluded
+        .then(|| "  Its next run cannot start, because no node meets its constraints: change them, or label a node.".to_owned())
 }
 
 /// True if the last run that should have completed did not.

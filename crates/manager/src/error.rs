@@ -59,6 +59,12 @@ pub(crate) fn no_leader(q: Quorum, silent: &[String]) -> ControlError {
              --force-new-cluster' on a remaining manager",
             silent.join(", ")
         );
+    } else if !silent.is_empty() {
+        text += &format!(
+            ". These are enough, so an election may be in progress, or only this manager does not hear {}: try again, or run 'skep \
+             swarm status' on another manager",
+            silent.join(", ")
+        );
     }
     ControlError::new(Code::Unknown, text)
 }
@@ -147,7 +153,11 @@ mod tests {
             "{lost}"
         );
         let election = no_leader(Quorum { reachable: 2, voters: 3 }, &silent[..1]).message;
-        assert!(election.ends_with("(2 of 3 managers reachable)"), "{election}");
+        assert!(
+            election.contains("(2 of 3 managers reachable). These are enough") && election.contains("not hear m2:"),
+            "{election}"
+        );
+        assert!(!election.contains("--force-new-cluster"), "{election}");
     }
 
     #[test]

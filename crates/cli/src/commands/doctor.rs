@@ -33,11 +33,19 @@ struct NodeReport {
 
 async fn doctor(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let info = app.client().await?.call("GET", "/info", None).await?;
-    let manager = info["Swarm"]["ControlAvailable"] == true;
-    let nodes = if manager { app.client().await?.call("GET", "/nodes", None).await? } else { json!([]) };
-    let nodes = nodes.as_array().cloned().unwrap_or_default();
     let mut reports = Vec::new();
-    if manager {
+    let mut nodes: Vec<Value> = Vec::new();
+    if info["Swarm"]["ControlAvailable"] == true {
+        match app.client().await?.call("GET", "/nodes", None).await {
+            Ok(list) => nodes = typed("the nodes", list)?,
+            Err(error) if matches.given("node") => return Err(error.into()),
+            // The network may be the reason why there is no quorum, so this node is still checked.
+            Err(error) => {
+                reports.push(NodeReport { name: "other nodes".to_owned(), report: Err(Failure::from(error).message) })
+            }
+        }
+    }
+    if !nodes.is_empty() {
         for requested in matches.list("node") {
             if !nodes.iter().any(|n| is_node(n, requested)) {
                 return Err(Failure::new(format!("no such node: {requested}")));

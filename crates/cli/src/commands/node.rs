@@ -438,7 +438,11 @@ async fn wait_for_role(app: &App, mut nodes: Vec<String>, role: &str) -> Result<
                     tokio::time::sleep(POLL).await;
                 }
             };
-            let _ = tokio::time::timeout(DEMOTION, stopped).await;
+            if tokio::time::timeout(DEMOTION, stopped).await.is_err() {
+                crate::output::warn(&format!(
+                    "WARNING: node {id} has no vote, but has not confirmed that its manager stopped: see `skep info` on it"
+                ));
+            }
         }
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! `why`: explains why a service or task is not running, and lists the latest errors, or all problems of the swarm. The explanation is
 //! computed here from the API's responses, so the command also works with Docker.
 
+mod hosts;
 mod others;
 
 use std::collections::BTreeSet;
@@ -139,7 +140,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let count = services.len();
     let names = Names::new(services.iter().map(id_and_name), &nodes);
     let troubled = list(client, TROUBLED_TASKS).await?;
-    let mut services = skep_explain::troubled(services, &troubled, now());
+    let mut services = skep_explain::troubled(services, &troubled, &nodes, now());
     let further = cut(&mut services);
     let mut tasks = Vec::new();
     for service in &services {
@@ -154,6 +155,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
         print(&format!("No problems: all services run ({count}), and all nodes are ready ({}).\n", nodes.len()))?;
     }
     print(&found.iter().map(|explanation| explanation.text(now())).collect::<Vec<_>>().join("\n"))?;
+    print(&hosts::failed_probe(app, &tasks).await.unwrap_or_default())?;
     print(&warnings)?;
     print(&full_disks(app, &troubled).await)?;
     Ok(0)
@@ -166,6 +168,7 @@ async fn explain_service(app: &App, client: &Client, found: &Value, nodes: &[Val
     let found = service::find(client, id).await.unwrap_or_else(|_| found.clone());
     let context = WhyContext::of(client, &found, &tasks, nodes).await?;
     print(&skep_explain::service(&found, &tasks, context.swarm(), &context.names, now()).text(now()))?;
+    print(&hosts::failed_probe(app, &tasks).await.unwrap_or_default())?;
     print(&full_disks(app, &tasks).await)?;
     print(&entry::problems_of(app, &found).await)?;
     Ok(())
@@ -182,6 +185,14 @@ async fn container_task(client: &Client, name: &str) -> Result<Option<Value>, Fa
 
 async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let client = app.client().await?;
+    let result = explain(app, client, matches).await;
+    if result.is_err() {
+        hosts::print_without_leader(client).await?;
+    }
+    result
+}
+
+async fn explain(app: &App, client: &Client, matches: &Matches) -> Result<u8, Failure> {
     if matches.args().is_empty() {
         return all(app, client).await;
     }
@@ -206,6 +217,7 @@ async fn why(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let nodes = list(client, NODES).await?;
     let context = WhyContext::of(client, &service, std::slice::from_ref(&task), &nodes).await?;
     print(&skep_explain::task(&task, &service, context.swarm(), &context.names, now()).text(now()))?;
+    print(&hosts::failed_probe(app, std::slice::from_ref(&task)).await.unwrap_or_default())?;
     print(&full_disks(app, std::slice::from_ref(&task)).await)?;
     Ok(0)
 }

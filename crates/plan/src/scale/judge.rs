@@ -237,8 +237,8 @@ fn describe(target: &Target, load: Measured) -> String {
         (Some(whole), _) => format!("{name} {:.0} % of {:.0} %", average / whole * 100.0, target.value / whole * 100.0),
         (None, Metric::Cpu) => format!("{name} {average:.2} of {:.2} cores", target.value),
         (None, Metric::Memory) => format!("{name} {:.0} of {:.0} MiB", average / MIB, target.value / MIB),
-        (None, Metric::Connections) => format!("{average:.0} of {:.0} {name}", target.value),
-        (None, Metric::Accepts) => format!("{average:.1} of {:.1} new connections per second", target.value),
+        (None, Metric::Connections) => format!("{average:.0} {name} per task, target {:.0}", target.value),
+        (None, Metric::Accepts) => format!("{average:.1} new connections per second and task, target {:.1}", target.value),
         (None, Metric::Value) => format!("value {}, {} per task", short(load.total), short(target.value)),
     }
 }

@@ -36,6 +36,9 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
         let owners = crate::commands::entry::services_of_host(app, name).await?;
         services.retain(|service| owners.iter().any(|owner| service["Spec"]["Name"] == *owner));
         if services.is_empty() {
+            if let Some(line) = lost_container(client, name, &nodes).await? {
+                return print(&line);
+            }
             return Err(Failure::new(format!(
                 "no such task or service: {name}. No stack, node or host name has this name either"
             )));
@@ -44,7 +47,7 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
     services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
     let count = services.len();
     if count > MAX_SERVICES {
-        services = skep_explain::troubled(services, &list(client, TROUBLED_TASKS).await?, now());
+        services = skep_explain::troubled(services, &list(client, TROUBLED_TASKS).await?, &nodes, now());
         print(&format!("{} of its {count} services have no problems.\n", count - services.len()))?;
     }
     let further = cut(&mut services);
@@ -52,6 +55,17 @@ pub(super) async fn explain(app: &App, client: &Client, name: &str) -> Result<()
         explain_service(app, client, service, &nodes).await?;
     }
     print(&further)
+}
+
+/// Explains a container of the swarm socket that was on a lost node. Its task stays until the node returns, or for a day.
+async fn lost_container(client: &Client, name: &str, nodes: &[Value]) -> Result<Option<String>, Failure> {
+    let named = filter("name", &[&format!("container.{name}.")]);
+    let tasks = list(client, &query("/tasks", &[("all", "1"), ("only", "removed"), ("filters", &named)])).await?;
+    let had_it = |node: &&Value| node["Status"]["State"] == "down" && tasks.iter().any(|task| task["NodeID"] == node["ID"]);
+    let node = nodes.iter().find(had_it).map(|node| text(&node["Description"]["Hostname"]));
+    Ok(node.map(|node| {
+        format!("Container {name} was lost with node {node}, which is down. It is not restarted: create it again.\n")
+    }))
 }
 
 async fn print_deploy(app: &App, stack: &str) -> Result<(), Failure> {

@@ -28,7 +28,7 @@ impl<'a> SharedHosts<'a> {
         Self { store, traefik, routes }
     }
 
-    fn of_host(&self, host: &str) -> &[(&'a HostPath, &'a Service)] {
+    pub(super) fn of_host(&self, host: &str) -> &[(&'a HostPath, &'a Service)] {
         self.routes.get(host).map(Vec::as_slice).unwrap_or_default()
     }
 

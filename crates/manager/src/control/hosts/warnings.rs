@@ -93,9 +93,21 @@ impl<'a> Warnings<'a> {
                 warnings.push(format!("{name}: the {} {file} was removed: create it again", kind.as_str()));
             }
         }
-        if let Some(Err(why)) = options.rules.forward.as_ref().map(|forward| auth_route(self.store, service, forward)) {
+        let Some(forward) = &options.rules.forward else { return warnings };
+        if let Err(why) = auth_route(self.store, service, forward).and_then(|route| self.check_tasks(&route)) {
             warnings.push(format!("{name}: all requests get status 503, because forward auth is not possible: {why}"));
         }
         warnings
+    }
+
+    /// Fails if the service of this route has no task, and no request starts one.
+    fn check_tasks(&self, route: &HostPath) -> Result<(), String> {
+        let is_route = |name: &HostPath| name.path.trim_end_matches('/') == route.path.trim_end_matches('/');
+        let Some((_, auth)) = self.shared.of_host(&route.host).iter().find(|(name, _)| is_route(name)) else { return Ok(()) };
+        let is_asleep = auth.scale.as_ref().is_some_and(|scale| scale.is_asleep);
+        if is_asleep || self.store.tasks_of_service(auth.id).any(|task| super::accepts_requests(task)) {
+            return Ok(());
+        }
+        Err(format!("service {0} has no running task: see skep why {0}", auth.spec.name))
     }
 }

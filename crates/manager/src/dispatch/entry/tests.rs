@@ -227,7 +227,7 @@ fn forward_auth_reaches_only_ports_with_a_host_name() {
         )]);
         assert_eq!(route(&mut world).as_deref(), expected.ok(), "{address}");
         let warnings = crate::control::entry_status(&world.store, Time(1)).hosts.remove(0).warnings.concat();
-        assert!(expected.map_or_else(|why| warnings.contains(why), |_| warnings.is_empty()), "{address}: {warnings}");
+        assert!(warnings.contains(expected.err().unwrap_or("_auth has no running task")), "{address}: {warnings}");
     }
     world.apply(vec![named(5, "login", &[], &[])]);
     assert_eq!(route(&mut world), None, "the full name has precedence");
