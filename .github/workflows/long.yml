@@ -27,7 +27,7 @@ jobs:
   job:
     needs: list
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 210
     strategy:
       fail-fast: false
       matrix:

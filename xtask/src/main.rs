@@ -19,6 +19,7 @@ mod packages;
 mod previous;
 mod sequences;
 mod sim;
+mod soak;
 mod tables;
 mod test;
 mod ui;
@@ -48,6 +49,7 @@ fn usage() -> String {
         mutants::USAGE,
         chaos::USAGE,
         sequences::USAGE,
+        soak::USAGE,
         bench::USAGE,
     ]
     .concat()
@@ -79,6 +81,7 @@ fn main() -> ExitCode {
         ["mutants", words @ ..] => mutants::run(words),
         ["package", options @ ..] => package::run(options),
         ["sequences", options @ ..] => sequences::run(options),
+        ["soak", options @ ..] => soak::run(options),
         ["sim", options @ ..] => sim::run(options),
         ["tables"] => tables::run(),
         ["ui", options @ ..] => ui::run(options),

@@ -19,6 +19,7 @@ pub mod plugin;
 pub mod released;
 pub mod rows;
 pub mod sequences;
+pub mod soak;
 pub mod tables;
 pub mod testbed;
 pub mod web;

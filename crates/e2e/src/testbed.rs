@@ -3,6 +3,7 @@
 
 mod forming;
 mod pauses;
+mod shell;
 mod swarm_host;
 
 use std::os::linux::net::SocketAddrExt;
@@ -471,19 +472,22 @@ impl Testbed {
     /// If the daemon does not respond.
     #[must_use]
     pub fn start_daemon_with_clock(&self, host: &str, minutes: i64) -> Option<()> {
+        self.start_daemon_with_faketime(host, &[("FAKETIME", &format!("{minutes:+}m"))])
+    }
+
+    /// Like [`Testbed::start_daemon_with_clock`], with the variables of libfaketime that choose the time.
+    pub(crate) fn start_daemon_with_faketime(&self, host: &str, clock: &[(&str, &str)]) -> Option<()> {
         let dirs = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten();
         let library = dirs.map(|d| d.path().join("faketime/libfaketimeMT.so.1")).find(|p| p.exists())?;
         let (host, place) = (self.host(host), &self.playground.place);
-        let offset = format!("{minutes:+}m");
         let environment = [
             ("LD_PRELOAD", library.to_str().unwrap_or_default()),
-            ("FAKETIME", offset.as_str()),
             // Timers are not affected, only the time of day.
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
             // Only the daemon: programs in containers have other libraries.
             ("FAKETIME_DONT_RESET", "1"),
         ];
-        host.spawn_daemon_with(place, &environment).unwrap_or_else(|e| panic!("{e}"));
+        host.spawn_daemon_with(place, &[&environment, clock].concat()).unwrap_or_else(|e| panic!("{e}"));
         self.runtime.block_on(host.await_daemon(place)).unwrap_or_else(|e| panic!("{e}"));
         Some(())
     }

@@ -85,7 +85,10 @@ impl Playground {
     }
 
     /// Connects a host to the network.
-    fn plug(&self, host: &PlaygroundHost) -> Result<(), PlaygroundError> {
+    ///
+    /// # Errors
+    /// The kernel reports an error.
+    pub fn plug(&self, host: &PlaygroundHost) -> Result<(), PlaygroundError> {
         self.lan.plug(&self.place, host)?;
         if self.place.outside { resolver::start(&self.place, host) } else { Ok(()) }
     }

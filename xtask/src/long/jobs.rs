@@ -77,6 +77,7 @@ pub(crate) const JOBS: &[Job] = &[
             "cargo xtask sim --seed $SEED --sequences 100",
         ],
     },
+    Job { name: "soak", purpose: "two hours of work and faults, in which nothing may grow", commands: &["cargo xtask soak"] },
     Job { name: "mutants-tests", purpose: "known bugs that a test must detect", commands: &["cargo xtask mutants --tests"] },
     Job {
         name: "mutants-simulator",
