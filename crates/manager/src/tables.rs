@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skep_plan::Dirty;
@@ -11,6 +12,7 @@ use skep_types::object::{Service, Version};
 use skep_types::spec::{ServiceMode, ServiceSpec};
 use skep_types::sync::lock;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use crate::Observer;
 use crate::events::EventPublisher;
@@ -33,11 +35,13 @@ pub(crate) enum AppliedEntry {
 
 /// Number of changes that are kept for slow watchers. A watcher that is further behind restarts from a snapshot.
 const RING_CHANGES: usize = 20_000;
+/// Max age of these changes. They hold former versions of objects, which would take tens of megabytes even in a small swarm.
+const RING_AGE: Duration = Duration::from_secs(300);
 
-/// The most recent changes, oldest first, each with the index of its transaction.
+/// The most recent changes, oldest first, each with the index and the time of its transaction.
 #[derive(Debug, Default)]
 struct RecentChanges {
-    transactions: VecDeque<(u64, Arc<Vec<Change>>)>,
+    transactions: VecDeque<(u64, Instant, Arc<Vec<Change>>)>,
     changes: usize,
     /// Changes up to this index have been dropped.
     forgotten: u64,
@@ -46,13 +50,19 @@ struct RecentChanges {
 impl RecentChanges {
     fn push(&mut self, index: u64, changes: Vec<Change>) {
         self.changes += changes.len();
-        self.transactions.push_back((index, Arc::new(changes)));
-        while self.changes > RING_CHANGES
-            && let Some((index, old)) = self.transactions.pop_front()
+        self.transactions.push_back((index, Instant::now(), Arc::new(changes)));
+        while (self.changes > RING_CHANGES || self.transactions.front().is_some_and(|(_, at, _)| at.elapsed() > RING_AGE))
+            && let Some((index, _, old)) = self.transactions.pop_front()
         {
             self.changes -= old.len();
             self.forgotten = index;
         }
+    }
+
+    /// Returns the kept transactions after this index.
+    fn after(&self, index: u64) -> Vec<Arc<Vec<Change>>> {
+        let from = self.transactions.partition_point(|(own, ..)| *own <= index);
+        self.transactions.range(from..).map(|(.., changes)| changes.clone()).collect()
     }
 
     fn clear(&mut self, index: u64) {
@@ -88,12 +98,7 @@ impl Watcher {
         self.changed.mark_unchanged();
         let store = lock(&tables.store);
         let ring = lock(&tables.ring);
-        let news = if self.seen < ring.forgotten {
-            TableUpdate::Restart
-        } else {
-            let from = ring.transactions.partition_point(|(index, _)| *index <= self.seen);
-            TableUpdate::Changes(ring.transactions.range(from..).map(|(_, c)| c.clone()).collect())
-        };
+        let news = if self.seen < ring.forgotten { TableUpdate::Restart } else { TableUpdate::Changes(ring.after(self.seen)) };
         self.seen = store.applied();
         (news, store.clone())
     }
@@ -195,11 +200,9 @@ impl Tables {
     /// Whether an operator may replace an object that has changed since it was read with `version`. The managers also write the state of
     /// an object, such as the progress of an update. Only a changed spec must not be overwritten.
     pub(crate) fn has_same_spec(&self, key: ObjectKey, version: Version) -> bool {
-        match self.changes_since(version.0).0 {
-            TableUpdate::Changes(changes) => only_state_changed(changes.iter().flat_map(|all| all.iter()), key, version),
-            // Too much has changed to tell.
-            TableUpdate::Restart => false,
-        }
+        // The version may be older than all kept changes. It is enough that the first of them replaces it.
+        let recent = lock(&self.ring).after(version.0);
+        only_state_changed(recent.iter().flat_map(|all| all.iter()), key, version)
     }
 
     /// Waits until the entry at `index` is applied on this manager.
@@ -389,5 +392,15 @@ mod tests {
         lock(&tables.ring).clear(9);
         write(10, &service);
         assert!(!tables.has_same_spec(key, Version(8)) && tables.has_same_spec(key, Version(9)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn old_changes_are_dropped() {
+        let mut ring = RecentChanges::default();
+        for index in 1..=4 {
+            ring.push(index, Vec::new());
+            tokio::time::advance(RING_AGE * 2 / 3).await;
+        }
+        assert_eq!((ring.forgotten, ring.after(0).len()), (2, 2));
     }
 }
