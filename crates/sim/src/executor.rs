@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_agent::{ContainerEvent, ExecError, Executor, ObservedState, ObservedTask, Started, TaskExit};
+use skep_agent::{ContainerEvent, EntryConfig, ExecError, Executor, ObservedState, ObservedTask, Started, TaskExit};
 use skep_raft::gate::Gate;
 use skep_types::control::Assignment;
 use skep_types::dataplane::DataPlane;
+use skep_types::entry::EntryView;
 use skep_types::file::StoredFile;
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::load::TaskLoad;
@@ -43,6 +44,10 @@ struct Inner {
     /// Time that the agent needs for reading the load.
     reading_age: Duration,
     has_full_disk: bool,
+    /// Time that each write to the disk takes.
+    disk_delay: Duration,
+    /// The routes that the entry uses.
+    routes: Option<EntryView>,
     /// The last data plane. It is on disk, so it survives a power loss.
     plane: Option<DataPlane>,
 }
@@ -89,6 +94,22 @@ impl SimExecutor {
         self.lock().plane.clone()
     }
 
+    pub(crate) fn routes(&self) -> Option<EntryView> {
+        self.lock().routes.clone()
+    }
+
+    pub(crate) fn set_disk_delay(&self, delay: Duration) {
+        self.lock().disk_delay = delay;
+    }
+
+    /// Waits for a write to a slow disk.
+    async fn sync(&self) {
+        let delay = self.lock().disk_delay;
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
     pub(crate) fn new(host: usize, start: Instant, rng: Rng, gate: Arc<Gate>, demand: Arc<Demand>, disks: Arc<Disks>) -> Self {
         let inner = Inner {
             containers: BTreeMap::new(),
@@ -97,6 +118,8 @@ impl SimExecutor {
             is_silent: false,
             reading_age: Duration::ZERO,
             has_full_disk: false,
+            disk_delay: Duration::ZERO,
+            routes: None,
             plane: None,
         };
         Self { host, start, disks, inner: Arc::new(Mutex::new(inner)), network: Arc::default(), gate, demand }
@@ -248,8 +271,20 @@ impl Executor for SimExecutor {
     async fn set_dataplane(&self, plane: DataPlane) -> Result<(), ExecError> {
         let _network = self.network.lock().await;
         self.takes(1..5).await;
-        self.lock().plane = (plane != DataPlane::default()).then_some(plane);
+        self.sync().await;
+        let mut inner = self.lock();
+        inner.plane = (plane != DataPlane::default()).then_some(plane);
+        // As in the engine, the kernel has the change even if it cannot be stored.
+        if inner.has_full_disk && inner.plane.is_some() {
+            return Err(ExecError { temporary: true, message: "No space left on device".to_owned() });
+        }
         Ok(())
+    }
+
+    async fn set_entry(&self, config: Option<EntryConfig>) {
+        // The engine reads the addresses of its tasks behind other work on the networks.
+        self.sync().await;
+        self.lock().routes = config.map(|config| config.view);
     }
 
     async fn dataplane(&self) -> Option<DataPlane> {

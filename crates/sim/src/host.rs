@@ -141,6 +141,18 @@ impl Host {
         lock(&self.seed).next()
     }
 
+    /// Delays the writes of the manager and of the networks.
+    pub(crate) fn slow_disk(&self, delay: Duration) {
+        self.disk().slow(delay);
+        self.executor.set_disk_delay(delay);
+    }
+
+    /// Lets these writes fail, or succeed again.
+    pub(crate) fn fill_disk(&self, is_full: bool) {
+        self.disk().full(is_full);
+        self.executor.set_full_disk(is_full);
+    }
+
     /// Replaces the disk with the manager's log by a new, empty one.
     fn wipe_disk(&self) {
         let seed = self.draw();

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod alerts;
+mod bad_disks;
 mod certificates;
 mod check;
 mod clock;
@@ -34,6 +35,7 @@ mod volumes;
 mod world;
 
 pub use alerts::alerts_with_changing_leaders;
+pub use bad_disks::deploy_with_bad_disks;
 pub use certificates::certificates_with_changing_leaders;
 pub use check::{Invariant, Violation};
 pub use deploys::deploys_with_changing_leaders;

@@ -142,8 +142,8 @@ pub(crate) fn apply_event(world: &Arc<World>, event: &Event) {
         Event::Delay(i, ms) => world.net.hold(i, ms),
         Event::Stall(i, ms) => host(i).gate.stall(Duration::from_millis(ms)),
         Event::Slow(i, factor) => host(i).gate.slow(STEP * factor),
-        Event::SlowDisk(i, ms) => host(i).disk().slow(Duration::from_millis(ms)),
-        Event::FullDisk(i, full) => host(i).disk().full(full),
+        Event::SlowDisk(i, ms) => host(i).slow_disk(Duration::from_millis(ms)),
+        Event::FullDisk(i, full) => host(i).fill_disk(full),
         Event::FailSync(i) => host(i).disk().fail_syncs(1),
         Event::Skew(i, ms) => host(i).clock.set_skew(ms),
         Event::Exit(i, which, code) => host(i).executor.exit_one(which, code),
@@ -197,8 +197,8 @@ async fn settle(world: &Arc<World>) {
     world.net.repair();
     world.demand.settle();
     for (i, h) in world.hosts.iter().enumerate() {
-        h.disk().full(false);
-        h.disk().slow(Duration::ZERO);
+        h.fill_disk(false);
+        h.slow_disk(Duration::ZERO);
         h.clock.set_skew(0);
         h.gate.slow(Duration::ZERO);
         h.executor.set_failures(0);

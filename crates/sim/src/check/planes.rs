@@ -73,6 +73,9 @@ pub(crate) fn planes_are_complete(world: &World) -> Result<(), String> {
         if applied != expected {
             return Err(format!("host {i} lacks {:?}", PlaneEdits::between(&applied, &expected)));
         }
+        if host.executor.routes().as_ref() != expected.entry.as_deref() {
+            return Err(format!("the entry of host {i} has old routes"));
+        }
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Scenarios in the simulator.
 
 mod alerts;
+mod bad_disks;
 mod certificates;
 mod data;
 mod failover;
