@@ -4,12 +4,13 @@
 use super::report::{Outcome, TestResult};
 
 /// The modules whose tests find lost data or a guard that fails. A second attempt would hide a rare fault.
-const NEVER_REPEATED: [&str; 24] = [
+const NEVER_REPEATED: [&str; 25] = [
     "access",
     "authority",
     "backups",
     "chaos",
     "confinement",
+    "damage",
     "encrypted",
     "faults",
     "guards",

@@ -24,3 +24,4 @@ mod registries;
 mod released;
 mod run_options;
 mod swarm;
+mod unattended;

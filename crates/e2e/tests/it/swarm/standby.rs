@@ -329,3 +329,15 @@ fn shim_ends_a_freeze_without_its_daemon() {
     db.await_lines("manager", 5);
     assert!(freeze(Value::Null).contains("Failed"), "a copy would count although the container has continued");
 }
+
+#[test]
+fn host_shows_a_container_that_is_frozen_without_its_lease() {
+    needs!();
+    let Some(db) = Database::start("1h") else { return skip("needs the static busybox") };
+    let [primary, _] = db.await_standby("current");
+    db.cut(primary);
+    db.await_text(primary, "docker ps", "(Paused)");
+    let reason = "is frozen, because the standby of its volumes may have taken over";
+    db.await_text(primary, "docker info", reason);
+    wait("the warning in the log", || that(db.log(primary).contains(reason), "missing"));
+}
