@@ -76,7 +76,8 @@ fn node_problem(node: &Node, notice: Option<&String>) -> Option<Problem> {
         NodeState::Down => (since, "does not answer".to_owned()),
         NodeState::Disconnected => (since, "has left the swarm".to_owned()),
         _ if node.busy => (None, "is overloaded".to_owned()),
-        _ if notice.is_none() && !node.description.warning.is_empty() => {
+        // A full disk delays changes, and has its own alert.
+        _ if notice.is_none() && !node.description.warning.is_empty() && !node.description.has_full_disk => {
             let text = format!("node {}: {}", name(node), node.description.warning);
             return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, is_warning: true });
         }
