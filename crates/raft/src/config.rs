@@ -25,7 +25,7 @@ pub struct RaftConfig {
     pub election_max: Duration,
     /// Number of log entries after which a snapshot is written.
     pub snapshot_every: u64,
-    /// Size of new log entries in bytes after which a snapshot is written. It also limits the size of older entries
+    /// Size of new log entries in bytes after which a snapshot is written at the latest. It also limits the size of older entries
     /// that are kept for slow members.
     pub snapshot_bytes: u64,
     /// Size in bytes at which a segment of the log is closed.

@@ -1,7 +1,7 @@
 //! Monitors the disk of a running member, and limits the size of its log.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -13,6 +13,7 @@ use crate::config::{Inner, LogId, TypeConfig};
 use crate::facade::peer;
 use crate::log::{DiskStatus, WeakLog};
 use crate::network::Directory;
+use crate::snapshots::Snapshots;
 use crate::sync::lock;
 use crate::{Leadership, RaftConfig, handover};
 
@@ -27,6 +28,11 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two transfers because of a stalled disk. If the disks of all members stall, as with virtual
 /// machines on one host, leadership would otherwise move on at every check until the disks recover.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The log may grow to this multiple of the snapshot. So its memory follows the size of the swarm, and snapshots add a quarter to the writes.
+const LOG_PER_SNAPSHOT: u64 = 4;
+/// A smaller log is not worth a snapshot.
+const SMALL_LOG: u64 = 4 << 20;
 
 /// State of a member's disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -48,6 +54,7 @@ pub enum DiskHealth {
 pub(crate) struct Monitor {
     pub(crate) raft: Inner,
     pub(crate) log: WeakLog,
+    pub(crate) snapshots: Weak<Snapshots>,
     pub(crate) disk: Arc<DiskStatus>,
     pub(crate) health: watch::Sender<DiskHealth>,
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -125,7 +132,9 @@ impl Monitor {
         // The triggers below fail only if the consensus library has stopped.
         let entries = applied.unwrap_or(0).saturating_sub(snapshot.unwrap_or(0));
         let many = entries >= self.snapshot_every.load(Ordering::Relaxed);
-        if applied > snapshot && (many || self.log.exceeds(snapshot, self.config.snapshot_bytes)) {
+        let size = self.snapshots.upgrade().and_then(|snapshots| snapshots.current()).map_or(0, |file| file.size());
+        let limit = (LOG_PER_SNAPSHOT * size).max(SMALL_LOG).min(self.config.snapshot_bytes);
+        if applied > snapshot && (many || self.log.exceeds(snapshot, limit)) {
             drop(self.raft.trigger().snapshot().await);
         }
         if let Some(upto) =

@@ -107,6 +107,7 @@ impl Raft {
         let monitor = Monitor {
             raft: raft.clone(),
             log: weak.clone(),
+            snapshots: Arc::downgrade(&snapshots),
             disk: disk.clone(),
             health: health_tx,
             leadership: leadership.clone(),

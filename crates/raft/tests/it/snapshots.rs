@@ -150,3 +150,15 @@ async fn rotate_key_waits_for_a_snapshot_with_the_old_key() {
     rotation.await.unwrap();
     assert_eq!(one.keys_in_use().into_iter().collect::<Vec<_>>(), [new.id()]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_group_takes_a_snapshot_long_before_the_limits() {
+    let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
+    let (one, _) =
+        start_with(&net, dir(root.path(), 1), skep_raft::RaftConfig { snapshot_every: 1_000_000, ..config(1) }).await;
+    one.initialize(&peer(1)).await.unwrap();
+    for i in 0..5 {
+        write(&[&one], &format!("{i} {}", "x".repeat(1_000_000))).await;
+    }
+    until("a snapshot", || one.metrics().snapshot > 0).await;
+}
