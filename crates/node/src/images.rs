@@ -16,7 +16,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use skep_agent::SharedImages;
 use skep_manager::Manager;
-use skep_types::control::{Code, ControlError};
+use skep_types::control::{Code, ControlError, LocalState};
 use skep_types::gossip::PORT;
 use skep_types::image::{ImageDocuments, ImageHolder, ImagePin, ImageTicket, LayerRequest};
 use skep_types::spec::Role;
@@ -251,6 +251,12 @@ impl SwarmNode {
     #[must_use]
     pub fn images_to_keep(&self) -> Vec<(ImagePin, String)> {
         self.shared.view().manager.map(|manager| manager.images_to_keep()).unwrap_or_default()
+    }
+
+    /// False while this host belongs to a swarm that it has not resumed.
+    #[must_use]
+    pub fn knows_images_to_keep(&self) -> bool {
+        matches!(self.shared.view().state, LocalState::Active | LocalState::Inactive)
     }
 }
 

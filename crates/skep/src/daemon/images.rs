@@ -17,8 +17,8 @@ use tokio::sync::{mpsc, watch};
 const GATHER: Duration = Duration::from_millis(300);
 /// Delay before a copy that could not be fetched is tried again.
 const RETRY: Duration = Duration::from_secs(5);
-/// Interval for removing unused images.
-const CLEAN: Duration = Duration::from_secs(10 * 60);
+/// Interval for removing unused images. A disk that is almost full cannot wait much longer.
+const CLEAN: Duration = Duration::from_secs(60);
 
 /// The images of this host, for other nodes.
 pub(crate) struct HostedImages {
@@ -104,6 +104,10 @@ pub(crate) async fn keep_copies(node: SwarmNode, images: Arc<HostImages>) {
 pub(crate) async fn clean(node: SwarmNode, images: Arc<HostImages>, containers: Arc<dyn Containers>) {
     loop {
         tokio::time::sleep(CLEAN).await;
+        // A manager that is locked or has failed may have the only copies, and cannot read which ones.
+        if !node.knows_images_to_keep() {
+            continue;
+        }
         // Without the containers, it is not known what they need.
         let Ok(containers) = containers.list().await else { continue };
         let used = containers.into_iter().flat_map(|container| {
