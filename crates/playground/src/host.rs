@@ -130,8 +130,11 @@ impl PlaygroundHost {
             // Ctrl-C in the user's terminal ends the command, but not the hosts.
             command.process_group(0);
         }
-        let child = command.spawn().map_err(fail)?;
-        std::fs::write(self.pid_file(config), child.id().to_string()).map_err(fail)
+        let mut child = command.spawn().map_err(fail)?;
+        std::fs::write(self.pid_file(config), child.id().to_string()).map_err(fail)?;
+        // Otherwise each daemon that ends is a zombie for as long as this process runs.
+        std::thread::spawn(move || child.wait());
+        Ok(())
     }
 
     /// Returns the command that runs the daemon in the host's network namespace.

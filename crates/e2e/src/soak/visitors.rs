@@ -7,8 +7,8 @@ use super::HOSTS;
 use crate::testbed::Testbed;
 use crate::web;
 
-/// Pause between two rounds of requests.
-const PAUSE: Duration = Duration::from_millis(200);
+/// Pause between two rounds of requests. At this rate, the entries' logs of requests are full before the second half of a run.
+const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(super) struct Visits {

@@ -39,7 +39,8 @@ const SERVER: &str = r#"["httpd", "-f", "-v", "-p", "8000", "-h", "/www"]"#;
 
 /// The services beside the stack. In all commands, `$n` is the number of the cycle.
 const SET_UP: [&str; 9] = [
-    "skep swarm update --cert-expiry 168h",
+    // The rotation replaces the certificates that the nodes have.
+    "skep swarm update --cert-expiry 168h && skep swarm ca --rotate",
     "skep secret create backup-key key",
     "skep network create -d overlay --attachable back",
     "skep service create -d --name db --init --network back --mount src=db,dst=/d -l skep.volume.copies=2 -l skep.volume.interval=20s \
