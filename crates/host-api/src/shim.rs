@@ -295,6 +295,8 @@ pub enum Orphans {
     /// They keep running below a supervisor, and the exec lasts until the last one ends. All output goes to standard output. If the
     /// program leaves any, standard error gets [`EXIT_MARK`] and one byte with the exit code.
     Kept,
+    /// A supervisor kills and reaps them if the program is killed. If it ends on its own, they become children of process 1.
+    Released,
 }
 
 /// See [`Orphans::Kept`].

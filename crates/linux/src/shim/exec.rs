@@ -66,7 +66,12 @@ fn all_capabilities() -> Vec<String> {
 }
 
 /// Starts the helper of an exec. `init` is the container's first process.
-pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &ExecRequest) -> Result<Pending, ShimStartError> {
+pub(crate) fn begin(
+    bundle: &Path,
+    config: &ShimConfig,
+    init: &ProcessSession,
+    request: &ExecRequest,
+) -> Result<Pending, ShimStartError> {
     let short: String = request.id.chars().take(12).collect();
     if !short.chars().all(|c| c.is_ascii_alphanumeric()) {
         return Err(ShimError("exec: the ID contains characters other than letters and digits".to_owned()).into());
@@ -95,7 +100,12 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
         |path: &Path, text: String| fs::write(path, text).map_err(|e| ShimError::new(&format!("write {}", path.display()), e));
     write(&file("process"), process.to_string())?;
     let console = if request.tty { Some(Console::listen(bundle, &format!("x{short}.tty"))?) } else { None };
-    let orphans = if external.is_some() { Orphans::Unmanaged } else { request.orphans };
+    let orphans = match request.orphans {
+        _ if external.is_some() => Orphans::Unmanaged,
+        // The exec is killed with its container, but process 1 belongs to another one.
+        Orphans::Unmanaged if init.orphans != Orphans::Unmanaged => Orphans::Released,
+        requested => requested,
+    };
     let plan = ExecPlan {
         runtime_root: config.runtime_root.clone(),
         runtime_id: runtime_id(&config.id).to_owned(),
@@ -108,9 +118,9 @@ pub(crate) fn begin(bundle: &Path, config: &ShimConfig, init: i32, request: &Exe
         external,
         host_program,
         orphans,
-        init,
+        init: init.pid,
         ids: config.users.as_ref().map(|users| users.ids),
-        group: cgroup::nested_group(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), init),
+        group: cgroup::nested_group(config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default(), init.pid),
     };
     let (streams, given) = Streams::make(request.tty, request.stdin)?;
     let outcome = file("outcome");

@@ -15,7 +15,7 @@ use super::launch::Created;
 use super::log::ContainerLog;
 use super::output::{blocked, is_over, pump};
 use super::revive::{self, Kept};
-use super::session::{MAX_STDIN, ProcessSession};
+use super::session::{KILLING, MAX_STDIN, ProcessSession};
 use super::{ShimError, ShimStartError, exec, executed, launch};
 use crate::cgroup;
 
@@ -103,7 +103,7 @@ impl ShimServer {
         let mut is_small = false;
         // Time of the start, until the shim has left the daemon's group.
         let mut started_at = None;
-        while !is_over(&self.init) {
+        while !is_over(&self.init) || self.awaits_supervisors() {
             let ready = self.wait((self.started && !is_small).then_some(QUIET));
             if revive::is_requested() {
                 self.revive();
@@ -310,7 +310,7 @@ impl ShimServer {
             ShimRequest::Exec(request) => {
                 let role =
                     ClientRole::Attached { exec: Some(request.id.clone()), stdin: request.stdin, stdout: true, stderr: true };
-                match exec::begin(&self.bundle, &self.config, self.init.pid, &request) {
+                match exec::begin(&self.bundle, &self.config, &self.init, &request) {
                     Ok(pending) => {
                         self.pending.push(pending);
                         self.set_role(index, role);
@@ -416,9 +416,20 @@ impl ShimServer {
         }
     }
 
+    /// True while killing all processes at once would leave orphans to the first process of another container.
+    fn awaits_supervisors(&self) -> bool {
+        let is_recent = self.init.exited.is_some_and(|(_, at)| at.elapsed() < KILLING);
+        self.shares_pids && is_recent && (!self.pending.is_empty() || self.execs.values().any(ProcessSession::is_supervising))
+    }
+
     fn check_processes(&mut self) {
         self.init.reap();
-        if self.shares_pids && self.init.exited.is_some() {
+        if self.awaits_supervisors() {
+            for exec in self.execs.values_mut().filter(|exec| exec.is_supervising()) {
+                // Fails if it has just ended.
+                let _ = exec.signal(libc::SIGKILL);
+            }
+        } else if self.shares_pids && self.init.exited.is_some() {
             crate::host::kill_all(&cgroup::processes(self.config.spec["linux"]["cgroupsPath"].as_str().unwrap_or_default()));
         }
         let finished: Vec<_> = self.pending.extract_if(.., |pending| pending.helper.reap()).collect();

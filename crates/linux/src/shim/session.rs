@@ -8,7 +8,7 @@ use rustix::process::{Pid, PidfdFlags, WaitOptions, pidfd_open};
 use skep_host_api::shim::Orphans;
 
 use super::ShimError;
-use super::supervisor::KILL_ALL;
+use super::supervisor::{self, KILL_ALL};
 
 /// Max input in bytes that waits for a program that does not read. Beyond it, the client's frames stay in its socket.
 pub(crate) const MAX_STDIN: usize = 256 << 10;
@@ -18,7 +18,7 @@ pub(crate) const MAX_STDIN: usize = 256 << 10;
 const PIPE: usize = 256 << 10;
 
 /// Time for a supervisor to kill its descendants, before it is killed itself. It may be stopped, or lack the permission.
-const KILLING: Duration = Duration::from_secs(5);
+pub(crate) const KILLING: Duration = Duration::from_secs(5);
 
 /// The shim's ends of a process's streams.
 #[derive(Debug, Default)]
@@ -129,12 +129,22 @@ impl ProcessSession {
         }
     }
 
+    /// True for a supervisor that has not ended.
+    pub(crate) fn is_supervising(&self) -> bool {
+        self.orphans != Orphans::Unmanaged && self.exited.is_none()
+    }
+
     pub(crate) fn signal(&mut self, signal: i32) -> std::io::Result<()> {
-        if signal != libc::SIGKILL || self.orphans == Orphans::Unmanaged || self.exited.is_some() {
-            return self.send(signal);
+        match signal {
+            _ if !self.is_supervising() => self.send(signal),
+            libc::SIGKILL => {
+                self.kill_at.get_or_insert(Instant::now() + KILLING);
+                self.send(KILL_ALL)
+            }
+            // A supervisor cannot forward these.
+            libc::SIGSTOP | KILL_ALL => nix_kill(supervisor::program(self.pid).unwrap_or(self.pid), signal),
+            _ => self.send(signal),
         }
-        self.kill_at.get_or_insert(Instant::now() + KILLING);
-        self.send(KILL_ALL)
     }
 
     fn send(&self, signal: i32) -> std::io::Result<()> {

@@ -14,6 +14,12 @@ use super::init::{self, LOST};
 /// The signal at which a supervisor kills all its descendants: the last real-time one. SIGKILL would leave them to process 1.
 pub(super) const KILL_ALL: i32 = 64;
 
+/// Returns the program of a supervisor, which is its oldest child.
+pub(super) fn program(supervisor: i32) -> Option<i32> {
+    let children = std::fs::read_to_string(format!("/proc/{supervisor}/task/{supervisor}/children")).ok()?;
+    children.split_whitespace().next()?.parse().ok()
+}
+
 /// Returns in the process that is to become the program. The supervisor calls `confine`, and exits with the program's exit code.
 pub(super) fn begin(orphans: Orphans, confine: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     nix::sys::prctl::set_child_subreaper(true).map_err(|e| format!("become a subreaper: {e}"))?;
@@ -42,7 +48,7 @@ fn supervise(program: Pid, orphans: Orphans) -> i32 {
             Some(libc::SIGCHLD) => {
                 let (ended, has_children) = init::reap(program);
                 code = code.or(ended);
-                if !has_children {
+                if !has_children || (code.is_some() && orphans == Orphans::Released) {
                     return code.unwrap_or(LOST);
                 }
                 if let (Some(ended), Orphans::Kept) = (ended, orphans) {

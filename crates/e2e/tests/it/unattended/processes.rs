@@ -83,3 +83,21 @@ fn init_and_execs_are_confined_like_their_container() {
     assert_eq!(sh("skep exec --privileged one grep Seccomp: /proc/self/status"), "Seccomp:\t2");
     assert_eq!(sh("skep exec one cat /proc/self/oom_score_adj"), "300");
 }
+
+#[test]
+fn execs_and_checks_leave_no_zombie_in_a_joined_namespace() {
+    let Some(bed) = hosts(1) else { return };
+    let sh = |line: &str| bed.sh("manager", line).ok();
+    sh("skep run -d --name main busybox sleep 900");
+    let check = "--health-cmd 'sleep 902; true' --health-interval 1s --health-timeout 1h";
+    sh(&format!("skep run -d --name side --pid container:main {check} busybox sleep 901"));
+    sh("skep exec -d side sh -c 'sleep 903; true'");
+    assert_eq!(bed.sh("manager", "skep exec -t side sh -c 'tty && exit 3'").code, 3);
+    bed.await_text("manager", "skep exec main ps -o args | grep -c '^sleep 90'", "4");
+    for (signal, state) in [("STOP", "T"), ("CONT", "S")] {
+        sh(&format!("skep kill -s {signal} side"));
+        bed.await_text("manager", "skep exec main ps -o stat,args | grep 'sleep 901'", state);
+    }
+    sh("skep stop side");
+    assert_eq!(sh(&format!("skep exec main {ORPHANS}")), "");
+}
