@@ -13,11 +13,27 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 
 /// Max number of rotated files that are searched.
 const MAX_ROTATED: u32 = 1000;
 /// Max time, in milliseconds, that a rotation waits for the lock. The container's output is blocked meanwhile.
 const LOCK_LIMIT_MS: u32 = 20;
+
+/// Extended attribute with the result of [`rotations`]. The names and contents of the files are Docker's.
+const ROTATIONS: &str = "user.skep.rotations";
+
+/// Returns the number of rotations before a file was begun, from which a reader sees that it has missed files. 0 if it is unknown.
+#[must_use]
+pub fn rotations(file: &File) -> u64 {
+    let mut bytes = [0; 8];
+    fgetxattr(file, ROTATIONS, &mut bytes[..]).map_or(0, |_| u64::from_le_bytes(bytes))
+}
+
+/// Stores the result of [`rotations`], if the file system has extended attributes.
+pub fn set_rotations(file: &File, count: u64) {
+    let _ = fsetxattr(file, ROTATIONS, &count.to_le_bytes(), XattrFlags::empty());
+}
 
 fn with(path: &Path, end: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
@@ -155,6 +171,7 @@ fn write_packed(source: File, to: &Path) -> io::Result<()> {
     let mut target = File::options();
     let target = target.create(true).write(true).truncate(true).open(to)?;
     target.set_permissions(source.metadata()?.permissions())?;
+    set_rotations(&target, rotations(&source));
     let mut encoder = GzEncoder::new(BufWriter::new(target), Compression::default());
     io::copy(&mut BufReader::new(source), &mut encoder)?;
     let mut buffered = encoder.finish()?;

@@ -14,6 +14,9 @@ use skep_types::host::LogRecord;
 /// Bytes of a batch, which is the memory that a stalled client holds beside its queue.
 const BATCH: usize = 256 << 10;
 
+const GAP: &str =
+    "skep: lines are missing here: the log was rotated faster than it was read. The log option max-size keeps more\n";
+
 #[derive(Deserialize)]
 struct StoredLine {
     log: String,
@@ -107,13 +110,29 @@ impl LogReader {
         Ok(self.line.ends_with(b"\n"))
     }
 
+    /// Queues a record for the client if files between these two numbers of rotations are gone.
+    fn note_gap(&mut self, last: u64, next: u64) {
+        if next.saturating_sub(last) > 1 {
+            let line = serde_json::json!({"log": GAP, "stream": "stderr", "time": self.time});
+            self.rotated.push_back(Box::new(io::Cursor::new(format!("{line}\n"))));
+        }
+    }
+
     /// Opens the files that are newer than the one with this inode. A slow client can be several rotations behind.
     fn continue_after(&mut self, inode: u64) -> io::Result<()> {
         let (rotated, current) = logfiles::open_all(&self.path)?;
         let is_read = |file: &Old| matches!(file, Old::Plain(file) if file.metadata().is_ok_and(|file| file.ino() == inode));
         let position = rotated.iter().position(is_read);
-        self.is_repeating = position.is_none() && rotated.iter().any(|file| matches!(file, Old::Packed(_)));
-        self.rotated = rotated.into_iter().skip(position.map_or(0, |read| read + 1)).map(lines).collect();
+        let number = |(Old::Plain(file) | Old::Packed(file)): &Old| logfiles::rotations(file);
+        let mut last = logfiles::rotations(self.current.get_ref());
+        self.is_repeating =
+            position.is_none() && rotated.iter().any(|file| matches!(file, Old::Packed(_)) && number(file) <= last);
+        for file in rotated.into_iter().skip(position.map_or(0, |read| read + 1)) {
+            self.note_gap(last, number(&file));
+            last = last.max(number(&file));
+            self.rotated.push_back(lines(file));
+        }
+        self.note_gap(last, logfiles::rotations(&current));
         self.current = BufReader::new(current);
         self.line.clear();
         Ok(())
@@ -124,24 +143,37 @@ impl LogReader {
 mod tests {
     use super::*;
 
+    /// Returns the lines that a reader gets after three rotations.
+    fn read_late(keep: u32, packs: bool, counts: bool) -> String {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let write = |n: u64| {
+            let line = serde_json::json!({"log": n.to_string(), "stream": "stdout", "time": n.to_string()});
+            std::fs::write(&path, format!("{line}\n")).unwrap();
+            logfiles::set_rotations(&File::open(&path).unwrap(), if counts { n } else { 0 });
+        };
+        write(0);
+        let mut reader = LogReader::open(path.clone()).unwrap();
+        for n in 1..4 {
+            logfiles::rotate(&path, keep, packs).unwrap();
+            write(n);
+            assert!(!packs || logfiles::pack_one(&path, keep).unwrap());
+        }
+        (0..9).flat_map(|_| reader.batch(true).unwrap()).map(|record| record.line).collect()
+    }
+
     #[test]
     fn slow_reader_gets_each_record_once_after_several_rotations() {
+        for (packs, counts) in [(false, false), (false, true), (true, false), (true, true)] {
+            assert_eq!([3, 9].map(|keep| read_late(keep, packs, counts)), ["0123"; 2]);
+        }
+    }
+
+    #[test]
+    fn deleted_files_are_reported_to_a_slow_reader() {
+        assert_eq!(read_late(1, false, true), format!("0{GAP}3"));
         for packs in [false, true] {
-            let dir = tempfile::tempdir().unwrap();
-            let path = dir.path().join("log");
-            let write = |n: u8| {
-                let line = serde_json::json!({"log": n.to_string(), "stream": "stdout", "time": n.to_string()});
-                std::fs::write(&path, format!("{line}\n")).unwrap();
-            };
-            write(0);
-            let mut reader = LogReader::open(path.clone()).unwrap();
-            for n in 1..4 {
-                logfiles::rotate(&path, 9, packs).unwrap();
-                write(n);
-                assert!(!packs || logfiles::pack_one(&path, 9).unwrap());
-            }
-            let all: String = (0..9).flat_map(|_| reader.batch(true).unwrap()).map(|record| record.line).collect();
-            assert_eq!(all, "0123");
+            assert_eq!(read_late(2, packs, true), format!("0{GAP}23"));
         }
     }
 }

@@ -2,15 +2,15 @@
 //! driver, and the daemon forwards its content.
 
 use std::fs::{File, OpenOptions};
-use std::io::{BufRead, Write};
+use std::io::{BufRead, Seek, SeekFrom, Write};
 
 use skep_host_api::logfiles;
 use skep_host_api::shim::LogConfig;
 use skep_types::clock::now;
 use skep_types::host::MAX_LOG_RECORD;
 
-/// Log of one container. A log that cannot be written (disk full) never stops the container. The lost lines are
-/// counted.
+/// Log of one container. A log that cannot be written (disk full) never stops the container. A record with the
+/// number of lost lines follows when there is space.
 #[derive(Debug)]
 pub(crate) struct ContainerLog {
     config: LogConfig,
@@ -18,14 +18,17 @@ pub(crate) struct ContainerLog {
     size: u64,
     /// Unfinished lines of standard output and standard error.
     partial: [Vec<u8>; 2],
-    lost: u64,
+    lost: usize,
+    /// See [`logfiles::rotations`].
+    rotations: u64,
 }
 
 impl ContainerLog {
     pub(crate) fn open(config: LogConfig) -> Self {
         let file = OpenOptions::new().create(true).append(true).open(&config.path).ok();
         let size = file.as_ref().and_then(|f| f.metadata().ok()).map_or(0, |m| m.len());
-        Self { config, file, size, partial: [Vec::new(), Vec::new()], lost: 0 }
+        let rotations = file.as_ref().map_or(0, logfiles::rotations);
+        Self { config, file, size, partial: [Vec::new(), Vec::new()], lost: 0, rotations }
     }
 
     /// Writes output, which may end in the middle of a line.
@@ -55,7 +58,7 @@ impl ContainerLog {
                 }
             }
         }
-        self.append(&records);
+        self.append(&records, &stamp);
     }
 
     /// Writes unfinished lines.
@@ -66,13 +69,13 @@ impl ContainerLog {
             if !partial.is_empty() {
                 let mut records = Vec::new();
                 record(&mut records, &partial, stderr, &stamp, &self.config.attrs);
-                self.append(&records);
+                self.append(&records, &stamp);
             }
         }
     }
 
     /// Appends complete records. A program may print more at once than one file may contain, so they are divided among files.
-    fn append(&mut self, mut records: &[u8]) {
+    fn append(&mut self, mut records: &[u8], stamp: &str) {
         while !records.is_empty() {
             let fitting = match self.config.max_size {
                 0 => records.len(),
@@ -91,12 +94,36 @@ impl ContainerLog {
                 count => count,
             };
             let (now, later) = records.split_at(count);
-            match self.file.as_mut().map(|f| f.write_all(now)) {
-                Some(Ok(())) => self.size += now.len() as u64,
-                _ => self.lost += 1,
+            match self.store(now, stamp) {
+                Ok(()) => self.lost = 0,
+                Err(_) => self.lost += now.split_inclusive(|byte| *byte == b'\n').count(),
             }
             records = later;
         }
+    }
+
+    /// Writes all of the records or none, because a part would also make the next record unreadable.
+    fn store(&mut self, records: &[u8], stamp: &str) -> std::io::Result<()> {
+        let mut notice = Vec::new();
+        if self.lost > 0 {
+            let text = format!("skep: lines are missing here: the disk has not accepted {}\n", self.lost);
+            record(&mut notice, text.as_bytes(), true, stamp, &self.config.attrs);
+        }
+        let file = match &mut self.file {
+            Some(file) => file,
+            None => {
+                let file = OpenOptions::new().create(true).append(true).open(&self.config.path)?;
+                logfiles::set_rotations(&file, self.rotations);
+                self.file.insert(file)
+            }
+        };
+        // Not `size`: operators empty logs to free space.
+        let end = file.seek(SeekFrom::End(0))?;
+        if let Err(error) = file.write_all(&notice).and_then(|()| file.write_all(records)) {
+            return file.set_len(end).and(Err(error));
+        }
+        self.size = end + (notice.len() + records.len()) as u64;
+        Ok(())
     }
 
     /// Continues in a new file. Returns false if the current one cannot be renamed.
@@ -106,7 +133,8 @@ impl ContainerLog {
         if moved.is_err() && c.path.exists() {
             return false;
         }
-        self.file = OpenOptions::new().create(true).append(true).open(&self.config.path).ok();
+        self.file = None;
+        self.rotations += 1;
         self.size = 0;
         true
     }
