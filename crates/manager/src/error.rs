@@ -110,7 +110,7 @@ pub(crate) enum WriteError {
     #[error("encode transaction: {0}")]
     Encode(String),
     #[error("write to the disk of manager {manager}: {cause}")]
-    Disk { manager: String, cause: String },
+    Disk { manager: String, cause: String, is_queued: bool },
 }
 
 impl WriteError {
@@ -135,7 +135,13 @@ impl WriteError {
             Self::Rejected(e @ Rejection::Subnet { .. }) => rpc(Code::InvalidArgument, e),
             Self::Rejected(e) => rpc(Code::Unknown, e),
             Self::Encode(e) => rpc(Code::Internal, e),
-            Self::Disk { manager, cause } => disk_failure(&manager, &cause),
+            Self::Disk { manager, cause, is_queued } => {
+                let mut error = disk_failure(&manager, &cause);
+                if is_queued {
+                    error.message += ". This request may still take effect: check before you repeat it";
+                }
+                error
+            }
         }
     }
 }

@@ -151,8 +151,8 @@ impl Shared {
         }
         let began = Instant::now();
         let (_, answer) = self.raft.propose(bytes).await.map_err(|e| match (e, self.disk_trouble()) {
-            (ProposeError::NoQuorum | ProposeError::Stalled(_), Some(cause)) if self.quorum().is_met() => {
-                WriteError::Disk { manager: self.hostname(), cause }
+            (e @ (ProposeError::NoQuorum | ProposeError::Stalled(_)), Some(cause)) if self.quorum().is_met() => {
+                WriteError::Disk { manager: self.hostname(), cause, is_queued: matches!(e, ProposeError::NoQuorum) }
             }
             (e, _) => e.into(),
         })?;

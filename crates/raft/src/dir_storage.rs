@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{FallocateFlags, fallocate};
+
 use crate::{Storage, StorageFile};
 
 /// Files below a directory of the host. Only their owner can access them.
@@ -120,6 +122,10 @@ impl StorageFile for Real {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.0.write_all_at(bytes, offset)
+    }
+
+    fn reserve(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        Ok(fallocate(&self.0, FallocateFlags::KEEP_SIZE, offset, bytes)?)
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {

@@ -31,7 +31,7 @@ pub enum ProposeError {
         /// Size of the rejected proposal in bytes.
         bytes: usize,
     },
-    /// Too much data is waiting to be written to this member's disk. Nothing was written.
+    /// This member's disk fails, or too much data is waiting for it. Nothing was written.
     #[error("propose: {0}")]
     Stalled(String),
     /// The membership change was rejected.

@@ -73,6 +73,12 @@ impl Raft {
             return Err(ProposeError::TooLarge { bytes: bytes.len() });
         }
         self.check_backlog().map_err(ProposeError::Stalled)?;
+        // The entry would wait for the disk, and take effect long after its client has got an error.
+        if let Some((_, Some(cause))) = self.disk.stalled()
+            && self.raft.server_metrics().borrow_watched().membership_config.voter_ids().eq([self.config.id])
+        {
+            return Err(ProposeError::Stalled(cause));
+        }
         let r = self.in_time(self.raft.client_write(Blob(bytes))).await?.map_err(|e| self.write_error(e))?;
         Ok((r.log_id.index, r.data.0))
     }

@@ -109,6 +109,14 @@ pub trait StorageFile: Debug + Send + Sync {
     /// Returns the error of the file system.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
+    /// Allocates blocks beyond the end of the file, so that later writes need no free space. [`StorageFile::truncate`] frees them.
+    ///
+    /// # Errors
+    /// Returns the error of the file system, which need not support this.
+    fn reserve(&self, _offset: u64, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Shortens the file to `size` bytes. Durable after [`StorageFile::sync`].
     ///
     /// # Errors

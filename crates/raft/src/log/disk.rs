@@ -2,6 +2,8 @@
 //!
 //! After a failed sync, the state of the file in the kernel's cache is unknown. The damaged end of the segment is
 //! therefore cut off durably, and the next frame goes to a new segment.
+//!
+//! At least half a segment is allocated in advance. So a manager whose disk is full can still store an alert, and the removal of a service.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -40,6 +42,17 @@ struct OpenSegment {
     key: KeyId,
     /// There may be unacknowledged data after `size`.
     torn: bool,
+    /// End of the blocks that this process has allocated in advance.
+    reserved: u64,
+}
+
+impl OpenSegment {
+    /// Allocates more blocks. Returns false if the disk is full.
+    fn reserve(&mut self, bytes: u64) -> bool {
+        let from = self.reserved.max(self.size);
+        let result = self.file.reserve(from, bytes).inspect(|()| self.reserved = from + bytes);
+        !result.is_err_and(|e| matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+    }
 }
 
 /// All segment files of the log.
@@ -104,7 +117,15 @@ impl LogSegments {
             let read = replay::segment(&path, number, &bytes, is_last, keys, &mut content)?;
             if is_last {
                 let torn = read.good < bytes.len() as u64 || read.good == 0;
-                disk.open = Some(OpenSegment { file, number, size: read.good, highest: read.highest, key: read.key, torn });
+                disk.open = Some(OpenSegment {
+                    file,
+                    number,
+                    size: read.good,
+                    highest: read.highest,
+                    key: read.key,
+                    torn,
+                    reserved: 0,
+                });
             } else {
                 disk.closed.push_back(Closed { number, highest: read.highest, size: read.good, key: read.key });
             }
@@ -132,10 +153,15 @@ impl LogSegments {
     pub(crate) fn commit(&mut self, records: &[LogChange], head: &[LogChange]) -> Result<(), LogError> {
         self.mend()?;
         let key = self.key.id();
-        if self.open.as_ref().is_none_or(|o| o.size >= self.segment_bytes || o.key != key) {
+        let ahead = self.segment_bytes / 2;
+        // Without space for the next segment, this one continues into its reserve.
+        if self.open.as_mut().is_none_or(|o| (o.size >= self.segment_bytes && o.reserve(ahead)) || o.key != key) {
             self.begin(head)?;
         }
         let Some(open) = &mut self.open else { return Err(self.none_open()) };
+        if open.reserved < open.size + ahead {
+            open.reserve(ahead);
+        }
         let mut buf = Vec::new();
         let name = segment_name(open.number);
         let storage = &self.storage;
@@ -163,7 +189,8 @@ impl LogSegments {
         let storage = self.storage.clone();
         let file = storage.create(&name).map_err(fail(&storage, "create", &name))?;
         // Size 0 means that the first frame is not synced yet, and that `mend` removes the file.
-        let open = self.open.insert(OpenSegment { file, number, size: 0, highest: 0, key: self.key.id(), torn: true });
+        let open =
+            self.open.insert(OpenSegment { file, number, size: 0, highest: 0, key: self.key.id(), torn: true, reserved: 0 });
         let mut buf = Header { version: VERSION, key: open.key, number }.encode().to_vec();
         let position = FramePosition { segment: number, offset: HEAD as u64 };
         frame::encode(head, &self.key, position, &mut buf).map_err(fail(&storage, "encode", &name))?;
@@ -177,6 +204,10 @@ impl LogSegments {
 
     fn close(&mut self) {
         if let Some(o) = self.open.take() {
+            if o.reserved > o.size {
+                // After an error, the reserve is freed with the file.
+                let _ = o.file.truncate(o.size);
+            }
             self.closed.push_back(Closed { number: o.number, highest: o.highest, size: o.size, key: o.key });
         }
     }

@@ -153,7 +153,8 @@ async fn rotate_key_waits_for_a_snapshot_with_the_old_key() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_group_takes_a_snapshot_long_before_the_limits() {
-    let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
+    let net = Arc::new(Net::default());
+    let root = tempfile::tempdir().unwrap();
     let (one, _) =
         start_with(&net, dir(root.path(), 1), skep_raft::RaftConfig { snapshot_every: 1_000_000, ..config(1) }).await;
     one.initialize(&peer(1)).await.unwrap();
