@@ -12,7 +12,7 @@ use skep_netplan::doctor::{FirewallCheck, FirewallHost, Observations, PeerReach,
 use skep_netplan::facts::{SwarmMember, overhead};
 use skep_netplan::host;
 use skep_netplan::{Instance, Mac, Ns, report};
-use skep_types::netreport::{NamesReport, NamespaceReport, NetworkReport};
+use skep_types::netreport::{Finding, NamesReport, NamespaceReport, NetworkReport, Severity};
 use skep_types::{NodeId, gossip, hostport};
 
 use super::core::Core;
@@ -30,6 +30,12 @@ const AT_ONCE: usize = 32;
 const SIZES: [u32; 9] = [8950, 1450, 1442, 1430, 1400, 1350, 1330, 1230, 64];
 /// Default port of managers.
 const MANAGER_PORT: u16 = 2377;
+/// Max wait for a change in progress. Operators run the doctor when something hangs.
+const STUCK: Duration = Duration::from_secs(15);
+
+fn fault(text: String) -> Vec<Finding> {
+    vec![Finding { level: Severity::Fault, about: "kernel", peer: None, text, commands: Vec::new() }]
+}
 
 impl NetworkManager {
     /// Reports the observed and desired state of all Skep's namespaces. With `probe`, also checks the connections to other
@@ -39,7 +45,15 @@ impl NetworkManager {
         let mut out = NetworkReport::default();
         let mut seen = Observations { features: self.host().features(), ..Observations::default() };
         out.features = seen.features.named().into_iter().map(|(name, there)| (name.to_owned(), there)).collect();
-        let all = self.with(|core| Ok((core.spaces(), core.member.clone(), core.instance))).await;
+        let all = self.with(|core| Ok((core.spaces(), core.member.clone(), core.instance)));
+        let Ok(all) = tokio::time::timeout(if probe { STUCK } else { Duration::MAX }, all).await else {
+            let seconds = STUCK.as_secs();
+            out.findings = fault(format!(
+                "a change of the networks has not ended within {seconds} s, so nothing was checked. Check whether the disk of the data \
+                 root accepts writes, and read `dmesg`"
+            ));
+            return out;
+        };
         let (spaces, member, instance) = all.unwrap_or_default();
         if let Some(member) = &member {
             (out.node, out.addr, out.mtu) = (Some(member.node), Some(member.addr), member.mtu);
@@ -91,11 +105,7 @@ impl NetworkManager {
         });
         out.findings = match asked.await {
             Ok(found) => found,
-            Err(error) => {
-                let text = format!("some checks failed: {error}. Check the daemon's log, and run the command again");
-                let level = skep_types::netreport::Severity::Fault;
-                vec![skep_types::netreport::Finding { level, about: "kernel", peer: None, text, commands: Vec::new() }]
-            }
+            Err(error) => fault(format!("some checks failed: {error}. Check the daemon's log, and run the command again")),
         };
         out
     }

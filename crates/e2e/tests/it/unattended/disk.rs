@@ -84,3 +84,47 @@ fn logs_of_tasks_have_a_default_limit() {
         bed.await_text("manager", "skep inspect -f '{{json .HostConfig.LogConfig.Config}}' $(skep ps -ql)", expected);
     }
 }
+
+#[test]
+fn log_names_the_lines_that_a_full_disk_has_cost() {
+    let Some(bed) = hosts(1) else { return };
+    let disk = SmallDisk::insert(&bed, "manager");
+    let sh = |line: &str| bed.sh("manager", line).ok();
+    sh("skep run -d --name one busybox sleep 900");
+    disk.fill();
+    // More than a pipe holds.
+    sh("skep exec one sh -c 'seq 100000 >/proc/1/fd/1'");
+    sh(&format!("rm {}/other && skep exec one sh -c 'echo last >/proc/1/fd/1'", disk.1.display()));
+    bed.await_text("manager", "skep logs --tail 1 one", "last");
+    assert_eq!(
+        sh("skep logs one >out 2>err; awk '/lines are missing/ {n += $NF} /^[0-9]/ {n++} END {print n}' out err"),
+        "100000"
+    );
+}
+
+#[test]
+fn only_manager_works_on_a_full_disk_and_then_refuses_changes_without_effect() {
+    let Some(bed) = swarm(1) else { return };
+    let disk = SmallDisk::insert(&bed, "manager");
+    let sh = |line: &str| bed.sh("manager", line);
+    let create = |name: &str| format!("head -c 400000 /dev/urandom | skep config create {name} -");
+    bed.await_text("manager", "skep node ls", "Ready");
+    let _ = sh(&create("before")).ok();
+    disk.fill();
+    let _ = sh(&create("meanwhile")).ok();
+    bed.await_text("manager", "skep why", "its disk is full");
+    sh(&format!("for n in $(seq 99); do {} || exit 1; done", create("c$n"))).fails("the disk of manager manager is full");
+    sh(&create("refused")).fails("the disk of manager manager is full");
+    let _ = sh(&format!("rm {}/other", disk.1.display())).ok();
+    bed.await_text("manager", &format!("{} && echo stored", create("after")), "stored");
+    assert!(!sh("skep config ls").ok().contains("refused"));
+}
+
+#[test]
+fn doctor_answers_while_a_write_hangs() {
+    let Some(bed) = swarm(1) else { return };
+    let root = bed.host("manager").data_root(&bed.playground.place);
+    bed.await_text("manager", &format!("mkfifo {}/network/member.tmp && echo made", root.display()), "made");
+    let _ = bed.sh("manager", "skep service create -d -p 8080:80 busybox sleep 900").ok();
+    bed.await_text("manager", r#"timeout 30 "$0" network doctor"#, "a change of the networks has not ended");
+}
