@@ -76,6 +76,7 @@ fn ended(turn: ContainerEvent) -> Outcome {
         ContainerEvent::Healthy => Outcome::Done,
         ContainerEvent::Unhealthy => Outcome::Unhealthy,
         ContainerEvent::Ended(exit) => Outcome::Exited { code: exit.code, error: exit.error },
+        ContainerEvent::Interrupted { code } => Outcome::Interrupted { code },
     }
 }
 

@@ -49,6 +49,11 @@ pub enum ContainerEvent {
     Unhealthy,
     /// The container has exited.
     Ended(TaskExit),
+    /// The container has ended with its host.
+    Interrupted {
+        /// Exit code.
+        code: i32,
+    },
 }
 
 /// A container that has been started.

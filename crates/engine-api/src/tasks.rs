@@ -36,6 +36,8 @@ pub struct Phase {
     pub error: String,
     /// True if the kernel killed the container because of its memory limit.
     pub oom: bool,
+    /// True if the last run has ended with the host or with its shim.
+    pub is_interrupted: bool,
     /// Result of the health check, if the container has one.
     pub health: Option<HealthStatus>,
     /// True if the health check reports work in progress.

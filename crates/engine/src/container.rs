@@ -105,6 +105,9 @@ pub struct ContainerRecord {
     /// A user stopped the container, so its restart policy does not start it again.
     #[serde(default)]
     pub stopped_by_user: bool,
+    /// See [`Phase::is_interrupted`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_interrupted: bool,
     /// Local volumes that are filled with the image's content if they are empty: (volume directory, path in the
     /// container).
     #[serde(default)]
@@ -161,7 +164,14 @@ impl Container {
     pub(crate) fn new(record: ContainerRecord, dir: PathBuf, bundle: PathBuf) -> (Self, mpsc::Receiver<DriverCall>) {
         let health = record.info.health.as_ref().map(|h| h.status);
         let is_busy = record.info.health.as_ref().is_some_and(|h| h.is_busy);
-        let phase = Phase { state: record.info.state, exit_code: record.info.exit_code, health, is_busy, ..Phase::default() };
+        let phase = Phase {
+            state: record.info.state,
+            exit_code: record.info.exit_code,
+            health,
+            is_busy,
+            is_interrupted: record.is_interrupted,
+            ..Phase::default()
+        };
         let (calls, receiver) = driver::queue();
         let container = Self {
             id: record.info.id.clone(),
@@ -290,6 +300,7 @@ impl Container {
             phase.exit_code = info.exit_code;
             phase.error.clone_from(&info.error);
             phase.oom = info.oom_killed;
+            phase.is_interrupted = record.is_interrupted;
             phase.health = info.health.as_ref().map(|h| h.status);
             phase.is_busy = info.health.as_ref().is_some_and(|h| h.is_busy);
             *phase != before

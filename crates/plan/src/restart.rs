@@ -60,7 +60,7 @@ pub(crate) fn allowed(policy: &RestartPolicy, slot: &Slot, task: &Task) -> bool 
 
 /// True if the end of a task uses up an attempt. A node that returns after a power failure reports its evicted tasks as failed.
 pub(crate) fn is_attempt(task: &Task) -> bool {
-    ended_on_its_own(task) && !task.is_evicted
+    !task.status.is_interrupted && ended_on_its_own(task) && !task.is_evicted
 }
 
 /// Tells a task to stop. Only a limit of attempts needs the mark of an eviction.

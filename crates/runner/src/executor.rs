@@ -273,6 +273,7 @@ impl TaskRunner {
         // The sender lives as long as the container.
         let phase = watch.wait_for(|p| ended(p) || met(p)).await.map(|p| p.clone()).map_err(|_| gone(task))?;
         Ok(match phase.health {
+            _ if ended(&phase) && phase.is_interrupted => ContainerEvent::Interrupted { code: phase.exit_code },
             _ if ended(&phase) => {
                 // Tasks with an image keep Docker's text.
                 let is_oom = phase.oom && phase.exit_code != 0 && is_program(&info.config.image);

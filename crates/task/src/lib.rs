@@ -71,6 +71,11 @@ pub enum Outcome {
         /// The engine's error message, if any.
         error: Option<String>,
     },
+    /// The container ended with its host. Its work is not complete, whatever its exit code is.
+    Interrupted {
+        /// Its exit code.
+        code: i32,
+    },
     /// The health check failed. The container is still running.
     Unhealthy,
     /// The step failed.
@@ -164,7 +169,7 @@ impl Machine {
             (Step::Shutdown | Step::GiveUp, Outcome::Failed { .. }) => return true,
             (Step::Prepare, Outcome::Done) => self.to(TaskState::Ready, "prepared", now),
             (Step::Start, Outcome::Done) => self.to(TaskState::Running, "started", now),
-            (Step::Shutdown, Outcome::Exited { code, .. }) => {
+            (Step::Shutdown, Outcome::Exited { code, .. } | Outcome::Interrupted { code }) => {
                 self.exit_code(code);
                 self.to(TaskState::Shutdown, "shutdown", now);
             }
@@ -177,6 +182,12 @@ impl Machine {
                 // Report this at once, so that the task receives no new requests while it is stopped.
                 self.status.draining = true;
                 self.status.timestamp = now;
+            }
+            (_, Outcome::Interrupted { code }) => {
+                self.exit_code(code);
+                self.status.is_interrupted = true;
+                let exit = if code == 0 { String::new() } else { format!("non-zero exit ({code}): ") };
+                self.fail(TaskState::Failed, format!("task: {exit}interrupted by its host"), now);
             }
             (step, Outcome::Exited { code, error }) => {
                 let error = match (step, error) {

@@ -94,6 +94,9 @@ pub struct TaskStatus {
     /// The node is about to stop the task. Load balancers no longer send it new requests.
     #[serde(default)]
     pub draining: bool,
+    /// The task has ended with its host, which uses up no restart attempt.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_interrupted: bool,
 }
 
 impl TaskStatus {

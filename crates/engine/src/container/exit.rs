@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use skep_host_api::shim::{EXIT_FILE, Exit, Response, ShimRequest};
@@ -68,6 +69,7 @@ impl Engine {
         self.release(container).await;
         let stored = container.update(false, |r| {
             r.intent = intent;
+            r.is_interrupted = exit.at == 0 || self.closing.load(Ordering::Relaxed);
             r.info.state = state;
             r.info.exit_code = exit.code;
             r.info.oom_killed = exit.oom;

@@ -38,3 +38,21 @@ fn name_servers_follow_the_host_unless_the_container_has_edited_them() {
     bed.await_text("manager", "skep exec plain cat /etc/resolv.conf", "192.0.2.2");
     sh("skep network connect n plain && skep exec plain grep 127.0.0.11 /etc/resolv.conf");
 }
+
+#[test]
+fn restarts_of_the_only_host_use_up_no_attempts() {
+    let Some(bed) = super::swarm(1) else { return };
+    let policy = "--restart-condition on-failure --restart-max-attempts 1 --restart-delay 1s";
+    let program = r#"sh -c 'trap "exit 0" TERM; sleep 900 & wait'"#;
+    let _ = bed.sh("manager", &format!("skep service create -q --name web {policy} busybox {program}")).ok();
+    std::fs::write(bed.playground.place.run.join("daemon.json"), r#"{"live-restore": false}"#).unwrap();
+    for is_orderly in [false, true, false, true] {
+        if is_orderly {
+            bed.stop_daemon("manager");
+        }
+        bed.power_off("manager");
+        bed.power_on("manager");
+        bed.await_text("manager", "skep service exec web ps", "sleep 900");
+    }
+    bed.await_text("manager", "skep service ps --no-trunc web", "interrupted by its host");
+}
