@@ -182,6 +182,25 @@ pub fn target_port(options: &HostOptions, published: &[PortConfig]) -> Result<u1
     }
 }
 
+/// Returns a warning for each published port that leads past the passwords or permitted addresses of a host name.
+#[must_use]
+pub fn bypasses(spec: &ServiceSpec) -> Vec<String> {
+    let (groups, ports) = (of(spec).unwrap_or_default(), &spec.endpoint.ports);
+    let warning = |port: &PortConfig| {
+        let guarded =
+            groups.iter().find(|group| group.rules.limits_access() && target_port(group, ports) == Ok(port.target))?;
+        Some(format!(
+            "anyone can bypass the access rules of {0}, because service {1} publishes port {2}: stop publishing it, and name it in a \
+             label, such as {PORT}={2}",
+            guarded.names.first()?,
+            spec.name,
+            port.target
+        ))
+    };
+    let is_open = |port: &&PortConfig| port.protocol == Protocol::Tcp && !port.host_ip.is_some_and(|ip| ip.is_loopback());
+    ports.iter().filter(is_open).filter_map(warning).collect()
+}
+
 /// True if the service has a host name.
 #[must_use]
 pub fn has_host(spec: &ServiceSpec) -> bool {

@@ -263,7 +263,7 @@ pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl T
     let selinux = "the SELinux context has no effect on nodes without SELinux, and nodes with SELinux reject it";
     let selinux = labelled.then(|| selinux.to_owned());
     let has = |start| spec.labels.keys().any(|key| key.starts_with(start));
-    let stored = match has(SCHEDULE) || has(SCALE) {
+    let stored = match has(SCHEDULE) || has(SCALE) || has("traefik.") {
         // The service was written, so a failure of this request must not become the response.
         true => fetch(app, ControlRequest::GetService { target: service.to_string() }).await.unwrap_or_default(),
         false => Vec::new(),
@@ -272,7 +272,12 @@ pub(crate) async fn warnings(app: &ApiState, spec: &ServiceSpec, service: impl T
     let scale = stored.first().and_then(|stored| scale_json::notice(spec, stored));
     let volumes = volume_warnings(app, spec).await.unwrap_or_default();
     let all = selinux.into_iter().chain(schedule).chain(scale).chain(backup_json::warnings(spec)).chain(volumes);
-    let all: Vec<String> = all.collect();
+    // Only the managers translate the labels of Traefik.
+    let translated = stored
+        .first()
+        .map(|stored| &stored.spec)
+        .filter(|stored| stored.labels == spec.labels && stored.endpoint == spec.endpoint);
+    let all: Vec<String> = all.chain(skep_options::hosts::bypasses(translated.unwrap_or(spec))).collect();
     (!all.is_empty()).then_some(all)
 }
 

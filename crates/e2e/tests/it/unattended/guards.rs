@@ -32,3 +32,13 @@ fn containers_cannot_send_vxlan_packets_to_nodes() {
     let seen = bed.sh("manager", &format!("{nft} list table ip seen")).ok();
     assert!(seen.contains("< 40 counter packets 0") && !seen.contains("4700 counter packets 0"), "{seen}");
 }
+
+#[test]
+fn published_port_beside_access_rules_causes_a_warning() {
+    let Some(bed) = swarm(1) else { return };
+    let create = "skep service create -d --name a -l skep.host=a.test -l skep.host.allow=192.0.2.0/24 -l skep.host.port=80";
+    let warns = |line: &str| bed.sh("manager", &format!("{line} 2>&1")).ok().contains("bypass the access rules of a.test");
+    assert!(!warns(&format!("{create} -p 2222:22 busybox sleep 900")));
+    assert!(warns("docker service update -d --publish-add 8080:80 a"));
+    assert!(!warns("skep service update -d --label-rm skep.host.allow a"));
+}
