@@ -46,20 +46,7 @@ pub fn judge(alerts: &Alerts, found: &[Problem], now: Time) -> Alerts {
     let mut new = alerts.clone();
     let Some(delay) = alerts.webhook.as_ref().map(|webhook| webhook.delay) else { return new };
     for known in &mut new.problems {
-        // The clock of a former leader may have been ahead.
-        known.since = known.since.min(now);
-        known.gone_at = match found.iter().find(|problem| problem.subject == known.subject) {
-            Some(problem) => {
-                if known.is_warning && !problem.is_warning {
-                    (known.is_warning, known.is_reported, known.since) = (false, false, now);
-                }
-                if !known.is_reported {
-                    known.since = problem.since.unwrap_or(known.since);
-                }
-                None
-            }
-            None => Some(known.gone_at.unwrap_or(now).min(now)),
-        };
+        follow(known, found.iter().find(|problem| problem.subject == known.subject), delay, now);
     }
     new.problems.retain(|known| known.is_reported || known.gone_at.is_none());
     for problem in found {
@@ -73,6 +60,7 @@ pub fn judge(alerts: &Alerts, found: &[Problem], now: Time) -> Alerts {
                 gone_at: None,
                 is_reported: false,
                 is_warning: problem.is_warning,
+                failing_since: None,
             });
         }
     }
@@ -80,6 +68,29 @@ pub fn judge(alerts: &Alerts, found: &[Problem], now: Time) -> Alerts {
         new.message = message(&mut new, found, delay, now);
     }
     new
+}
+
+/// Updates a known problem with the present one of its object.
+fn follow(known: &mut KnownProblem, found: Option<&Problem>, delay: Duration, now: Time) {
+    // The clock of a former leader may have been ahead.
+    known.since = known.since.min(now);
+    let is_worse = known.is_reported && known.is_warning && found.is_some_and(|problem| !problem.is_warning);
+    known.failing_since = is_worse.then(|| known.failing_since.unwrap_or(now).min(now));
+    if let Some(since) = known.failing_since.take_if(|since| now.since(*since) >= delay) {
+        (known.is_reported, known.since) = (false, since);
+    }
+    // A failure is over when only a warning remains, which would otherwise hide the next failure. 0.2.0 has stored warnings as failures.
+    let is_better =
+        |problem: &Problem| known.is_reported && !known.is_warning && problem.is_warning && problem.text != known.text;
+    known.gone_at = match found.filter(|problem| !is_better(problem)) {
+        Some(problem) => {
+            if !known.is_reported {
+                known.since = problem.since.unwrap_or(known.since);
+            }
+            None
+        }
+        None => Some(known.gone_at.unwrap_or(now).min(now)),
+    };
 }
 
 /// Creates a message about the problems that have lasted, and those that are over.

@@ -110,7 +110,7 @@ impl Webhook {
     }
 }
 
-/// The object that has a problem. Each object is reported once, whatever is wrong with it.
+/// The object that has a problem. Each object has at most one problem at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AlertSubject {
     /// A node.
@@ -151,6 +151,9 @@ pub struct KnownProblem {
     /// The object still works. It is reported again if it fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_warning: bool,
+    /// Start of a failure after the warning was reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing_since: Option<Time>,
 }
 
 /// A line of a message.

@@ -56,11 +56,14 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
     let services = store.visible_services().filter_map(|service| {
         // Last, because it lasts until the next update, and would hide all other problems.
         let label = || Some((None, format!("a label has no effect: {}", store.options(service.id).errors().next()?)));
-        let (since, text) = service_problem(store, service, now)
+        let is_troubled = needs_tasks(store, service) && !is_calm(store, service, now);
+        let of_tasks = if is_troubled { task_problem(store, service, now) } else { None };
+        let is_warning = of_tasks.is_none() && run_problem(service).is_none();
+        let (since, text) = service_problem(store, service, of_tasks)
             .or_else(|| Some((None, certificates.get(&service.id)?.clone())))
             .or_else(label)?;
         let text = format!("service {}: {text}", service.spec.name);
-        Some(Problem { subject: AlertSubject::Service(service.id), since, text, is_warning: false })
+        Some(Problem { subject: AlertSubject::Service(service.id), since, text, is_warning })
     });
     // The texts contain output of commands, and reports of nodes.
     nodes.chain(disks).chain(services).map(|problem| Problem { text: brief(&problem.text, MAX_TEXT), ..problem }).collect()
@@ -162,16 +165,20 @@ fn error(task: &Task) -> String {
 }
 
 /// Returns what is wrong with a service, and since when if the tables contain it.
-fn service_problem(store: &Store, service: &Service, now: Time) -> Option<(Option<Time>, String)> {
+fn service_problem(
+    store: &Store,
+    service: &Service,
+    of_tasks: Option<(Option<Time>, String)>,
+) -> Option<(Option<Time>, String)> {
     if let Some(update) = &service.update_status
         && matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
     {
-        return Some((None, format!("the update is paused: {}", update.message)));
+        let tasks = of_tasks.map(|(_, text)| format!("; {text}")).unwrap_or_default();
+        return Some((None, format!("the update is paused: {}{tasks}", update.message)));
     }
     if !needs_tasks(store, service) {
         return run_problem(service);
     }
-    let of_tasks = if is_calm(store, service, now) { None } else { task_problem(store, service, now) };
     of_tasks
         .or_else(|| run_problem(service))
         .or_else(|| standby::problem(store, service))

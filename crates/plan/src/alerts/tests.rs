@@ -254,3 +254,18 @@ fn warning_does_not_hide_the_failure_that_follows() {
     }
     assert_eq!(reported, [60, 160]);
 }
+
+#[test]
+fn lasting_warning_hides_no_failure_and_is_not_repeated_for_a_short_one() {
+    let mut alerts = alerts();
+    let mut lines = Vec::new();
+    for second in (0..1000).step_by(10) {
+        let is_warning = !matches!(second, 100..130 | 200..400 | 700..);
+        let text = if is_warning { "backup" } else { "crash" }.to_owned();
+        alerts = judge(&alerts, &[Problem { is_warning, text, ..problem(WEB) }], at(second));
+        for line in alerts.message.take().into_iter().flat_map(|message| message.lines) {
+            lines.push(format!("{second} {}{}", if line.ended.is_some() { '-' } else { '+' }, line.text));
+        }
+    }
+    assert_eq!(lines, ["60 +backup", "260 +crash", "460 -crash", "530 +backup", "760 +crash"]);
+}
