@@ -80,7 +80,7 @@ impl Engine {
         let containers = config.data_root.join("containers");
         make_dirs(&config).map_err(|(dir, cause)| disk("make", &dir)(cause))?;
         let volumes = VolumeStore::open(&config.data_root).map_err(disk("open the volumes of", &config.data_root))?;
-        volumes.damaged().for_each(|(_, text)| tracing::error!("{text}"));
+        volumes.damage().for_each(|text| tracing::error!("{text}"));
         let (mut known, mut damaged) = (Vec::new(), Vec::new());
         for entry in std::fs::read_dir(&containers).map_err(disk("read", &containers))?.flatten() {
             let dir = entry.path();

@@ -164,7 +164,7 @@ impl Engine {
                  the file from a backup and restart the daemon, or delete the directory"
             )
         });
-        self.volumes.damaged().map(|(_, text)| text).chain(containers).collect()
+        self.volumes.damage().chain(containers).collect()
     }
 
     /// Returns warnings for `docker info`.

@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use skep_archive::remove_tree;
 use skep_types::OriginId;
+use skep_types::container::MountPoint;
 use skep_types::container::VolumeInfo;
 use skep_types::spec::Labels;
 use skep_types::stamp::Stamp;
@@ -61,6 +62,8 @@ pub struct VolumeStore {
     changes: watch::Sender<()>,
     /// Volumes that had files and no readable record when the daemon started.
     unreadable: Vec<String>,
+    /// Volumes whose directory of files was missing at the start.
+    without_files: Vec<String>,
 }
 
 /// Parameters for creating a volume.
@@ -130,12 +133,16 @@ impl VolumeStore {
         let mut volumes = BTreeMap::new();
         let mut plugin_mounts = BTreeMap::new();
         let mut unreadable = Vec::new();
+        let mut without_files = Vec::new();
         for entry in std::fs::read_dir(&root)?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if let Ok(mut info) = read_with_copy::<VolumeInfo>(&entry.path().join(RECORD_FILE)) {
                 if info.driver() == "local" {
                     // The data root may have been moved.
                     info.mountpoint = entry.path().join("_data").display().to_string();
+                    if !Path::new(&info.mountpoint).exists() {
+                        without_files.push(name);
+                    }
                 }
                 if let Ok(mounts) = read_json::<Vec<PluginMount>>(&entry.path().join(MOUNTS_FILE)) {
                     plugin_mounts.insert(info.name.clone(), mounts);
@@ -147,6 +154,7 @@ impl VolumeStore {
         }
         Ok(Self {
             unreadable,
+            without_files,
             discarded: Mutex::new(stamps::read_discarded(&root)),
             root,
             volumes: Mutex::new(volumes),
@@ -167,6 +175,24 @@ impl VolumeStore {
             );
             (name.as_str(), text)
         })
+    }
+
+    /// Returns an explanation for each volume whose record or directory is damaged.
+    pub(crate) fn damage(&self) -> impl Iterator<Item = String> {
+        self.damaged().map(|(_, text)| text).chain(self.without_files.iter().filter_map(|name| self.lost_directory(name)))
+    }
+
+    fn lost_directory(&self, name: &str) -> Option<String> {
+        let dir = self.get(name).ok().filter(|volume| volume.driver() == "local")?.mountpoint;
+        let text =
+            || format!("Volume {name} has lost its directory {dir}: restore it, or run `skep volume rm {name}` on this host");
+        (!Path::new(&dir).exists()).then(text)
+    }
+
+    /// Fails for a volume without its directory, which the error of the runtime would not name.
+    pub(crate) fn require_directories(&self, mounts: &[MountPoint]) -> Result<()> {
+        let mut volumes = mounts.iter().filter(|mount| mount.kind == "volume");
+        volumes.find_map(|mount| self.lost_directory(&mount.name)).map_or(Ok(()), |text| Err(conflict(text)))
     }
 
     /// Creates a volume, or returns the existing one with the same name.

@@ -127,6 +127,7 @@ impl Engine {
         let operation = Arc::clone(&container.ops).lock_owned().await;
         let mut record = container.record();
         require_files(&record, files)?;
+        self.volumes.require_directories(&record.info.mounts)?;
         let restarts = record.info.state == ContainerState::Restarting;
         let lender = self.lender(container, &record)?;
         record.info.ids = self.assign_ids(container, &record.info.host)?;

@@ -96,3 +96,16 @@ fn loading_an_image_again_replaces_its_damaged_files() {
     assert!(bed.log("manager").contains("load or build the image again"));
     let _ = bed.sh("manager", "skep load -i image.tar && skep run --rm busybox true && skep save -o again.tar busybox").ok();
 }
+
+#[test]
+fn volume_without_its_directory_is_named_and_not_replaced() {
+    let Some(bed) = swarm(1) else { return };
+    let sh = |line: &str| bed.sh("manager", line);
+    let files = sh("skep run --rm -v v:/v busybox touch /v/data && skep volume inspect -f {{.Mountpoint}} v").ok();
+    bed.stop_daemon("manager");
+    std::fs::remove_dir_all(&files).unwrap();
+    bed.start_daemon("manager");
+    bed.await_text("manager", "skep why", &format!("Volume v has lost its directory {files}"));
+    sh("skep run --rm -v v:/v busybox true || exit 1").fails(&files);
+    bed.await_text("manager", "skep volume rm -f v; skep why", "No problems");
+}
