@@ -33,6 +33,8 @@ pub const SCHEDULE_OVERLAP: &str = "skep.schedule.overlap";
 pub const SCHEDULE_LATE: &str = "skep.schedule.late";
 /// Service option: range of a delay that is fixed for each job.
 pub const SCHEDULE_SPREAD: &str = "skep.schedule.spread";
+/// Service option: time after which a run is stopped.
+pub const SCHEDULE_TIMEOUT: &str = "skep.schedule.timeout";
 /// Service option: the job runs when these jobs have succeeded.
 pub const SCHEDULE_AFTER: &str = "skep.schedule.after";
 /// Service option: no run starts automatically.

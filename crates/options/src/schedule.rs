@@ -8,7 +8,9 @@ use skep_types::spec::ServiceSpec;
 use skep_units::duration;
 
 use crate::calendar::{Calendar, fixed_number};
-use crate::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_LATE, SCHEDULE_OVERLAP, SCHEDULE_PAUSE, SCHEDULE_SPREAD, SCHEDULE_ZONE};
+use crate::{
+    SCHEDULE, SCHEDULE_AFTER, SCHEDULE_LATE, SCHEDULE_OVERLAP, SCHEDULE_PAUSE, SCHEDULE_SPREAD, SCHEDULE_TIMEOUT, SCHEDULE_ZONE,
+};
 
 /// Max jobs on which a job can depend. Each of them is checked whenever one of them ends.
 const MAX_DEPENDENCIES: usize = 20;
@@ -22,6 +24,8 @@ pub struct Schedule {
     pub overlap: Overlap,
     /// No run starts automatically.
     pub is_paused: bool,
+    /// Time after which a run is stopped, and counts as failed.
+    pub timeout: Option<Duration>,
 }
 
 /// The cause of runs.
@@ -127,7 +131,8 @@ impl Schedule {
             Some("true") => true,
             Some(_) => return Err(wrong(SCHEDULE_PAUSE, "true or false")),
         };
-        Ok(Some(Self { trigger, overlap, is_paused }))
+        let timeout = time(SCHEDULE_TIMEOUT)?.filter(|timeout| !timeout.is_zero());
+        Ok(Some(Self { trigger, overlap, is_paused, timeout }))
     }
 
     /// Returns the name of the time zone. `None` for UTC, and for jobs that run after others.

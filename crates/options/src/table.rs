@@ -85,6 +85,7 @@ pub const LABELS: &[Label] = &[
     label("skep.schedule.overlap", Form::Word, "`skip`", "if the previous run is active: `skip`, `wait` or `replace`"),
     label("skep.schedule.pause", Form::TrueOrFalse, "`false`", "no run starts automatically"),
     label("skep.schedule.spread", Form::Duration, "`0`", "range of a delay that is fixed for each job"),
+    label("skep.schedule.timeout", Form::Duration, "", "time after which a run is stopped and counts as failed"),
     label("skep.schedule.zone", Form::Text, "`UTC`", "time zone of the schedule"),
     label("skep.stop.last", Form::Word, "", "with `busy`, exit code 2 of the health command means [busy](scaling.md#busy-tasks), and scaling in stops other tasks first"),
     label("skep.update.deadline", Form::Duration, "", "an update whose new tasks do not run within this time fails, whatever its failure ratio"),

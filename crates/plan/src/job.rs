@@ -29,6 +29,14 @@ pub(crate) fn end_old_iterations(draft: &mut Draft<'_>, service: &Service, key: 
             t.desired = t.desired.max(end);
         });
     }
+    // Only a time limit ends a run before its tasks.
+    if !schedule::is_open(service) {
+        for task in
+            read_slot(&draft.tables, service.id, key).desired_tasks().filter(|task| task.status.state != TaskState::Complete)
+        {
+            restart::give_up(draft, service, task, Some("the run has exceeded its time limit"));
+        }
+    }
 }
 
 /// Keeps only the tasks of the current iteration.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!            due                    all tasks complete ──► Succeeded
-//! (waiting) ─────► Running ───────► a task gave up ──────► Failed
+//! (waiting) ─────► Running ───────► gave up, or too long ► Failed
 //!            │        ▲  └────────► a newer run started ─► Stopped
 //!            │        └─ end of the previous run (`wait`)
 //!            ├─ the previous run is active (`skip`) ─────► Skipped
@@ -146,6 +146,7 @@ pub fn with_zone(service: &Service, settings: &Schedule, zone: Vec<OffsetChange>
 
 /// Starts a job that is due, and wakes the planner for its next time. Returns the service with these changes.
 pub(crate) fn start(draft: &mut Draft<'_>, old: Arc<Service>) -> Arc<Service> {
+    let old = end_overdue(draft, old);
     let Some(schedule) = old.schedule.as_deref() else { return old };
     let now = draft.now;
     let is_due = schedule.planned_at > now.after(WRONG_CLOCK) || schedule.next.is_some_and(|next| next.at <= now);
@@ -169,10 +170,25 @@ pub(crate) fn start(draft: &mut Draft<'_>, old: Arc<Service>) -> Arc<Service> {
             put(draft, job.service);
         }
     }
-    if let Some(next) = schedule.next {
-        draft.wake(next.at, Due::Run(old.id));
+    if let Some(at) = schedule.next.map(|next| next.at).into_iter().chain(deadline(&draft.tables, old.id, &schedule)).min() {
+        draft.wake(at, Due::Run(old.id));
     }
     draft.tables.service(old.id).cloned().unwrap_or(old)
+}
+
+/// Returns the end of the time limit of the active run.
+fn deadline(store: &Store, id: ServiceId, schedule: &JobSchedule) -> Option<Time> {
+    Some(schedule.active()?.started?.after(store.options(id).schedule()?.timeout?))
+}
+
+/// Ends a run that has exceeded its time limit, unless its tasks have ended while there was no leader.
+fn end_overdue(draft: &mut Draft<'_>, service: Arc<Service>) -> Arc<Service> {
+    let deadline = service.schedule.as_deref().and_then(|schedule| deadline(&draft.tables, service.id, schedule));
+    if deadline.is_none_or(|deadline| deadline > draft.now) || outcome(&draft.tables, &service).is_some() {
+        return service;
+    }
+    close(draft, Service::clone(&service), RunOutcome::Failed, draft.now);
+    draft.tables.service(service.id).cloned().unwrap_or(service)
 }
 
 /// Writes a job, and plans the jobs that wait for it.
@@ -298,13 +314,19 @@ pub(crate) fn finish(draft: &mut Draft<'_>, id: ServiceId) {
         return;
     }
     let Some((outcome, at)) = outcome(&draft.tables, service) else { return };
-    let (mut service, mut schedule, now) = (Service::clone(service), schedule.clone(), draft.now);
-    let started = schedule.active().and_then(|run| run.started).unwrap_or(now);
-    end(&mut schedule, outcome, at.min(now).max(started));
+    let started = schedule.active().and_then(|run| run.started).unwrap_or(draft.now);
+    close(draft, Service::clone(service), outcome, at.min(draft.now).max(started));
+}
+
+fn close(draft: &mut Draft<'_>, mut service: Service, outcome: RunOutcome, at: Time) {
+    let id = service.id;
+    let now = draft.now;
+    let Some(mut schedule) = service.schedule.take() else { return };
+    end(&mut schedule, outcome, at);
     if let Some(due) = schedule.waiting.take() {
         begin(&mut service, &mut schedule, due, RunCause::Schedule, now);
     }
-    service.schedule = Some(Box::new(schedule));
+    service.schedule = Some(schedule);
     put(draft, service);
     // Creates the tasks of a run that has waited, or starts this job if it depends on others.
     draft.rest.services.insert(id);

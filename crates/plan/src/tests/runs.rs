@@ -483,3 +483,17 @@ fn run_that_hangs_is_a_problem() {
     w.live(60, DAY);
     assert_eq!(problems(&w), []);
 }
+
+#[test]
+fn run_that_exceeds_its_time_limit_is_stopped_and_has_failed() {
+    for mode in [ServiceMode::ReplicatedJob { max_concurrent: 1, total_completions: 2 }, ServiceMode::GlobalJob] {
+        let mut w = Testbed::at_noon();
+        w.put(S.0, ServiceSpec { mode, ..spec("job", &[("", "0 * * * *"), (".timeout", "10m")]) }).unwrap();
+        w.live(HOUR + 599, DAY);
+        assert!(!w.running().is_empty());
+        w.live(2, DAY);
+        assert!(w.running().is_empty());
+        w.live(HOUR, 60);
+        assert_eq!(w.runs(S.0), [run("01 13:00", Failed), run("01 14:00", Succeeded)]);
+    }
+}

@@ -63,6 +63,7 @@ pub(super) const BOTH: &str = "
     --scale-memory string Memory usage per task to aim at: a share of the reservation or limit such as 80%, or a size
     --scale-mode string Change the number of tasks, or only report what would change: on or watch (default on)
     --scale-value string Number to follow: a URL, or a command that prints it in one of the tasks
+    --run-timeout string Time after which a run of a scheduled job is stopped and counts as failed
     --schedule string Run the job at these times, such as '0 3 * * *', @daily or 'every 15m'
     --security-opt list* Security options
     --shm-size bytes Size of /dev/shm

@@ -1,7 +1,9 @@
 //! Flags for the schedule of a job. They set labels of the service, so that every client can read and change them.
 
 use serde_json::Value;
-use skep_options::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_LATE, SCHEDULE_OVERLAP, SCHEDULE_PAUSE, SCHEDULE_SPREAD, SCHEDULE_ZONE};
+use skep_options::{
+    SCHEDULE, SCHEDULE_AFTER, SCHEDULE_LATE, SCHEDULE_OVERLAP, SCHEDULE_PAUSE, SCHEDULE_SPREAD, SCHEDULE_TIMEOUT, SCHEDULE_ZONE,
+};
 
 use crate::grammar::Matches;
 
@@ -13,6 +15,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("spread", SCHEDULE_SPREAD),
     ("after", SCHEDULE_AFTER),
     ("overlap", SCHEDULE_OVERLAP),
+    ("run-timeout", SCHEDULE_TIMEOUT),
 ];
 
 /// Applies the flags to a service spec. An empty value removes a label.
