@@ -117,6 +117,10 @@ struct NodeRow<'a> {
     message: &'a str,
     #[serde(skip_serializing_if = "is_default")]
     full_disk: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    disk_warning: &'a str,
+    #[serde(skip_serializing_if = "is_default")]
+    warning: &'a str,
     availability: &'static str,
     #[serde(skip_serializing_if = "is_default")]
     address: String,
@@ -242,6 +246,8 @@ fn node<'a>(node: &'a Node, managers: &ManagerGroup) -> NodeRow<'a> {
         since: Seconds(since),
         message: &node.message,
         full_disk: description.has_full_disk,
+        disk_warning: &description.disk_warning,
+        warning: &description.warning,
         availability: node.spec.availability.as_str(),
         address: node.addr.map(|address| address.to_string()).unwrap_or_default(),
         version: &description.engine_version,

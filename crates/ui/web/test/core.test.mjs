@@ -108,6 +108,17 @@ test("a service that fails again and again does not count as healthy in between"
   assert.equal(s.summary("s").kind, "running");
 });
 
+test("warnings of a node are problems, and a full disk explains an unreachable manager", () => {
+  const s = store([task("t1"), task("t2")]);
+  const text = (fields) => {
+    s.apply({ Set: { Nodes: [{ ID: "n9", Name: "n9", State: "ready", ...fields }] } });
+    return problems(s, 200)[0]?.text;
+  };
+  assert.equal(text({}), undefined);
+  assert.equal(text({ DiskWarning: "images: 9GB", Warning: "late" }), "has an almost full disk (images: 9GB); reports: late");
+  assert.equal(text({ Role: "manager", FullDisk: true }), "has a full disk");
+});
+
 test("a task that cannot be placed waits since its creation, not since the latest attempt", () => {
   const s = store([task("t1"), task("t2", { State: "pending", Node: undefined, Since: 190, Created: 80, Err: "no suitable node" })]);
   assert.match(problems(s, 200)[0].text, /has waited for 2 min/);

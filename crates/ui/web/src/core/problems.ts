@@ -64,7 +64,10 @@ function of(some: number, all: number): string {
 function nodeProblem(store: Store, node: Node, now: number, slots: RunningSlots): string {
   const age = duration(now - (node.Since ?? now));
   if (node.State === "ready" || !node.State) {
-    return node.Role === "manager" && !node.Reachable ? "cannot be reached by the other managers" : node.FullDisk ? "has a full disk" : "";
+    const largest = node.DiskWarning ? ` (${node.DiskWarning})` : "";
+    if (node.FullDisk) return `has a full disk${largest}`;
+    if (node.Role === "manager" && !node.Reachable) return "cannot be reached by the other managers";
+    return [largest && `has an almost full disk${largest}`, node.Warning && `reports: ${node.Warning}`].filter(Boolean).join("; ");
   }
   if (node.State === "unknown") return `has not reported its state for ${age}`;
   const moved = [...store.tasksOn(node.ID).values()].filter((t) => !wanted(t) && t.Slot && runningSlots(store, t.Service ?? "", slots).has(t.Slot)).length;

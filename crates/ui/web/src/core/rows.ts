@@ -51,6 +51,9 @@ export interface Node {
   Since?: number;
   Message?: string;
   FullDisk?: boolean;
+  /** The largest data on a disk that is full, or almost. */
+  DiskWarning?: string;
+  Warning?: string;
   Availability?: "active" | "pause" | "drain";
   Address?: string;
   Version?: string;
