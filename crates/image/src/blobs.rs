@@ -72,7 +72,12 @@ impl Blobs {
 
     /// True if a blob exists and matches its digest.
     pub(crate) fn is_intact(&self, digest: &str) -> bool {
-        self.open_blob(digest).is_ok_and(|file| crate::digest::digest_stream(file).is_ok_and(|(actual, _)| actual == digest))
+        self.matches(digest) == Some(true)
+    }
+
+    /// Compares a blob with its digest. `None` if it cannot be read.
+    pub(crate) fn matches(&self, digest: &str) -> Option<bool> {
+        Some(crate::digest::digest_stream(self.open_blob(digest).ok()?).ok()?.0 == digest)
     }
 
     /// Returns the compression format of a blob.

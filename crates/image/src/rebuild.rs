@@ -67,8 +67,12 @@ impl ImageStore {
                 let Ok(file) = self.blobs.path(digest) else { continue };
                 let names = index.names(id).0.join(" ");
                 tracing::error!(%id, names, file = %file.display(), "a file of the image is damaged or missing: pull, load or build the image again");
-                // Fails if it is missing.
-                let _ = fs::remove_file(file);
+                // An error of reading may pass, and this may be the only copy.
+                if self.blobs.matches(digest) == Some(false)
+                    && let Err(error) = fs::remove_file(&file)
+                {
+                    tracing::error!(file = %file.display(), %error, "a damaged file was not removed: remove it first");
+                }
             }
         }
     }
