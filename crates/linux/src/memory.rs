@@ -16,9 +16,14 @@ const LARGE: libc::c_int = 4 << 20;
 /// them again all the time, which takes a fifth of the time needed for a million tasks.
 #[allow(unsafe_code)]
 pub fn keep_until_trimmed() {
+    // `trim` leaves the free end of each thread's arena alone. With the default of eight arenas for each core, the buffers of every backup
+    // or transfer would stay in another one.
+    #[cfg(target_env = "gnu")]
+    let arenas = std::thread::available_parallelism().map_or(1, |cores| cores.get().try_into().unwrap_or(libc::c_int::MAX));
     // SAFETY: mallopt takes no pointers, and there are no other threads yet.
     #[cfg(target_env = "gnu")]
     unsafe {
+        libc::mallopt(libc::M_ARENA_MAX, arenas.saturating_add(1));
         libc::mallopt(libc::M_TRIM_THRESHOLD, KEPT);
         libc::mallopt(libc::M_TOP_PAD, AHEAD);
         libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE);
