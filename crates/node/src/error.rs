@@ -10,8 +10,10 @@ fn unavailable(text: impl Into<String>) -> ControlError {
     ControlError::new(Code::Unavailable, text)
 }
 
-pub(crate) fn already_in_swarm() -> ControlError {
-    unavailable("This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.")
+/// `problem` is that of this node, if it has one. It names a remedy that keeps the swarm.
+pub(crate) fn already_in_swarm(problem: &str) -> ControlError {
+    let leave = "Use \"docker swarm leave\" to leave this swarm and join another one.";
+    unavailable(format!("This node is already part of a swarm. {}", if problem.is_empty() { leave } else { problem }))
 }
 
 pub(crate) fn missing_directory(dir: &Path) -> ControlError {

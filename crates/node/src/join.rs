@@ -78,7 +78,7 @@ pub(crate) async fn attempt(
 ) -> Result<NodeId, ControlError> {
     let mut slot = shared.running.lock().await;
     if slot.is_some() || shared.view().state != LocalState::Inactive {
-        return Err(already_in_swarm());
+        return Err(already_in_swarm(&shared.view().error));
     }
     // The directory was created when the daemon started. Creating it again would hide that the daemon's other files are also
     // missing.

@@ -274,9 +274,17 @@ pub(crate) async fn init(State(app): State<ApiState>, body: JsonBody) -> Handled
     let address_pools = address_pools(&f.get::<Vec<String>>("DefaultAddrPool")?, f.number("SubnetSize")?)?;
     let state = app.cluster.info().await;
     if state.state != skep_types::control::LocalState::Inactive && !force_new_cluster {
+        let leave = "Use \"docker swarm leave\" to leave this swarm and join another one.";
+        let advice = match state.manager_count {
+            _ if !state.error.is_empty() => state.error,
+            Some(2..) => {
+                format!("{leave} To keep this swarm after the loss of its other managers, add --force-new-cluster instead.")
+            }
+            _ => leave.to_owned(),
+        };
         return Err(ApiError::new(
             skep_types::control::Code::Unavailable,
-            "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.",
+            format!("This node is already part of a swarm. {advice}"),
         ));
     }
     // With `--force-new-cluster`, the node keeps its address unless another one is given.

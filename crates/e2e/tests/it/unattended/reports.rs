@@ -47,6 +47,7 @@ fn why_and_the_doctor_report_this_host_without_a_quorum() {
     let _ = bed.sh("manager", "skep run -d --name survivor busybox sleep 900").ok();
     bed.power_off("worker1");
     bed.await_text("manager", "skep why", "  survivor: Up ");
+    bed.sh("manager", "skep swarm init").fails("add --force-new-cluster");
     let report = bed.sh("manager", "skep network doctor");
     assert!(report.code == 1 && report.out.contains(&format!("manager ({}, MTU", bed.address("manager"))), "{report:?}");
 }
@@ -77,6 +78,7 @@ fn why_names_the_expired_certificate_of_a_node() {
         return skep_testkit::skip("needs libfaketime");
     }
     bed.sh("manager", "skep why").fails("skep swarm renew");
+    bed.sh("manager", "skep swarm init").fails("skep swarm renew");
     let _ = bed.sh("manager", "skep swarm renew").ok();
     bed.await_text("manager", "skep why worker1", "its certificate has expired: run `skep swarm renew --token TOKEN` on it");
 }
