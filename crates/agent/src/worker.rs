@@ -170,6 +170,7 @@ impl Worker {
         self.sent.iter().filter_map(known).collect()
     }
 
+    /// Never gives up, as for known tasks: the container may still use a volume or a port.
     fn remove_unknown(&self, id: TaskId) {
         let executor = self.executor.clone();
         self.runtime.spawn(async move {

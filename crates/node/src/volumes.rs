@@ -40,6 +40,7 @@ impl VolumeServer {
     /// Rejects a former manager. Its orders could send any volume to any node.
     async fn check_manager(&self, caller: NodeId) -> Result<(), ControlError> {
         // A daemon that starts or stops has no list of managers. A refusal would fail the backup, while an unanswered order is repeated.
+        // The caller's time limit ends this wait.
         let view = loop {
             match self.0.upgrade().map(|shared| shared.view()) {
                 Some(view) if !view.managers.is_empty() => break view,

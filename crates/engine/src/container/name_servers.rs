@@ -49,7 +49,8 @@ impl Engine {
                     && let Some(sandbox) = container.record().sandbox
                     && let Err(error) = update(&container.etc(), String::new(), &sandbox.resolv_conf(&host))
                 {
-                    tracing::warn!(container = %container.id, %error, "the container keeps the host's former name servers");
+                    tracing::warn!(container = %container.id, %error, "the container has the host's former name servers; retrying");
+                    applied = None;
                 }
             }
         }
