@@ -67,6 +67,9 @@ apparmor() {
     is "$(skep inspect --format '{{.AppArmorProfile}} {{.State.ExitCode}}' confined)" 'skep-default 143'
     once --cap-add SYS_ADMIN --security-opt apparmor=unconfined busybox mount -t tmpfs t /tmp
     is "$(once --privileged busybox cat $PROFILE)" unconfined
+    # 38 is AF_ALG.
+    fails 'Permission denied' once --security-opt seccomp=unconfined --volume /:/host:ro busybox \
+        chroot /host perl -e 'socket(S, 38, 5, 0) or die $!'
     fails 'profile mine is not loaded' once --security-opt apparmor=mine busybox true
     echo 'profile mine flags=(attach_disconnected) { file, signal, }' | apparmor_parser --replace --skip-cache
     is "$(once --security-opt apparmor=mine busybox cat $PROFILE)" 'mine (enforce)'
