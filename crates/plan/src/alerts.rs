@@ -59,8 +59,8 @@ pub fn judge(alerts: &Alerts, found: &[Problem], now: Time) -> Alerts {
                 since,
                 gone_at: None,
                 is_reported: false,
-                is_warning: problem.is_warning,
-                failing_since: None,
+                severity: problem.severity,
+                worse_since: None,
             });
         }
     }
@@ -74,14 +74,13 @@ pub fn judge(alerts: &Alerts, found: &[Problem], now: Time) -> Alerts {
 fn follow(known: &mut KnownProblem, found: Option<&Problem>, delay: Duration, now: Time) {
     // The clock of a former leader may have been ahead.
     known.since = known.since.min(now);
-    let is_worse = known.is_reported && known.is_warning && found.is_some_and(|problem| !problem.is_warning);
-    known.failing_since = is_worse.then(|| known.failing_since.unwrap_or(now).min(now));
-    if let Some(since) = known.failing_since.take_if(|since| now.since(*since) >= delay) {
+    let is_worse = known.is_reported && found.is_some_and(|problem| problem.severity > known.severity);
+    known.worse_since = is_worse.then(|| known.worse_since.unwrap_or(now).min(now));
+    if let Some(since) = known.worse_since.take_if(|since| now.since(*since) >= delay) {
         (known.is_reported, known.since) = (false, since);
     }
-    // A failure is over when only a warning remains, which would otherwise hide the next failure. 0.2.0 has stored warnings as failures.
-    let is_better =
-        |problem: &Problem| known.is_reported && !known.is_warning && problem.is_warning && problem.text != known.text;
+    // A problem is over when only a lesser one remains; otherwise its return would be hidden. The text is for entries of 0.2.0.
+    let is_better = |problem: &Problem| known.is_reported && problem.severity < known.severity && problem.text != known.text;
     known.gone_at = match found.filter(|problem| !is_better(problem)) {
         Some(problem) => {
             if !known.is_reported {
@@ -108,7 +107,7 @@ fn message(alerts: &mut Alerts, found: &[Problem], delay: Duration, now: Time) -
         // The description may have changed since the problem began.
         if let Some(problem) = found.iter().find(|problem| problem.subject == known.subject) {
             known.text.clone_from(&problem.text);
-            known.is_warning = problem.is_warning;
+            known.severity = problem.severity;
         }
         known.is_reported = true;
         add(known);

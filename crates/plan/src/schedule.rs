@@ -252,6 +252,7 @@ impl Job {
         if schedule.active().is_some() {
             match self.overlap {
                 _ if self.is_failing => end(schedule, RunOutcome::Failed, self.now),
+                Overlap::Replace if never_ends(schedule) => end(schedule, RunOutcome::Failed, self.now),
                 Overlap::Replace => end(schedule, RunOutcome::Stopped, self.now),
                 Overlap::Wait if schedule.waiting.is_none() => {
                     schedule.waiting = Some(due);
@@ -262,6 +263,12 @@ impl Job {
         }
         begin(&mut self.service, schedule, due, cause, self.now);
     }
+}
+
+/// True if the two runs before the active one have not completed either. Replacing a single slow run is what the user has chosen.
+fn never_ends(schedule: &JobSchedule) -> bool {
+    let ended = schedule.runs.iter().rev().filter(|run| run.ended.is_some());
+    ended.take_while(|run| run.outcome != RunOutcome::Succeeded).nth(1).is_some()
 }
 
 /// Returns the number of successful runs of each of these jobs.

@@ -133,6 +133,24 @@ impl AlertSubject {
     }
 }
 
+/// The order in which the problems of an object hide each other. With all but the last one, the object still works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+pub enum Severity {
+    /// A label has no effect, a node has a warning, or its disk is almost full.
+    Warning,
+    /// An update is paused.
+    Pause,
+    /// A certificate is missing or is not renewed.
+    Certificate,
+    /// A backup has failed or is late.
+    Backup,
+    /// A standby is missing or behind.
+    Standby,
+    /// The object does not work. Also each problem that 0.2.0 has stored.
+    #[default]
+    Failure,
+}
+
 /// A problem that lasts, or whose end was not reported yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownProblem {
@@ -148,12 +166,12 @@ pub struct KnownProblem {
     /// A message about the problem was created.
     #[serde(default)]
     pub is_reported: bool,
-    /// The object still works. It is reported again if it fails.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_warning: bool,
-    /// Start of a failure after the warning was reported.
+    /// The object is reported again if it gets a more severe problem.
+    #[serde(default)]
+    pub severity: Severity,
+    /// Start of such a problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failing_since: Option<Time>,
+    pub worse_since: Option<Time>,
 }
 
 /// A line of a message.

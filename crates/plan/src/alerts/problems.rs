@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::alert::AlertSubject;
+use skep_types::alert::{AlertSubject, Severity};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, UpdateState};
 use skep_types::schedule::RunOutcome;
 use skep_types::spec::ServiceMode;
@@ -43,8 +43,8 @@ pub struct Problem {
     pub since: Option<Time>,
     /// Description for users.
     pub text: String,
-    /// The object still works.
-    pub is_warning: bool,
+    /// Rank among the problems of the object.
+    pub severity: Severity,
 }
 
 /// Returns all present problems. `notices` are problems of nodes that are not in the tables.
@@ -54,16 +54,9 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
     let disks = store.nodes().filter_map(|node| disk_problem(node));
     let certificates = super::certificates::problems(store, now);
     let services = store.visible_services().filter_map(|service| {
-        // Last, because it lasts until the next update, and would hide all other problems.
-        let label = || Some((None, format!("a label has no effect: {}", store.options(service.id).errors().next()?)));
-        let is_troubled = needs_tasks(store, service) && !is_calm(store, service, now);
-        let of_tasks = if is_troubled { task_problem(store, service, now) } else { None };
-        let is_warning = of_tasks.is_none() && run_problem(service).is_none();
-        let (since, text) = service_problem(store, service, of_tasks)
-            .or_else(|| Some((None, certificates.get(&service.id)?.clone())))
-            .or_else(label)?;
+        let (severity, (since, text)) = service_problem(store, service, certificates.get(&service.id), now)?;
         let text = format!("service {}: {text}", service.spec.name);
-        Some(Problem { subject: AlertSubject::Service(service.id), since, text, is_warning })
+        Some(Problem { subject: AlertSubject::Service(service.id), since, text, severity })
     });
     // The texts contain output of commands, and reports of nodes.
     nodes.chain(disks).chain(services).map(|problem| Problem { text: brief(&problem.text, MAX_TEXT), ..problem }).collect()
@@ -82,7 +75,7 @@ fn node_problem(node: &Node, notice: Option<&String>) -> Option<Problem> {
         // A full disk delays changes, and has its own alert.
         _ if notice.is_none() && !node.description.warning.is_empty() && !node.description.has_full_disk => {
             let text = format!("node {}: {}", name(node), node.description.warning);
-            return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, is_warning: true });
+            return Some(Problem { subject: AlertSubject::Node(node.id), since: None, text, severity: Severity::Warning });
         }
         _ => (None, notice?.clone()),
     };
@@ -90,13 +83,14 @@ fn node_problem(node: &Node, notice: Option<&String>) -> Option<Problem> {
         subject: AlertSubject::Node(node.id),
         since,
         text: format!("node {} {text}", name(node)),
-        is_warning: false,
+        severity: Severity::Failure,
     })
 }
 
 fn disk_problem(node: &Node) -> Option<Problem> {
     let text = format!("the disk of node {} is {}", name(node), node.description.disk_state()?);
-    Some(Problem { subject: AlertSubject::Disk(node.id), since: None, text, is_warning: !node.description.has_full_disk })
+    let severity = if node.description.has_full_disk { Severity::Failure } else { Severity::Warning };
+    Some(Problem { subject: AlertSubject::Disk(node.id), since: None, text, severity })
 }
 
 /// The tasks of one slot.
@@ -164,25 +158,36 @@ fn error(task: &Task) -> String {
     brief(text, MAX_ERROR)
 }
 
-/// Returns what is wrong with a service, and since when if the tables contain it.
+/// Returns the most severe problem of a service, and since when if the tables contain it.
 fn service_problem(
     store: &Store,
     service: &Service,
-    of_tasks: Option<(Option<Time>, String)>,
-) -> Option<(Option<Time>, String)> {
-    if let Some(update) = &service.update_status
-        && matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
-    {
-        let tasks = of_tasks.map(|(_, text)| format!("; {text}")).unwrap_or_default();
-        return Some((None, format!("the update is paused: {}{tasks}", update.message)));
+    certificate: Option<&String>,
+    now: Time,
+) -> Option<(Severity, (Option<Time>, String))> {
+    let paused = service
+        .update_status
+        .as_ref()
+        .filter(|update| matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused));
+    let pause = paused.map(|update| format!("the update is paused: {}", update.message));
+    let is_active = needs_tasks(store, service);
+    let of_tasks = if is_active && !is_calm(store, service, now) { task_problem(store, service, now) } else { None };
+    if let Some((since, text)) = of_tasks.or_else(|| run_problem(store, service)) {
+        let found = match pause {
+            Some(pause) => (None, format!("{pause}; {text}")),
+            None => (since, text),
+        };
+        return Some((Severity::Failure, found));
     }
-    if !needs_tasks(store, service) {
-        return run_problem(service);
+    if is_active && let Some(found) = standby::problem(store, service) {
+        return Some((Severity::Standby, found));
     }
-    of_tasks
-        .or_else(|| run_problem(service))
-        .or_else(|| standby::problem(store, service))
-        .or_else(|| backups::problem(store, service))
+    if is_active && let Some(found) = backups::problem(store, service) {
+        return Some((Severity::Backup, found));
+    }
+    let label = store.options(service.id).errors().next().map(|error| format!("a label has no effect: {error}"));
+    let lesser = [(Severity::Certificate, certificate.cloned()), (Severity::Pause, pause), (Severity::Warning, label)];
+    lesser.into_iter().find_map(|(severity, text)| Some((severity, (None, text?))))
 }
 
 /// False for a service without replicas or nodes, and for a job without a run.
@@ -258,7 +263,7 @@ pub(crate) fn task_problem(store: &Store, service: &Service, now: Time) -> Optio
 }
 
 /// Returns the problem of a job whose run hangs, or whose last run did not succeed.
-fn run_problem(service: &Service) -> Option<(Option<Time>, String)> {
+fn run_problem(store: &Store, service: &Service) -> Option<(Option<Time>, String)> {
     let schedule = service.schedule.as_ref()?;
     if let Some(since) = schedule.stuck_since() {
         return Some((Some(since), "its run does not end, so later runs are skipped".to_owned()));
@@ -266,7 +271,11 @@ fn run_problem(service: &Service) -> Option<(Option<Time>, String)> {
     let runs = &schedule.runs;
     let counts = |outcome| !matches!(outcome, RunOutcome::Running | RunOutcome::Skipped | RunOutcome::Stopped);
     let last = runs.iter().rev().find(|run| counts(run.outcome))?;
+    let took = last.ended.zip(last.started).map(|(end, start)| end.since(start));
+    let is_overdue =
+        store.options(service.id).schedule().is_some_and(|settings| settings.timeout.is_some() && took >= settings.timeout);
     match last.outcome {
+        RunOutcome::Failed if is_overdue => Some((last.ended, "its last run exceeded its time limit".to_owned())),
         RunOutcome::Failed => Some((last.ended, "its last run failed".to_owned())),
         RunOutcome::Missed => Some((Some(last.due), "it missed its last run".to_owned())),
         _ => None,

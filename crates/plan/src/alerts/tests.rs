@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_state::{Op, Store, Transaction};
-use skep_types::alert::{AlertFormat, AlertSubject, Webhook};
+use skep_types::alert::{AlertFormat, AlertSubject, Severity, Webhook};
 use skep_types::object::{Node, NodeState, Service, Task, TaskState, UpdateState, UpdateStatus};
 use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec};
 use skep_types::{NodeId, ServiceId, TaskId};
@@ -24,7 +24,7 @@ fn alerts() -> Alerts {
 }
 
 fn problem(subject: AlertSubject) -> Problem {
-    Problem { subject, since: None, text: "x".to_owned(), is_warning: false }
+    Problem { subject, since: None, text: "x".to_owned(), severity: Severity::Failure }
 }
 
 /// Judges at each of the given seconds whether the problems are present. Returns the second and the kind of each message.
@@ -249,7 +249,8 @@ fn warning_does_not_hide_the_failure_that_follows() {
     let mut alerts = alerts();
     let mut reported = Vec::new();
     for (second, is_warning) in [(0, true), (60, true), (100, false), (160, false), (170, true), (180, false), (300, false)] {
-        alerts = judge(&alerts, &[Problem { is_warning, ..problem(DISK) }], at(second));
+        let severity = if is_warning { Severity::Warning } else { Severity::Failure };
+        alerts = judge(&alerts, &[Problem { severity, ..problem(DISK) }], at(second));
         reported.extend(alerts.message.take().map(|_| second));
     }
     assert_eq!(reported, [60, 160]);
@@ -260,12 +261,15 @@ fn lasting_warning_hides_no_failure_and_is_not_repeated_for_a_short_one() {
     let mut alerts = alerts();
     let mut lines = Vec::new();
     for second in (0..1000).step_by(10) {
-        let is_warning = !matches!(second, 100..130 | 200..400 | 700..);
-        let text = if is_warning { "backup" } else { "crash" }.to_owned();
-        alerts = judge(&alerts, &[Problem { is_warning, text, ..problem(WEB) }], at(second));
+        let severity = match second {
+            100..130 | 200..400 | 700..800 => Severity::Backup,
+            800.. => Severity::Failure,
+            _ => Severity::Pause,
+        };
+        alerts = judge(&alerts, &[Problem { severity, text: format!("{severity:?}"), ..problem(WEB) }], at(second));
         for line in alerts.message.take().into_iter().flat_map(|message| message.lines) {
             lines.push(format!("{second} {}{}", if line.ended.is_some() { '-' } else { '+' }, line.text));
         }
     }
-    assert_eq!(lines, ["60 +backup", "260 +crash", "460 -crash", "530 +backup", "760 +crash"]);
+    assert_eq!(lines, ["60 +Pause", "260 +Backup", "460 -Backup", "530 +Pause", "760 +Backup", "860 +Failure"]);
 }

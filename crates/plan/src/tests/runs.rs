@@ -221,6 +221,7 @@ fn overlapping_runs_follow_the_policy() {
     let stopped = &replace.schedule(S.0).runs[0];
     assert_eq!(stopped.ended.unwrap().since(stopped.started.unwrap()).as_secs(), 3600);
     assert_eq!(replace.running().len(), 1);
+    assert_eq!(run_for("replace", 4).runs(S.0)[2], run("01 03:00", Failed));
 }
 
 /// The new task must not run next to the old one, which may take a while to stop.
@@ -493,6 +494,7 @@ fn run_that_exceeds_its_time_limit_is_stopped_and_has_failed() {
         assert!(!w.running().is_empty());
         w.live(2, DAY);
         assert!(w.running().is_empty());
+        assert!(crate::alerts::problems(&w.store, &[].into(), w.now)[0].text.ends_with("exceeded its time limit"));
         w.live(HOUR, 60);
         assert_eq!(w.runs(S.0), [run("01 13:00", Failed), run("01 14:00", Succeeded)]);
     }
