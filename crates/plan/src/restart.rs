@@ -63,9 +63,16 @@ pub(crate) fn is_attempt(task: &Task) -> bool {
     !task.status.is_interrupted && ended_on_its_own(task) && !task.is_evicted
 }
 
+/// True if a task has not started on a node whose disk is full. A program that has run may have filled the disk itself.
+fn lacked_space(draft: &Draft<'_>, task: &Task) -> bool {
+    task.running_since.is_none()
+        && task.node.and_then(|id| draft.tables.node(id)).is_some_and(|node| node.description.has_full_disk)
+}
+
 /// Tells a task to stop. Only a limit of attempts needs the mark of an eviction.
 pub(crate) fn give_up(draft: &mut Draft<'_>, service: &Service, task: &Task, reason: Option<&str>) {
-    let is_evicted = !task.status.state.is_terminal() && policy(draft, service, task).max_attempts > 0;
+    let is_evicted =
+        (!task.status.state.is_terminal() || lacked_space(draft, task)) && policy(draft, service, task).max_attempts > 0;
     draft.edit(task.id, |task| {
         task.desired = TaskState::Shutdown;
         task.given_up = reason.map(str::to_owned);
@@ -175,6 +182,7 @@ pub(crate) fn replace_dead(draft: &mut Draft<'_>, service: &Service, slot: &Slot
         let p = policy(draft, service, t);
         // A move is not a restart, so the condition does not apply.
         let replace = allowed(&p, slot, t)
+            || (lacked_space(draft, t) && should_restart(&p, t.status.state))
             || (must_move(draft, t) && !t.status.state.is_terminal())
             || group::displacement(draft, service, t).is_some();
         if replace

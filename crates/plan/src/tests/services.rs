@@ -392,3 +392,17 @@ fn outages_neither_use_up_nor_renew_restart_attempts() {
         assert!(w.running().is_empty());
     }
 }
+
+#[test]
+fn starts_that_fail_on_a_full_disk_use_up_no_attempts() {
+    let mut w = Testbed::new(1);
+    w.node(1, |n| n.description.has_full_disk = true);
+    w.service(1, |s| s.task.restart = Some(RestartPolicy { max_attempts: 1, delay: Duration::ZERO, ..Default::default() }));
+    for _ in 0..5 {
+        w.plan();
+        let task = w.store.tasks().find(|task| task.is_desired()).unwrap().clone();
+        w.report(&task, TaskState::Rejected);
+    }
+    w.pass(100);
+    assert_eq!(w.running().len(), 1);
+}
