@@ -135,6 +135,11 @@ impl ContainerLog {
         }
         self.file = None;
         self.rotations += 1;
+        // Readers must never see the file without its number. After an error, the next write creates it.
+        let new = c.path.with_extension("new");
+        let _ = File::create(&new)
+            .inspect(|file| logfiles::set_rotations(file, self.rotations))
+            .and_then(|_| std::fs::rename(&new, &c.path));
         self.size = 0;
         true
     }

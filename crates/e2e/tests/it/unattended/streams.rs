@@ -101,3 +101,14 @@ fn request_is_executed_if_it_arrives_with_its_disconnect() {
     bed.pause_daemon("manager", false);
     bed.await_text("manager", "skep images", "hasty");
 }
+
+#[test]
+fn follower_of_a_small_log_learns_of_each_gap() {
+    let Some(bed) = super::hosts(1) else { return };
+    let program = "sh -c 'echo 0; until [ -e /go ]; do sleep 0.1; done; seq 500000'";
+    let _ = bed.sh("manager", &format!("skep run -dt --name one --log-opt max-size=20k busybox {program}")).ok();
+    let lines = bed.sh("manager", "skep logs -f one | (read first; skep exec -d one touch /go; skep wait one >&2; cat)").ok();
+    let numbers: Vec<Option<u32>> = lines.lines().map(|line| line.trim().parse().ok()).collect();
+    assert!(lines.contains("skep: lines are missing here") && lines.ends_with("500000"));
+    assert_eq!(numbers.windows(2).find(|pair| matches!(pair, [Some(a), Some(b)] if a + 1 != *b)), None);
+}
