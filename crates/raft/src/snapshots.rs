@@ -139,6 +139,7 @@ impl Snapshots {
     /// Writes a snapshot with the output of `make` and makes it the current one. Retries until the disk accepts it.
     pub(crate) async fn build(self: &Arc<Self>, meta: SnapshotMeta, make: Arc<SnapshotFn>) -> io::Result<Handle> {
         let mut stop = self.stop.clone();
+        let mut is_logged = false;
         loop {
             let (me, m, make) = (self.clone(), meta.clone(), make.clone());
             let building = self.building.lock().await;
@@ -161,7 +162,9 @@ impl Snapshots {
             if self.storage.is_dead() {
                 return Err(e);
             }
-            tracing::warn!(error = %e, "raft: writing a snapshot failed; retrying");
+            if !std::mem::replace(&mut is_logged, true) {
+                tracing::warn!(error = %e, "raft: writing a snapshot failed; retrying");
+            }
             // Remove the incomplete file, because the log may need the space.
             let me = self.clone();
             drop(blocking(&self.storage, move || me.storage.remove(BUILDING)).await);

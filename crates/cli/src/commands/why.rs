@@ -132,6 +132,16 @@ pub fn full_disk(info: &Value) -> Option<String> {
     Some(format!("{}: {}", info["Name"].as_str().unwrap_or_default(), warning.trim_start_matches("WARNING: ")))
 }
 
+/// Returns a line if the only manager has a problem of its own, which it cannot store in the swarm.
+async fn standstill(client: &Client) -> Result<String, Failure> {
+    let info = client.call("GET", "/info", None).await?;
+    let error = text(&info["Swarm"]["Error"]);
+    if error.is_empty() || info["Swarm"]["Managers"] != 1 {
+        return Ok(String::new());
+    }
+    Ok(format!("The swarm stands still: {error}. Meanwhile, tasks are not replaced, and their states may be outdated.\n"))
+}
+
 /// Explains all problems of the swarm.
 async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
     let nodes = list(client, NODES).await?;
@@ -150,7 +160,7 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
         tasks = with_occupants(client, tasks, &nodes).await?;
     }
     let found = skep_explain::problems(&services, Swarm { nodes: &nodes, tasks: &tasks }, &names, now());
-    let warnings = further + &entry::all_warnings(app).await;
+    let warnings = further + &entry::all_warnings(app).await + &standstill(client).await?;
     if found.is_empty() && warnings.is_empty() {
         print(&format!("No problems: all services run ({count}), and all nodes are ready ({}).\n", nodes.len()))?;
     }
@@ -171,6 +181,7 @@ async fn explain_service(app: &App, client: &Client, found: &Value, nodes: &[Val
     print(&hosts::failed_probe(app, &tasks).await.unwrap_or_default())?;
     print(&full_disks(app, &tasks).await)?;
     print(&entry::problems_of(app, &found).await)?;
+    print(&standstill(client).await?)?;
     Ok(())
 }
 

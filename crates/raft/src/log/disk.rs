@@ -51,7 +51,7 @@ impl OpenSegment {
     fn reserve(&mut self, bytes: u64) -> bool {
         let from = self.reserved.max(self.size);
         let result = self.file.reserve(from, bytes).inspect(|()| self.reserved = from + bytes);
-        !result.is_err_and(|e| matches!(e.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+        !result.as_ref().is_err_and(is_full)
     }
 }
 
@@ -64,6 +64,10 @@ pub(crate) struct LogSegments {
     open: Option<OpenSegment>,
     segment_bytes: u64,
     end: EndNote,
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 fn segment_name(number: u64) -> String {
@@ -155,7 +159,8 @@ impl LogSegments {
         let key = self.key.id();
         let ahead = self.segment_bytes / 2;
         // Without space for the next segment, this one continues into its reserve.
-        if self.open.as_mut().is_none_or(|o| (o.size >= self.segment_bytes && o.reserve(ahead)) || o.key != key) {
+        let is_new = self.open.as_mut().is_none_or(|o| (o.size >= self.segment_bytes && o.reserve(ahead)) || o.key != key);
+        if is_new {
             self.begin(head)?;
         }
         let Some(open) = &mut self.open else { return Err(self.none_open()) };
@@ -168,7 +173,12 @@ impl LogSegments {
         let position = FramePosition { segment: open.number, offset: open.size };
         frame::encode(records, &self.key, position, &mut buf).map_err(fail(storage, "encode", &name))?;
         open.torn = true;
-        open.file.write_at(open.size, &buf).map_err(fail(storage, "append to", &name))?;
+        let written = open.file.write_at(open.size, &buf);
+        if is_new && written.as_ref().is_err_and(is_full) {
+            // The segment only repeats the state of the older ones, so `mend` can remove it. Otherwise each attempt would leave one.
+            open.size = 0;
+        }
+        written.map_err(fail(storage, "append to", &name))?;
         open.file.sync().map_err(fail(storage, "sync", &name))?;
         open.torn = false;
         open.size += buf.len() as u64;

@@ -175,13 +175,15 @@ fn backlog_for_a_full_disk_is_limited() {
         disk.full(true);
         let mut given = 0;
         loop {
-            match one.propose(vec![b'x'; 1_000_000]).await {
-                Err(ProposeError::NoQuorum) => given += 1,
-                Err(ProposeError::Stalled(why)) => break assert!(why.contains("waiting for the disk"), "{why}"),
+            // All arrive before the disk counts as stalled.
+            match tokio::time::timeout(Duration::from_millis(1), one.propose(vec![b'x'; 1_000_000])).await {
+                Err(_) => given += 1,
+                Ok(Err(ProposeError::Stalled(why))) => break assert!(why.contains("waiting for the disk"), "{why}"),
                 r => panic!("{r:?}"),
             }
             assert!(given < 100, "the backlog is not limited");
         }
+        until("the stall", || *one.health().borrow() != DiskHealth::Ok).await;
         disk.full(false);
         until("it takes writes again", || *one.health().borrow() == DiskHealth::Ok).await;
         one.propose(b"after".to_vec()).await.unwrap();

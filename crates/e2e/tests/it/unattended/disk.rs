@@ -115,6 +115,8 @@ fn only_manager_works_on_a_full_disk_and_then_refuses_changes_without_effect() {
     bed.await_text("manager", "skep why", "its disk is full");
     sh(&format!("for n in $(seq 99); do {} || exit 1; done", create("c$n"))).fails("the disk of manager manager is full");
     sh(&create("refused")).fails("the disk of manager manager is full");
+    bed.await_text("manager", "skep why", "tasks are not replaced, and their states may be outdated");
+    assert!(std::fs::read_dir(disk.1.join("swarm/raft/log")).unwrap().count() <= 3);
     let _ = sh(&format!("rm {}/other", disk.1.display())).ok();
     bed.await_text("manager", &format!("{} && echo stored", create("after")), "stored");
     assert!(!sh("skep config ls").ok().contains("refused"));
