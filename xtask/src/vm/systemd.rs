@@ -23,7 +23,8 @@ const PLACE: Place = Place {
     options: "quiet systemd.mask=getty.target",
 };
 /// Checks on one host, each a function of [`CHECKS`].
-const ALONE: [&str; 7] = ["install", "limits", "nested_groups", "apparmor", "user_namespaces", "restart", "firewall"];
+const ALONE: [&str; 8] =
+    ["install", "limits", "sidecar", "nested_groups", "apparmor", "user_namespaces", "restart", "firewall"];
 const CHECKS: &str = "xtask/src/vm/systemd/checks.sh";
 const IMAGE: &str = "mkdir -p image/bin image/tmp; cp busybox image/bin; chroot image /bin/busybox --install -s /bin
 tar --directory image --create . | skep import - busybox";

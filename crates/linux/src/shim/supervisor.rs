@@ -25,6 +25,8 @@ pub(super) fn begin(orphans: Orphans, confine: impl FnOnce() -> Result<(), Strin
     nix::sys::prctl::set_child_subreaper(true).map_err(|e| format!("become a subreaper: {e}"))?;
     match init::fork_program(c"skep-supervisor") {
         Ok(Some(program)) => {
+            // At the memory limit, the kernel must kill the children first. A user namespace lacks the permission.
+            let _ = std::fs::write("/proc/self/oom_score_adj", "-999");
             if let Err(error) = confine() {
                 let _ = rustix::io::write(rustix::stdio::stderr(), error.as_bytes());
                 kill_all(program);

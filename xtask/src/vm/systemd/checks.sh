@@ -44,6 +44,16 @@ limits() {
 }
 
 # The first process divides its group, as systemd does.
+# Here, because protecting a supervisor takes a capability that the machines of other tests may lack.
+sidecar() {
+    skep run --detach --name main --network none busybox sleep 9999
+    local code=0
+    once --pid container:main --memory 16m --memory-swap 16m busybox sh -c 'sleep 999 & dd if=/dev/zero of=/dev/shm/x bs=4k; exit $?' || code=$?
+    is $code 137
+    is "$(skep exec main ps -o ppid,args | grep '^ *1 ')" ''
+    skep rm --force main
+}
+
 nested_groups() {
     skep run --detach --name nested --network none --security-opt writable-cgroups=true --health-interval 2s \
         --health-cmd 'grep memory /sys/fs/cgroup/cgroup.subtree_control' busybox sh -ec 'cd /sys/fs/cgroup
