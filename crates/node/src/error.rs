@@ -39,7 +39,8 @@ pub(crate) fn no_manager_worker() -> ControlError {
 }
 
 /// Advice for a host that has lost its swarm files.
-pub(crate) const JOIN_AGAIN: &str = "run `docker swarm leave --force` here and join the swarm again";
+pub(crate) const JOIN_AGAIN: &str = "run `docker swarm leave --force` here and join the swarm again. On the only manager, that deletes \
+    the swarm: restore a backup afterwards (`skep swarm restore`)";
 
 /// `why` is empty while the manager is starting normally.
 pub(crate) fn no_manager_yet(why: &str) -> ControlError {

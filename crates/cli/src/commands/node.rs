@@ -127,6 +127,18 @@ pub(crate) async fn find(client: &Client, name: &str) -> Result<Value, Failure> 
     Ok(client.call("GET", &format!("/nodes/{}", escape(&resolve(client, name).await?)), None).await?)
 }
 
+/// Like [`find`], but prefers the ready one of several nodes with a name. A host that has joined again has two.
+pub(crate) async fn find_ready(client: &Client, name: &str) -> Result<Value, Failure> {
+    let found = find(client, name).await;
+    if found.is_ok() {
+        return found;
+    }
+    let all = client.call("GET", "/nodes", None).await?;
+    let ready: Vec<&Value> =
+        all.as_array().into_iter().flatten().filter(|node| host(node) == name && node["Status"]["State"] == "ready").collect();
+    if let [only] = ready[..] { Ok(only.clone()) } else { found }
+}
+
 fn host(node: &Value) -> &str {
     node["Description"]["Hostname"].as_str().unwrap_or_default()
 }

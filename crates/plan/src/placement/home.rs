@@ -111,7 +111,7 @@ impl Destination {
         let wait = wait();
         // An outdated node gets no order to stop the earlier task, so a replacement elsewhere would be a second writer.
         let is_outdated = store.node(id).is_some_and(|node| node.state == NodeState::Ready && node.description.is_outdated());
-        if is_bound || is_outdated || (wait.is_none() && !names.is_empty()) {
+        if is_bound || is_outdated || has_unrecorded_files(store, id, &cause) || (wait.is_none() && !names.is_empty()) {
             return forever(id, cause);
         }
         // A task that is bound to its node needs no other reason to wait.
@@ -136,6 +136,13 @@ impl Destination {
         };
         if until.is_some_and(|until| until <= now) { without_files() } else { Self::Wait { node: id, until, cause } }
     }
+}
+
+/// Whether the node may have the missing files after all, because only their record was lost. A user must decide.
+fn has_unrecorded_files(store: &Store, node: NodeId, cause: &Cause) -> bool {
+    let Cause::Missing(name) = cause else { return false };
+    let volume = store.node(node).and_then(|node| node.volume(name));
+    volume.is_some_and(|volume| !volume.is_empty && volume.files.is_some_and(|files| files.stamp.generation == 0))
 }
 
 /// Whether the previous task still serves requests with these volumes. Its replacement must not start with empty ones.
@@ -210,6 +217,7 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                 let is_protected = |service: &Arc<Service>| volume::wait(&draft.tables, service, &names).is_none();
                 let must_stay = draft.tables.service(task.service).is_some_and(is_protected)
                     || moving::binds(&draft.tables, &task)
+                    || has_unrecorded_files(&draft.tables, node, &cause)
                     || (until.is_none() && serves(&draft.tables, &task, node));
                 if must_stay && !names.is_empty() {
                     let remedies = remedies(&draft.tables, group, &names, node, &cause);

@@ -99,7 +99,7 @@ async fn with_kept(client: &Client, path: &str, filters: &str, matches: &Matches
 /// Lets the task that uses a volume run on another node, if there are files of the volume.
 pub(super) async fn choose(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let (volume, requested) = (matches.arg(0), matches.arg(1));
-    let node = node::find(app.client().await?, requested).await?;
+    let node = node::find_ready(app.client().await?, requested).await?;
     let mut body = UseBody { node: text(&node["ID"]).to_owned(), accept_age: None, empty: matches.on("empty") };
     match matches.text("accept-age") {
         None if matches.on("empty") => {}

@@ -109,3 +109,35 @@ fn volume_without_its_directory_is_named_and_not_replaced() {
     sh("skep run --rm -v v:/v busybox true || exit 1").fails(&files);
     bed.await_text("manager", "skep volume rm -f v; skep why", "No problems");
 }
+
+#[test]
+fn task_waits_for_a_decision_about_files_with_a_new_record() {
+    let Some(bed) = swarm(2) else { return };
+    let sh = |line: &str| bed.sh("manager", line).ok();
+    sh("skep node update --availability pause worker1");
+    sh(
+        "skep service create -q --name db --init -l skep.volume.wait=1m --restart-delay 1s --mount src=v,dst=/v busybox sleep 900",
+    );
+    sh("skep service exec db touch /v/rows && skep node update --availability active worker1");
+    let files = sh("skep volume inspect -f {{.Mountpoint}} v");
+    bed.power_off("manager");
+    sh(&format!("rm {files}/../volume.*"));
+    bed.power_on("manager");
+    sh("skep volume create v");
+    bed.await_text("manager", "skep why db", "which may be old: skep volume use v manager");
+    sh("skep volume use v manager");
+    bed.await_text("manager", "skep service exec db ls /v", "rows");
+}
+
+#[test]
+fn files_can_be_chosen_on_a_host_that_has_joined_again() {
+    let Some(bed) = swarm(2) else { return };
+    let sh = |line: &str| bed.sh("manager", line).ok();
+    sh(
+        "skep service create -q --name db --init -l skep.volume.wait=forever --constraint node.role==worker --mount src=v,dst=/v busybox sleep 900",
+    );
+    let token = sh("skep service exec db touch /v/rows && skep swarm join-token -q worker");
+    let _ = bed.sh("worker1", &format!("skep swarm leave && skep swarm join --token {token} {}", bed.address("manager"))).ok();
+    bed.await_text("manager", "skep volume use v worker1 && echo accepted", "accepted");
+    bed.await_text("manager", "skep service exec db ls /v", "rows");
+}
