@@ -220,5 +220,6 @@ fn database_is_locked_for_the_last_pass() {
     let files = bed.scratch().join("files");
     let _ = target.skep(&bed, "manager", &format!("volume restore pg --to {}", files.display())).ok();
     assert!(files.join("locked").exists());
-    let _ = bed.docker("manager", &["exec", &container, "test", "-e", "/unlocked"]).ok();
+    // The next backup may have paused the container.
+    bed.await_text("manager", &format!("docker exec {container} test -e /unlocked && echo present"), "present");
 }
