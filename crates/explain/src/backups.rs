@@ -92,7 +92,10 @@ pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
     let mut lines: Vec<String> = items(service).map(|(name, item)| line(name, item, now)).collect();
     lines.extend(not_backed_up(&service["Spec"]).iter().map(|text| format!("  Not in the backups: {text}")));
     let zone = service["Spec"]["Labels"][ZONE].as_str().unwrap_or("UTC");
-    lines.extend(next_time(text(service, "/Backup/NextRun"), zone, now).map(|next| format!("  Next backup {next}")));
+    // After a failure, the next attempt has its own time.
+    if items(service).next().is_none() || items(service).any(|(_, item)| item["NextAttempt"].is_null()) {
+        lines.extend(next_time(text(service, "/Backup/NextRun"), zone, now).map(|next| format!("  Next backup {next}")));
+    }
     lines
 }
 
@@ -141,6 +144,7 @@ mod tests {
         assert_eq!(first(json!({"StartedAt": "x", "DueAt": "x"})), "  Backup of pg: there is none yet; one is being made");
         let failure = json!({"Time": "2026-12-19T14:58:00Z", "Error": "node1: full"});
         let failed = json!({"Last": last, "Failure": failure, "DueAt": "x", "NextAttempt": "2026-12-19T15:05:00Z"});
+        assert_eq!(lines(&service(failed.clone(), 1), now).len(), 1);
         assert_eq!(
             first(failed.clone()),
             "  Backup of pg: the last one is from 12 hours ago. The last attempt failed 2 minutes ago: node1: full; trying again in 5 minutes"

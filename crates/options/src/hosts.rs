@@ -190,8 +190,8 @@ pub fn bypasses(spec: &ServiceSpec) -> Vec<String> {
         let guarded =
             groups.iter().find(|group| group.rules.limits_access() && target_port(group, ports) == Ok(port.target))?;
         Some(format!(
-            "anyone can bypass the access rules of {0}, because service {1} publishes port {2}: stop publishing it, and name it in a \
-             label, such as {PORT}={2}",
+            "anyone can bypass the access rules of {0}, because service {1} publishes its port {2}: stop publishing it. The host \
+             name only needs a label such as {PORT}={2}",
             guarded.names.first()?,
             spec.name,
             port.target

@@ -248,3 +248,14 @@ fn short(number: f64) -> String {
     let text = format!("{number:.2}");
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_above_the_target_are_not_described_as_a_part_of_it() {
+        let target = Target { metric: Metric::Connections, value: 5.0, whole: None };
+        assert_eq!(describe(&target, Measured { total: 36.0, tasks: 2 }), "18 connections per task, target 5");
+    }
+}

@@ -48,7 +48,7 @@ fn parts(engine: &Engine, root: &Path) -> Vec<(String, PathBuf)> {
     let containers = engine.list().into_iter();
     let containers =
         containers.map(|info| (format!("container {} with its log", info.name), root.join("containers").join(info.id)));
-    let others = [("images", "image"), ("build cache", "build"), ("replaced volumes", "volumes/.kept")];
+    let others = [("images with their archives", "image"), ("build cache", "build"), ("replaced volumes", "volumes/.kept")];
     volumes.chain(containers).chain(others.map(|(name, dir)| (name.to_owned(), root.join(dir)))).collect()
 }
 
