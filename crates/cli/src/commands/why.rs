@@ -132,11 +132,11 @@ pub fn full_disk(info: &Value) -> Option<String> {
     Some(format!("{}: {}", info["Name"].as_str().unwrap_or_default(), warning.trim_start_matches("WARNING: ")))
 }
 
-/// Returns a line if the only manager has a problem of its own, which it cannot store in the swarm.
+/// Returns a line if the only manager has a full disk and no reserve left. It cannot store that in the swarm.
 async fn standstill(client: &Client) -> Result<String, Failure> {
     let info = client.call("GET", "/info", None).await?;
     let error = text(&info["Swarm"]["Error"]);
-    if error.is_empty() || info["Swarm"]["Managers"] != 1 {
+    if error.is_empty() || info["Swarm"]["Managers"] != 1 || full_disk(&info).is_none() {
         return Ok(String::new());
     }
     Ok(format!("The swarm stands still: {error}. Meanwhile, tasks are not replaced, and their states may be outdated.\n"))
