@@ -95,11 +95,15 @@ fn streams_end_with_their_clients() {
 fn request_is_executed_if_it_arrives_with_its_disconnect() {
     let Some(bed) = super::hosts(1) else { return };
     bed.pause_daemon("manager", true);
-    let mut client = UnixStream::connect(bed.host("manager").socket(&bed.playground.place)).unwrap();
-    client.write_all(b"POST /images/busybox/tag?repo=hasty HTTP/1.1\r\nHost: docker\r\n\r\n").unwrap();
-    drop(client);
+    // The handler races with the end of the input, and often wins.
+    for n in 0..50 {
+        let mut client = UnixStream::connect(bed.host("manager").socket(&bed.playground.place)).unwrap();
+        client
+            .write_all(format!("POST /images/busybox/tag?repo=hasty&tag={n} HTTP/1.1\r\nHost: docker\r\n\r\n").as_bytes())
+            .unwrap();
+    }
     bed.pause_daemon("manager", false);
-    bed.await_text("manager", "skep images", "hasty");
+    bed.await_text("manager", "skep images | grep -c hasty", "50");
 }
 
 #[test]
