@@ -102,6 +102,10 @@ impl<'a> Operator<'a> {
                 other => operator.restart(other)?,
             }
         }
+        // Each node reports its last 200 removed volumes. The cycles alone would fill these lists only after the end of a run.
+        for host in HOSTS {
+            let _ = bed.sh(host, "for n in $(seq 200); do skep volume create early$n; done && skep volume prune -af").ok();
+        }
         for command in SET_UP {
             let _ = operator.shell(command).ok();
         }
