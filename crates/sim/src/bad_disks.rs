@@ -1,5 +1,6 @@
 //! A deploy while one manager's disk is full and a worker's is slow.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use skep_types::control::ControlRequest;
@@ -8,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::alerts::call;
 use crate::check::planes_are_complete;
+use crate::host::Host;
 use crate::run::{form, simulated};
 use crate::schedule::Size;
 use crate::world::World;
@@ -41,10 +43,7 @@ pub fn deploy_with_bad_disks(seed: u64) -> Result<(), String> {
         call(&world, ControlRequest::CreateService { spec }).await?;
         sleep(SETTLING).await;
         planes_are_complete(&world)?;
-        let tables = follower.manager().ok_or("the follower has stopped")?.current_store().await;
-        if tables.is_ok_and(|store| store.service_by_name("shop").is_none()) {
-            return Err("the manager with the full disk returns stale tables".to_owned());
-        }
+        check_reads(&world, follower).await?;
         let lagging =
             || world.leader().map(|leader| leader.store().nodes().filter(|node| !node.description.warning.is_empty()).count());
         let during = lagging();
@@ -55,4 +54,23 @@ pub fn deploy_with_bad_disks(seed: u64) -> Result<(), String> {
             other => Err(format!("nodes that report a lag with full disks, and afterwards: {other:?}")),
         }
     })
+}
+
+/// Checks that a manager whose disk is full returns current tables or an error.
+async fn check_reads(world: &Arc<World>, follower: &Host) -> Result<(), String> {
+    let manager = follower.manager().ok_or("the follower has stopped")?;
+    // It follows from memory until 512 writes wait for its disk.
+    for name in (0..600).map(|number| format!("idle{number}")) {
+        let mut spec = Box::new(ServiceSpec { name, mode: ServiceMode::Replicated { replicas: 0 }, ..ServiceSpec::default() });
+        spec.task.container.image = "sim:1".to_owned();
+        call(world, ControlRequest::CreateService { spec }).await?;
+        sleep(Duration::from_millis(200)).await;
+    }
+    if manager.store().service_by_name("idle599").is_some() {
+        return Err("the manager with the full disk is not behind".to_owned());
+    }
+    match manager.current_store().await {
+        Ok(_) => Err("the manager with the full disk returns stale tables".to_owned()),
+        Err(_) => Ok(()),
+    }
 }

@@ -50,6 +50,8 @@ async fn outdated_worker_is_named_and_keeps_its_tasks_until_its_upgrade() {
     // No order reaches the worker.
     update(&all[0], |spec| spec.mode = ServiceMode::Replicated { replicas: 0 }).await;
     until!("no tasks on the manager", all[0].host.running() == 0);
+    // An order would take effect only after the two seconds in which the other nodes confirm it. No event shows that none was sent.
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
     assert_eq!((all[1].host.running(), ready(&all[0]).await), (1, 2));
 
     restart(&mut all[1], PREVIOUS.objects).await;
