@@ -21,10 +21,14 @@ pub(super) fn findings(samples: &[Sample]) -> Vec<String> {
     let half = &samples[samples.len() - 3 * third..];
     let grows = |name: &String| {
         // The minimum is what remains between two pieces of work.
-        let lowest = |part: usize| half[part * third..][..third].iter().filter_map(|sample| sample.get(name).copied()).min();
-        let [first, second, last] = [lowest(0)?, lowest(1)?, lowest(2)?];
+        let lowest = |samples: &[Sample]| samples.iter().filter_map(|sample| sample.get(name).copied()).min();
+        let part = |part: usize| &half[part * third..][..third];
+        let [first, second, last] = [lowest(part(0))?, lowest(part(1))?, lowest(part(2))?];
         let noise = noise(name, first);
-        (second > first + noise && last > second + noise).then(|| format!("{name} grows: {first}, {second}, {last}"))
+        // A manager that starts reads the log since the last snapshot, so its memory rises and falls over many rounds.
+        let seen_before = part(0).chunks_exact(ROUND).filter_map(lowest).max()?;
+        let rises = second > first + noise && last > second + noise && last > seen_before;
+        rises.then(|| format!("{name} grows: {first}, {second}, {last}"))
     };
     half[0].keys().filter_map(grows).collect()
 }
@@ -40,5 +44,11 @@ mod tests {
         let samples: Vec<Sample> = (0..72).map(sample).collect();
         assert_eq!(findings(&samples), ["leak grows: 6, 8, 10"]);
         assert!(findings(&samples[1..])[0].contains("not judged"));
+    }
+
+    #[test]
+    fn figure_that_falls_again_is_no_leak() {
+        let sample = |n: u64| [("leak", n), ("log", (n + 60) % 72)].map(|(name, n)| (name.to_owned(), n)).into();
+        assert_eq!(findings(&(0..144).map(sample).collect::<Vec<Sample>>()), ["leak grows: 72, 96, 120"]);
     }
 }
