@@ -13,6 +13,7 @@ mod page;
 mod prose;
 mod source;
 mod strip;
+mod wording;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -42,6 +43,7 @@ pub(crate) fn run() -> Result<ExitCode, String> {
     for (name, text) in &sources {
         findings.extend(source::check(name, text));
         findings.extend(guards::check(name, text));
+        findings.extend(wording::check(name, text));
         findings.extend(prose::check(name, text));
         findings.extend(labels::check(&literals, name, text));
         findings.extend(levels::check_source(name, text));

@@ -262,6 +262,8 @@ mod tests {
                 each_host,
                 service_labels,
                 trial: None,
+                probe: None,
+                has_run: false,
                 is_server: false,
             }
         };

@@ -5,6 +5,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use skep_types::control::{Code, ControlError};
+use skep_types::reason::Reason;
 
 /// Max size in bytes of a text with which the framework rejects a request. The texts have one line.
 const MAX_REJECTION: usize = 64 << 10;
@@ -86,7 +87,12 @@ impl IntoResponse for ApiError {
         if status.is_server_error() {
             tracing::warn!(message = %self.0.message, code = ?self.0.code, "request failed");
         }
-        (status, Json(json!({"message": self.0.message}))).into_response()
+        let mut body = json!({"message": self.0.message});
+        // Docker answers unknown calls with exactly this body.
+        if let Some(reason) = self.0.reason().filter(|reason| *reason != Reason::NoSuchCall) {
+            body["reason"] = json!(reason);
+        }
+        (status, Json(body)).into_response()
     }
 }
 

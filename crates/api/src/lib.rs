@@ -38,6 +38,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 pub use own::page_access::{PageApi, PageLink, PageUser};
+pub use own::probe::probe_task;
+pub use own::url_check::visit;
 pub use own::watch_feed::{ObjectSource, Pages};
 pub use router::router;
 pub use server::authorize::AuthorizationPlugins;

@@ -15,6 +15,7 @@ pub(crate) mod node_volumes;
 pub(crate) mod page_access;
 pub(crate) mod page_logs;
 pub(crate) mod paths;
+pub(crate) mod probe;
 pub(crate) mod reach;
 mod request;
 pub(crate) mod service_load;

@@ -15,8 +15,8 @@ use crate::host::{
 };
 use crate::own::{
     alerts, deploys, entry, entry_logs, failures, forecast, history, load, netreport, node_volumes, page_access, page_logs,
-    paths, reach, service_load, shell, skep, swarm_backups, swarm_images, swarm_volumes, timeline, url_check, volume_backups,
-    volume_moves, watch, why,
+    paths, probe, reach, service_load, shell, skep, swarm_backups, swarm_images, swarm_volumes, timeline, url_check,
+    volume_backups, volume_moves, watch, why,
 };
 use crate::server::admission;
 use crate::swarm::{cluster, membership, nodes, scale_json, service_logs, services, swarm_events, tasks};
@@ -129,6 +129,7 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/volumes", get(node_volumes::list))
         .route("/skep/v1/kept-volumes", get(node_volumes::kept))
         .route("/skep/v1/kept-volumes/{name}/{id}", delete(node_volumes::remove_kept))
+        .route("/skep/v1/containers/{id}/probe", post(probe::answer))
         .route("/skep/v1/paths", get(paths::describe))
         .route("/skep/v1/swarm-volumes", get(swarm_volumes::list))
         .route("/skep/v1/swarm-volumes/{name}/nodes", get(swarm_volumes::nodes_with_files))

@@ -14,6 +14,7 @@ use skep_engine_api::{
     RestoreOrder, Stdio, Transfer, Upload, Volumes, WaitCondition,
 };
 use skep_types::NodeId;
+use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::container::{ContainerInfo, CreateContainer, Event, ExecConfig, ExecInfo, NetworkJoin, PathStat, VolumeInfo};
 use skep_types::control::{
     Code, ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, RestoreRequest, SwarmInfo, SwarmStatus,
@@ -134,6 +135,7 @@ implement!(Containers {
         if [CONTAINER, "web"].contains(&target) { Ok(found) } else { Err(missing()) }
     }
 }
+    fn probe(&str, &ProbeRequest) -> ApiResult<PortAnswers>;
     fn list() -> ApiResult<Vec<ContainerInfo>>;
     fn count() -> ContainerCount;
     fn create(CreateContainer) -> ApiResult<String>;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
+use skep_types::reason::Reason;
 use tokio::sync::OnceCell;
 
 use crate::advice;
@@ -48,6 +49,8 @@ pub struct Failure {
     pub code: u8,
     /// Origin of the error.
     pub kind: FailureKind,
+    /// Cause that the daemon has given.
+    pub reason: Option<Reason>,
 }
 
 /// Origin of a failure, for callers that report some errors differently.
@@ -71,7 +74,7 @@ impl Failure {
     /// A failure with the given exit code.
     #[must_use]
     pub fn with_code(code: u8, message: impl Into<String>) -> Self {
-        Self { message: message.into(), code, kind: FailureKind::Client }
+        Self { message: message.into(), code, kind: FailureKind::Client, reason: None }
     }
 
     /// A failure because of a flag's value. `flag` is the flag's name as in [`crate::grammar::flags::Flag::display_name`].
@@ -101,9 +104,11 @@ impl Failure {
 impl From<ClientError> for Failure {
     fn from(e: ClientError) -> Self {
         match e {
-            ClientError::Refused { message, .. } => {
-                Self { kind: FailureKind::Daemon, ..Self::new(format!("Error response from daemon: {}", message.trim_end())) }
-            }
+            ClientError::Refused { message, reason, .. } => Self {
+                kind: FailureKind::Daemon,
+                reason,
+                ..Self::new(format!("Error response from daemon: {}", message.trim_end()))
+            },
             other => Self::new(other.to_string()),
         }
     }

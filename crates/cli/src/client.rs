@@ -24,12 +24,13 @@ use hyper::{Method, Request, Response, header};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use skep_types::reason::Reason;
 use tokio::sync::Semaphore;
 
 use crate::log;
 pub(crate) use body::{Counted, Written, written};
 pub use connect::DaemonAddress;
-pub use error::{ANSWER_LOST, ClientError, ErrorStyle, NO_LEADER, RequestRefusal};
+pub use error::{ClientError, ErrorStyle, NO_LEADER, RequestRefusal};
 pub(crate) use login::SharedLogin;
 pub use login::socket_directory;
 pub use ssh::SshAddress;
@@ -382,11 +383,14 @@ impl Client {
             return Ok((response, sender));
         }
         let bytes = Limited::new(response.into_body(), MAX_ANSWER).collect().await.map_err(|e| fail(e.to_string()))?.to_bytes();
-        let message = serde_json::from_slice::<Value>(&bytes)
-            .ok()
-            .and_then(|v| v["message"].as_str().map(str::to_owned))
-            .unwrap_or_else(|| String::from_utf8_lossy(&bytes).trim_end().to_owned());
-        Err(ClientError::Refused { status, message: self.own_commands(&message) })
+        let mut body: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let message =
+            body["message"].as_str().map_or_else(|| String::from_utf8_lossy(&bytes).trim_end().to_owned(), str::to_owned);
+        let reason = body
+            .get_mut("reason")
+            .and_then(|reason| serde_json::from_value(reason.take()).ok())
+            .or_else(|| Reason::of_released(&message));
+        Err(ClientError::Refused { status, message: self.own_commands(&message), reason })
     }
 
     async fn send_and_read(&self, head: RequestHead<'_>, body: Bytes) -> Result<Bytes, ClientError> {

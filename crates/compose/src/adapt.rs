@@ -1,6 +1,7 @@
 //! Gives the keys of a project the effect that they have in Docker Compose, by rewriting them to keys that work in a swarm. A key whose
 //! effect a swarm cannot provide is an error. `convert::settings` has the keys that need no rewriting.
 
+mod addresses;
 mod braces;
 mod groups;
 mod labels;
@@ -17,6 +18,8 @@ use crate::node::{Map, Value, YamlNode};
 use crate::report::{FileErrors, ProblemReport};
 use crate::stack::PullPolicy;
 use crate::volumes::SELINUX;
+use crate::yaml::Budget;
+pub use addresses::RESERVED_ADDRESS;
 pub use braces::{BRACES_LABEL, escape_braces};
 pub(crate) use groups::{NAMESPACES, lender};
 pub(crate) use pre_start::{IMAGE_OF, IS_STEP};
@@ -33,21 +36,24 @@ impl Project {
             let text = warning.text.replace("is ignored", "is not valid");
             report.error(&warning.position, format!("{}: {text}: remove it", warning.path));
         }
+        refused::check_size(&self.root)?;
+        let mut budget = Budget::new();
         refused::check(&self.root, &mut report);
         groups::resolve_containers(&mut self.root, &mut report);
         let graph = dependencies::graph(&self.root, &mut report);
         let stages = dependencies::stages(&graph, &mut report);
         let completed = graph.values().flatten().filter(|one| one.condition == Condition::Completed);
         let completed: BTreeSet<&String> = completed.map(|one| &one.service).collect();
-        for (key, service) in services(&mut self.root) {
+        for (key, service) in self.root.services_mut() {
             if completed.contains(key) {
                 run_once(key, service, &mut report);
             }
         }
         labels::adapt(&mut self.root, stack, &mut report);
-        networks::adapt(&mut self.root, &mut report);
-        volumes::adapt(&mut self.root, stack, &stages, &mut report);
-        pre_start::adapt(&mut self.root, &mut report);
+        addresses::adapt(&mut self.root, &mut report);
+        networks::adapt(&mut self.root, &mut budget, &mut report);
+        volumes::adapt(&mut self.root, stack, &stages, &mut budget, &mut report);
+        pre_start::adapt(&mut self.root, &mut budget, &mut report);
         groups::adapt(&mut self.root, &mut report);
         braces::adapt(&mut self.root);
         self.warnings.extend(report.finish()?);
@@ -56,14 +62,10 @@ impl Project {
 
     /// Replaces the `pull_policy` of all services.
     pub fn set_pull_policy(&mut self, policy: &str) {
-        for (_, service) in services(&mut self.root) {
+        for (_, service) in self.root.services_mut() {
             service.set("pull_policy", YamlNode::text(&service.at, policy));
         }
     }
-}
-
-fn services(root: &mut YamlNode) -> impl Iterator<Item = (&String, &mut YamlNode)> {
-    root.get_mut("services").and_then(YamlNode::map_mut).into_iter().flatten().map(|(key, entry)| (key, &mut entry.node))
 }
 
 /// Returns the mapping below a key, which is created if necessary.
@@ -96,7 +98,11 @@ fn run_once(key: &str, service: &mut YamlNode, report: &mut ProblemReport) {
         "global" => "global-job",
         _ => return,
     };
-    section(service, "deploy").set("mode", YamlNode::text(&at, job));
+    let deploy = section(service, "deploy");
+    deploy.set("mode", YamlNode::text(&at, job));
+    // A migration often shares these with its application, through an anchor. Jobs have no updates.
+    deploy.take("update_config");
+    deploy.take("rollback_config");
 }
 
 /// Returns the policy of a service. [`refused`] has rejected invalid values.

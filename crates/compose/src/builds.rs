@@ -20,7 +20,8 @@ const OPTIONS: [(&str, &str); 5] = [
     ("provenance", "--provenance"),
 ];
 /// Lists with the option for each of their items.
-const LISTS: [(&str, &str); 3] = [("tags", "--tag"), ("platforms", "--platform"), ("entitlements", "--allow")];
+const LISTS: [(&str, &str); 4] =
+    [("no_cache_filter", "--no-cache-filter"), ("tags", "--tag"), ("platforms", "--platform"), ("entitlements", "--allow")];
 /// Settings that have no counterpart. The cache of the daemon replaces `cache_from` and `cache_to`, which change no result.
 const UNSUPPORTED: [&str; 2] = ["privileged", "ssh"];
 
@@ -120,7 +121,7 @@ struct BuildReader<'a> {
 }
 
 /// True for addresses, which the daemon fetches.
-fn is_address(place: &str) -> bool {
+pub(crate) fn is_address(place: &str) -> bool {
     place.contains("://") || place.starts_with("git@") || place.starts_with("github.com/")
 }
 

@@ -6,13 +6,14 @@
 use crate::node::{Map, MappingEntry, Merge, Value, YamlNode, mapping};
 use crate::report::ProblemReport;
 use crate::volumes::Paths;
+use crate::yaml::Budget;
 use crate::{ports, volumes, words};
 
 /// Keys of a service with lists of commands.
 pub(crate) const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
 
 /// Converts a file.
-pub(crate) fn canonical(file: &mut YamlNode, paths: Paths<'_>, report: &mut ProblemReport) {
+pub(crate) fn canonical(file: &mut YamlNode, paths: Paths<'_>, budget: &mut Budget, report: &mut ProblemReport) {
     for (section, is_service) in
         [("services", true), ("networks", false), ("volumes", false), ("secrets", false), ("configs", false)]
     {
@@ -21,6 +22,9 @@ pub(crate) fn canonical(file: &mut YamlNode, paths: Paths<'_>, report: &mut Prob
             let path = format!("{section}.{name}");
             if is_service {
                 service(&mut entry.node, &path, paths, report);
+                if entry.node.get("ports").is_some_and(|ports| !budget.allows(ports, report)) {
+                    return;
+                }
             } else {
                 object(&mut entry.node, section, &path, paths, report);
             }
@@ -63,7 +67,7 @@ fn external(node: &mut YamlNode, section: &str, path: &str, report: &mut Problem
     } else if !matches!(external.value, Value::Bool(true)) {
         return;
     }
-    let name = path.rsplit('.').next().unwrap_or(path).to_owned();
+    let name = path.split_once('.').map_or(path, |(_, key)| key).to_owned();
     if section == "volumes" {
         for (key, entry) in node.entries() {
             let is_set = !matches!(&entry.node.value, Value::Str(text) if text.is_empty())
@@ -124,6 +128,7 @@ fn service(node: &mut YamlNode, path: &str, paths: Paths<'_>, report: &mut Probl
         if let Value::Str(context) = &build.value {
             build.value = mapping(&build.at, [("context".to_owned(), YamlNode::text(&build.at, context.clone()))]).value;
         }
+        field(build, "no_cache_filter").into_iter().for_each(listed);
         for (key, filled) in [("args", false), ("labels", true)] {
             if let Some(dict) = field(build, key) {
                 dictionary(dict, filled);

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map as Json, Value as JsonValue};
 
-pub use objects::{path_name, version_name};
+pub use objects::{path_name, swarm_name, version_name};
+pub(crate) use settings::device;
 
 use crate::load::{FileReader, Project};
 use crate::node::{Value, YamlNode};
@@ -46,6 +47,7 @@ impl Project {
             name: name.to_owned(),
             networks: Vec::new(),
             external_networks: Vec::new(),
+            external_volumes: builder.external_volumes(),
             secrets: builder.objects("secrets"),
             configs: builder.objects("configs"),
             services: builder.services(),
@@ -155,6 +157,11 @@ impl StackBuilder<'_> {
         format!("{}_{key}", self.stack)
     }
 
+    /// Returns the name of a service or network in the swarm.
+    fn scoped_label(&self, key: &str) -> String {
+        if self.project.is_compose { swarm_name(self.stack, key) } else { self.scoped(key) }
+    }
+
     /// Returns the labels from the file and the label of the stack.
     fn labels(&self, node: &YamlNode) -> Json<String, JsonValue> {
         let mut labels = pairs(node, "labels");
@@ -236,14 +243,14 @@ impl StackBuilder<'_> {
         let stages = dependencies::stages(&graph, &mut self.report);
         let mut made = Vec::new();
         for (key, entry) in services.entries() {
-            let name = self.scoped(key);
+            let name = self.scoped_label(key);
             self.dns_name(&name, &format!("services.{key}"), &entry.key_at);
             let body = self.service(key, &name, &entry.node);
             let image = text(&entry.node, "image").unwrap_or_default().to_owned();
             let replicas = entry.node.get("deploy").and_then(|deploy| deploy.get("replicas"));
             let has_replicas = replicas.or_else(|| entry.node.get("scale")).is_some();
             let mut dependencies = graph.remove(key).unwrap_or_default();
-            dependencies.iter_mut().for_each(|dependency| dependency.service = self.scoped(&dependency.service));
+            dependencies.iter_mut().for_each(|dependency| dependency.service = self.scoped_label(&dependency.service));
             let sources = entry.node.list("volumes").iter().filter_map(|mount| mount.get("source"));
             made.push(StackService {
                 name,
@@ -259,6 +266,12 @@ impl StackBuilder<'_> {
             });
         }
         made.sort_by(|a, b| a.name.cmp(&b.name));
+        for [one, other] in made.array_windows().filter(|[one, other]| one.name == other.name) {
+            self.report.error(
+                &other.position,
+                format!("services {} and {} would both be {}: rename one", one.key, other.key, one.name),
+            );
+        }
         made
     }
 }

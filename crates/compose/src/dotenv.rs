@@ -33,11 +33,23 @@ pub(crate) fn parse(
     raw: bool,
     report: &mut ProblemReport,
 ) -> Result<Vec<Variable>, FileError> {
+    parse_after(file, bytes, outer, Variables::new(), raw, report)
+}
+
+/// Parses a file that continues others. Their variables are in `known`.
+pub(crate) fn parse_after(
+    file: &Arc<str>,
+    bytes: &[u8],
+    outer: &Variables,
+    mut known: Variables,
+    raw: bool,
+    report: &mut ProblemReport,
+) -> Result<Vec<Variable>, FileError> {
     let text = decode(file, bytes)?;
     // Some editors end lines with a carriage return alone. The file would otherwise be a single line, often a comment.
     let text = if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") };
     let mut reader = DotenvReader { file, rest: &text, line: 1, column: 1 };
-    let mut known = outer.clone();
+    known.extend(outer.clone());
     let mut found: Vec<Variable> = Vec::new();
     let mut spent = 0_usize;
     while reader.skip_to_variable() {

@@ -2,7 +2,7 @@
 //! `${VAR:+other}` and `${VAR+other}`. `$$` stands for a dollar sign. Defaults can contain variables. Any other dollar sign is
 //! literal, as in `grep "^ok$"`.
 //!
-//! A text that has other dollar signs and unset variables is probably a password hash, such as `$2a$14$abc`. It is never
+//! A word that has other dollar signs and unset variables is probably a password hash, such as `$2a$14$abc`. It is never
 //! changed: compose files with it are rejected, and defaults and `.env` files keep it as it is.
 //!
 //! Keys are not changed. A value that contained a variable is a string until `check` converts it to the type of its
@@ -156,6 +156,10 @@ impl Expansion {
         let mut rest = template;
         while let Some(dollar) = rest.find('$') {
             self.push(&rest[..dollar])?;
+            if !self.is_hash() && rest[..dollar].contains(char::is_whitespace) {
+                self.has_unset_word = false;
+                self.has_other_dollars = false;
+            }
             rest = &rest[dollar + 1..];
             if let Some(after) = rest.strip_prefix('$') {
                 self.push("$")?;

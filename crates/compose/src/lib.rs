@@ -44,11 +44,11 @@ mod warn;
 pub mod words;
 mod yaml;
 
-pub use adapt::{BRACES_LABEL, escape_braces};
+pub use adapt::{BRACES_LABEL, RESERVED_ADDRESS, escape_braces};
 pub use builds::ServiceBuild;
-pub use convert::{check_name, path_name, version_name};
+pub use convert::{check_name, path_name, swarm_name, version_name};
 pub use dependencies::{Condition, Dependency};
-pub use load::{FileReader, LoadOptions, Project, load, load_as_compose, with_variables};
+pub use load::{FileInfo, FileReader, LoadOptions, Project, load, load_as_compose, with_variables};
 pub use report::{ComposeWarning, FileError, FileErrors, SourcePosition, WarningKind};
 pub use skep_types::program::is_program;
 pub use stack::{Data, FILE_LABELS, Object, PullPolicy, Stack, StackNetwork, StackService};

@@ -23,6 +23,10 @@ pub const CHAIN: usize = 24;
 pub const DEFAULTS: usize = 16;
 /// Maximum number of ports of a service, after expanding ranges.
 pub const PORTS: usize = 65_536;
+/// Maximum number of ports of a service under `skep up`. More do not fit into the log entry of a deploy.
+pub const DEPLOYED_PORTS: usize = 4000;
+/// Maximum number of services under `skep up`, including the steps of `pre_start`, as in the API.
+pub const DEPLOYED_SERVICES: usize = 1000;
 /// Maximum number of errors to report at once.
 pub const ERRORS: usize = 20;
 /// Maximum number of warnings to keep.

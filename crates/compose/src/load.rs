@@ -3,9 +3,11 @@
 //!
 //! Loading continues after errors as long as the results are reliable, so that users see all errors at once.
 
+mod compose;
 mod extends;
 mod finish;
 mod include;
+mod secrets;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,6 +28,24 @@ pub trait FileReader {
     /// # Errors
     /// Returns the reason without the file name: `permission denied`.
     fn read(&self, path: &Path, limit: usize) -> Result<Option<Vec<u8>>, String>;
+
+    /// Describes a file or directory. `None` if it does not exist, or if files have no owners.
+    fn info(&self, _path: &Path) -> Option<FileInfo> {
+        None
+    }
+}
+
+/// The properties of a file that a mount shows to a container.
+#[derive(Debug, Clone, Copy)]
+pub struct FileInfo {
+    /// Its owner.
+    pub uid: u32,
+    /// Its group.
+    pub gid: u32,
+    /// Its permissions.
+    pub mode: u32,
+    /// It has no content that a secret could hold.
+    pub is_directory_or_empty: bool,
 }
 
 /// Input for [`load`].
@@ -166,6 +186,7 @@ fn read(options: &LoadOptions, files: &dyn FileReader, is_compose: bool) -> Resu
         report: ProblemReport::default(),
         read: 0,
         known: BTreeMap::new(),
+        included: BTreeMap::new(),
         home: options.environment.get("HOME").map(String::as_str),
     };
     let variables = loader.variables();
@@ -186,6 +207,8 @@ struct Loader<'a> {
     read: usize,
     /// Files named in `extends`, in long form. `None` for files with errors.
     known: BTreeMap<PathBuf, Option<Arc<YamlNode>>>,
+    /// The variables of included projects, by the keys of their services.
+    included: BTreeMap<String, Arc<Variables>>,
     home: Option<&'a str>,
 }
 
@@ -244,7 +267,10 @@ impl Loader<'_> {
         let services = root.map_mut().and_then(|m| m.get_mut("services")).and_then(|e| e.node.map_mut());
         services.into_iter().flatten().for_each(|(_, e)| canon::plain_dependencies(&mut e.node, &self.options.files));
         self.surroundings(&mut root, variables);
-        if !self.is_compose {
+        if self.is_compose {
+            compose::values(&mut root, &mut self.report);
+            self.secrets(&mut root, variables);
+        } else {
             warn::warn(&root, &mut self.report);
         }
         root
@@ -289,13 +315,15 @@ impl Loader<'_> {
             }
             check::check(&mut document, raw, &mut self.report);
             if self.is_compose {
-                // Compose ignores the version.
-                document.take("version");
+                compose::short_forms(&mut document, &mut self.report);
             }
             self.version(&document);
             let paths = Paths { base: source.base, home: self.home, raw };
             let mut further = ProblemReport::default();
-            canon::canonical(&mut document, paths, &mut further);
+            canon::canonical(&mut document, paths, &mut self.budget, &mut further);
+            if self.is_compose {
+                compose::long_forms(&mut document, paths);
+            }
             // Skips errors at positions that already have one: a value of the wrong type needs no second error about
             // its format.
             self.report.add(further);

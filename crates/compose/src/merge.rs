@@ -91,10 +91,11 @@ fn identity(path: &[&str]) -> Option<ItemIdentity> {
             let target = if n.get("published").is_some() { String::new() } else { part("target") };
             Some([part("host_ip"), part("published"), target, part("protocol")].join("|"))
         }),
-        ["services", _, "volumes"] => Some(|n| n.get("target").and_then(YamlNode::scalar)),
-        ["services", _, "secrets" | "configs"] => {
-            Some(|n| n.get("target").or_else(|| n.get("source")).and_then(YamlNode::scalar))
-        }
+        ["services", _, "volumes"] => Some(|n| Some(n.get("target")?.str()?.trim_end_matches('/').to_owned())),
+        ["services", _, "tmpfs"] => Some(|n| Some(n.str()?.split(':').next()?.trim_end_matches('/').to_owned())),
+        ["services", _, "devices"] => Some(|n| Some(crate::convert::device(n).1.to_owned())),
+        ["services", _, "secrets"] => Some(|n| file_target("secrets", n)),
+        ["services", _, "configs"] => Some(|n| file_target("configs", n)),
         ["services", _, "env_file"] => Some(|n| n.get("path").and_then(YamlNode::scalar)),
         _ => None,
     }
@@ -149,6 +150,22 @@ fn append(below: &mut Vec<YamlNode>, above: Vec<YamlNode>, identity: Option<Item
                     below.push(node);
                 }
             }
+        }
+    }
+}
+
+/// Returns the path of a secret or config in its container.
+pub(crate) fn file_target(kind: &str, reference: &YamlNode) -> Option<String> {
+    let target = reference.get("target").or_else(|| reference.get("source"))?.str()?;
+    Some(std::path::Path::new(if kind == "secrets" { "/run/secrets" } else { "/" }).join(target).display().to_string())
+}
+
+/// Keeps the last of several mounts with the same target in one service.
+pub(crate) fn drop_repetitions(service: &mut YamlNode) {
+    for key in ["volumes", "tmpfs", "devices", "secrets", "configs"] {
+        if let Some(Value::List(items)) = service.get_mut(key).map(|list| &mut list.value) {
+            let all = std::mem::take(items);
+            append(items, all, identity(&["services", "", key]));
         }
     }
 }

@@ -174,6 +174,24 @@ impl YamlNode {
         self.get(key).map(YamlNode::items).unwrap_or_default()
     }
 
+    /// Returns the items of the list below a key, for changes.
+    pub(crate) fn list_mut(&mut self, key: &str) -> impl Iterator<Item = &mut YamlNode> + use<'_> {
+        match self.get_mut(key).map(|list| &mut list.value) {
+            Some(Value::List(items)) => items.iter_mut(),
+            _ => [].iter_mut(),
+        }
+    }
+
+    /// Returns the services of a file with their keys.
+    pub(crate) fn services_mut(&mut self) -> impl Iterator<Item = (&String, &mut YamlNode)> {
+        self.get_mut("services").and_then(YamlNode::map_mut).into_iter().flatten().map(|(key, entry)| (key, &mut entry.node))
+    }
+
+    /// True if a key has the value `true`.
+    pub(crate) fn is_true(&self, key: &str) -> bool {
+        matches!(self.get(key).map(|node| &node.value), Some(Value::Bool(true)))
+    }
+
     /// Sets a key of a mapping.
     pub(crate) fn set(&mut self, key: &str, node: YamlNode) {
         if let Some(map) = self.map_mut() {

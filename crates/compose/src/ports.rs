@@ -23,7 +23,10 @@ pub(crate) fn expand(list: &[YamlNode], path: &str, raw: bool, report: &mut Prob
         };
         match ports {
             Ok(ports) if made.len() + ports.len() <= limits::PORTS => made.extend(ports),
-            Ok(_) => report.error(&item.at, format!("{path}: a service can have at most {} ports", limits::PORTS)),
+            Ok(_) => {
+                report.error(&item.at, format!("{path}: a service can have at most {} ports", limits::PORTS));
+                break;
+            }
             Err(cause) => report.error(&item.at, format!("{path}: {cause}")),
         }
     }

@@ -46,10 +46,11 @@ impl Project {
             }
             report.finish()?;
         }
+        follow_builds(&mut self.root, first);
         let new_names = new_names(&self.root, first, stack);
         let Some(root) = self.root.map_mut() else { return Ok(Vec::new()) };
         for section in SECTIONS {
-            for object in children(root, section).filter(|object| !is_true(object, "external")) {
+            for object in children(root, section).filter(|object| !object.is_true("external")) {
                 if let Some(fields) = object.map_mut() {
                     fields.remove("name");
                 }
@@ -67,8 +68,21 @@ fn children<'a>(parent: &'a mut Map, key: &str) -> impl Iterator<Item = &'a mut 
     section.into_iter().flatten().map(|(_, entry)| &mut entry.node)
 }
 
-fn is_true(node: &YamlNode, key: &str) -> bool {
-    matches!(node.get(key).map(|node| &node.value), Some(Value::Bool(true)))
+/// Lets services that name the image of another service's build use the preview's build.
+fn follow_builds(root: &mut YamlNode, first: &str) {
+    let plain = |image: &str| image.strip_suffix(":latest").unwrap_or(image).to_owned();
+    let mut builders = BTreeMap::new();
+    for (key, service) in root.services_mut() {
+        let Some(build) = service.get("build") else { continue };
+        let own = service.get("image").and_then(YamlNode::scalar).unwrap_or_else(|| format!("{}-{key}", first.to_lowercase()));
+        let names = build.list("tags").iter().filter_map(YamlNode::str).chain([own.as_str()]);
+        builders.extend(names.map(|name| (plain(name), key.clone())));
+    }
+    for (_, service) in root.services_mut().filter(|(_, service)| service.get("build").is_none()) {
+        if let Some(builder) = service.get("image").and_then(|image| builders.get(&plain(image.str()?))) {
+            service.set(crate::adapt::IMAGE_OF, YamlNode::text(&service.at, builder));
+        }
+    }
 }
 
 /// Names of the project's secrets and configs in the preview, by their section and their name in the first stack.
@@ -78,7 +92,7 @@ fn new_names(root: &YamlNode, first: &str, stack: &str) -> NewNames {
     let mut names = NewNames::new();
     for section in ["secrets", "configs"] {
         let objects = root.get(section).into_iter().flat_map(YamlNode::entries);
-        for (key, object) in objects.filter(|(_, object)| !is_true(&object.node, "external")) {
+        for (key, object) in objects.filter(|(_, object)| !object.node.is_true("external")) {
             let given = object.node.get("name").and_then(YamlNode::scalar);
             names.insert((section, given.unwrap_or_else(|| format!("{first}_{key}"))), format!("{stack}_{key}"));
         }

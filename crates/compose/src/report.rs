@@ -134,6 +134,18 @@ impl ProblemReport {
         }
     }
 
+    /// Adds a warning about the key with this path.
+    pub(crate) fn note(&mut self, position: &SourcePosition, path: &str, text: impl Into<String>) {
+        let key = path.rsplit('.').next().unwrap_or(path).to_owned();
+        self.warn(ComposeWarning {
+            position: position.clone(),
+            kind: WarningKind::Note,
+            key,
+            path: path.to_owned(),
+            text: text.into(),
+        });
+    }
+
     /// Adds the contents of another report, except for errors at positions that already have one.
     pub(crate) fn add(&mut self, other: Self) {
         let known: Vec<SourcePosition> = self.errors.iter().map(|f| f.position.clone()).collect();

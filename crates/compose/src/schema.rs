@@ -229,6 +229,7 @@ const BUILD: SchemaFields = &[
     ("labels", LIST_OR_DICT),
     ("network", Str),
     ("no_cache", Bool),
+    ("no_cache_filter", STRING_OR_LIST),
     ("platforms", STRINGS),
     ("privileged", Bool),
     ("provenance", AnyScalar),

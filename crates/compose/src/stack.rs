@@ -23,6 +23,8 @@ pub struct Stack {
     /// External networks that services use, by name, with their position in the file. They must exist with scope
     /// `swarm`, except for the predefined networks `host`, `bridge` and `none`.
     pub external_networks: Vec<(String, SourcePosition)>,
+    /// External volumes, by name, with their position in the file.
+    pub external_volumes: Vec<(String, SourcePosition)>,
     /// Secrets, sorted by name.
     pub secrets: Vec<Object>,
     /// Configs, sorted by name.

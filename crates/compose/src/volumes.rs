@@ -101,7 +101,8 @@ fn short(
     for option in options.split(',').filter(|o| !o.is_empty()) {
         match option {
             "ro" => fields.push(("read_only".to_owned(), truth(true))),
-            "rw" | "cached" | "delegated" | "consistent" => {}
+            "rw" => fields.retain(|(key, _)| key != "read_only"),
+            "cached" | "delegated" | "consistent" => {}
             "nocopy" if !bind => fields.push(("volume".to_owned(), mapping(at, [("nocopy".to_owned(), truth(true))]))),
             _ if bind && PROPAGATIONS.contains(&option) => {
                 let propagation = mapping(at, [("propagation".to_owned(), YamlNode::text(at, option))]);
@@ -110,7 +111,13 @@ fn short(
             _ => report.warn(ComposeWarning {
                 position: at.clone(),
                 kind: WarningKind::Note,
-                key: if matches!(option, "z" | "Z") { SELINUX } else { "volumes" }.to_owned(),
+                key: match option {
+                    "z" | "Z" => SELINUX,
+                    // Published files lack this comma, and Compose ignores both halves.
+                    "rwz" | "roz" => "mount options",
+                    _ => "volumes",
+                }
+                .to_owned(),
                 path: path.to_owned(),
                 text: format!("option {option:?} is ignored for {} mounts of a service", if bind { "bind" } else { "volume" }),
             }),

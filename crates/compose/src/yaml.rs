@@ -36,6 +36,15 @@ impl Budget {
         enough
     }
 
+    /// Subtracts the size of a tree that an expansion has created, and reports it if the budget is exceeded.
+    pub(crate) fn allows(&mut self, node: &YamlNode, report: &mut crate::report::ProblemReport) -> bool {
+        let is_enough = self.spend_tree(node);
+        if !is_enough {
+            report.error(&node.at, TOO_LARGE);
+        }
+        is_enough
+    }
+
     /// Subtracts the size of a tree that is going to be copied.
     pub(crate) fn spend_tree(&mut self, node: &YamlNode) -> bool {
         let size = TreeSize::of(node);

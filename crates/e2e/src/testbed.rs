@@ -272,7 +272,7 @@ impl Testbed {
     pub fn refused(&self, host: &str, method: &str, path: &str, body: Option<&Value>) -> (u16, String) {
         let client = self.playground.client(self.host(host));
         match self.runtime.block_on(client.call(method, path, body)) {
-            Err(ClientError::Refused { status, message }) => (status, message),
+            Err(ClientError::Refused { status, message, .. }) => (status, message),
             other => panic!("{method} {path} with {body:?} was not refused: {other:?}"),
         }
     }
@@ -286,7 +286,7 @@ impl Testbed {
         let client = self.playground.client(self.host(host));
         match self.runtime.block_on(client.call(method, path, body)) {
             Ok(answer) => (200, answer),
-            Err(ClientError::Refused { status, message }) => (status, Value::String(message)),
+            Err(ClientError::Refused { status, message, .. }) => (status, Value::String(message)),
             Err(e) => panic!("{method} {path} with {body:?}: {e}"),
         }
     }

@@ -4,6 +4,7 @@ use std::pin::Pin;
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
+use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::container::{ContainerInfo, CreateContainer, PathStat};
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::HostCounters;
@@ -40,6 +41,8 @@ pub trait Containers: Send + Sync + 'static {
     async fn count(&self) -> ContainerCount;
     /// Returns a container.
     async fn get(&self, target: &str) -> Result<ContainerInfo>;
+    /// Returns the ports on which a container serves others, with their answers. There are none without a network of its own.
+    async fn probe(&self, container: &str, request: &ProbeRequest) -> Result<PortAnswers>;
     /// Creates a container and returns its ID.
     async fn create(&self, request: CreateContainer) -> Result<String>;
     /// Starts a container.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use async_trait::async_trait;
+use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::attach::HeldAddress;
 use skep_types::container::{ContainerInfo, ContainerState, CreateContainer};
 use skep_types::control::{ControlError, NodeLocalNetwork};
@@ -73,6 +74,8 @@ pub trait TaskEngine: Send + Sync + 'static {
     async fn create(&self, request: CreateContainer, each_host: &[NodeLocalNetwork]) -> Result<String>;
     /// Starts a container. `files` are the contents of its secrets and configs, which are never written to disk.
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()>;
+    /// Returns the ports on which a container serves others, with their answers. There are none without a network of its own.
+    async fn probe(&self, container: &str, request: &ProbeRequest) -> Result<PortAnswers>;
     /// Runs a command in a container to its end. Returns its exit code and the end of its output.
     async fn run(&self, container: &str, command: ExecConfig) -> Result<(i32, String)>;
     /// Stops a container: sends its stop signal, then SIGKILL after `grace` seconds.
@@ -110,6 +113,8 @@ pub trait TaskImages: Send + Sync + 'static {
     /// Pulls an image. Calls for the same image wait for each other. A registry that has just failed to answer is not tried again: the
     /// earlier error is returned.
     async fn pull(&self, reference: &str, auth: RegistryAuth) -> Result<()>;
+    /// Gets an image with a digest from another node, without the consent of its registry. Returns false if no node has it.
+    async fn borrow(&self, reference: &str) -> Result<bool>;
     /// Gets an image that no registry has from another node, unless this host has it. `reference` is the service's name for it. Fails
     /// with [`Unavailable`](skep_types::control::Code::Unavailable) if a later attempt may succeed.
     async fn obtain(&self, pin: &ImagePin, reference: &str, auth: RegistryAuth) -> Result<()>;

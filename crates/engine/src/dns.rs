@@ -10,10 +10,12 @@ mod forward;
 pub mod fuzz;
 mod host;
 mod serve;
+mod stack;
 mod table;
 
 pub use forward::{SocketOpener, Upstream};
 pub use host::host_dns;
 pub(crate) use host::{reachable_servers, read_dns};
 pub use serve::{DnsSockets, Resolver};
+pub use stack::StackMember;
 pub use table::{DnsTable, NetNames};

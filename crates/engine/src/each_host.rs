@@ -38,7 +38,7 @@ impl Engine {
             match self.net.create_network(spec).await {
                 Ok(_) => {}
                 Err(e @ NetError::NoConfiguration(_)) => {
-                    let EngineError { code, message } = e.into();
+                    let EngineError { code, message, .. } = e.into();
                     let hint = format!("make it there with docker network create --config-only {}", network.how.config_from);
                     return Err(EngineError::new(code, format!("{message} on this host: {hint}")));
                 }

@@ -26,6 +26,7 @@ mod plane;
 mod plugged;
 mod ports;
 mod predefined;
+mod probe;
 mod proxy;
 mod resolve;
 mod sandbox;

@@ -15,7 +15,7 @@
 //! | `tasks`, `link`, `task_stream` | connections to tasks |
 //! | [`fuzz`] | checks for the fuzzer |
 //! | `requests` | the log of requests |
-//! | `routes`, `path`, `malformed`, `choice`, `sticky`, `headers`, `framing`, `repeat` | decisions without I/O |
+//! | `routes`, `path`, `malformed`, `choice`, `sticky`, `headers`, `framing`, `repeat`, `failing` | decisions without I/O |
 
 #![forbid(unsafe_code)]
 
@@ -24,6 +24,7 @@ mod certificates;
 mod choice;
 mod client;
 mod control;
+mod failing;
 mod forward;
 mod forward_auth;
 mod framing;

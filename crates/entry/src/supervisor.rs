@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use skep_types::backoff::Backoff;
 use skep_types::edits::EDITS_FORMAT;
-use skep_types::entry::{EntryFiles, EntryView};
+use skep_types::entry::{EntryFiles, EntryView, Route};
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::ResponseCounts;
 use skep_types::sync::lock;
@@ -32,6 +32,7 @@ use tokio::net::UnixStream;
 use tokio::sync::{Mutex, mpsc, watch};
 
 use crate::control::{self, Command, Edit, Inbox, Status, Update};
+use crate::failing::Failing;
 use crate::holder;
 use crate::ports::PortErrors;
 use crate::requests::RequestLog;
@@ -86,6 +87,7 @@ pub struct EntryProcess {
     target: watch::Sender<Target>,
     state: watch::Receiver<State>,
     requested: Mutex<watch::Receiver<Vec<ServiceId>>>,
+    failing: Mutex<Failing<Option<Route>>>,
     requests: Arc<RequestLog>,
 }
 
@@ -127,7 +129,7 @@ impl EntryProcess {
             predecessors: Vec::new(),
         };
         tokio::spawn(supervisor.run());
-        Self { target, state, requested: Mutex::new(requested), requests }
+        Self { target, state, requested: Mutex::new(requested), failing: Mutex::default(), requests }
     }
 
     /// Returns the latest requests to a host name, or all of them if it is empty.
@@ -140,6 +142,20 @@ impl EntryProcess {
     #[must_use]
     pub fn responses(&self) -> ResponseCounts {
         self.state.borrow().responses.clone()
+    }
+
+    /// Returns the services that have answered mostly with errors since the previous calls.
+    pub async fn failing_services(&self) -> Vec<String> {
+        let mut failing = self.failing.lock().await;
+        let input = self.target.borrow().input.clone();
+        let counts = self.responses();
+        let routes = input.iter().flat_map(|input| &input.view.routes);
+        // Otherwise the errors are those of the entry.
+        let served = routes.filter(|route| !route.backends.is_empty() && route.rules.pause.is_none());
+        let services = served.map(|route| {
+            (route.service.as_str(), (Some(route.clone()), counts.get(&route.service).copied().unwrap_or_default()))
+        });
+        failing.judge(services.collect(), std::time::Instant::now())
     }
 
     /// Sets the configuration, and waits until it is in effect. `None` ends the process after its current requests. The

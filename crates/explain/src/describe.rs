@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skep_plan::{MOVING, waits_for_volumes};
+use skep_plan::MOVING;
 use skep_types::object::TaskStatus;
 use skep_types::program::reaches_host;
+use skep_types::reason::Wait;
 use skep_units::date::Moment;
 
 use crate::many::{MAX_SHOWN, listed};
@@ -17,6 +18,10 @@ use crate::{
 /// Maximum number of past errors to show.
 const MAX_ERRORS: usize = 5;
 
+fn wait_of(task: &Value) -> Wait {
+    serde_json::from_value(task["WaitsFor"].clone()).unwrap_or_else(|_| Wait::of_released(text(task, "/Status/Err")))
+}
+
 /// Describes the current state of a task.
 fn describe_state(task: &Value, names: &Names) -> String {
     let node = names.node(text(task, "/NodeID"));
@@ -25,7 +30,7 @@ fn describe_state(task: &Value, names: &Names) -> String {
     match text(task, "/Status/State") {
         "new" | "allocated" => format!("waiting for network addresses and a node{because}"),
         "pending" if err.is_empty() => "waiting to be assigned to a node".to_owned(),
-        "pending" if waits_for_volumes(err) => err.to_owned(),
+        "pending" if wait_of(task).is_for_volumes() => err.to_owned(),
         "pending" => format!("waiting for a node{because}"),
         "assigned" => format!(
             "assigned to {node}, which has not accepted it yet; check its daemon and the free space on its disk{because}"
@@ -113,14 +118,14 @@ fn not_restarted(service: &Value, tasks: &[Value], nodes: &[Value], names: &Name
 
 /// Returns what a task that waits for a node needs, or what happens next.
 fn missing(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Vec<String> {
-    let reason = text(task, "/Status/Err");
-    match waits_for_volumes(reason) {
+    let wait = wait_of(task);
+    match wait.is_for_volumes() {
         true => match task["VolumeRemedies"].as_array() {
             Some(remedies) => {
                 let commands = remedies.iter().filter_map(|remedy| volumes::remedy(remedy, service, names));
                 volumes::earlier_backups(remedies, service).into_iter().chain(commands).collect()
             }
-            None => vec![volumes::next_step(reason, names.service(text(task, "/ServiceID")))],
+            None => vec![volumes::next_step(wait, names.service(text(task, "/ServiceID")))],
         },
         false => fit::shortcomings(task, service, swarm, names),
     }
@@ -190,6 +195,21 @@ fn only_node<'a>(service: &Value, running: &[&'a Value], nodes: &[Value]) -> Opt
     (is_free && is_alone && nodes.iter().filter(accepts_tasks).count() > 1).then_some(node)
 }
 
+/// Returns the time at which a service has done its work: the last task of each slot has succeeded, and is not restarted.
+fn completion<'a>(service: &Value, tasks: &'a [Value]) -> Option<&'a str> {
+    let may_end = crate::is_job(&service["Spec"])
+        || matches!(text(service, "/Spec/TaskTemplate/RestartPolicy/Condition"), "none" | "on-failure");
+    let is_global = ["Global", "GlobalJob"].iter().any(|mode| service["Spec"]["Mode"].get(mode).is_some());
+    let mut tasks: Vec<&Value> = tasks.iter().collect();
+    tasks.sort_by_key(|task| skep_units::date::parse(text(task, "/CreatedAt")));
+    let slot = |task: &Value| task[if is_global { "NodeID" } else { "Slot" }].to_string();
+    let last: std::collections::BTreeMap<String, &Value> = tasks.into_iter().map(|task| (slot(task), task)).collect();
+    if !may_end || last.values().any(|task| text(task, "/Status/State") != "complete") {
+        return None;
+    }
+    last.into_values().map(|task| text(task, "/Status/Timestamp")).max()
+}
+
 /// Explains the state of a service. `service` needs its default values (`insertDefaults`); `tasks` are its tasks.
 #[must_use]
 pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names, now: Moment) -> Explanation {
@@ -212,6 +232,12 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
             Some(main) => format!("{service_name} is scaled to 0 replicas, together with {main}."),
             None => format!("{service_name} is scaled to 0 replicas."),
         },
+        0 | 1
+            if active.is_empty()
+                && let Some(end) = completion(service, tasks) =>
+        {
+            format!("{service_name} completed at {}.", scale::clock(end, now))
+        }
         0 if !service["JobStatus"].is_null()
             && tasks.iter().any(|t| matches!(text(t, "/Status/State"), "failed" | "rejected")) =>
         {

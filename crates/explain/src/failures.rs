@@ -7,7 +7,7 @@ use skep_own_api::forecast::{Forecast, TaskEffect};
 use skep_own_api::swarm::{LossProblem, NodeLoss};
 use skep_types::migrations::is_outdated_version;
 
-use crate::{Names, standby, text};
+use crate::{Names, local_volumes, standby, text};
 
 /// Managers that tolerate the loss of one.
 const SAFE_MANAGERS: usize = 3;
@@ -58,7 +58,15 @@ pub fn failures(
         problems.extend(lost_bind_mounts(forecast, hostname, &by_id));
         problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), &by_id, &names));
-        Some(NodeLoss { node_id: id.to_owned(), hostname: hostname.to_owned(), problems })
+        problems.extend(lost_backups(id, hostname, services));
+        let failovers = if quorum(node, nodes).is_some() {
+            Vec::new()
+        } else {
+            let saved: BTreeSet<&str> =
+                forecast.moves.iter().filter(|row| row.fails_over).map(TaskEffect::service_id).collect();
+            saved.into_iter().filter_map(|service| failover(by_id.get(service)?, id)).collect()
+        };
+        Some(NodeLoss { node_id: id.to_owned(), hostname: hostname.to_owned(), problems, failovers })
     };
     nodes.iter().filter_map(loss).collect()
 }
@@ -167,18 +175,37 @@ fn lost_images(forecast: &Forecast, hostname: &str, sole: &SoleNodes, names: &Na
     moved.into_iter().filter(|id| sole.images.get(*id).is_some_and(|holder| holder == hostname)).map(problem).collect()
 }
 
+/// Returns the services whose backups are all on this node.
+fn lost_backups(node: &str, hostname: &str, services: &[Value]) -> Vec<LossProblem> {
+    let problem = |service: &Value| {
+        let keeper = service["Spec"]["Labels"][skep_options::backup::TO].as_str()?.trim().strip_prefix("node:")?;
+        let name = text(service, "/Spec/Name");
+        let text = format!("{name} can be neither backed up nor restored: all its backups are on {hostname}");
+        [node, hostname].contains(&keeper).then(|| without_advice("backups", name, text))
+    };
+    services.iter().filter_map(problem).collect()
+}
+
+/// Describes the changes that a service loses when its standby takes over from this node.
+fn failover(service: &Value, node: &str) -> Option<String> {
+    if standby::protected(service, node) == 0 {
+        return None;
+    }
+    let labels = serde_json::from_value(service["Spec"]["Labels"].clone()).ok()?;
+    let loss = skep_options::standby::interval(&labels);
+    Some(format!(
+        "{} fails over, and loses up to {} of changes",
+        text(service, "/Spec/Name"),
+        skep_options::standby::span(loss)
+    ))
+}
+
 /// Returns the services of which tasks would wait for a node.
 fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<'_>, names: &Names) -> Vec<LossProblem> {
     let mut waiting: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
     for row in &forecast.waits {
         waiting.entry(row.service_id()).or_insert((0, row.reason.as_deref().unwrap_or_default())).0 += 1;
     }
-    // A standby takes over a few seconds later.
-    waiting.retain(|id, (count, _)| {
-        let service = services.get(*id).copied();
-        *count = count.saturating_sub(service.map_or(0, |service| standby::protected(service, node)));
-        *count > 0
-    });
     let problem = |(id, (count, reason)): (&&str, &(usize, &str))| {
         let service = services.get(*id).copied();
         let replicas = service.and_then(|service| service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64());
@@ -189,8 +216,18 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
         };
         // `skep up` ties a service to its directories with this constraint.
         let paths: Vec<&str> = service.into_iter().flat_map(written_paths).collect();
-        let cause = if !paths.is_empty() && reason.contains(&format!("node.id=={node}")) {
+        let constraints = service.and_then(|service| service["Spec"]["TaskTemplate"]["Placement"]["Constraints"].as_array());
+        let cause = if !paths.is_empty() && constraints.is_some_and(|all| all.contains(&format!("node.id=={node}").into())) {
             format!("its files in {} are only on {hostname}, and cannot move", paths.join(", "))
+        } else if let Some(service) = service.filter(|service| crate::has_own_volume(&service["Spec"]))
+            && forecast.waits.iter().any(|row| row.service_id() == *id && row.needs_files)
+        {
+            let remedy = match service["Spec"]["Labels"][skep_options::standby::COPIES] {
+                Value::Null => "For a standby, add the label skep.volume.copies: 2",
+                _ if standby::protected(service, node) > 0 => "The node of its standby could not run it",
+                _ => "Its standby is not up to date",
+            };
+            format!("only {hostname} has its volume {}. {remedy}", local_volumes(&service["Spec"]["TaskTemplate"]).join(", "))
         } else {
             other_nodes(reason, hostname)
         };

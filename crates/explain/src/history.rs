@@ -97,6 +97,8 @@ pub struct Rollback {
     pub number: u64,
     /// Services that are not restored, each with the reason.
     pub warnings: Vec<String>,
+    /// Protections and files that services lose.
+    pub risks: Vec<String>,
     /// The request.
     pub body: DeployBody,
 }
@@ -151,8 +153,17 @@ impl Rollback {
                 warnings.push(format!("service {name} is not changed, because its settings at that time are no longer known"));
             }
         }
-        Ok(Self { number: version.number, warnings, body })
+        let risks = if is_managed { risks(&body, &current) } else { Vec::new() };
+        Ok(Self { number: version.number, warnings, risks, body })
     }
+}
+
+fn risks(body: &DeployBody, current: &BTreeMap<&str, &Value>) -> Vec<String> {
+    let changes =
+        body.services.iter().filter_map(|one| Some((&one.name, &current.get(one.name.as_str())?["Spec"], one.spec.as_ref()?)));
+    changes
+        .flat_map(|(name, old, new)| crate::losses(old, new).into_iter().map(move |loss| format!("{name}: {loss}")))
+        .collect()
 }
 
 fn runs_at_each_update(spec: &Value) -> bool {

@@ -6,6 +6,7 @@ use serde_json::Value;
 use skep_options::SCALE_MAX;
 use skep_options::backup::{BACKUP, DUMP};
 use skep_own_api::forecast::{Forecast, TaskEffect};
+use skep_types::reason::Wait;
 use skep_types::spec::ServiceSpec;
 use skep_types::volume::is_on_disk;
 use skep_types::volume_record::slot_name;
@@ -43,9 +44,9 @@ pub fn has_own_volume(spec: &Value) -> bool {
     !is_global && local_volumes(&spec["TaskTemplate"]).iter().any(|name| tasks <= 1 || is_shared || name.contains(".Task.Slot"))
 }
 
-/// Returns what follows the wait of a task, and how to change it. `reason` is the error of a task that waits for its volumes.
-pub(crate) fn next_step(reason: &str, service: &str) -> String {
-    let (effect, value) = match reason.contains(", until ") {
+/// Returns what follows the wait of a task, and how to change it.
+pub(crate) fn next_step(wait: Wait, service: &str) -> String {
+    let (effect, value) = match wait == Wait::VolumesOrTimeout {
         true => ("Then it starts elsewhere with an empty volume. To prevent this", "forever"),
         false => ("To start it elsewhere with an empty volume instead", "0"),
     };

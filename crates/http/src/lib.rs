@@ -5,7 +5,9 @@
 pub mod aws;
 mod client;
 mod fetch;
+mod status;
 pub mod tls;
 
 pub use client::{HttpClient, HttpResponse, LIMIT, Url};
 pub use fetch::fetch;
+pub use status::status;

@@ -280,7 +280,10 @@ impl Images for LocalImages {
         let platforms = platforms_of(platforms)?;
         Ok(self.background(|images, sender| async move {
             for name in images.store.load(archive, platforms, images.rules.clone(), &sender).await? {
-                images.publish("load", &images.store.get(&name)?.id, &name);
+                // The ID of sent files gives access to them, and the swarm socket shows these events.
+                if name.split(':').next() != Some(skep_types::image::ImagePin::MOUNTED) {
+                    images.publish("load", &images.store.get(&name)?.id, &name);
+                }
             }
             Ok(())
         }))

@@ -50,6 +50,9 @@ pub(crate) struct Index {
     /// nothing needs them any more.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) fetched: BTreeMap<String, Time>,
+    /// IDs of the builds that `skep up` has deployed. They are removed when they have neither a tag nor a version of a stack.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) deployed: BTreeSet<String>,
     /// Images with the same names for other platforms: by full tag, the ID of the image and the digest of the index from which
     /// it was pulled.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -122,13 +125,13 @@ impl Index {
         let parsed = Reference::parse(text);
         if let Ok(name) = &parsed {
             let name = name.clone().with_default_tag();
-            if let Some(id) = self.named(&name).or_else(|| self.loaded(&name)) {
+            if let Some(id) = self.named(&name).or_else(|| self.loaded(&name)).filter(|id| !self.is_sent(id)) {
                 return Ok(id.clone());
             }
         }
         if !hex.is_empty() && hex.bytes().all(|b| b.is_ascii_hexdigit()) {
             let prefix = format!("sha256:{hex}");
-            let mut fits = self.images.keys().filter(|id| id.starts_with(&prefix));
+            let mut fits = self.images.keys().filter(|id| id.starts_with(&prefix) && !self.is_sent(id));
             match (fits.next(), fits.next()) {
                 (Some(id), None) => return Ok(id.clone()),
                 (Some(_), Some(_)) => return Err(unknown(format!("{text} (ambiguous)"))),
@@ -239,6 +242,7 @@ impl Index {
         tags.iter().for_each(|full| self.untag(full, id, prefer));
         self.images.remove(id);
         self.tagged_at.remove(id);
+        self.deployed.remove(id);
         self.fetched.remove(id);
     }
 

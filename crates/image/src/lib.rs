@@ -41,6 +41,7 @@ mod remove;
 mod resolve;
 mod send;
 mod sharing;
+mod stacks;
 mod store;
 mod tasks;
 mod unpublished;

@@ -217,8 +217,8 @@ impl ImageStore {
     /// Returns all images.
     #[must_use]
     pub fn list(&self) -> Vec<ImageInfo> {
-        let ids: Vec<String> = self.index().images.keys().cloned().collect();
-        ids.iter().filter_map(|id| self.info(id).ok()).collect()
+        let index = self.index();
+        index.images.keys().filter(|id| !index.is_sent(id)).filter_map(|id| self.info(id).ok()).collect()
     }
 
     /// Finds an image by name, ID or ID prefix.

@@ -10,7 +10,7 @@ use skep_engine_api::{Archive, ContainerImages, Result, SwarmImages, TaskImages}
 use skep_types::clock;
 use skep_types::control::{Code, ControlError};
 use skep_types::host::{ImageInfo, RegistryAuth};
-use skep_types::image::{ImageDocuments, ImagePin, LayerRequest};
+use skep_types::image::{ImageDocuments, ImagePin, LayerRequest, NeededImages};
 use skep_types::program::is_program;
 use skep_types::reference::Reference;
 use skep_types::sync::lock;
@@ -103,6 +103,16 @@ impl HostImages {
         Ok(cleaned.unwrap_or_else(|e| Err(ImageError::io("remove", "unused images", std::io::Error::other(e))))?)
     }
 
+    /// Removes the builds and sent files of stacks that no version needs any more. `used` are the IDs of the images of containers.
+    ///
+    /// # Errors
+    /// The disk does not accept writes.
+    pub async fn clean_stacks(&self, used: BTreeSet<String>, swarm: NeededImages) -> Result<Vec<String>> {
+        let store = Arc::clone(&self.store);
+        let cleaned = tokio::task::spawn_blocking(move || store.clean_stacks(&used, &swarm, clock::now())).await;
+        Ok(cleaned.unwrap_or_else(|e| Err(ImageError::io("remove", "old builds", std::io::Error::other(e))))?)
+    }
+
     async fn pull_from_registry(&self, reference: &str, auth: &RegistryAuth) -> std::result::Result<(), ImageError> {
         // The receiver is dropped, because no client follows the progress.
         let (progress, _) = mpsc::channel(1);
@@ -176,6 +186,12 @@ impl TaskImages for HostImages {
             Ok(false) => Err(ControlError::new(Code::Internal, with_advice(error, &name))),
             Err(other) => Err(ControlError::new(Code::Internal, format!("{error}; from another node: {}", other.brief()))),
         }
+    }
+
+    async fn borrow(&self, reference: &str) -> Result<bool> {
+        let turn = self.turn(reference);
+        let _turn = turn.lock().await;
+        Ok(self.has(reference) || self.store.stand_in(reference).await?)
     }
 
     async fn obtain(&self, pin: &ImagePin, reference: &str, auth: RegistryAuth) -> Result<()> {

@@ -31,7 +31,7 @@ mod volume;
 
 pub(crate) use backup::{access as backup_access, keeper as backup_keeper};
 pub use cluster::shown;
-pub(crate) use history::remove as record_removal;
+pub(crate) use history::{needed_images, remove as record_removal};
 pub(crate) use hosts::{needs_dns_hook, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;

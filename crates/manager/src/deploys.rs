@@ -1,5 +1,6 @@
 //! Starts deploys, and advances them while this manager is the leader. `skep_plan::deploy` decides the steps.
 
+mod answers;
 mod follow;
 mod writer;
 
@@ -11,8 +12,12 @@ use skep_state::Store;
 use skep_types::Time;
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::deploy::{Deploy, DeployOrder, DeployRecord, DeployRequest, DeployState, DeployStep, StepChange};
+use skep_types::reason::Reason;
 use skep_types::spec::ServiceSpec;
 
+use self::answers::Baseline;
+pub use self::answers::Prober;
+pub(crate) use self::answers::watch_addresses;
 pub(crate) use self::follow::run;
 use self::writer::{BATCH_BYTES, Batch};
 use crate::client;
@@ -36,7 +41,10 @@ pub(crate) async fn answer(shared: &Shared, stack: &str, request: DeployRequest)
     let mut deploy = match request {
         DeployRequest::Get => latest(&shared.store(), stack, shared.clock.now())?,
         DeployRequest::Cancel => advance(shared, stack, cancel).await?,
-        DeployRequest::Start(order) => advance(shared, stack, |store, now| start(shared, store, stack, &order, now)).await?,
+        DeployRequest::Start(order) => {
+            let baseline = Baseline::read(shared, stack, &order).await;
+            advance(shared, stack, |store, now| start(shared, store, stack, &order, &baseline, now)).await?
+        }
     };
     // Clients request the state several times a second, and need no specs.
     deploy.drop_specs();
@@ -47,7 +55,7 @@ fn latest(store: &Store, stack: &str, now: Time) -> Result<Deploy, ControlError>
     let found = store.deploy(stack).filter(|deploy| !deploy::is_obsolete(store, deploy, now));
     found
         .map(|deploy| Deploy::clone(deploy))
-        .ok_or_else(|| ControlError::new(Code::NotFound, format!("stack {stack} has no deploy")))
+        .ok_or_else(|| ControlError::new(Code::NotFound, format!("stack {stack} has no deploy")).because(Reason::NoDeploy))
 }
 
 /// Writes the deploy that `read` returns in one transaction with its next steps.
@@ -80,7 +88,14 @@ async fn advance(
 }
 
 /// Returns the deploy for a request, if the managers would accept all of its changes.
-fn start(shared: &Shared, store: &Store, stack: &str, order: &DeployOrder, now: Time) -> Result<Deploy, ControlError> {
+fn start(
+    shared: &Shared,
+    store: &Store,
+    stack: &str,
+    order: &DeployOrder,
+    baseline: &Baseline,
+    now: Time,
+) -> Result<Deploy, ControlError> {
     let refuse = |code, cause: &str| ControlError::new(code, format!("deploy stack {stack}: {cause}"));
     let mut earlier = Vec::new();
     if let Ok(mut old) = latest(store, stack, now) {
@@ -111,7 +126,10 @@ fn start(shared: &Shared, store: &Store, stack: &str, order: &DeployOrder, now: 
         trial.add(change).map_err(|error| refuse(error.code, &format!("service {}: {}", step.service, error.message)))?;
     }
     let record = DeployRecord { started: now, ..DeployRecord::default() };
-    Ok(Deploy { stack: stack.to_owned(), key: order.key, client: client::name(), record, is_cancelled: false, steps, earlier })
+    let mut deploy =
+        Deploy { stack: stack.to_owned(), key: order.key, client: client::name(), record, steps, earlier, ..Deploy::default() };
+    baseline.apply(&mut deploy);
+    Ok(deploy)
 }
 
 /// Checks that each transaction of a deploy fits into an entry of the log.

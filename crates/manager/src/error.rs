@@ -4,6 +4,7 @@ use skep_raft::{MAX_PROPOSAL_BYTES, OpenError, ProposeError};
 use skep_state::Rejection;
 use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
+use skep_types::reason::Reason;
 
 use crate::quorum::Quorum;
 
@@ -66,7 +67,7 @@ pub(crate) fn no_leader(q: Quorum, silent: &[String]) -> ControlError {
             silent.join(", ")
         );
     }
-    ControlError::new(Code::Unknown, text)
+    ControlError::new(Code::Unknown, text).because(Reason::NoLeader)
 }
 
 /// The disk of a manager accepts no writes, so the swarm cannot be changed.
@@ -85,7 +86,7 @@ pub(crate) fn disk_failure(manager: &str, cause: &str) -> ControlError {
 /// This manager is no longer the leader and has written nothing. The caller retries with the next leader, so clients
 /// never see this error.
 pub(crate) fn another_leads() -> ControlError {
-    ControlError::new(Code::Unavailable, NO_LEADER)
+    ControlError::new(Code::Unavailable, NO_LEADER).because(Reason::NoLeader)
 }
 
 /// The leader's error for a node that is not a manager.
@@ -96,6 +97,7 @@ pub(crate) fn not_a_manager(node: NodeId) -> ControlError {
 /// The connection to the leader was lost before it answered.
 pub(crate) fn answer_lost() -> ControlError {
     rpc(Code::Unknown, "the connection to the leader was lost: the request may have been executed; check before you repeat it")
+        .because(Reason::AnswerLost)
 }
 
 /// The reason why a transaction was not written.
@@ -124,7 +126,7 @@ impl WriteError {
                 rpc(Code::Unknown, "raft: raft message is too large and can't be sent")
             }
             Self::Propose(ProposeError::NotLeader { .. }) => another_leads(),
-            Self::Propose(_) => ControlError::new(Code::Unknown, NO_LEADER),
+            Self::Propose(_) => ControlError::new(Code::Unknown, NO_LEADER).because(Reason::NoLeader),
             Self::Rejected(e @ Rejection::Name { .. }) => match &e {
                 Rejection::Name { kind, name } if kind == "network" => {
                     ControlError::new(Code::AlreadyExists, format!("network with name {name} already exists"))

@@ -15,7 +15,7 @@ use skep_plan::transfers::Fetches;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
-use skep_types::image::{HeldImage, ImageHolder, ImagePin, MAX_REPORTED};
+use skep_types::image::{HeldImage, ImageHolder, ImagePin, MAX_REPORTED, NeededImages};
 use skep_types::object::{Node, NodeState, Service, TaskState};
 use skep_types::reference::{Reference, is_same_image};
 use skep_types::spec::TaskSpec;
@@ -256,6 +256,16 @@ impl Manager {
         }
         tracing::warn!(%node, image, "images: refused to send an image to a node that has no task with it");
         Err(rpc(Code::PermissionDenied, format!("node {node} has no task with image {image}")))
+    }
+
+    /// Returns the images that the swarm needs.
+    ///
+    /// # Errors
+    /// [`ControlError`] if there is no quorum: the tables may then lack the latest versions.
+    pub async fn needed_images(&self) -> Result<NeededImages, ControlError> {
+        let store = reads::current_store(&self.shared).await?;
+        // This unpacks all histories.
+        tokio::task::spawn_blocking(move || crate::control::needed_images(&store)).await.map_err(|e| rpc(Code::Internal, e))
     }
 
     /// Returns the images of which this manager has to keep a copy, with the services' names for them.

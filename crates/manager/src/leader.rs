@@ -85,6 +85,7 @@ async fn run_loops(shared: &Arc<Shared>) {
         ("backups", backups::run(shared).boxed()),
         ("standby", standby::run(shared).boxed()),
         ("deploys", deploys::run(shared).boxed()),
+        ("deploy_answers", deploys::watch_addresses(shared).boxed()),
         ("expiry", expiry::run(shared).boxed()),
     ];
     let mut running = FuturesUnordered::new();

@@ -57,6 +57,7 @@ mod topics;
 mod tunnel;
 mod zones;
 
+pub use deploys::Prober;
 pub use scale_sources::ScaleSources;
 
 pub use alerts::AlertSender;

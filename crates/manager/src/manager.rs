@@ -34,8 +34,8 @@ use crate::tables::Tables;
 use crate::topics::Topic;
 use crate::zones::TimeZones;
 use crate::{
-    AlertSender, CertificateAuthority, ManagerError, Observer, SecretDrivers, ca, leader, logs, reachability, reads, statuses,
-    tunnel,
+    AlertSender, CertificateAuthority, ManagerError, Observer, Prober, SecretDrivers, ca, leader, logs, reachability, reads,
+    statuses, tunnel,
 };
 
 /// Everything that a manager needs to start.
@@ -67,6 +67,8 @@ pub struct ManagerConfig {
     pub secrets: Option<Arc<dyn SecretDrivers>>,
     /// Reads the numbers that services follow. `None` if they cannot be read.
     pub scale_sources: Option<Arc<dyn ScaleSources>>,
+    /// Sends the requests by which deploys are judged.
+    pub prober: Option<Arc<dyn Prober>>,
     /// Time zones of scheduled jobs.
     pub zones: Arc<dyn TimeZones>,
     /// Sends alerts.

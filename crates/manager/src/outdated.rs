@@ -47,6 +47,7 @@ pub(crate) fn explain(store: &Store, own: NodeId, error: ControlError) -> Contro
     let Some(node) = others.find(|node| node.description.is_outdated()) else { return error };
     let name = &node.description.hostname;
     ControlError::new(error.code, format!("{}\nBy its last report, manager {name} {}", error.message, outdated_notice()))
+        .because(error.reason())
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use tokio_stream::StreamExt;
 
 use crate::error::rpc;
 use crate::shared::Shared;
+use crate::tables::Tables;
 use crate::{control, reads};
 
 /// Maximum number of tunnels that are being opened. Each one is connected or fails within seconds.
@@ -63,7 +64,7 @@ impl Tunnels {
 /// # Errors
 /// [`ControlError`] if the task does not exist or is not running, if its node does not respond, or if there is no
 /// quorum.
-pub(crate) async fn open(shared: &Arc<Shared>, target: &str) -> Result<DuplexStream, ControlError> {
+pub(crate) async fn open(shared: &Shared, target: &str) -> Result<DuplexStream, ControlError> {
     let store = reads::best_store(shared).await?;
     let task = control::find_task(&store, target)?;
     let state = task.status.state;
@@ -137,7 +138,7 @@ impl crate::Manager {
 
 /// Sends the request to a node and waits for its stream.
 async fn open_stream(
-    shared: &Arc<Shared>,
+    shared: &Shared,
     node: NodeId,
     request: TunnelRequest,
     timeout_text: impl Fn() -> String,
@@ -151,17 +152,18 @@ async fn open_stream(
         open.insert(request.id, (node, waiting));
     }
     for other in shared.raft.members().into_iter().filter(|m| m.peer.id != shared.config.raft_id) {
-        let (shared, request) = (shared.clone(), request.clone());
+        let links = Arc::clone(&shared.links);
+        let request = request.clone();
         tokio::spawn(async move {
             let call = ControlCall::Tunnel { node, ask: Box::new(request) };
-            if let Err(e) = shared.links.control(&other.peer.addr, call, FORWARD_TIMEOUT).await {
+            if let Err(e) = links.control(&other.peer.addr, call, FORWARD_TIMEOUT).await {
                 tracing::debug!(manager = other.peer.addr, error = %e, "tunnel: cannot forward the request");
             }
         });
     }
     let id = request.id;
     shared.mailboxes.pass_on(node, &ManagerMessage::Tunnel(Box::new(request)));
-    let mut gone = Box::pin(node_lost(shared.clone(), node));
+    let mut gone = Box::pin(node_lost(Arc::clone(&shared.tables), node));
     let why = tokio::select! {
         biased;
         answer = tokio::time::timeout(ANSWER_TIMEOUT, arrived) => match answer {
@@ -178,9 +180,9 @@ async fn open_stream(
 }
 
 /// Waits until the node is down or deleted. The tables show that earlier than the connection, which has a long timeout.
-async fn node_lost(shared: Arc<Shared>, node: NodeId) {
-    let mut changed = shared.tables.watch();
-    while shared.store().node(node).is_some_and(|n| n.state == NodeState::Ready) {
+async fn node_lost(tables: Arc<Tables>, node: NodeId) {
+    let mut changed = tables.watch();
+    while tables.snapshot().node(node).is_some_and(|n| n.state == NodeState::Ready) {
         // The manager has stopped.
         if changed.changed().await.is_err() {
             return;

@@ -18,7 +18,7 @@ use skep_agent::SharedImages;
 use skep_manager::Manager;
 use skep_types::control::{Code, ControlError, LocalState};
 use skep_types::gossip::PORT;
-use skep_types::image::{ImageDocuments, ImageHolder, ImagePin, ImageTicket, LayerRequest};
+use skep_types::image::{ImageDocuments, ImageHolder, ImagePin, ImageTicket, LayerRequest, NeededImages};
 use skep_types::spec::Role;
 use skep_types::{NodeId, hostport};
 use skep_wire::{
@@ -251,6 +251,15 @@ impl SwarmNode {
     #[must_use]
     pub fn images_to_keep(&self) -> Vec<(ImagePin, String)> {
         self.shared.view().manager.map(|manager| manager.images_to_keep()).unwrap_or_default()
+    }
+
+    /// Returns the images that the swarm needs. `None` if this host is no manager.
+    ///
+    /// # Errors
+    /// [`ControlError`] if there is no quorum.
+    pub async fn needed_images(&self) -> Result<Option<NeededImages>, ControlError> {
+        let Some(manager) = self.shared.view().manager else { return Ok(None) };
+        manager.needed_images().await.map(Some)
     }
 
     /// False while this host belongs to a swarm that it has not resumed.

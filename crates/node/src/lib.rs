@@ -31,6 +31,7 @@ mod watch;
 pub use node::{ManagerExtensions, SwarmNode};
 /// Functions of the daemon that managers use.
 pub use skep_manager::{
-    AlertSender, AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, RenewalAdvice, ScaleSources, SecretDrivers,
+    AlertSender, AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, Prober, RenewalAdvice, ScaleSources,
+    SecretDrivers,
 };
 pub use volumes::NodeVolumeLink;

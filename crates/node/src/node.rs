@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex as StdMutex};
 
 use async_recursion::async_recursion as boxed;
 use skep_agent::Executor;
-use skep_manager::{AlertSender, CertificateAuthority, Manager, ScaleSources, SecretDrivers};
+use skep_manager::{AlertSender, CertificateAuthority, Manager, Prober, ScaleSources, SecretDrivers};
 use skep_types::container::Event;
 use skep_types::control::{
     ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, LocalState, RestoreRequest, SwarmInfo, SwarmStatus,
@@ -70,6 +70,8 @@ pub(crate) struct NodeContext {
     pub(crate) authority: Option<Arc<dyn CertificateAuthority>>,
     /// Reads the numbers that services follow.
     pub(crate) scale_sources: Option<Arc<dyn ScaleSources>>,
+    /// Sends the requests by which deploys are judged.
+    pub(crate) prober: Option<Arc<dyn Prober>>,
     /// This host's manager, for the session of its agent.
     pub(crate) local: Arc<LocalSlot>,
     /// Locked only during membership changes.
@@ -143,6 +145,8 @@ pub struct ManagerExtensions {
     pub secrets: Option<Arc<dyn SecretDrivers>>,
     /// Reads the numbers that services follow.
     pub scale_sources: Option<Arc<dyn ScaleSources>>,
+    /// Sends the requests by which deploys are judged.
+    pub prober: Option<Arc<dyn Prober>>,
     /// Sends alerts.
     pub alerts: Option<Arc<dyn AlertSender>>,
     /// Requests certificates for host names.
@@ -187,6 +191,7 @@ impl SwarmNode {
             events,
             secrets: extensions.secrets,
             scale_sources: extensions.scale_sources,
+            prober: extensions.prober,
             alerts: extensions.alerts,
             authority: extensions.authority,
             local: Arc::default(),

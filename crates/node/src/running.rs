@@ -122,6 +122,7 @@ impl ManagerPart {
             events: Some(shared.events.clone()),
             secrets: shared.secrets.clone(),
             scale_sources: shared.scale_sources.clone(),
+            prober: shared.prober.clone(),
             zones: Arc::new(HostTimeZones),
             alerts: shared.alerts.clone(),
             authority: shared.authority.clone(),

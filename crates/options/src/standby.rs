@@ -38,6 +38,12 @@ pub fn is_requested(service: &Labels) -> bool {
     service.get(COPIES).is_some_and(|copies| copies.trim() == "2")
 }
 
+/// Returns the age that the copies of a service with these labels should not exceed.
+#[must_use]
+pub fn interval(service: &Labels) -> Duration {
+    service.get(INTERVAL).and_then(|text| duration::parse_positive(text).ok()).unwrap_or(DEFAULT_TIMES.interval)
+}
+
 /// The settings of a service's standbys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StandbySettings {
@@ -98,7 +104,7 @@ impl StandbySettings {
         let wrong = |label: &str, rule: &str| {
             Err(format!("label {label}={}: the value must be {rule}", spec.labels.get(label).map_or("", String::as_str)))
         };
-        let interval = get(INTERVAL).unwrap_or(DEFAULT_TIMES.interval);
+        let interval = interval(&spec.labels);
         let freeze = get(FREEZE).unwrap_or(DEFAULT_TIMES.freeze);
         if interval < MIN_INTERVAL {
             return wrong(INTERVAL, "at least 1s");

@@ -59,6 +59,9 @@ pub struct HostView {
     pub redirects_to: Option<String>,
     /// Problems of the route.
     pub warnings: Vec<String>,
+    /// Its service answers mostly with errors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failing: bool,
     /// The wildcard whose certificate covers this name, or empty.
     pub wildcard: String,
 }

@@ -91,6 +91,15 @@ pub struct TaskEffect {
     /// A node to which the volumes that it waits for can move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub move_to: Option<String>,
+    /// The managers make that move without a command.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub follows: bool,
+    /// It waits for the files of its volumes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_files: bool,
+    /// A standby provides the files of all its volumes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub fails_over: bool,
 }
 
 /// A task that ends.

@@ -133,13 +133,16 @@ pub struct NodeLoss {
     pub hostname: String,
     /// Empty if all tasks continue elsewhere with their data.
     pub problems: Vec<LossProblem>,
+    /// Services that continue on their standbys, each with the changes that it loses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failovers: Vec<String>,
 }
 
 /// Something that would no longer work.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LossProblem {
-    /// `quorum`, `entry`, `data`, `image`, `standby` or `waits`.
+    /// `quorum`, `entry`, `data`, `image`, `backups`, `standby` or `waits`.
     pub kind: String,
     /// Name of the service. Empty if the problem concerns the swarm.
     pub service: String,

@@ -5,10 +5,10 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use skep_state::{ObjectKey, Op, Store};
+use skep_state::{AddressOwner, ObjectKey, Op, Store};
 use skep_types::net::V6Range;
 use skep_types::object::{Attachment, Network, Service, Task, VirtualIp};
-use skep_types::spec::{EndpointMode, NetworkSpec, PublishMode, TaskSpec};
+use skep_types::spec::{EndpointMode, NetworkAttachmentSpec, NetworkSpec, PublishMode, TaskSpec};
 use skep_types::{ClusterId, Ipv4Net, Ipv6Net, NetworkId, NodeId};
 
 use crate::draft::Draft;
@@ -31,6 +31,13 @@ pub enum Exhausted {
     Ports,
     /// The network has no free address. Contains its name and subnet.
     Addresses(String),
+    /// The virtual address that a service has chosen is not available.
+    ChosenAddress {
+        /// The address, as written.
+        address: String,
+        /// Name and subnet of the network.
+        network: String,
+    },
 }
 
 impl std::fmt::Display for Exhausted {
@@ -41,6 +48,9 @@ impl std::fmt::Display for Exhausted {
             ),
             Self::Vnis => f.write_str("no free VXLAN network identifier"),
             Self::Ports => f.write_str("no published port is free"),
+            Self::ChosenAddress { address, network } => {
+                write!(f, "{address} is not a free address of network {network}: choose another one")
+            }
             Self::Addresses(n) => write!(
                 f,
                 "could not find an available IP while allocating an address on network {n}; use a network with a larger subnet \
@@ -147,9 +157,27 @@ pub fn vni(store: &Store) -> Result<u32, Exhausted> {
     (FIRST_VNI..1 << 24).find(|v| store.vni_owner(*v).is_none()).ok_or(Exhausted::Vnis)
 }
 
-fn no_address(network: &Network) -> Exhausted {
+fn described(network: &Network) -> String {
     let subnets: Vec<String> = network.subnets().map(|subnet| subnet.net.to_string()).collect();
-    Exhausted::Addresses(format!("{} ({})", network.spec.name, subnets.join(", ")))
+    format!("{} ({})", network.spec.name, subnets.join(", "))
+}
+
+fn no_address(network: &Network) -> Exhausted {
+    Exhausted::Addresses(described(network))
+}
+
+/// Returns the virtual address that a service has chosen on a network.
+fn chosen_address(store: &Store, service: &Service, network: &Network) -> Result<Option<Ipv4Net>, Exhausted> {
+    let attachment = service.spec.task.networks.iter().find(|attachment| attachment.target == network.id);
+    let Some(written) = attachment.and_then(|one| one.driver_opts.get(NetworkAttachmentSpec::ADDRESS)) else { return Ok(None) };
+    let usable = |addr: Ipv4Addr| {
+        let subnet = network.subnets().find(|subnet| subnet.net.contains(addr))?;
+        let is_host = ![subnet.net.network().addr, subnet.net.broadcast(), subnet.gateway].contains(&addr);
+        let is_free = store.address_owner(network.id, addr).is_none_or(|owner| owner == AddressOwner::Service(service.id));
+        (is_host && is_free).then(|| Ipv4Net::new(addr, subnet.net.prefix))
+    };
+    let refusal = || Exhausted::ChosenAddress { address: written.clone(), network: described(network) };
+    written.parse().ok().and_then(usable).map(Some).ok_or_else(refusal)
 }
 
 /// Returns the lowest free address of a network, excluding the gateway, the network address and the broadcast address.
@@ -200,10 +228,11 @@ pub fn service(store: &Store, service: &mut Service) -> Result<(), Exhausted> {
     let networks = if next.spec.endpoint.mode == EndpointMode::Vip { networks_of(store, &next) } else { vec![] };
     next.vips.retain(|v| networks.contains(&v.network));
     for id in networks {
-        if next.vips.iter().all(|v| v.network != id)
-            && let Some(n) = addressed(store, id)
-        {
-            next.vips.push(VirtualIp { network: id, addr: address(store, n)? });
+        let Some(n) = addressed(store, id) else { continue };
+        let chosen = chosen_address(store, &next, n)?;
+        next.vips.retain(|v| v.network != id || chosen.is_none_or(|chosen| v.addr == chosen));
+        if next.vips.iter().all(|v| v.network != id) {
+            next.vips.push(VirtualIp { network: id, addr: chosen.map_or_else(|| address(store, n), Ok)? });
         }
     }
     *service = next;

@@ -8,6 +8,7 @@
 //! Reverting:     Skipped                        └──► Reverting ──► Reverted                all ended: Failed
 //! ```
 
+pub mod answers;
 mod order;
 mod readiness;
 mod revert;
@@ -26,7 +27,8 @@ use skep_units::text::brief;
 
 pub use self::order::{is_obsolete, steps};
 use self::readiness::{Outlook, Readiness, Trouble};
-pub use self::trial::trial;
+pub(crate) use self::trial::probe_of;
+pub use self::trial::{probe, trial};
 use crate::slot::ended_on_its_own;
 
 /// Time for which a service may fail, unless its monitor period is longer. Many programs exit until their database is ready.
@@ -82,7 +84,7 @@ pub fn advance(deploy: &mut Deploy, writer: &mut dyn ServiceWriter, now: Time) {
         }
         if has_failed(deploy) {
             deploy.record.state = DeployState::Reverting;
-        } else if deploy.steps.iter().all(|step| step.state == StepState::Done || !step.error.is_empty()) {
+        } else if are_steps_over(deploy) && deploy.addresses.is_empty() {
             end(deploy, DeployState::Succeeded, now);
         }
     }
@@ -113,6 +115,10 @@ pub fn end(deploy: &mut Deploy, state: DeployState, now: Time) {
     deploy.record.state = state;
     deploy.record.ended = Some(now.max(deploy.record.started));
     deploy.drop_specs();
+}
+
+fn are_steps_over(deploy: &Deploy) -> bool {
+    deploy.steps.iter().all(|step| step.state == StepState::Done || !step.error.is_empty())
 }
 
 fn set_state(step: &mut DeployStep, state: StepState, now: Time) {

@@ -12,10 +12,11 @@ use skep_types::control::StatusReport;
 use skep_types::forecast::{ForecastOutcome, TaskForecast};
 use skep_types::load::LoadReadings;
 use skep_types::object::{NodeState, SlotKey, Task, TaskState, TaskStatus};
+use skep_types::reason::Wait;
 use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
-use crate::{Dirty, Due, placement, plan};
+use crate::{Dirty, Due, placement, plan, standby, volume};
 
 /// Simulated time. Nearly all updates are shorter. For longer ones, the forecast shows the beginning.
 const MAX_TIME: Duration = Duration::from_secs(12 * 3600);
@@ -104,6 +105,8 @@ struct SlotTask {
     /// The reason why the task waits.
     waits: Option<String>,
     move_to: Option<NodeId>,
+    follows: bool,
+    needs_files: bool,
 }
 
 /// The tasks that should be running.
@@ -121,6 +124,8 @@ impl Places {
                 node: task.node.filter(|_| is_placed),
                 revision: task.revision,
                 waits: (!is_placed).then(String::new),
+                follows: task.remedies().iter().any(|remedy| matches!(remedy, Remedy::Follow { .. })),
+                needs_files: task.status.waits_for().is_some_and(Wait::is_for_volumes),
                 move_to: task.remedies().iter().find_map(|remedy| match remedy {
                     Remedy::Move { node, .. } | Remedy::Follow { node, .. } => Some(*node),
                     _ => None,
@@ -151,7 +156,16 @@ impl Places {
                 None => ForecastOutcome::Stops,
             };
             let last = new.or(old)?;
-            let task = TaskForecast { service: slot.0, slot: last.number, from, outcome, move_to: last.move_to };
+            let task = TaskForecast {
+                service: slot.0,
+                slot: last.number,
+                from,
+                outcome,
+                move_to: last.move_to,
+                follows: last.follows,
+                needs_files: last.needs_files,
+                fails_over: false,
+            };
             Some((*slot, SlotEffect { task, revision: last.revision }))
         };
         slots.into_iter().filter_map(effect).collect()
@@ -169,6 +183,8 @@ pub(crate) struct Simulation {
     orders: BTreeSet<TaskId>,
     /// Slots whose tasks have changed.
     pub(crate) changed: BTreeSet<Slot>,
+    /// Volumes whose standbys have taken over.
+    saved: BTreeSet<String>,
 }
 
 impl Simulation {
@@ -176,7 +192,15 @@ impl Simulation {
         // The deadlines of existing objects are only known after planning them.
         let dirty = Dirty::unsettled(store);
         let orders = dirty.services.iter().flat_map(|id| store.tasks_of_service(*id)).map(|task| task.id).collect();
-        Self { tables: store.clone(), now, dirty, due: BTreeSet::new(), orders, changed: BTreeSet::new() }
+        Self {
+            tables: store.clone(),
+            now,
+            dirty,
+            due: BTreeSet::new(),
+            orders,
+            changed: BTreeSet::new(),
+            saved: BTreeSet::new(),
+        }
     }
 
     fn write(&mut self, ops: Vec<Op>) -> Result<(), Rejection> {
@@ -202,7 +226,7 @@ impl Simulation {
                 self.dirty.due(due);
             }
             let is_planned = self.dirty.is_empty();
-            let transaction = if is_planned { self.work() } else { self.plan(ids) };
+            let transaction = if is_planned { self.work().or_else(|| self.fail_over()) } else { self.plan(ids) };
             if let Some(transaction) = &transaction {
                 if self.apply(transaction).is_err() {
                     // The same transaction would be planned again.
@@ -223,6 +247,12 @@ impl Simulation {
         self.due.extend(plan.due.into_iter().filter(|(_, due)| !matches!(due, Due::Run(_) | Due::Load(_))));
         self.dirty.merge(plan.rest);
         plan.transaction
+    }
+
+    fn fail_over(&mut self) -> Option<Transaction> {
+        let (transaction, volumes) = standby::expected_failover(&self.tables, self.now)?;
+        self.saved.extend(volumes);
+        Some(transaction)
     }
 
     /// Brings the tasks of all nodes to their desired states.
@@ -262,6 +292,15 @@ impl Simulation {
                 reasons.entry(key).or_insert_with(missing).clone()
             });
         }
-        Places::of(start, &self.changed).compare(&places)
+        let mut effects = Places::of(start, &self.changed).compare(&places);
+        for SlotEffect { task, .. } in effects.values_mut() {
+            let names = self
+                .tables
+                .service(task.service)
+                .map(|service| volume::names(&self.tables, service, task.slot))
+                .unwrap_or_default();
+            task.fails_over = !names.is_empty() && names.is_subset(&self.saved);
+        }
+        effects
     }
 }

@@ -54,7 +54,7 @@ mod weight;
 
 use std::collections::BTreeSet;
 
-pub use placement::{Needs, Occupants, by_reason, waits_for_volumes};
+pub use placement::{Needs, Occupants, by_reason};
 use skep_state::{Store, Transaction};
 use skep_types::load::LoadReadings;
 use skep_types::object::{NodeState, Service, SlotKey, Task};
@@ -242,6 +242,9 @@ fn plan_slot(draft: &mut Draft<'_>, id: ServiceId, key: SlotKey) {
 fn maintain_slot(draft: &mut Draft<'_>, service: &Service, key: SlotKey, slot: &slot::Slot) {
     let adopted = volume::adopt(draft, service, key).then(|| slot::read_slot(&draft.tables, service.id, key));
     let slot = adopted.as_ref().unwrap_or(slot);
+    if slot.tasks.iter().any(|task| task.is_spare) {
+        rolling_update::spare::recall(draft, service, key);
+    }
     if restart::is_settled(draft, service, slot) {
         return;
     }

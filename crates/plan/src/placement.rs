@@ -12,6 +12,7 @@ mod needs;
 mod remedy;
 mod room;
 mod spread;
+mod together;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -21,13 +22,13 @@ use std::time::Duration;
 use skep_options::hosts;
 use skep_state::{ObjectKey, Store};
 use skep_types::object::{Node, Service, Task, TaskState};
+use skep_types::reason::Wait;
 use skep_types::{NodeId, ServiceId, TaskId};
 
 use crate::Dirty;
 use crate::draft::Draft;
 pub(crate) use beside::must_make_room;
 use filter::Group;
-pub use home::waits_for_volumes;
 pub use missing::by_reason;
 pub(crate) use missing::missing;
 pub(crate) use moves::{Move, next_move};
@@ -103,10 +104,11 @@ fn place_revision(draft: &mut Draft<'_>, service: ServiceId, revision: u64, chan
 fn place_free(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>, changed: Changed<'_>, pools: &mut Pools) {
     let tasks = home::place(draft, group, tasks, pools);
     let tasks = beside::rejoin(draft, group, tasks, pools);
+    let tasks = together::place(draft, group, tasks, pools);
     if tasks.is_empty() {
         return;
     }
-    let was_rejected = |task: &Arc<Task>| task.status.err.as_ref().is_some_and(|err| err.starts_with(filter::NO_NODE));
+    let was_rejected = |task: &Arc<Task>| matches!(task.status.waits_for(), Some(Wait::Node | Wait::Resources));
     match changed {
         Some(nodes) if group.members.is_empty() && tasks.iter().all(was_rejected) => retry(draft, group, &tasks, nodes, pools),
         _ => place(draft, group, &tasks, pools),
@@ -146,7 +148,7 @@ fn confirm(draft: &mut Draft<'_>, group: &Group, task: &Arc<Task>, pools: &mut P
     let Some(node) = task.node.and_then(|n| draft.tables.node(n)).cloned() else { return };
     let refused = if node.accepts_tasks() { group.first_failing(&draft.tables, &node) } else { Some(filter::Filter::Ready) };
     match refused {
-        Some(f) => explain(draft, task, f.explain(1)),
+        Some(f) => explain(draft, task, Wait::Other, f.explain(1)),
         None => {
             let before = draft.tables.load(node.id).tasks;
             assign(draft, group, task, &node, "scheduler confirmed task can run on preassigned node");
@@ -155,11 +157,12 @@ fn confirm(draft: &mut Draft<'_>, group: &Group, task: &Arc<Task>, pools: &mut P
     }
 }
 
-fn explain(draft: &mut Draft<'_>, task: &Task, err: String) {
+fn explain(draft: &mut Draft<'_>, task: &Task, wait: Wait, err: String) {
     if task.status.err.as_deref() != Some(&err) && (!draft.is_full() || draft.writes_task(task.id)) {
         let now = draft.now;
         draft.edit(task.id, |task| {
             task.status.err = Some(err);
+            task.status.wait = Some(wait);
             task.status.timestamp = now;
         });
     }
@@ -187,6 +190,7 @@ fn assign(draft: &mut Draft<'_>, group: &Group, task: &Task, node: &Node, messag
         task.status.state = TaskState::Assigned;
         task.status.message = message.into();
         task.status.err = None;
+        task.status.wait = None;
         task.status.timestamp = now;
     });
     crate::volume::forget_left(draft, task.id);
@@ -448,7 +452,8 @@ fn explain_all(draft: &mut Draft<'_>, group: &Group, tasks: &[Arc<Task>]) {
         }
     }
     let text = filter::explanation(&refused);
+    let wait = if refused.contains_key(&filter::Filter::Resource) { Wait::Resources } else { Wait::Node };
     for t in tasks {
-        explain(draft, t, text.clone());
+        explain(draft, t, wait, text.clone());
     }
 }

@@ -35,6 +35,7 @@ use crate::slot::{Slot, ended_on_its_own, read_slot, read_slots};
 use crate::{reaper, restart};
 
 mod failure;
+pub(crate) mod spare;
 
 /// Sort key of tasks that are not running yet: later than any time.
 pub(crate) const NOT_YET: Time = Time(i64::MAX);
@@ -326,7 +327,14 @@ impl Update {
         };
         // Slots that are already in flight are found as well, so they are added to the limit.
         let max = limit.saturating_add(in_flight).saturating_add(1);
-        let (found, mut unfinished) = next_slots(draft, service, &old_tasks, max);
+        let (mut found, mut unfinished) = next_slots(draft, service, &old_tasks, max);
+        if let Some(until) = self.spares_until(draft, service) {
+            for (old, _) in found.extract_if(.., |(_, new_runs)| *new_runs) {
+                spare::keep(draft, service, &old, until);
+                in_flight += 1;
+                unfinished = true;
+            }
+        }
         for (t, new_runs) in found {
             let key = t.slot_key();
             if new_runs {
@@ -412,6 +420,7 @@ impl Update {
         for t in all.split_off(kept).into_iter().map(|t| t.id) {
             draft.edit(t, |t| t.desired = TaskState::Shutdown);
         }
+        spare::recall(draft, service, key);
     }
 
     /// Whether the task is the first one in a slot that the same spec change has added. Until such slots are running

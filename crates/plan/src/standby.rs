@@ -308,6 +308,32 @@ fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge
     }
 }
 
+/// Returns the next failover from a node that is down, if its standby works as expected, with the volumes that it saves. For forecasts.
+pub(crate) fn expected_failover(store: &Store, now: Time) -> Option<(Transaction, Vec<String>)> {
+    let mut all = store.with_standbys().flat_map(|service| service.standbys.iter().map(move |standby| (service, standby)));
+    let (service, standby) = all.find(|(service, standby)| {
+        standby.step == StandbyStep::Current
+            && standby.error.is_none()
+            && store.node(standby.primary).is_some_and(|node| node.state == NodeState::Down)
+            && !is_obsolete(store, service, standby, now)
+            && can_take_over(store, service, standby)
+    })?;
+    let mut next = Service::clone(service);
+    next.standbys.retain(|other| other.id != standby.id);
+    let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
+    switch(store, &mut next, standby, CopyAge::default(), &mut transaction);
+    for op in &mut transaction.ops {
+        if let Op::PutNode(node) = op
+            && node.id == standby.node
+        {
+            // Its last report precedes the failover, and lacks the files.
+            node.description.volumes = None;
+        }
+    }
+    transaction.ops.push(Op::PutService(Box::new(next)));
+    Some((transaction, standby.volumes.clone()))
+}
+
 /// Returns the transaction that brings the standbys of a service one step further. `None` if nothing changes.
 #[must_use]
 pub fn advance(

@@ -64,6 +64,7 @@ fn reported(n: &Node) -> usize {
     labels(&description.engine_labels)
         + plugins
         + description.entry_error.len()
+        + description.failing_services.iter().map(|name| name.len() + 8).sum::<usize>()
         + description.disk_warning.len()
         + description.warning.len()
         + generic.chain(tls).chain(attached).sum::<usize>()

@@ -22,6 +22,8 @@ pub trait HostEntry: Send + Sync + 'static {
     async fn apply(&self, input: Option<HostEntryInput>);
     /// Returns the problems of the proxy, or an empty text.
     async fn error(&self) -> String;
+    /// Returns the services that answer mostly with errors.
+    async fn failing_services(&self) -> Vec<String>;
     /// Returns the latest requests to a host name, or all of them if it is empty.
     fn requests(&self, host: &str, options: LogOptions) -> mpsc::Receiver<LogRecord>;
 

@@ -38,7 +38,7 @@ use crate::container::{TASK_LABEL, request};
 use crate::creations::Creations;
 use crate::entry::{self, HostEntry};
 use crate::starts::Starts;
-use crate::{expand, hooks, lenders, listening, logs, unhealthy};
+use crate::{expand, hooks, lenders, logs, probe, unhealthy};
 
 /// Timeout for a task's networks to appear in the data plane.
 const NETWORK_WAIT: Duration = Duration::from_secs(30);
@@ -248,6 +248,8 @@ impl TaskRunner {
         match self.images.pull(image, credentials(assignment)).await {
             Ok(()) => Ok(()),
             Err(_) if here => Ok(()),
+            // The tokens of CI jobs expire within minutes.
+            Err(_) if assignment.has_run && TaskImages::borrow(&*self.images, image).await == Ok(true) => Ok(()),
             Err(e) => Err(permanent(e.message)),
         }
     }
@@ -337,6 +339,10 @@ impl Executor for TaskRunner {
             stop: None,
             devices: self.engine.devices().await,
             volumes: self.engine.volumes().await,
+            failing_services: match self.entry.get() {
+                Some(entry) => entry.failing_services().await,
+                None => Vec::new(),
+            },
             entry_error: match self.entry.get() {
                 Some(entry) => entry.error().await,
                 None => String::new(),
@@ -468,13 +474,18 @@ impl Executor for TaskRunner {
         let task = assignment.task.id;
         let turn = self.turn(task, |p| p.health != Some(HealthStatus::Starting)).await?;
         let info = self.find(task).ok_or_else(|| gone(task))?;
-        if turn != ContainerEvent::Healthy || info.health.is_some() {
+        if turn != ContainerEvent::Healthy || info.health.is_some() && assignment.probe.is_none() {
             return Ok(turn);
         }
-        tokio::select! {
-            () = listening::wait(info.pid, listening::targets(&assignment.ports), assignment.is_server, assignment.trial) => Ok(ContainerEvent::Healthy),
-            ended = self.wait(task) => ended,
-        }
+        let ready = tokio::select! {
+            ready = probe::wait(&*self.engine, &info, assignment) => ready,
+            ended = self.wait(task) => return ended,
+        };
+        let Err(cause) = ready else { return Ok(ContainerEvent::Healthy) };
+        let stopped = self.shutdown(task, assignment.spec.container.stop_grace.unwrap_or(probe::GRACE)).await;
+        // The task must not end while its container runs.
+        stopped.map_err(|error| ExecError { temporary: true, ..error })?;
+        Err(permanent(cause))
     }
 
     async fn wait(&self, task: TaskId) -> Result<ContainerEvent, ExecError> {

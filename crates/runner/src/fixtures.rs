@@ -12,7 +12,18 @@ pub(crate) fn assignment(number: u128) -> Assignment {
     let container = ContainerSpec { image: "nginx".to_owned(), ..ContainerSpec::default() };
     let spec = TaskSpec { container, ..TaskSpec::default() };
     let (ports, networks, each_host, service_labels) = Default::default();
-    Assignment { task, spec, ports, networks, each_host, service_labels, trial: None, is_server: false }
+    Assignment {
+        task,
+        spec,
+        ports,
+        networks,
+        each_host,
+        service_labels,
+        trial: None,
+        probe: None,
+        has_run: false,
+        is_server: false,
+    }
 }
 
 /// Returns an overlay network on which the task has the address 10.0.1.7.

@@ -22,6 +22,7 @@ mod hooks;
 mod lenders;
 mod listening;
 mod logs;
+mod probe;
 mod starts;
 mod unhealthy;
 

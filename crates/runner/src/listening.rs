@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use skep_types::answers::listeners;
 use skep_types::spec::{PortConfig, Protocol};
 
 /// Max time to wait. Most servers need less than a second. A program that never listens still counts as started.
@@ -15,8 +16,6 @@ const SERVER_LIMIT: Duration = Duration::from_secs(600);
 const SERVER_POLL: Duration = Duration::from_millis(200);
 /// Interval between checks, each of which reads two small files.
 const POLL: Duration = Duration::from_millis(20);
-/// State of sockets that accept connections, as in the kernel's tables.
-const LISTEN: &str = "0A";
 
 /// Returns the ports of the container that accept TCP connections from outside.
 pub(crate) fn targets(ports: &[PortConfig]) -> BTreeSet<u16> {
@@ -64,25 +63,15 @@ async fn any_listens(pid: i32, ports: &BTreeSet<u16>) {
     }
 }
 
-/// Returns address and port of the listening sockets in the text of `/proc/PID/net/tcp` or `tcp6`, in hexadecimal digits.
-fn listeners(table: &str) -> impl Iterator<Item = (&str, &str)> {
-    table.lines().filter_map(|line| {
-        let mut fields = line.split_whitespace().skip(1);
-        let local = fields.next()?.split_once(':')?;
-        (fields.nth(1) == Some(LISTEN)).then_some(local)
-    })
-}
-
 /// Whether a socket listens on a port.
 fn listens(table: &str, port: u16) -> bool {
-    listeners(table).any(|(_, own)| u16::from_str_radix(own, 16) == Ok(port))
+    listeners(table).any(|socket| socket.port() == port)
 }
 
 /// Whether a server listens on one of the ports, or on another port of all addresses. In that case the service probably names the
 /// wrong port, and waiting would not help. Sockets on single addresses, such as that of the DNS server, say nothing.
 fn has_started(table: &str, ports: &BTreeSet<u16>) -> bool {
-    ports.iter().any(|port| listens(table, *port))
-        || listeners(table).any(|(address, _)| address.bytes().all(|digit| digit == b'0'))
+    ports.iter().any(|port| listens(table, *port)) || listeners(table).any(|socket| socket.ip().is_unspecified())
 }
 
 #[cfg(test)]

@@ -13,7 +13,11 @@ use crate::schedule::Size;
 use crate::world::World;
 
 /// Forms a swarm, runs a scenario in it, and stops its hosts.
-fn in_swarm<T>(seed: u64, size: Size, scenario: impl AsyncFnOnce(&Arc<World>) -> Result<T, String>) -> Result<T, String> {
+pub(crate) fn in_swarm<T>(
+    seed: u64,
+    size: Size,
+    scenario: impl AsyncFnOnce(&Arc<World>) -> Result<T, String>,
+) -> Result<T, String> {
     simulated(seed, async {
         let world = World::new(seed, size, Instant::now());
         form(&world, size).await?;

@@ -253,6 +253,7 @@ impl Host {
             events: None,
             secrets: None,
             scale_sources: Some(world.demand.clone()),
+            prober: None,
             zones: Arc::new(SimTimeZones),
             alerts: Some(Arc::new(SimAlerts { world: world.clone(), host: self.index, incarnation: outlet.incarnation })),
             authority: Some(Arc::new(SimAuthority { world: world.clone(), host: self.index, incarnation: outlet.incarnation })),

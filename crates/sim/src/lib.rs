@@ -17,6 +17,7 @@ mod deploys;
 mod disks;
 mod executor;
 mod failover;
+mod forecasts;
 mod host;
 mod large;
 mod lease;
@@ -42,6 +43,7 @@ pub use deploys::deploys_with_changing_leaders;
 pub use failover::{
     down_after_power_loss, pause_of_all_hosts, write_after_leader_loss, write_before_leader_loss, write_during_stall,
 };
+pub use forecasts::forecast_against_failure;
 pub use large::large_swarm_with_observers;
 pub use lease::{LeaseOutcome, standby_under_faults};
 pub use liar::swarm_with_lying_worker;

@@ -11,6 +11,7 @@ use skep_engine_api::{
 };
 use skep_state::Store;
 use skep_types::NodeId;
+use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::clock::now;
 use skep_types::container::{ContainerInfo, CreateContainer, PathStat, TASK_LABEL};
 use skep_types::control::{Code, ControlError};
@@ -83,6 +84,10 @@ impl SwarmHost {
 
 #[async_trait]
 impl Containers for SwarmHost {
+    async fn probe(&self, _: &str, _: &ProbeRequest) -> Result<PortAnswers> {
+        crate::not_offered()
+    }
+
     async fn list(&self) -> Result<Vec<ContainerInfo>> {
         let nodes: BTreeSet<NodeId> = jobs::all(&*self.store()?).map(|job| job.node).collect();
         let mut all = Vec::new();

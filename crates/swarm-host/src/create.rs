@@ -9,6 +9,7 @@ use skep_types::container::{CreateContainer, HostConfig};
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::image::ImagePin;
 use skep_types::program::is_program;
+use skep_types::reason::Wait;
 use skep_types::sharing::other_container;
 use skep_types::spec::{Mount, MountKind, Resources, ServiceSpec};
 use skep_types::swarm_host::JobChange;
@@ -99,12 +100,12 @@ fn describe(request: &CreateContainer) -> NewJob {
 }
 
 /// Completes the reason for which a task has waited.
-fn with_next_step(reason: &str) -> String {
-    if reason.starts_with("waiting for ") {
+fn with_next_step(reason: &str, wait: Option<Wait>) -> String {
+    if wait.is_some_and(Wait::is_for_volumes) {
         format!(
             "gave up {reason}. Try again when that node can run the container, or start elsewhere with empty volumes: --label {VOLUME_WAIT}=0s"
         )
-    } else if reason.contains("insufficient resources") {
+    } else if wait == Some(Wait::Resources) {
         format!(
             "{reason}. --cpus and --memory must fit on one node, where stopped containers also reserve theirs: request less, or remove containers"
         )
@@ -243,7 +244,7 @@ impl SwarmHost {
         self.until(|store| match (store.service(id), store.tasks_of_service(id).next()) {
             (None, _) => Some("the container was removed during its creation".to_owned()),
             (Some(_), None) => Some("the managers have not placed the container: see skep swarm status".to_owned()),
-            (Some(_), Some(task)) => task.status.err.as_deref().map(with_next_step),
+            (Some(_), Some(task)) => task.status.err.as_deref().map(|reason| with_next_step(reason, task.status.waits_for())),
         })
         .await
     }

@@ -20,6 +20,7 @@ use crate::load::TaskLoad;
 use crate::moving::{MoveRequest, MoveView};
 use crate::object::{Cluster, Network, Service, Task, TaskState, TaskStatus, Version};
 use crate::page::{PageAccess, PageRequest};
+use crate::reason::Reason;
 use crate::restore::{BackupAnswer, BackupRequest};
 use crate::scale::ScaleTrial;
 use crate::site::{EntryRequest, EntryStatus};
@@ -352,12 +353,26 @@ pub struct ControlError {
     pub code: Code,
     /// Complete error text. It includes the gRPC prefix `rpc error: code = …` wherever Docker's text has one.
     pub message: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reason: Option<Reason>,
 }
 
 impl ControlError {
     /// Creates an error with the given text.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), reason: None }
+    }
+
+    /// Adds the cause for code that handles the error.
+    #[must_use]
+    pub fn because(self, reason: impl Into<Option<Reason>>) -> Self {
+        Self { reason: reason.into(), ..self }
+    }
+
+    /// Returns the cause, if it is one that code handles.
+    #[must_use]
+    pub fn reason(&self) -> Option<Reason> {
+        self.reason.or_else(|| Reason::of_released(&self.message))
     }
 }
 
@@ -383,6 +398,12 @@ pub struct Assignment {
     /// Time for which a program without a health check must listen before it gets requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<std::time::Duration>,
+    /// The answers that the task must give before it gets requests. With HTTP, they replace the trial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probe: Option<Box<crate::answers::Probe>>,
+    /// A task with this spec has run, so other nodes may provide the image if its registry now refuses it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_run: bool,
     /// The service has a host name or sleeps without clients, so its program is known to be a server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_server: bool,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::answers::{Probe, WatchedAddress};
 use crate::spec::ServiceSpec;
 use crate::{TaskId, Time};
 
@@ -103,6 +104,9 @@ pub struct DeployStep {
     pub error: String,
     /// The task that has failed.
     pub task: Option<TaskId>,
+    /// The behaviour of the service before the change, if it was a server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub probe: Option<Probe>,
 }
 
 /// Time and result of a deploy. The history of a stack groups the changes of its services by these.
@@ -142,6 +146,9 @@ pub struct Deploy {
     pub steps: Vec<DeployStep>,
     /// Earlier deploys, newest first. Their number is limited.
     pub earlier: Vec<DeployRecord>,
+    /// Addresses that still have to answer with the new version.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<WatchedAddress>,
 }
 
 impl Deploy {

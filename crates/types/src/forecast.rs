@@ -96,4 +96,10 @@ pub struct TaskForecast {
     pub outcome: ForecastOutcome,
     /// For a task that waits for its volumes: a node to which they can move.
     pub move_to: Option<NodeId>,
+    /// The managers make that move without a command.
+    pub follows: bool,
+    /// The task waits for the files of its volumes.
+    pub needs_files: bool,
+    /// A standby provides the files of all its volumes.
+    pub fails_over: bool,
 }

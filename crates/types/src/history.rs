@@ -9,6 +9,8 @@ use crate::{ServiceId, Time};
 
 /// The label that Docker's clients give to the objects of a stack. Its value is the name of the stack.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of containers that expect the behaviour of Docker Compose, not that of Docker's stacks. `skep up` sets it.
+pub const COMPOSE_LABEL: &str = "com.skep.compose";
 
 /// The latest changes of a service's spec.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

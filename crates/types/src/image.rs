@@ -53,6 +53,15 @@ impl Service {
     }
 }
 
+/// The IDs of the images without a registry that services, deploys and the histories of stacks name.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct NeededImages {
+    /// All of them.
+    pub all: std::collections::BTreeSet<String>,
+    /// The images that `skep up` has deployed.
+    pub deployed: std::collections::BTreeSet<String>,
+}
+
 /// An image that a node has and that no registry has, as far as the node knows.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HeldImage {

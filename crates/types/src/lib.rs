@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 pub mod alert;
+pub mod answers;
 pub mod attach;
 pub mod backoff;
 pub mod backup;
@@ -50,6 +51,7 @@ pub mod page;
 pub mod path;
 pub mod pem;
 pub mod program;
+pub mod reason;
 pub mod reference;
 pub mod resolv_conf;
 pub mod resources;

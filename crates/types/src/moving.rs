@@ -230,6 +230,9 @@ pub enum OrderState {
 pub struct VolumeReport {
     /// State of the order.
     pub state: OrderState,
+    /// Cause of a failure, if it is one that code handles.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<crate::reason::Reason>,
     /// Number of bytes that the source has sent in the current pass, that were fetched so far, or that were sent for a complete backup.
     #[serde(default)]
     pub sent: u64,

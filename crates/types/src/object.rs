@@ -202,6 +202,9 @@ pub struct NodeDescription {
     /// Problems of the entry for host names, such as `port 443 is in use by nginx (pid 812)`. Empty if there are none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub entry_error: String,
+    /// Services that answer the requests for their host names on this node mostly with errors.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_services: Vec<String>,
     /// The node has a part in a standby, which may have ended while the node was away.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_standbys: bool,
@@ -244,7 +247,7 @@ pub enum DaemonStop {
 /// field makes the object unreadable for them, and some new fields change behaviour that they would silently get wrong.
 /// Such objects are therefore written only if every node reports a sufficient format in [`NodeDescription::form`].
 /// [`crate::migrations::RELEASES`] lists the released formats.
-pub const OBJECT_FORMAT: u32 = 15;
+pub const OBJECT_FORMAT: u32 = 16;
 
 /// Availability of a node as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

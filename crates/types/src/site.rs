@@ -270,6 +270,9 @@ pub struct HostStatus {
     /// Problems of the route, such as labels that the next update would reject.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// Its service answers mostly with errors.
+    #[serde(default)]
+    pub is_failing: bool,
     /// The wildcard whose certificate the name uses. Empty if it gets one of its own.
     #[serde(default)]
     pub wildcard: String,

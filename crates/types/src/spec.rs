@@ -436,6 +436,11 @@ pub struct NetworkAttachmentSpec {
     pub driver_opts: BTreeMap<String, String>,
 }
 
+impl NetworkAttachmentSpec {
+    /// The option that chooses the virtual address. Docker's clients would drop a field of its own.
+    pub const ADDRESS: &str = "com.skep.virtual-address";
+}
+
 /// Reaction to a failed update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub enum FailureAction {

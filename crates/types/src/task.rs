@@ -4,6 +4,7 @@ use compact_str::CompactString;
 use serde::{Deserialize, Serialize};
 
 use crate::object::Meta;
+use crate::reason::Wait;
 use crate::spec::{GenericResource, PortConfig};
 use crate::stamp::VolumeClaim;
 use crate::volume_record::{Remedy, TaskVolumes};
@@ -97,11 +98,21 @@ pub struct TaskStatus {
     /// The task has ended with its host, which uses up no restart attempt.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_interrupted: bool,
+    /// The type of `err` for a pending task. Read it with [`Self::waits_for`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait: Option<Wait>,
 }
 
 impl TaskStatus {
     /// Message of a running task whose health command reports work in progress.
     pub const BUSY: &str = "busy";
+
+    /// Returns what a pending task needs, once the planner has examined it.
+    #[must_use]
+    pub fn waits_for(&self) -> Option<Wait> {
+        let error = self.err.as_deref()?;
+        (self.state == TaskState::Pending).then(|| self.wait.unwrap_or_else(|| Wait::of_released(error)))
+    }
 
     /// True if the task runs and has work in progress.
     #[must_use]
@@ -193,6 +204,9 @@ pub struct Task {
     /// The managers stopped the task because of its node or its volumes, so its end does not count as a restart attempt.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_evicted: bool,
+    /// The task gets no requests, and runs only in case its replacement fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_spare: bool,
     /// Number of consecutive crashes of earlier tasks in the same slot. Only counted if the service's restart delay
     /// grows with each crash.
     #[serde(default)]
@@ -271,6 +285,7 @@ impl Task {
             given_up: None,
             crashes: 0,
             is_evicted: false,
+            is_spare: false,
             takes_over: false,
             home: None,
             volumes: None,

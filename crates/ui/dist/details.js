@@ -462,6 +462,7 @@ function obstacle(host, entry, service, now) {
 	if (entry.Nodes.every((node) => node.Error)) return "no node accepts requests";
 	if (service.maintenance) return "in maintenance";
 	if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
+	if (host.Failing) return "answers with errors";
 	return service.plain || certificate(host, entry, now).valid ? "" : "no valid certificate";
 }
 var hostOf = (address) => address.replace(/\/.*/, "");
@@ -4531,24 +4532,28 @@ function Events() {
 function Failures() {
 	const { value, error } = useFailures();
 	if (!value) return a(Pending, { error });
-	const needed = value.Nodes.filter((n) => n.Problems.length > 0);
+	const needed = value.Nodes.filter((n) => n.Problems.length > 0 || n.Failovers);
 	return a($, { children: [a(Stale, { error }), a("div", {
 		class: "d-page",
 		children: [
-			needed.length === 0 && a("p", { children: "Any single host may fail." }),
+			needed.every((n) => n.Problems.length === 0) && a("p", { children: "Any single host may fail." }),
 			needed.map((node) => a("section", {
 				class: "d-card",
-				children: [a("h2", { children: [
-					"If ",
-					a("a", {
-						href: href("nodes", node.Hostname),
-						children: node.Hostname
-					}),
-					" fails"
-				] }), node.Problems.map((p, i) => a("div", { children: [a("p", { children: p.Text }), p.Advice && a("p", {
-					class: "soft",
-					children: p.Advice
-				})] }, i))]
+				children: [
+					a("h2", { children: [
+						"If ",
+						a("a", {
+							href: href("nodes", node.Hostname),
+							children: node.Hostname
+						}),
+						" fails"
+					] }),
+					node.Failovers?.map((text) => a("p", { children: text }, text)),
+					node.Problems.map((p, i) => a("div", { children: [a("p", { children: p.Text }), p.Advice && a("p", {
+						class: "soft",
+						children: p.Advice
+					})] }, i))
+				]
 			}, node.NodeID)),
 			!!value.Unchecked && a("p", {
 				class: "soft",

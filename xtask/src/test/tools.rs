@@ -33,6 +33,9 @@ pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Resul
         packages::for_tests()?;
     }
     let mut variables = Vec::new();
+    if selection.is_long && selection.includes("skep-compose") {
+        variables.extend(provide_compose()?.map(|program| ("SKEP_COMPOSE", program.into())));
+    }
     if !selection.includes(E2E) {
         return Ok(variables);
     }
@@ -57,4 +60,22 @@ pub(super) fn provide(workspace: &Workspace, selection: &Selection<'_>) -> Resul
         packages::unpack_docker(&docker, "sid")?;
     }
     Ok(variables)
+}
+
+/// Downloads the release of Docker Compose whose rules for files Skep follows. `None` if the user has named a program, or lacks micromamba.
+fn provide_compose() -> Result<Option<std::path::PathBuf>, String> {
+    if std::env::var_os("SKEP_COMPOSE").is_some() || packages::program("micromamba").is_none() {
+        return Ok(None);
+    }
+    let folder = cache::path("compose")?;
+    let program = folder.join("bin/docker-compose");
+    if !program.exists() {
+        let mut download = std::process::Command::new("micromamba");
+        call(
+            download
+                .args(["create", "--quiet", "--yes", "--channel", "conda-forge", "docker-compose=5.5", "--prefix"])
+                .arg(folder),
+        )?;
+    }
+    Ok(Some(program))
 }

@@ -53,7 +53,8 @@ pub(crate) async fn roll_back(State(app): State<ApiState>, Path(stack): Path<Str
     let current: Vec<Value> = own.map(|service| services::shown(service, &[], false)).collect();
     let rollback = Rollback::plan(&stack, &versions, &current, &target, prunes).map_err(ApiError::invalid)?;
     let deploy = start(&app, stack, rollback.body).await?;
-    Ok(Json(StartedRollback { number: rollback.number, warnings: rollback.warnings, deploy }).into_response())
+    Ok(Json(StartedRollback { number: rollback.number, warnings: [rollback.risks, rollback.warnings].concat(), deploy })
+        .into_response())
 }
 
 async fn start(app: &ApiState, stack: String, body: DeployBody) -> Handled<DeployView> {

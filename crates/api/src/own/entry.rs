@@ -27,6 +27,7 @@ fn shown(status: EntryStatus) -> EntryView {
         next_attempt: host.next_attempt.map(Time::rfc3339),
         redirects_to: host.redirect,
         warnings: host.warnings,
+        failing: host.is_failing,
         wildcard: host.wildcard,
     };
     EntryView {

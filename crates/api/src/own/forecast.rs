@@ -66,7 +66,7 @@ pub(crate) fn templates(services: &[Value]) -> BTreeMap<String, Value> {
 /// For each task that moves to another node, lists the volumes whose files stay on the old one. `templates` contains the task
 /// templates of the services by ID.
 pub(crate) fn add_volumes(forecast: &mut Forecast, templates: &BTreeMap<String, Value>) {
-    for row in forecast.moves.iter_mut().filter(|row| row.from != row.to) {
+    for row in forecast.moves.iter_mut().filter(|row| row.from != row.to && !row.fails_over) {
         let template = templates.get(row.service_id());
         row.volumes = template.into_iter().flat_map(skep_explain::local_volumes).map(str::to_owned).collect();
     }
@@ -140,14 +140,21 @@ pub(crate) fn shown(effects: &[TaskForecast]) -> Forecast {
         match &effect.outcome {
             ForecastOutcome::Runs(to) => {
                 let rows = if from.is_some() { &mut out.moves } else { &mut out.starts };
-                rows.push(TaskEffect { from, to: Some(to.to_string()), ..row });
+                rows.push(TaskEffect { from, to: Some(to.to_string()), fails_over: effect.fails_over, ..row });
             }
             ForecastOutcome::Stops => {
                 out.stops.push(StoppedTask { service: effect.service.to_string(), slot: effect.slot, from })
             }
             ForecastOutcome::Waits(reason) => {
                 let move_to = effect.move_to.map(|node| node.to_string());
-                out.waits.push(TaskEffect { reason: Some(reason.clone()), from: effect.move_to.and(from), move_to, ..row });
+                out.waits.push(TaskEffect {
+                    reason: Some(reason.clone()),
+                    from: effect.move_to.and(from),
+                    move_to,
+                    follows: effect.follows,
+                    needs_files: effect.needs_files,
+                    ..row
+                });
             }
         }
     }
@@ -181,6 +188,9 @@ mod tests {
             from: from.map(NodeId),
             outcome,
             move_to: None,
+            follows: false,
+            needs_files: false,
+            fails_over: false,
         };
         let out = shown(&[
             effect(1, Some(1), ForecastOutcome::Runs(NodeId(2))),

@@ -34,6 +34,7 @@
 //! | `GET /skep/v1/load/services` | | `[ServiceLoad]`, the busiest first |
 //! | `GET /skep/v1/load/recorded` | `task` or `service` (default: the host) | the same as `load`, from this host only |
 //! | `GET /skep/v1/volumes` | `filters` as for `GET /volumes` | `[NodeVolume]` of this host |
+//! | `POST /skep/v1/containers/{id}/probe` | `ProbeRequest` | `PortAnswers` |
 //! | `GET /skep/v1/paths` | `path` | `HostPath` |
 //! | `GET /skep/v1/kept-volumes` | `filters` | replaced files on this host, in the same form, with `Kept: {ID, Until}` |
 //! | `DELETE /skep/v1/kept-volumes/{name}/{ID or all}` | | empty |

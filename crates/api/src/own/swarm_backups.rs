@@ -10,7 +10,7 @@ use skep_own_api::backups::{Backup, BackupBody, BackupWork, VolumeUser};
 use skep_types::Time;
 use skep_types::backoff::Backoff;
 use skep_types::backup::BackupAccess;
-use skep_types::control::{Code, ControlRequest, ControlResponse};
+use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::moving::OrderState;
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, RestoreSource};
 use skep_types::stored_backup::{Reading, StoredBackup};
@@ -140,7 +140,9 @@ async fn complete(app: &ApiState, mut request: BackupRequest) -> Handled<BackupA
     loop {
         match answer.report.state {
             OrderState::Complete => return Ok(answer),
-            OrderState::Failed(text) | OrderState::Impossible(text) => return Err(ApiError::new(Code::Conflict, text)),
+            OrderState::Failed(text) | OrderState::Impossible(text) => {
+                return Err(ControlError::new(Code::Conflict, text).because(answer.report.reason).into());
+            }
             OrderState::Working => tokio::time::sleep(interval).await,
         }
         if let BackupGoal::Make(mark) = &mut request.goal {

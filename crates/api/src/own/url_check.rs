@@ -2,22 +2,19 @@
 //!
 //! The request goes to this node, wherever DNS leads, or to another node if only that one has an entry. So it cannot reach other servers.
 
-use std::net::IpAddr;
-use std::pin::pin;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Body;
 use axum::extract::State;
-use axum::http::{Request, Uri, header};
+use axum::http::Uri;
 use axum::response::IntoResponse;
-use hyper::client::conn::http1::handshake;
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use skep_own_api::entry::{CheckBody, CheckResult};
 use skep_tls::AcceptAny;
+use skep_types::answers::{Answer, StackAddress};
 use skep_types::entry::{HTTP, HTTPS};
 use skep_types::site::EntryRequest;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -92,18 +89,9 @@ impl Address {
 
     /// Sends the request on a connection. The connection closes before the body of the response is read.
     async fn status(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<u16, CheckError> {
-        let failed = |why: &dyn std::fmt::Display| ("protocol", format!("no HTTP response ({why})"));
-        let request = Request::get(&self.path).header(header::HOST, &self.authority).header(header::USER_AGENT, "skep");
-        let request = request.body(Body::empty()).map_err(|e| failed(&e))?;
-        let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|e| failed(&e))?;
-        let mut response = pin!(sender.send_request(request));
-        let response = tokio::select! {
-            biased;
-            response = &mut response => response,
-            // The end of the connection may have arrived together with the response. Errors also reach the request.
-            _ = connection => response.await,
-        };
-        response.map(|response| response.status().as_u16()).map_err(|e| failed(&e))
+        skep_http::status(stream, &self.authority, &self.path)
+            .await
+            .map_err(|why| ("protocol", format!("no HTTP response ({why})")))
     }
 
     /// Returns the reason why DNS has no address for the host name. `None` if it has one, or does not answer.
@@ -144,6 +132,24 @@ pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handle
     };
     let duration = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Ok(Json(CheckResult { status, problem, error, duration, dns_error }).into_response())
+}
+
+/// Requests an address of a stack at a node.
+pub async fn visit(node: Ipv4Addr, address: &StackAddress) -> Answer {
+    let urls = match address {
+        // A host name without a certificate answers only without encryption.
+        StackAddress::Host(name) => vec![format!("https://{name}"), format!("http://{name}")],
+        StackAddress::Port(HTTPS) => vec![format!("https://{node}")],
+        StackAddress::Port(port) => vec![format!("http://{node}:{port}")],
+    };
+    for url in urls {
+        if let Ok(address) = Address::parse(&url)
+            && let Ok(status) = address.request(node.into()).await
+        {
+            return Answer::Status(status);
+        }
+    }
+    Answer::Missing
 }
 
 #[cfg(test)]

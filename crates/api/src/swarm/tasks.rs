@@ -65,6 +65,9 @@ pub(crate) fn shown(view: &TaskView, networks: &BTreeMap<NetworkId, Arc<Network>
     });
     out["Spec"] = view.spec.as_ref().map_or(json!({}), |s| spec_write::task(s, false));
     out["Status"] = status;
+    if let Some(wait) = t.status.waits_for() {
+        out["WaitsFor"] = json!(wait);
+    }
     if t.slot != 0 {
         out["Slot"] = json!(t.slot);
     }

@@ -141,7 +141,7 @@ pub fn is_changed(old: &FileList, path: &[u8], new: &Entry) -> bool {
 /// The file has more than [`MAX_BLOCKS`].
 pub fn count(size: u64, block: u64) -> io::Result<usize> {
     let count = size.div_ceil(block.max(1));
-    let text = || io::Error::other("the file has grown too much since the first pass");
+    let text = || io::Error::new(io::ErrorKind::FileTooLarge, "the file has grown too much since the first pass");
     usize::try_from(count).ok().filter(|_| count <= MAX_BLOCKS).ok_or_else(text)
 }
 

@@ -307,7 +307,10 @@ impl ReceivedPass<'_> {
                     let count = count(*size, self.list.block)?;
                     self.blocks += count.saturating_sub(blocks.len()) as u64;
                     if self.blocks > MAX_BLOCKS {
-                        return Err(invalid("it has grown too much since its first pass"));
+                        return Err(io::Error::new(
+                            io::ErrorKind::FileTooLarge,
+                            "copy of a volume: it has grown too much since its first pass",
+                        ));
                     }
                     blocks.truncate(count);
                     self.open = Some(OpenFile { path: path.to_vec(), file, entry });

@@ -196,7 +196,7 @@ impl TreeSender {
         let (entries, sources): (Vec<_>, _) = all.into_iter().unzip();
         let list = FileList { block: self.list.block, entries: entries.into_iter().collect() };
         if list.blocks() > MAX_BLOCKS {
-            return Err(io::Error::other("the files have grown too much since the first pass"));
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the files have grown too much since the first pass"));
         }
         let digest = list.digest();
         out.put(Frame::End(digest))?;

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use skep_types::reason::Reason;
+
 /// Program whose error texts are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ErrorStyle {
@@ -54,6 +56,8 @@ pub enum ClientError {
         status: u16,
         /// Error text of the daemon.
         message: String,
+        /// Cause, if it is one that commands handle.
+        reason: Option<Reason>,
     },
 }
 
@@ -72,11 +76,8 @@ pub enum RequestRefusal {
     NoAdvertiseAddress,
 }
 
-/// Part of the error of managers that wait for the election of a leader.
+/// Part of Docker's error for managers that wait for the election of a leader.
 pub const NO_LEADER: &str = "does not have a leader";
-
-/// Part of the error of managers that have sent a change to a leader, but got no answer.
-pub const ANSWER_LOST: &str = "the connection to the leader was lost";
 
 /// Texts that identify a [`RequestRefusal`].
 const REFUSALS: [(&str, RequestRefusal); 6] = [
@@ -200,7 +201,7 @@ mod tests {
 
     #[test]
     fn refusal_is_derived_from_docker_error_text() {
-        let refusal = |message: &str| ClientError::Refused { status: 500, message: message.to_owned() }.refusal();
+        let refusal = |message: &str| ClientError::Refused { status: 500, message: message.to_owned(), reason: None }.refusal();
         assert_eq!(refusal("rpc error: code = Unknown desc = update out of sequence"), Some(RequestRefusal::OutdatedVersion));
         assert_eq!(refusal("No such image: nginx:latest"), Some(RequestRefusal::ImageNotFound));
         assert_eq!(refusal("network net is in use by task x"), Some(RequestRefusal::InUse));

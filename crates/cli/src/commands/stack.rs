@@ -6,6 +6,7 @@ mod convert;
 pub mod deploy;
 pub mod diff;
 pub mod fetch;
+pub mod fixed;
 pub mod history;
 pub mod host_port;
 pub mod image;
@@ -15,6 +16,7 @@ pub mod remove;
 mod scale;
 pub mod source;
 pub(crate) mod split;
+mod stop;
 
 use std::collections::BTreeMap;
 
@@ -62,7 +64,8 @@ const ROLLBACK: &str = "
     -d --detach bool Exit immediately instead of waiting for the stack services to converge (default true)
     --prune bool Remove services that the earlier deploy did not have
     -q --quiet bool Suppress progress output
-    --wait bool Wait until all services have converged (same as --detach=false)";
+    --wait bool Wait until all services have converged (same as --detach=false)
+    -y --yes bool Do not ask before protections are removed, or services get other volumes";
 const CONFIG: &str = "--skip-interpolation bool Skip interpolation and output only merged config";
 
 /// The command group.
@@ -119,6 +122,15 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(logs(a, m)),
         )
         .with_examples(&["stack logs --tail 20 --follow app"]),
+        Command::new(
+            "stop",
+            "STACK",
+            "Stop all tasks of a stack. Its services and volumes stay",
+            Arity::Exactly(1),
+            &[],
+            |a, m| Box::pin(stop::stop(a, m)),
+        ),
+        Command::new("start", "STACK", "Start a stopped stack", Arity::Exactly(1), &[], |a, m| Box::pin(stop::start(a, m))),
         Command::new("ls", "[OPTIONS]", "List stacks", Arity::None, &[FORMAT], |a, m| Box::pin(ls(a, m))).alias(&["list"]),
         Command::new(
             "ps",

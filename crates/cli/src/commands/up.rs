@@ -4,6 +4,8 @@
 
 pub(super) mod address;
 mod build;
+mod checks;
+mod defaults;
 pub(super) mod down;
 mod files;
 mod image_volumes;
@@ -13,6 +15,7 @@ mod pack;
 mod plan;
 mod preview;
 mod rollout;
+mod select;
 mod send;
 mod sources;
 mod start;
@@ -23,7 +26,7 @@ use std::io::IsTerminal;
 use std::path::Path;
 
 use serde_json::Value;
-use skep_compose::{PullPolicy, Stack};
+use skep_compose::{PullPolicy, ServiceBuild, Stack, swarm_name};
 
 use self::address::CheckedAddress;
 use self::files::ProjectFiles;
@@ -34,7 +37,6 @@ use self::send::Uploads;
 use self::start::DeployedServices;
 use self::ties::TieFinder;
 use super::stack::deploy::DeployOptions;
-use super::stack::diff;
 use super::stack::host_port::add_host_ports;
 use super::stack::image::Resolve;
 use super::stack::managed::show_log;
@@ -63,15 +65,16 @@ const FLAGS: &str = "
 /// `up`.
 pub(super) const UP: Command = Command::new(
     "up",
-    "[OPTIONS] [STACK]",
+    "[OPTIONS] [STACK | SERVICE...]",
     "Build the images of a Compose file and deploy it as a stack",
-    Arity::AtMost(1),
+    Arity::AtLeast(0),
     &[files::FLAGS, FLAGS],
     |a, m| Box::pin(up(a, m)),
 )
 .with_examples(&[
     "up",
     "up -f compose.yaml -f production.yaml shop",
+    "up web worker",
     "up --preview pr-42 --for 3d",
     "up --build-here",
     "up --dry-run",
@@ -88,7 +91,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     check_options(matches)?;
     let preview = PreviewRequest::read(matches)?;
-    let mut files = files::load(matches)?;
+    let (mut files, keys) = select::load(app, matches).await?;
     let name = preview.as_ref().map_or_else(|| files.name.clone(), |preview| preview.stack(&files.name));
     let info = check_manager(app).await?;
     let existing = address::services(app.client().await?, &name).await?;
@@ -103,8 +106,11 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         project.set_pull_policy(policy);
     }
     let shared = preview.as_ref().map(|preview| preview.change(project, main)).transpose()?.unwrap_or_default();
-    let builds = project.take_builds(&name, directory)?;
+    let mut builds = project.take_builds(&name, directory)?;
     let mut stack = source::convert("skep", project, &name)?;
+    let selected = select::with_dependencies(project, &stack, keys)?;
+    builds
+        .retain(|build| stack.services.iter().any(|service| selected.contains(&service.name) && service.image == build.image));
     for object in shared {
         print(&format!("{name} shares {object} with others\n"))?;
     }
@@ -112,21 +118,15 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         rollout::await_turn(app, &stack).await?;
     }
     let manager = text(&info["Swarm"]["NodeID"]);
-    let (uploads, mut notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
-    let outdated = build::all(app, matches, &builds).await?;
-    for service in &mut stack.services {
-        if outdated.contains(&service.image) {
-            // A dry run has not built this image, and a registry could only have another one with the same name.
-            service.pull = PullPolicy::Never;
-        } else if !matches.on("no-build") && builds.iter().any(|build| build.image == service.image) {
-            // The policy concerns registries. The lookup of a built image returns the daemon's latest one.
-            service.pull = PullPolicy::Always;
-        }
-    }
+    let (mut uploads, mut notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
+    // The mounts and nodes of a service also depend on the others.
+    stack.services.retain(|service| selected.contains(&service.name));
+    uploads.keep_for(&stack);
+    let outdated = build_images(app, matches, &builds, &mut stack).await?;
     image_volumes::add(app, &mut stack, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
-    plan::prefer_rollback(&mut stack);
-    plan::protect_volumes(&mut stack);
-    plan::permit_slow_starts(&mut stack);
+    defaults::prefer_rollback(&mut stack);
+    defaults::protect_volumes(&mut stack);
+    defaults::permit_slow_starts(&mut stack);
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
     if let Some(preview) = &preview {
@@ -135,7 +135,11 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         preview::add_labels(&mut stack, later);
         end = Some(later);
     }
-    let inactive = project.inactive_services().iter().map(|key| format!("{name}_{key}")).collect();
+    let inactive = if keys.is_empty() {
+        project.inactive_services().iter().map(|key| swarm_name(&name, key)).collect()
+    } else {
+        existing.iter().map(|service| text(&service["Spec"]["Name"]).to_owned()).collect()
+    };
     if let Some(result) = deploy(app, matches, PreparedDeploy { stack, uploads, notes, outdated, inactive }).await? {
         return Ok(result);
     }
@@ -145,6 +149,26 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         print(&preview.summary(&name, end, &program(app)))?;
     }
     Ok(0)
+}
+
+/// Builds the images. Returns those that a dry run would replace.
+async fn build_images(
+    app: &App,
+    matches: &Matches,
+    builds: &[ServiceBuild],
+    stack: &mut Stack,
+) -> Result<Vec<String>, Failure> {
+    let outdated = build::all(app, matches, builds).await?;
+    for service in &mut stack.services {
+        if outdated.contains(&service.image) {
+            // A dry run has not built this image, and a registry could only have another one with the same name.
+            service.pull = PullPolicy::Never;
+        } else if !matches.on("no-build") && builds.iter().any(|build| build.image == service.image) {
+            // The policy concerns registries. The lookup of a built image returns the daemon's latest one.
+            service.pull = PullPolicy::Always;
+        }
+    }
+    Ok(outdated)
 }
 
 fn check_options(matches: &Matches) -> Result<(), Failure> {
@@ -160,7 +184,7 @@ fn check_options(matches: &Matches) -> Result<(), Failure> {
 /// Fails if the name of a stack that does not exist is probably a mistake. It would get new, empty volumes.
 async fn check_new_name(app: &App, matches: &Matches, files: &ProjectFiles) -> Result<(), Failure> {
     let name = &files.name;
-    if !matches.given("project-name") && !matches.args().is_empty() && files.project.has_service(name) {
+    if !matches.given("project-name") && matches.args().first() == Some(name) && files.project.has_service(name) {
         let remedy = format!("Omit it for all services of the file, or use -p {name} for a stack with this name");
         return Err(Failure::new(format!("{name} is a service of the file, but the argument names a stack. {remedy}")));
     }
@@ -187,10 +211,13 @@ async fn provide_files(
         stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(|mount| mount["Type"] == "bind");
     // A preview must not write to the directories of its stack.
     let is_on_node = has_binds && !is_preview && send::is_on_node(app, directory).await?;
-    let mut needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, is_file: &Path::is_file });
+    let mut needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, examine: &pack::examine });
     let uploads = Uploads::pack(app, stack, &needs, &deployed).await?;
     let project = is_on_node.then_some(directory);
-    TieFinder { app, deployed: &deployed, manager, project, filled: uploads.new_volumes() }.tie(stack, &mut needs).await?;
+    let finder = TieFinder { app, deployed: &deployed, manager, project, filled: uploads.new_volumes() };
+    finder.tie(stack, &mut needs).await?;
+    finder.share_host(stack, &mut needs).await?;
+    ties::follow_volumes(stack);
     Ok((uploads, needs.notes))
 }
 
@@ -202,19 +229,19 @@ struct PreparedDeploy {
     notes: BTreeMap<String, Vec<String>>,
     /// Images that a build would replace. Only known for `--dry-run`.
     outdated: Vec<String>,
-    /// Services of other profiles. As in Compose, they stay as they are.
+    /// Services of other profiles, or that the arguments do not select. As in Compose, they stay as they are.
     inactive: BTreeSet<String>,
 }
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
 async fn deploy(app: &App, matches: &Matches, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
-    let PreparedDeploy { stack, uploads, notes, outdated, inactive } = prepared;
+    let PreparedDeploy { mut stack, uploads, notes, outdated, inactive } = prepared;
     let client = app.client().await?;
     let sends_credentials = matches.on("with-registry-auth");
-    let mut differences = diff::preview(app, &stack, Resolve::Always, sends_credentials).await?;
+    let before = DeployedServices::read(client, &stack.name).await?;
+    let mut differences = checks::compare(app, matches, &mut stack, &before).await?;
     differences.leftover.retain(|(name, _)| !inactive.contains(name));
     let warnings = differences.warnings.clone();
-    let before = DeployedServices::read(client, &stack.name).await?;
     let details = Details::of(&stack, &before, &mut differences, notes);
     let change = StackChange::of(app, differences, outdated, details).await?;
     print(&change.text(&stack.name))?;
@@ -225,9 +252,7 @@ async fn deploy(app: &App, matches: &Matches, prepared: PreparedDeploy) -> Resul
     if matches.on("dry-run") {
         return Ok(Some(if change.is_empty() { 0 } else { HAS_CHANGES }));
     }
-    if !matches.on("yes") {
-        ask(&change)?;
-    }
+    ask(matches, &change.risks())?;
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
     uploads.send(app, &stack).await?;
     let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: false };
@@ -271,9 +296,8 @@ async fn check_manager(app: &App) -> Result<Value, Failure> {
 }
 
 /// Asks before a change that takes something away. Without a terminal, there is no one to ask.
-fn ask(change: &StackChange) -> Result<(), Failure> {
-    let risks = change.risks();
-    if risks.is_empty() {
+pub(super) fn ask(matches: &Matches, risks: &[String]) -> Result<(), Failure> {
+    if risks.is_empty() || matches.on("yes") {
         return Ok(());
     }
     if !std::io::stdin().is_terminal() {
@@ -297,7 +321,10 @@ async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>
     }
     let failed: BTreeSet<&str> = checked.iter().filter_map(CheckedAddress::failed_service).collect();
     for service in failed {
-        show_log(app, service, service).await;
+        warn(&format!("{service} may still be starting. With a healthcheck, skep up waits until it is ready"));
+        // The log of the service also has the lines of replaced tasks.
+        let task = DeployedServices::read(app.client().await?, stack).await?.running_task(service);
+        show_log(app, service, task.as_deref().unwrap_or(service)).await;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `{{` in variables and labels, which is text in Compose, and begins a placeholder in a swarm.
 
-use super::{section, services};
+use super::section;
 use crate::node::{Value, YamlNode};
 
 /// Label of a service whose value is `{{`. Templates have no escape, but nodes of every release can insert a label.
@@ -24,7 +24,7 @@ pub fn escape_braces(text: &str) -> String {
 }
 
 pub(super) fn adapt(root: &mut YamlNode) {
-    for (_, service) in services(root) {
+    for (_, service) in root.services_mut() {
         let mut has_escapes = false;
         for key in ["environment", "labels"] {
             for (_, entry) in service.get_mut(key).and_then(YamlNode::map_mut).into_iter().flatten() {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_options::GROUP;
 
-use super::{mode, section, services, text};
+use super::{mode, section, text};
 use crate::node::{Value, YamlNode};
 use crate::report::ProblemReport;
 
@@ -20,9 +20,9 @@ pub(crate) fn lender<'a>(service: &'a YamlNode, key: &str) -> Option<&'a str> {
 
 /// Replaces `container:NAME` by the service with this `container_name`, and reports keys that contradict a shared network.
 pub(super) fn resolve_containers(root: &mut YamlNode, report: &mut ProblemReport) {
-    let named = services(root).filter_map(|(key, service)| Some((service.get("container_name")?.scalar()?, key.clone())));
+    let named = root.services_mut().filter_map(|(key, service)| Some((service.get("container_name")?.scalar()?, key.clone())));
     let named: BTreeMap<String, String> = named.collect();
-    for (name, service) in services(root) {
+    for (name, service) in root.services_mut() {
         for key in NAMESPACES {
             let Some(node) = service.get_mut(key) else { continue };
             let Some(container) = node.str().and_then(|mode| mode.strip_prefix("container:")) else { continue };
@@ -52,7 +52,7 @@ pub(super) fn resolve_containers(root: &mut YamlNode, report: &mut ProblemReport
 pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
     let mut parents: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut lent = Vec::new();
-    for (name, service) in services(root) {
+    for (name, service) in root.services_mut() {
         let label = service.get_mut("deploy").and_then(|deploy| deploy.get_mut("labels")?.take(GROUP)?.scalar());
         let own: Vec<_> = NAMESPACES.into_iter().filter_map(|key| Some((lender(service, key)?.to_owned(), key))).collect();
         parents.insert(

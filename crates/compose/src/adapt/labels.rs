@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use skep_options::hosts;
 
-use super::{section, services, text};
+use super::{section, text};
 use crate::node::{Value, YamlNode};
 use crate::report::{ComposeWarning, ProblemReport, WarningKind};
 use crate::stack::FILE_LABELS;
@@ -18,7 +18,7 @@ pub(super) fn adapt(root: &mut YamlNode, stack: &str, report: &mut ProblemReport
             names.insert((kind, key.clone()), given.unwrap_or_else(|| format!("{stack}_{key}")));
         }
     }
-    for (key, service) in services(root) {
+    for (key, service) in root.services_mut() {
         copy(key, service, report);
         other_proxies(key, service, report);
         let Some(labels) = service.get_mut("deploy").and_then(|deploy| deploy.get_mut("labels")) else { continue };

@@ -1,21 +1,27 @@
 //! Networks, names in DNS, and ports on one address.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::{section, services, text};
+use super::{section, text};
 use crate::node::{Value, YamlNode, mapping};
 use crate::report::ProblemReport;
+use crate::yaml::Budget;
 
 /// Key of the network for `network_mode: host`. It is not valid in files, so it cannot be in use.
 const HOST: &str = "(host)";
 
-pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
+pub(super) fn adapt(root: &mut YamlNode, budget: &mut Budget, report: &mut ProblemReport) {
     for (key, network) in root.get_mut("networks").and_then(YamlNode::map_mut).into_iter().flatten() {
         connect_nodes(key, &mut network.node, report);
     }
+    let networks = root.get("networks").into_iter().flat_map(YamlNode::entries);
+    let internal: BTreeSet<String> =
+        networks.filter(|(_, one)| one.node.is_true("internal")).map(|(key, _)| key.clone()).collect();
     let (mut aliases, mut modes) = (Vec::new(), Vec::new());
-    for (key, service) in services(root) {
+    for (key, service) in root.services_mut() {
         modes.extend(network_mode(key, service, report));
+        keep_inside(key, service, &internal, report);
         ports(key, service, report);
         aliases.extend(["container_name", "hostname"].map(|name| (key.clone(), text(service, name).to_owned())));
         let links = service.list("links").iter().filter_map(|link| link.str()?.split_once(':'));
@@ -37,7 +43,11 @@ pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
             networks.set("default", mapping(&at, []));
         }
         for (_, network) in networks.map_mut().into_iter().flatten() {
-            network.node.push("aliases", YamlNode::text(&at, alias.clone()));
+            let alias = YamlNode::text(&at, alias.clone());
+            if !budget.allows(&alias, report) {
+                return;
+            }
+            network.node.push("aliases", alias);
         }
     }
 }
@@ -46,6 +56,13 @@ pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
 fn connect_nodes(key: &str, network: &mut YamlNode, report: &mut ProblemReport) {
     if text(network, "driver") == "bridge" {
         network.take("driver");
+    }
+    if let Some(name) = network.get_mut("driver_opts").and_then(|options| options.take("com.docker.network.bridge.name")) {
+        report.note(
+            &name.at,
+            &format!("networks.{key}.driver_opts"),
+            "the nodes have no bridge with this name, so firewall rules that name it do not apply",
+        );
     }
     let options = network.get("driver_opts").filter(|_| text(network, "driver").is_empty());
     for (option, entry) in options.into_iter().flat_map(YamlNode::entries) {
@@ -95,5 +112,18 @@ fn ports(key: &str, service: &mut YamlNode, report: &mut ProblemReport) {
         } else {
             report.error(&at, format!("services.{key}.ports: invalid address {address}: write one such as 127.0.0.1"));
         }
+    }
+}
+
+/// Removes the ports of a service that has only internal networks. They would give it a route to the outside, too.
+fn keep_inside(key: &str, service: &mut YamlNode, internal: &BTreeSet<String>, report: &mut ProblemReport) {
+    let is_inside = match service.get("networks").and_then(YamlNode::map).filter(|networks| !networks.is_empty()) {
+        Some(networks) => networks.keys().all(|network| internal.contains(network)),
+        None => internal.contains("default"),
+    };
+    if is_inside && let Some(ports) = service.take("ports").filter(|ports| !ports.items().is_empty()) {
+        let text =
+            "not published, as in Compose: all networks of the service are internal. To publish them, add another network";
+        report.note(&ports.at, &format!("services.{key}.ports"), text);
     }
 }

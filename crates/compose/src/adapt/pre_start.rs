@@ -1,10 +1,12 @@
 //! `pre_start`: each step becomes a job that waits for the previous one, and the service waits for the last.
 
 use skep_options::{USERNS, VOLUME_WAIT};
+use skep_types::spec::NetworkAttachmentSpec;
 
 use super::section;
 use crate::node::{Value, YamlNode, mapping};
 use crate::report::ProblemReport;
+use crate::yaml::Budget;
 
 /// Key of a step that names the service whose image it gets, which may still have to be built. It is not valid in files.
 pub(crate) const IMAGE_OF: &str = "(image of)";
@@ -32,7 +34,7 @@ const INHERITED: [&str; 16] = [
 /// Labels of the service that decide which files a step finds, and how it is confined.
 const LABELS: [&str; 3] = [USERNS, VOLUME_WAIT, "com.skep.shared-paths"];
 
-pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
+pub(super) fn adapt(root: &mut YamlNode, budget: &mut Budget, report: &mut ProblemReport) {
     let Some(services) = root.get_mut("services") else { return };
     for key in services.entries().map(|(key, _)| key.clone()).collect::<Vec<_>>() {
         let Some(steps) = services.get_mut(&key).and_then(|service| service.take("pre_start")) else { continue };
@@ -47,6 +49,9 @@ pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
             }
             let Some(service) = services.get_mut(&key) else { continue };
             let job = job(&key, service, step);
+            if !budget.allows(&job, report) {
+                return;
+            }
             section(section(service, "depends_on"), &name)
                 .set("condition", YamlNode::text(at, "service_completed_successfully"));
             services.set(&name, job);
@@ -74,6 +79,7 @@ fn job(key: &str, service: &YamlNode, step: &YamlNode) -> YamlNode {
     // Requests for the service must not reach a step.
     for (_, network) in job.get_mut("networks").and_then(YamlNode::map_mut).into_iter().flatten() {
         network.node.take("aliases");
+        network.node.get_mut("driver_opts").and_then(|options| options.take(NetworkAttachmentSpec::ADDRESS));
     }
     job.set(IS_STEP, YamlNode::new(at, Value::Bool(true)));
     job.set("restart", YamlNode::text(at, "no"));

@@ -1,8 +1,9 @@
 //! Keys whose effect in Docker Compose a swarm cannot provide.
 
 use super::text;
+use crate::limits::{DEPLOYED_PORTS, DEPLOYED_SERVICES};
 use crate::node::{Value, YamlNode};
-use crate::report::ProblemReport;
+use crate::report::{FileErrors, ProblemReport};
 use crate::stack::PullPolicy;
 
 const MODELS: &str = "a swarm does not run models: run the model's server as a service";
@@ -17,8 +18,7 @@ const SERVICE: [(&str, &str); 6] = [
     ("use_api_socket", "mount /var/run/docker.sock with volumes instead"),
 ];
 /// Keys of a service's network.
-const NETWORK: [(&str, &str); 7] = [
-    ("ipv4_address", ADDRESS),
+const NETWORK: [(&str, &str); 6] = [
     ("ipv6_address", ADDRESS),
     ("link_local_ips", ADDRESS),
     ("mac_address", ADDRESS),
@@ -53,4 +53,25 @@ fn keys(node: &YamlNode, table: &[(&str, &str)], path: &str, report: &mut Proble
             report.error(&entry.key_at, format!("{path}.{key} is not supported: {remedy}"));
         }
     }
+}
+
+/// Refuses a project that no deploy can hold, before any work grows with it.
+pub(super) fn check_size(root: &YamlNode) -> Result<(), FileErrors> {
+    let mut report = ProblemReport::default();
+    let mut count = 0;
+    for (name, entry) in root.get("services").into_iter().flat_map(YamlNode::entries) {
+        if let Some(port) = entry.node.list("ports").get(DEPLOYED_PORTS)
+            && text(&entry.node, "network_mode") != "host"
+        {
+            let remedy = "use a smaller range, or network_mode: host";
+            report.error(&port.at, format!("services.{name}.ports: a service can publish {DEPLOYED_PORTS} ports: {remedy}"));
+        }
+        count += 1 + entry.node.list("pre_start").len();
+        if count > DEPLOYED_SERVICES {
+            let text = format!("a stack can have {DEPLOYED_SERVICES} services and steps of pre_start: split it");
+            report.error(&entry.key_at, format!("services.{name}: {text}"));
+            break;
+        }
+    }
+    report.finish().map(drop)
 }

@@ -2,15 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::{mode, section, services, text};
+use super::{mode, section, text};
 use crate::convert::path_name;
 use crate::node::{Value, YamlNode, mapping};
 use crate::report::ProblemReport;
+use crate::yaml::Budget;
 
 /// `stages` orders the services, so that each has all its mounts before others copy them.
-pub(super) fn adapt(root: &mut YamlNode, stack: &str, stages: &BTreeMap<String, usize>, report: &mut ProblemReport) {
+pub(super) fn adapt(
+    root: &mut YamlNode,
+    stack: &str,
+    stages: &BTreeMap<String, usize>,
+    budget: &mut Budget,
+    report: &mut ProblemReport,
+) {
     let mut named = Vec::new();
-    for (key, service) in services(root) {
+    for (key, service) in root.services_mut() {
         let slot = match mode(service).as_str() {
             "" | "replicated" => "-{{.Task.Slot}}",
             "global" => "",
@@ -35,6 +42,9 @@ pub(super) fn adapt(root: &mut YamlNode, stack: &str, stages: &BTreeMap<String, 
         let inherited = inherited(services, key, report);
         let Some(service) = services.get_mut(key) else { continue };
         for mount in inherited {
+            if !budget.allows(&mount, report) {
+                return;
+            }
             if service.list("volumes").iter().all(|own| text(own, "target") != text(&mount, "target")) {
                 service.push("volumes", mount);
             }

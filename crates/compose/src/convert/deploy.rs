@@ -74,7 +74,10 @@ impl StackBuilder<'_> {
         });
         limit.maybe("NanoCPUs", cpus).maybe("MemoryBytes", memory).non_default("Pids", pids);
         // The key limits memory and swap together, the API only the swap. -1 means no limit.
-        let swap = self.bytes(node, "memswap_limit", path).filter(|total| *total != 0);
+        let is_unlimited = node.get("memswap_limit").and_then(YamlNode::scalar).is_some_and(|limit| limit == "-1");
+        // Without a limit of the memory, the swap has none either.
+        let swap =
+            if is_unlimited { memory.map(|_| -1) } else { self.bytes(node, "memswap_limit", path).filter(|total| *total != 0) };
         let swap = swap.map(|total| if total < 0 { total } else { total.saturating_sub(memory.unwrap_or(0)).max(0) });
         let mut reserved = JsonObject::default();
         reserved.maybe("NanoCPUs", self.cpus(reservations, "cpus", &under("reservations")));

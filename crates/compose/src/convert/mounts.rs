@@ -42,7 +42,7 @@ impl StackBuilder<'_> {
         for option in options.split(',').filter(|o| !o.is_empty()) {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
             let number = match key {
-                "size" => skep_units::size::parse(value).ok(),
+                "size" if !(self.project.is_compose && value.ends_with('%')) => skep_units::size::parse(value).ok(),
                 "mode" => i64::from_str_radix(value, 8).ok().filter(|mode| (0..=MAX).contains(mode)),
                 _ if self.project.is_compose => {
                     others.push(option.splitn(2, '=').collect::<Vec<_>>());

@@ -40,6 +40,18 @@ pub fn path_name(path: &str) -> String {
     format!("{}{hash}", last.chain(['-']).collect::<String>().trim_start_matches('-'))
 }
 
+/// Returns the name in the swarm for the key of a service or network. Compose accepts any key, but this name is a label in DNS.
+#[must_use]
+pub fn swarm_name(stack: &str, key: &str) -> String {
+    let plain = key.replace('.', "-");
+    let room = super::NAME_LENGTH.saturating_sub(stack.len() + 1);
+    if plain.len() <= room && plain.ends_with(|c: char| c.is_ascii_alphanumeric()) {
+        return format!("{stack}_{plain}");
+    }
+    let start: String = plain.chars().take(room.saturating_sub(SHORT + 1)).collect();
+    format!("{stack}_{start}-{}", &digest("", key.as_bytes(), 1)[..SHORT])
+}
+
 /// Returns a digest that identifies the content. It depends on the name, too, so that equal secrets with different
 /// names have different digests.
 fn digest(name: &str, bytes: &[u8], rounds: usize) -> String {
@@ -159,13 +171,19 @@ impl StackBuilder<'_> {
         Some(Data { bytes, digest })
     }
 
+    pub(super) fn external_volumes(&self) -> Vec<(String, crate::report::SourcePosition)> {
+        let all =
+            self.project.root.get("volumes").into_iter().flat_map(YamlNode::entries).filter(|(_, one)| external(&one.node));
+        all.map(|(key, one)| (text(&one.node, "name").unwrap_or(key).to_owned(), one.key_at.clone())).collect()
+    }
+
     /// Returns the name of a network in the swarm. `None` if the file does not define it.
     pub(super) fn network_name(&self, key: &str) -> Option<String> {
         let Some(entry) = self.project.root.get("networks").and_then(|n| n.map()?.get(key)) else {
             return (key == "default").then(|| self.scoped(key));
         };
         let given = text(&entry.node, "name").map(str::to_owned);
-        Some(given.unwrap_or_else(|| if external(&entry.node) { key.to_owned() } else { self.scoped(key) }))
+        Some(given.unwrap_or_else(|| if external(&entry.node) { key.to_owned() } else { self.scoped_label(key) }))
     }
 
     /// Adds the networks that services use to the stack.

@@ -26,7 +26,7 @@ impl StackBuilder<'_> {
         if let Some(JsonValue::String(main)) = labels.get_mut(GROUP)
             && self.project.root.get("services").is_some_and(|services| services.get(main).is_some())
         {
-            *main = self.scoped(main);
+            *main = self.scoped_label(main);
         }
         let mut task = JsonObject::default();
         task.put("ContainerSpec", self.container(node, image, &path));

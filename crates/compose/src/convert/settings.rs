@@ -51,7 +51,7 @@ impl StackBuilder<'_> {
         body.non_default("ShmSize", self.bytes(node, "shm_size", path));
         body.maybe("NetworkMode", text(node, "network_mode").filter(|mode| *mode == "none"));
         for (key, field) in [("network_mode", "NetworkMode"), ("pid", "PidMode"), ("ipc", "IpcMode")] {
-            body.maybe(field, lender(node, key).map(|other| format!("service:{}", self.scoped(other))));
+            body.maybe(field, lender(node, key).map(|other| format!("service:{}", self.scoped_label(other))));
         }
         for (key, field) in [("post_start", "PostStart"), ("pre_stop", "PreStop")] {
             body.filled(field, node.list(key).iter().map(hook).collect::<Vec<_>>());
@@ -158,7 +158,7 @@ fn hook(node: &YamlNode) -> JsonValue {
 }
 
 /// Returns the path on the host, the path in the container, and the permissions.
-fn device(item: &YamlNode) -> (&str, &str, &str) {
+pub(crate) fn device(item: &YamlNode) -> (&str, &str, &str) {
     let Some(short) = item.str() else {
         let source = text(item, "source").unwrap_or_default();
         return (source, text(item, "target").unwrap_or(source), text(item, "permissions").unwrap_or("rwm"));

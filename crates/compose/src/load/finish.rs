@@ -10,8 +10,8 @@ use crate::report::FileError;
 use crate::yaml::TOO_LARGE;
 
 /// Gives the variables of a service or hook that have no value the caller's.
-fn inherit(node: &mut YamlNode, variables: &Variables, literal: bool) {
-    let Some(environment) = node.map_mut().and_then(|m| m.get_mut("environment")) else { return };
+pub(super) fn inherit(node: &mut YamlNode, key: &str, variables: &Variables, literal: bool) {
+    let Some(environment) = node.map_mut().and_then(|m| m.get_mut(key)) else { return };
     for (key, entry) in environment.node.map_mut().into_iter().flatten() {
         let open = match &entry.node.value {
             Value::Null => true,
@@ -59,6 +59,10 @@ impl Loader<'_> {
         let literal = root.get("version").is_some();
         let Some(services) = root.map_mut().and_then(|m| m.get_mut("services")) else { return };
         for (name, entry) in services.node.map_mut().into_iter().flatten() {
+            let included = self.included.get(name).cloned();
+            // An included project has filled its own `environment`. What is still open belongs to the including one.
+            let callers = if self.is_compose { variables } else { included.as_deref().unwrap_or(variables) };
+            let variables = included.as_deref().unwrap_or(variables);
             for (key, target) in [("env_file", "environment"), ("label_file", "labels")] {
                 let found = self.named_files(&entry.node, name, key, literal, variables);
                 let Some(map) = entry.node.map_mut() else { continue };
@@ -73,10 +77,20 @@ impl Loader<'_> {
                     }
                 }
             }
-            inherit(&mut entry.node, variables, literal);
+            inherit(&mut entry.node, "environment", callers, literal);
+            if self.is_compose
+                && let Some(build) = entry.node.get_mut("build")
+            {
+                inherit(build, "args", variables, literal);
+                build
+                    .get_mut("args")
+                    .and_then(YamlNode::map_mut)
+                    .into_iter()
+                    .for_each(|all| all.retain(|_, one| one.node.str().is_some()));
+            }
             for key in crate::canon::HOOKS {
                 let Some(Value::List(hooks)) = entry.node.get_mut(key).map(|hooks| &mut hooks.value) else { continue };
-                hooks.iter_mut().for_each(|hook| inherit(hook, variables, literal));
+                hooks.iter_mut().for_each(|hook| inherit(hook, "environment", variables, literal));
             }
         }
     }
@@ -84,6 +98,18 @@ impl Loader<'_> {
     /// Reads the files that a service names in `env_file` or `label_file`.
     fn named_files(&mut self, service: &YamlNode, name: &str, key: &str, literal: bool, variables: &Variables) -> Map {
         let mut found = Map::new();
+        // After an error, such as an exceeded budget, further files would only take time.
+        if service.get(key).is_none() || !self.budget.spend(1, 0) && self.report.failed() {
+            return found;
+        }
+        // In Compose, a file also sees `environment` and the files before it.
+        let is_compose = self.is_compose;
+        let seen = |map: Option<&Map>| -> Variables {
+            let all = if is_compose { map } else { None };
+            all.into_iter().flatten().filter_map(|(name, entry)| Some((name.clone(), entry.node.scalar()?))).collect()
+        };
+        let mut outer = seen(service.get("environment").and_then(YamlNode::map));
+        outer.extend(variables.clone());
         for item in service.get(key).map(YamlNode::items).unwrap_or_default() {
             let path = item.get("path").unwrap_or(item).str().unwrap_or_default();
             let needed = !matches!(item.get("required").map(|n| &n.value), Some(Value::Bool(false)));
@@ -99,14 +125,14 @@ impl Loader<'_> {
                 }
                 Some(Some(bytes)) => bytes,
             };
-            match dotenv::parse(&shown, &bytes, variables, raw, &mut self.report) {
+            match dotenv::parse_after(&shown, &bytes, &outer, seen(Some(&found)), raw, &mut self.report) {
                 Ok(variables) => {
                     let (count, size) = variables
                         .iter()
                         .fold((0, 0), |(n, s), (k, v)| (n + 1, s + k.len() + v.as_ref().map_or(0, String::len)));
                     if !self.budget.spend(count, size) {
                         self.report.error(&item.at, TOO_LARGE);
-                        continue;
+                        break;
                     }
                     for (key, value) in variables {
                         if let Some(value) = value {

@@ -2,8 +2,10 @@
 //! the including file.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::{ComposeSource, Loader, fill};
+use super::{ComposeSource, Loader};
+use crate::interpolate::Variables;
 use crate::node::{Map, MappingEntry, Value, YamlNode};
 use crate::volumes::Paths;
 use crate::{dotenv, limits, merge};
@@ -13,10 +15,18 @@ impl Loader<'_> {
         let Some(MappingEntry { node, .. }) = file.map_mut().and_then(|m| m.remove("include")) else { return };
         let this = source.path.to_owned();
         chain.push(this);
+        let mut all = YamlNode::new(&file.at, Value::Map(Map::new()));
         for item in node.items() {
             if let Some(included) = self.include(item, source, chain) {
-                self.import(file, included);
+                self.import(if self.is_compose { &mut all } else { &mut *file }, included);
             }
+        }
+        // In Compose, the including file overrides the included ones.
+        std::mem::swap(file, &mut all);
+        if file.entries().next().is_none() {
+            *file = all;
+        } else {
+            merge::merge(file, all);
         }
         chain.pop();
     }
@@ -39,22 +49,23 @@ impl Loader<'_> {
             Some(text) => paths.absolute(text),
             None => first.parent().map_or_else(PathBuf::new, Path::to_owned),
         };
-        let mut variables = source.variables.clone();
         let named = texts(item.get("env_file"));
         let env_files: Vec<(PathBuf, bool)> = if named.is_empty() {
             vec![(directory.join(".env"), false)]
         } else {
             named.iter().map(|f| (paths.absolute(f), true)).collect()
         };
+        let mut variables = Variables::new();
         for (path, needed) in env_files {
             let shown = self.shown(&path);
             let bytes = if needed { self.bytes(&path, &item.at, &shown) } else { self.optional(&path, &item.at, &shown) };
             let Some(bytes) = bytes.flatten() else { continue };
-            match dotenv::parse(&shown, &bytes, &variables, false, &mut self.report) {
-                Ok(found) => fill(&mut variables, found),
+            match dotenv::parse_after(&shown, &bytes, source.variables, variables.clone(), false, &mut self.report) {
+                Ok(found) => variables.extend(found.into_iter().filter_map(|(name, value)| Some((name, value?)))),
                 Err(error) => self.report.error(&error.position, error.text),
             }
         }
+        variables.extend(source.variables.clone());
         let mut whole: Option<YamlNode> = None;
         for path in &files {
             let shown = self.shown(path);
@@ -74,7 +85,33 @@ impl Loader<'_> {
                 Some(whole) => merge::merge(whole, node),
             }
         }
-        whole
+        let mut whole = whole?;
+        if self.is_compose {
+            self.keep_surroundings(&mut whole, &directory, &Arc::new(variables), source.variables);
+        }
+        Some(whole)
+    }
+
+    /// Ties the objects of an included project to its directory and its variables. `outer` are those of the including project.
+    fn keep_surroundings(&mut self, project: &mut YamlNode, directory: &Path, variables: &Arc<Variables>, outer: &Variables) {
+        for (name, service) in project.services_mut() {
+            self.included.entry(name.clone()).or_insert_with(|| Arc::clone(variables));
+            if self.is_compose {
+                super::finish::inherit(service, "environment", variables, false);
+            }
+            if let Some(build) = service.get_mut("build") {
+                build.child("context", Value::Str(directory.display().to_string()));
+            }
+        }
+        for kind in ["secrets", "configs"] {
+            for (_, object) in project.get_mut(kind).and_then(YamlNode::map_mut).into_iter().flatten() {
+                let name = object.node.get("environment").and_then(YamlNode::str).filter(|name| !outer.contains_key(*name));
+                if let Some(value) = name.and_then(|name| variables.get(name)) {
+                    object.node.take("environment");
+                    object.node.child("content", Value::Str(value.clone()));
+                }
+            }
+        }
     }
 
     /// Adds the objects of an included file. Different definitions with the same name are an error.

@@ -6,6 +6,10 @@ use super::input::Field;
 
 /// Max definitions in a file: as many services as one deploy can have.
 const MAX_UNITS: usize = 1000;
+/// Max bytes of an ID. Each member of a group has a copy.
+const MAX_ID: usize = 1000;
+/// Max dependencies in a file, counting those of a group for each member. Each is compared with all definitions.
+const MAX_DEPENDENCIES: usize = 10_000;
 /// Max length of a service's name, including its stack.
 pub(super) const MAX_NAME: usize = 63;
 
@@ -63,6 +67,11 @@ impl<'a> Tree<'a> {
         if tree.units.is_empty() {
             root.error("the file has no application, pod or job");
         }
+        let lists = tree.units.iter().flat_map(|unit| &unit.dependencies);
+        if lists.filter_map(|(_, list)| list.value.as_array()).map(Vec::len).sum::<usize>() > MAX_DEPENDENCIES {
+            root.error(&format!("the definitions have more than {MAX_DEPENDENCIES} dependencies: convert each group alone"));
+            tree.units.clear();
+        }
         let first = tree.units.first().and_then(|unit| unit.id.first());
         if tree.units.iter().all(|unit| unit.kind != Kind::Job && unit.id.first() == first) {
             tree.stack = first.map(|name| valid_name(name));
@@ -87,6 +96,9 @@ impl<'a> Tree<'a> {
         let members: Vec<&str> = ["app", "apps", "groups", "pods"].into_iter().filter(|key| has(key)).collect();
         let written = field.get("id").text();
         let id = resolve(group, written.as_deref().unwrap_or_default());
+        if id.iter().map(|part| part.len() + 1).sum::<usize>() > MAX_ID {
+            return field.error(&format!("its ID has more than {MAX_ID} characters: shorten it"));
+        }
         let dependencies = [inherited, &[(id.clone(), field.get("dependencies"))]].concat();
         if !members.is_empty() {
             return members.iter().for_each(|key| self.collect(&field.get(key), &id, &dependencies));

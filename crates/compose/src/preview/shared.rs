@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::is_true;
 use crate::node::{MappingEntry, Value, YamlNode};
 use crate::report::SourcePosition;
 
@@ -63,8 +62,12 @@ fn mounts(root: &YamlNode, service: &YamlNode, shared: &mut SharedObjects) {
         shared.extend(match text(mount, "type").as_str() {
             // The deploy sends a copy of these.
             "bind" if mount.get("source").is_some_and(|source| source.was_relative) => None,
+            "bind" if source == "/dev/null" => None,
             "bind" => Some((mount.at.clone(), format!("the directory {source} of its node"))),
             "cluster" => Some((mount.at.clone(), format!("the volume {source}"))),
+            "image" if source.starts_with("sha256:") => {
+                Some((mount.at.clone(), format!("the files {source} of another stack")))
+            }
             "tmpfs" | "image" => None,
             _ => defined(root, "volumes", &source)
                 .filter(|volume| has_files(&volume.node))
@@ -83,7 +86,7 @@ fn has_files(volume: &YamlNode) -> bool {
             && text(options, "o").split_terminator(',').all(is_harmless)
     };
     let options = volume.get("driver_opts").filter(|options| options.entries().next().is_some());
-    is_true(volume, "external") || options.is_some_and(|options| !is_new_tmpfs(options))
+    volume.is_true("external") || options.is_some_and(|options| !is_new_tmpfs(options))
 }
 
 fn files(root: &YamlNode, service: &YamlNode, shared: &mut SharedObjects) {
@@ -92,7 +95,7 @@ fn files(root: &YamlNode, service: &YamlNode, shared: &mut SharedObjects) {
             let source = text(item, "source");
             // A driver reads the content from another server.
             let object = defined(root, section, &source)
-                .filter(|object| is_true(&object.node, "external") || object.node.get("driver").is_some());
+                .filter(|object| object.node.is_true("external") || object.node.get("driver").is_some());
             shared.extend(object.map(|object| (object.key_at.clone(), format!("the external {word} {source}"))));
         }
     }
@@ -106,7 +109,7 @@ fn networks(root: &YamlNode, service: &YamlNode, shared: &mut SharedObjects) {
     for key in keys {
         let Some(network) = defined(root, "networks", key) else { continue };
         let driver = text(&network.node, "driver");
-        if is_true(&network.node, "external") {
+        if network.node.is_true("external") {
             shared.insert((network.key_at.clone(), format!("the external network {}", key.trim_matches(['(', ')']))));
         } else if !matches!(driver.as_str(), "" | "overlay" | "bridge") {
             shared.insert((network.key_at.clone(), format!("the network {key} of the driver {driver}")));

@@ -6,5 +6,7 @@ mod config;
 mod features;
 mod meaning;
 mod objects;
+mod oracle;
 mod random;
+mod rules;
 mod stacks;

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use skep_engine_api::{
     Archive, AttachOptions, ContainerCount, Containers, CopyOptions, ExitFuture, Result, Stdio, Upload, WaitCondition, Waited,
 };
+use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::container::{ContainerInfo, CreateContainer, PathStat};
 use skep_types::host::{LogOptions, LogRecord};
 use skep_types::metrics::HostCounters;
@@ -69,6 +70,11 @@ impl LocalObjects {
 
 #[async_trait]
 impl Containers for LocalObjects {
+    async fn probe(&self, container: &str, request: &ProbeRequest) -> Result<PortAnswers> {
+        let info = Containers::get(self, container).await?;
+        Ok(self.0.net.probe(&info.id, info.pid, request).await)
+    }
+
     async fn list(&self) -> Result<Vec<ContainerInfo>> {
         let mut all = self.0.containers();
         let related = self.related(&all).await;

@@ -7,6 +7,7 @@ use std::path::Path;
 use async_trait::async_trait;
 use skep_engine_api::{Containers, Phase, Result, TaskEngine};
 use skep_host_api::shim::{EXIT_MARK, Orphans};
+use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::attach::HeldAddress;
 use skep_types::container::{ContainerInfo, CreateContainer};
 use skep_types::control::{ControlError, NodeLocalNetwork};
@@ -115,6 +116,10 @@ impl TaskEngine for LocalObjects {
 
     fn containers(&self) -> Vec<ContainerInfo> {
         self.0.list()
+    }
+
+    async fn probe(&self, container: &str, request: &ProbeRequest) -> Result<PortAnswers> {
+        Containers::probe(self, container, request).await
     }
 
     fn labelled(&self, key: &str, value: &str) -> Option<ContainerInfo> {

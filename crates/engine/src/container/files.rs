@@ -46,8 +46,8 @@ pub(super) fn staged(places: &[FileMount]) -> Vec<StagedFile> {
     places.iter().enumerate().map(one).collect()
 }
 
-/// Returns the read-only mounts that make the files visible in the container.
-pub(super) fn mounts(bundle: &Path, places: &[FileMount]) -> Vec<MountPoint> {
+/// Returns the read-only mounts that make the files visible in a container with these other mounts.
+pub(super) fn mounts(bundle: &Path, places: &[FileMount], own: &[MountPoint]) -> Vec<MountPoint> {
     let files = bundle.join(FILES_DIR);
     let mount = |source: PathBuf, destination: &str| MountPoint {
         kind: FILE_KIND.to_owned(),
@@ -55,7 +55,10 @@ pub(super) fn mounts(bundle: &Path, places: &[FileMount]) -> Vec<MountPoint> {
         destination: destination.to_owned(),
         ..MountPoint::default()
     };
-    let is_below = |p: &FileMount| Path::new(&p.path).starts_with(SECRETS);
+    // No mount point can be created in a directory that is read-only.
+    let is_shared =
+        own.iter().any(|own| Path::new(&own.destination).parent().is_some_and(|parent| parent.starts_with(SECRETS)));
+    let is_below = |p: &FileMount| !is_shared && Path::new(&p.path).starts_with(SECRETS);
     let mut out = Vec::new();
     if places.iter().any(is_below) {
         out.push(mount(files.join("secrets"), SECRETS));
@@ -79,7 +82,7 @@ mod tests {
         check(&places).expect("good places");
         let at: Vec<_> = staged(&places).into_iter().map(|s| s.at.display().to_string()).collect();
         assert_eq!(at, ["secrets/a", "1", "secrets/b/c"]);
-        let mounts = mounts(Path::new("/b"), &places);
+        let mounts = mounts(Path::new("/b"), &places, &[]);
         let shown: Vec<_> = mounts.iter().map(|m| format!("{} {}", m.source, m.destination)).collect();
         assert_eq!(shown, ["/b/files/secrets /run/secrets", "/b/files/1 /etc/app.conf"]);
         assert!(mounts.iter().all(|m| !m.rw));

@@ -238,7 +238,7 @@ impl Engine {
         }
         let mut mounts = info.mounts.clone();
         mounts.extend(etc::mounts(&etc_dir, info));
-        mounts.extend(files::mounts(&container.bundle, &record.files));
+        mounts.extend(files::mounts(&container.bundle, &record.files, &info.mounts));
         let (trees, parts) = self.provided(container, &mut mounts)?;
         let mut capabilities = oci::capabilities(&info.host)?;
         if facts.no_device_filter.is_some() && !info.host.privileged {

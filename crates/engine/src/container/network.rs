@@ -124,6 +124,7 @@ impl Engine {
             ports: ports.iter().map(port_request).collect(),
             no_ipv6: etc::disables_ipv6(&info.host.sysctls),
             ids: info.ids,
+            stack: crate::dns::StackMember::of(&info.config.labels),
             dns: DnsOptions {
                 servers: own_or(&info.host.dns, &defaults.dns).iter().filter_map(|s| s.parse().ok()).collect(),
                 search: own_or(&info.host.dns_search, &defaults.dns_search),

@@ -15,7 +15,7 @@ pub fn responses(message: &[u8]) -> Vec<(Vec<u8>, bool)> {
     net.add("web", addresses.iter().map(|addr| (*addr).into()).chain([Ipv6Addr::LOCALHOST.into()]));
     net.reverse.extend(addresses.iter().map(|addr| (*addr, format!("web.{}", addr.octets()[3]))));
     net.services.insert("_http._tcp.web".to_owned(), (80, addresses.into()));
-    let closed = DnsTable { networks: vec![net], upstream: Vec::new() };
+    let closed = DnsTable { networks: vec![net], ..DnsTable::default() };
     // Nothing is sent to it.
     let upstream = vec![Upstream { server: (Ipv4Addr::LOCALHOST, 53).into(), from_container: false }];
     let open = DnsTable { upstream, ..closed.clone() };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use super::StackMember;
 use super::forward::Upstream;
 
 /// Names on one network. Clones share their unchanged parts.
@@ -37,16 +38,21 @@ pub struct DnsTable {
     pub networks: Vec<NetNames>,
     /// Servers for all other names, in order. Without any, these names do not exist.
     pub upstream: Vec<Upstream>,
+    /// The stack of the container. Its names win over those of other stacks.
+    pub stack: Option<StackMember>,
 }
 
 impl DnsTable {
     /// Returns the addresses of a name; `None` if it is unknown.
     #[must_use]
-    pub fn addresses(&self, name: &str) -> Option<&BTreeSet<IpAddr>> {
+    pub fn addresses(&self, name: &str) -> Option<Arc<BTreeSet<IpAddr>>> {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
+        if let Some(own) = self.stack.as_ref().and_then(|stack| stack.addresses(&self.networks, &name)) {
+            return Some(Arc::new(own));
+        }
         self.networks.iter().find_map(|net| {
             let suffix = format!(".{}", net.network.to_ascii_lowercase());
-            net.names.get(&name).or_else(|| net.names.get(name.strip_suffix(&suffix)?)).map(Arc::as_ref)
+            net.names.get(&name).or_else(|| net.names.get(name.strip_suffix(&suffix)?)).cloned()
         })
     }
 
@@ -108,9 +114,9 @@ mod tests {
         b.add("web", [two]);
         b.add("db", [two]);
         let table = DnsTable { networks: vec![a, b], ..DnsTable::default() };
-        assert_eq!(table.addresses("WEB."), Some(&BTreeSet::from([one])));
-        assert_eq!(table.addresses("web.b"), Some(&BTreeSet::from([two])));
-        assert_eq!(table.addresses("db"), Some(&BTreeSet::from([two])));
+        assert_eq!(table.addresses("WEB.").as_deref(), Some(&BTreeSet::from([one])));
+        assert_eq!(table.addresses("web.b").as_deref(), Some(&BTreeSet::from([two])));
+        assert_eq!(table.addresses("db").as_deref(), Some(&BTreeSet::from([two])));
         assert_eq!(table.addresses("none"), None);
         assert_eq!(table.pointer("2.1.0.10.in-addr.arpa"), Some("web.a".to_owned()));
         assert_eq!(table.pointer("300.1.0.10.in-addr.arpa"), None);

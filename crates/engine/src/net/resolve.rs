@@ -32,10 +32,17 @@ impl Core {
         let joined = sandbox.endpoints.iter().filter(|e| e.network_name != GWBRIDGE || e.is_overlay());
         let names = |endpoint: &SandboxEndpoint| {
             let mut names = networks.entry(endpoint.network_id.clone()).or_insert_with(|| self.names(endpoint)).clone();
+            if let Some(stack) = &sandbox.request.stack {
+                stack.add_own(&mut names, &endpoint.aliases, &Vec::from_iter(endpoint.addresses()));
+            }
             add_links(&endpoint.links, &mut names);
             names
         };
-        DnsTable { networks: joined.map(names).collect(), upstream: self.upstream(sandbox) }
+        DnsTable {
+            networks: joined.map(names).collect(),
+            upstream: self.upstream(sandbox),
+            stack: sandbox.request.stack.clone(),
+        }
     }
 
     /// Returns the names on the network of an endpoint.

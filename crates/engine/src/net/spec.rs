@@ -282,6 +282,9 @@ pub struct SandboxRequest {
     /// True if the container's sysctls disable IPv6: it gets no IPv6 addresses.
     #[serde(default)]
     pub no_ipv6: bool,
+    /// The stack of a task, which decides the meaning of names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<crate::dns::StackMember>,
 }
 
 /// A container's interface.

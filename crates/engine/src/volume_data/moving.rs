@@ -25,7 +25,7 @@ use crate::error::{Code, EngineError, Result, internal, invalid};
 use crate::volume_data::backups::{HostedBackups, OrderedBackups};
 use crate::volume_data::standby::Standbys;
 use cancelled::CancelledMoves;
-pub(crate) use channel::{PieceReader, send_pass};
+pub(crate) use channel::{PieceReader, reason_of, send_pass};
 pub(crate) use image::ImageFetch;
 use receive::Incoming;
 use send::Outgoing;

@@ -15,7 +15,8 @@ use skep_types::Time;
 use skep_types::control::ControlResponse;
 use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::file::Bytes;
-use skep_types::history::{ChangeKind, RecordedChange, STACK_LABEL, ServiceHistory, StackChange};
+use skep_types::history::{COMPOSE_LABEL, ChangeKind, RecordedChange, STACK_LABEL, ServiceHistory, StackChange};
+use skep_types::image::NeededImages;
 use skep_types::object::Service;
 use skep_types::spec::{ServiceMode, ServiceSpec, TaskSpec};
 
@@ -180,6 +181,23 @@ pub(super) fn of_stack(store: &Store, name: &str) -> ControlResponse {
     let removed = store.histories().filter(|history| history.stack == name && store.service(history.id).is_none());
     let present = present.flat_map(|service| shown(service.id, current(store, service)));
     ControlResponse::StackHistory(present.chain(removed.flat_map(|history| shown(history.id, unpack(history)))).collect())
+}
+
+/// Returns the images that a service or a listed version of a stack needs.
+pub(crate) fn needed_images(store: &Store) -> NeededImages {
+    let mut needed = NeededImages::default();
+    let mut add = |spec: &ServiceSpec| {
+        for (pin, _) in spec.task.pins() {
+            if spec.task.container.labels.contains_key(COMPOSE_LABEL) {
+                needed.deployed.insert(pin.id.clone());
+            }
+            needed.all.insert(pin.id);
+        }
+    };
+    store.services().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]).flatten().for_each(&mut add);
+    store.deploys().flat_map(|deploy| deploy.specs()).for_each(&mut add);
+    store.histories().flat_map(|history| unpack(history)).for_each(|(_, spec)| add(&spec));
+    needed
 }
 
 #[cfg(test)]

@@ -196,6 +196,7 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
     let traefik = Translator::new(store, None);
     let certificates = certificates::own_certificates(store);
     let warnings = Warnings::new(store, &traefik);
+    let failing = skep_plan::alerts::failing_services(store);
     let mut hosts_of_services = Vec::new();
     for (name, id) in store.hosts() {
         let Some(service) = store.service(id) else { continue };
@@ -209,6 +210,10 @@ pub(crate) fn status(store: &Store, now: Time) -> EntryStatus {
         if let Some(secret) = certificate.filter(|_| status.expires.is_some_and(|expires| expires <= now)) {
             let advice = format!("create another secret and change the label {}", hosts::CERTIFICATE);
             status.warnings.push(format!("{}: its certificate {secret} has expired: {advice}", name.host));
+        }
+        if let Some(text) = failing.get(service.spec.name.as_str()) {
+            status.is_failing = true;
+            status.warnings.push(format!("{}: {text}", name.host));
         }
         hosts_of_services.push(status);
     }
@@ -247,6 +252,7 @@ fn host_status(store: &Store, name: &HostPath, service: &Service, certificate: O
         redirect: None,
         warnings: Vec::new(),
         wildcard: String::new(),
+        is_failing: false,
     };
     if let Some(secret) = certificate {
         let file = store.file_by_name(FileKind::Secret, secret);

@@ -12,6 +12,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
+use skep_types::reason::Reason;
 use skep_types::spec::MountKind;
 use skep_types::volume::on_node;
 use skep_types::{MoveId, NodeId, ServiceId, Time};
@@ -377,7 +378,8 @@ fn check(
         }
         if !replace {
             let size = other.size.map_or_else(|| "many files".to_owned(), size);
-            return Err(refused(format!("{to} has its own {name} ({size}): --replace puts it aside for a day")));
+            return Err(refused(format!("{to} has its own {name} ({size}): --replace puts it aside for a day"))
+                .because(Reason::VolumeExists));
         }
     }
     if let Some(needed) = sum.filter(|needed| *needed >= there.free) {

@@ -11,6 +11,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeReport};
 use skep_types::object::{Node, NodeState, Service};
+use skep_types::reason::Reason;
 use skep_types::restore::{BackupAnswer, BackupGoal, BackupRequest, Restore, RestoreSource};
 use skep_types::stored_backup::{Reading, StoredBackup};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
@@ -229,12 +230,12 @@ async fn read(
         report = orders.send(node, action).await.map_err(|e| rpc(e.code, named(&e.message)))?;
         if let OrderState::Failed(text) | OrderState::Impossible(text) = &mut report.state {
             let cause = text.split_once(": ").map_or("", |(_, cause)| cause);
-            let advice =
-                match job.volumes.iter().skip(1).any(|other| cause.split([' ', ':', ',', '/']).any(|word| word == other)) {
-                    true => format!(". To restore only {}, add --alone", request.volume),
-                    false => String::new(),
-                };
-            *text = named(text) + &advice;
+            let is_other = job.volumes.iter().skip(1).any(|other| cause.split([' ', ':', ',', '/']).any(|word| word == other));
+            *text = named(text);
+            if is_other {
+                *text += &format!(". To restore only {}, add --alone", request.volume);
+                report.reason = Some(Reason::OtherVolume);
+            }
             break;
         }
     }

@@ -193,7 +193,7 @@ fn update(u: &UpdateConfig) -> Result<(), ControlError> {
 }
 
 fn endpoint(spec: &ServiceSpec) -> Result<(), ControlError> {
-    let mut seen = BTreeSet::new();
+    let mut seen: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for p in &spec.endpoint.ports {
         if p.target == 0 {
             return Err(invalid("EndpointSpec: target port must be between 1 and 65535"));
@@ -201,7 +201,10 @@ fn endpoint(spec: &ServiceSpec) -> Result<(), ControlError> {
         if spec.endpoint.mode == EndpointMode::Dnsrr && p.mode == PublishMode::Ingress {
             return Err(invalid("EndpointSpec: port published with ingress mode can't be used with dnsrr mode"));
         }
-        if p.published != 0 && !seen.insert((p.protocol, p.published)) {
+        // A node can publish the same number on several of its addresses.
+        let addresses = seen.entry((p.protocol, p.published)).or_default();
+        let is_new = addresses.insert(if p.mode == PublishMode::Host { p.host_ip } else { None });
+        if p.published != 0 && (!is_new || addresses.len() > 1 && addresses.contains(&None)) {
             return Err(invalid("EndpointSpec: duplicate published ports provided"));
         }
     }

@@ -11,6 +11,7 @@ use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{MoveStep, VolumeMove};
 use skep_types::object::{Node, NodeState, Service, Task, VolumeHome};
+use skep_types::reason::Reason;
 use skep_types::stamp::MAX_VOLUMES;
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{NodeId, Time};
@@ -95,7 +96,8 @@ fn check_choice<'a>(
         )));
     }
     if let Some(name) = names.iter().find(|name| !empty && !may_have(node, name)) {
-        return Err(refused(format!("{host} has no volume {name}: add --empty to start with an empty one")));
+        return Err(refused(format!("{host} has no volume {name}: add --empty to start with an empty one"))
+            .because(Reason::VolumeMissing));
     }
     if !ties.users.is_empty() && !node.accepts_tasks() {
         return Err(refused(format!("{host} accepts no tasks: it must be ready and active")));

@@ -8,7 +8,7 @@ use skep_types::control::{AssignedNetwork, Assignment, NodeLocalNetwork};
 use skep_types::file::SecretDriverRequest;
 use skep_types::object::{Task, TaskState};
 use skep_types::spec::{EndpointSpec, Labels, PortConfig, Protocol, PublishMode};
-use skep_types::{FileId, NodeId, TaskId, template};
+use skep_types::{FileId, NodeId, TaskId, Time, template};
 
 /// Returns all assignments of a node, including ended tasks: their containers remain until the task object is deleted.
 pub(crate) fn of_node(store: &Store, node: NodeId) -> Vec<Assignment> {
@@ -133,8 +133,17 @@ fn assignment(store: &Store, t: &Task) -> Option<Assignment> {
         each_host: each_host.collect(),
         service_labels: labels,
         trial: skep_plan::deploy::trial(store, t),
+        probe: skep_plan::deploy::probe(store, t).cloned().map(Box::new),
+        has_run: spec.image_pin.is_none() && spec.container.image.contains('@') && has_run(store, t),
         is_server: service.is_some_and(|s| hosts::has_host(&s.spec) || skep_options::scales_to_zero(&s.spec.labels)),
     })
+}
+
+/// True if another task of the same revision runs, or has run in the same slot.
+fn has_run(store: &Store, task: &Task) -> bool {
+    let running = store.desired_tasks(task.service, task.revision, Time(i64::MIN)..=Time(i64::MAX - 1));
+    let mut all = running.chain(store.tasks_of_slot(task.service, task.slot_key()));
+    all.any(|other| other.id != task.id && other.revision == task.revision && other.running_since.is_some())
 }
 
 /// Returns the TCP ports of the service whose network a task joins. The task may serve them, so an update must wait until they listen.

@@ -16,7 +16,7 @@ use super::entry;
 
 /// Whether a task receives requests: it is running and neither the managers nor its node are stopping it.
 pub(crate) fn serves(t: &Task) -> bool {
-    t.status.state == TaskState::Running && t.is_desired() && !t.status.draining
+    t.status.state == TaskState::Running && t.is_desired() && !t.status.draining && !t.is_spare
 }
 
 /// Whether a task would receive requests if the managers had not replaced it.

@@ -47,6 +47,16 @@ fn complete(store: &Store, digest: &str) -> Vec<NodeId> {
             }
         }
     }
+    if nodes.is_empty() {
+        // After a drain, the only task may have stopped already. Its node keeps the image for a while.
+        let tasks =
+            store.services_with(ServiceTag::Digest(digest.to_owned())).flat_map(|service| store.tasks_of_service(service.id));
+        let ended = tasks.filter(|task| {
+            task.running_since.is_some()
+                && store.revision(task.service, task.revision).is_some_and(|spec| refers_to(spec, digest))
+        });
+        nodes.extend(ended.filter_map(|task| task.node).take(MAX_COMPLETE));
+    }
     nodes.into_iter().collect()
 }
 

@@ -53,13 +53,28 @@ pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) ->
     let nodes = store.nodes().filter_map(|node| node_problem(node, notices.get(&node.id)));
     let disks = store.nodes().filter_map(|node| disk_problem(node));
     let certificates = super::certificates::problems(store, now);
+    let failing = failing_services(store);
     let services = store.visible_services().filter_map(|service| {
-        let (severity, (since, text)) = service_problem(store, service, certificates.get(&service.id), now)?;
+        let (severity, (since, text)) =
+            service_problem(store, service, failing.get(service.spec.name.as_str()), certificates.get(&service.id), now)?;
         let text = format!("service {}: {text}", service.spec.name);
         Some(Problem { subject: AlertSubject::Service(service.id), since, text, severity })
     });
     // The texts contain output of commands, and reports of nodes.
     nodes.chain(disks).chain(services).map(|problem| Problem { text: brief(&problem.text, MAX_TEXT), ..problem }).collect()
+}
+
+/// Returns the services whose host names answer mostly with errors, each with the text for users.
+#[must_use]
+pub fn failing_services(store: &Store) -> BTreeMap<&str, String> {
+    let ready = store.nodes().filter(|node| node.state == NodeState::Ready);
+    let reports =
+        ready.flat_map(|node| node.description.failing_services.iter().map(move |service| (service.as_str(), name(node))));
+    reports
+        .map(|(service, node)| {
+            (service, format!("most requests through {node} get a status from 500: see skep service logs {service}"))
+        })
+        .collect()
 }
 
 fn name(node: &Node) -> &str {
@@ -162,6 +177,7 @@ fn error(task: &Task) -> String {
 fn service_problem(
     store: &Store,
     service: &Service,
+    answers: Option<&String>,
     certificate: Option<&String>,
     now: Time,
 ) -> Option<(Severity, (Option<Time>, String))> {
@@ -172,7 +188,7 @@ fn service_problem(
     let pause = paused.map(|update| format!("the update is paused: {}", update.message));
     let is_active = needs_tasks(store, service);
     let of_tasks = if is_active && !is_calm(store, service, now) { task_problem(store, service, now) } else { None };
-    if let Some((since, text)) = of_tasks.or_else(|| run_problem(store, service)) {
+    if let Some((since, text)) = of_tasks.or_else(|| run_problem(store, service)).or_else(|| Some((None, answers?.clone()))) {
         let found = match pause {
             Some(pause) => (None, format!("{pause}; {text}")),
             None => (since, text),

@@ -2,7 +2,7 @@
 
 use skep_types::Time;
 use skep_types::deploy::{Deploy, DeployStep, StepChange, StepState};
-use skep_types::object::{Service, UpdateState};
+use skep_types::object::{Service, TaskState, UpdateState};
 use skep_types::spec::{FailureAction, RestartCondition, ServiceSpec};
 
 use super::{ServiceWrite, ServiceWriter, add_error, is_gone, is_rolled_back, results, set_state};
@@ -96,7 +96,13 @@ fn restore(step: &DeployStep, service: &Service, previous: &ServiceSpec, writer:
     let store = writer.tables();
     let policy = store.revision(service.id, step.revision).and_then(|task| task.restart.clone()).unwrap_or_default();
     let may_stay_down = policy.condition != RestartCondition::Any || policy.max_attempts > 0;
-    if may_stay_down && !spec.mode.is_job() && store.ended(service.id, step.revision).next().is_some() {
+    // With `start-first`, the old task may never have stopped.
+    let is_served = |slot| {
+        store
+            .tasks_of_slot(service.id, slot)
+            .any(|task| task.revision != step.revision && task.is_desired() && task.status.state == TaskState::Running)
+    };
+    if may_stay_down && !spec.mode.is_job() && store.ended(service.id, step.revision).any(|task| !is_served(task.slot_key())) {
         // A rollback does not fill slots whose task has ended for good. An update does.
         spec.task.force_update = spec.task.force_update.wrapping_add(1);
         return writer.write(ServiceWrite::Update(&spec));

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use skep_state::Store;
+use skep_types::answers::Probe;
 use skep_types::deploy::DeployState;
 use skep_types::history::STACK_LABEL;
-use skep_types::object::{Task, UpdateState};
+use skep_types::object::{Service, Task, UpdateState};
 use skep_types::spec::{FailureAction, UpdateOrder};
 
 /// Max time if the old task has stopped, because requests wait in the entry meanwhile.
@@ -25,8 +26,21 @@ pub fn trial(store: &Store, task: &Task) -> Option<Duration> {
     let has_host = !store.options(service.id).hosts().is_empty();
     let has_ports = !service.ports.is_empty();
     match config.order {
-        UpdateOrder::StartFirst => (has_host || has_ports).then_some(config.monitor),
+        UpdateOrder::StartFirst => (has_host || has_ports || probe_of(store, service).is_some()).then_some(config.monitor),
         // A published port would refuse connections for longer.
         UpdateOrder::StopFirst => (has_host && !has_ports).then(|| config.monitor.min(MAX_HELD)),
     }
+}
+
+/// Returns the earlier behaviour of a server that a deploy is updating.
+pub(crate) fn probe_of<'a>(store: &'a Store, service: &Service) -> Option<&'a Probe> {
+    service.update_status.as_ref().filter(|status| status.state == UpdateState::Updating)?;
+    let deploy = store.deploy(service.spec.labels.get(STACK_LABEL)?).filter(|one| one.record.state == DeployState::Running)?;
+    deploy.steps.iter().find(|step| step.service == service.spec.name && step.revision == service.revision)?.probe.as_ref()
+}
+
+/// Returns the answers that a task must give before it counts as running.
+#[must_use]
+pub fn probe<'a>(store: &'a Store, task: &Task) -> Option<&'a Probe> {
+    probe_of(store, store.service(task.service).filter(|service| service.revision == task.revision)?)
 }

@@ -7,6 +7,7 @@ use skep_options::main_service;
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::object::{Node, Service, Task};
+use skep_types::reason::Wait;
 use skep_types::spec::TaskSpec;
 
 use super::filter::Group;
@@ -106,13 +107,14 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, member: &Service, task
     let has_files = volume::has_volumes(member) && !task.pinned;
     let destination = if has_files { Destination::of(store, draft.now, group, &task) } else { Destination::Any };
     match (found, destination) {
-        (Err(reason), Destination::Any | Destination::Home(_)) => explain(draft, &task, reason),
+        (Err(reason), Destination::Any | Destination::Home(_)) => explain(draft, &task, Wait::Other, reason),
         (Ok(node), Destination::Home(home)) if home.id != node.id => {
             let (here, there) = (&node.description.hostname, &home.description.hostname);
             let volume = volume::names(store, member, task.slot).pop_first().unwrap_or_else(|| "NAME".to_owned());
             explain(
                 draft,
                 &task,
+                Wait::Other,
                 format!("its group is on {here}, and its files are on {there}: run skep volume move {volume} {here}"),
             );
         }

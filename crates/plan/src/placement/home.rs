@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use skep_state::Store;
 use skep_types::object::{Node, NodeState, Service, Task, TaskState, VolumeHome};
+use skep_types::reason::Wait;
 use skep_types::spec::Availability;
 use skep_types::volume::on_node;
 use skep_types::volume_record::TaskVolumes;
@@ -23,9 +24,6 @@ use crate::draft::Draft;
 use crate::moving;
 use crate::volume::{self, Location, is_returning};
 
-/// Start of the reason of each task that waits for its volumes, and a later part of it.
-const WAITING: &str = "waiting for ";
-const VOLUMES: &str = " its volume";
 /// Reason of a task that could meet an earlier one; see [`may_meet_earlier`].
 const STOPPING: &str = "waiting until the earlier task has stopped";
 /// Max volumes or nodes to name in a reason.
@@ -199,9 +197,11 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
         let mut advice = None;
         match Destination::of(&draft.tables, draft.now, group, &task) {
             // The end of the earlier task wakes the planner.
-            Destination::Any if may_meet_earlier(&draft.tables, &task) => explain(draft, &task, STOPPING.to_owned()),
+            Destination::Any if may_meet_earlier(&draft.tables, &task) => {
+                explain(draft, &task, Wait::Other, STOPPING.to_owned())
+            }
             Destination::Home(_) if task.desired > TaskState::Ready && volume::is_in_use(&draft.tables, &task) => {
-                explain(draft, &task, STOPPING.to_owned());
+                explain(draft, &task, Wait::Other, STOPPING.to_owned());
             }
             Destination::Any => others.push(Arc::clone(&task)),
             Destination::Home(node) => {
@@ -223,7 +223,7 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                     let remedies = remedies(&draft.tables, group, &names, node, &cause);
                     advice = Some(Box::new(TaskVolumes { remedies, ..TaskVolumes::default() }));
                 }
-                explain(draft, &task, reason);
+                explain(draft, &task, if until.is_some() { Wait::VolumesOrTimeout } else { Wait::Volumes }, reason);
             }
         }
         if task.volumes != advice {
@@ -248,7 +248,7 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
     let mounted: BTreeSet<&str> = on_node(&group.needs.spec.container).collect();
     let names: Vec<&str> =
         if recorded.is_empty() { mounted.into_iter().collect() } else { recorded.iter().map(String::as_str).collect() };
-    let volumes = format!("{VOLUMES}{} {}", if names.len() == 1 { "" } else { "s" }, list(&names));
+    let volumes = format!(" its volume{} {}", if names.len() == 1 { "" } else { "s" }, list(&names));
     let until = until.map(|until| {
         let (_, time, _) = date::split(until.0.into());
         format!(", until {} UTC", time.get(..8).unwrap_or(&time))
@@ -259,18 +259,18 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
             format!("{name}, which has{volumes} and does not meet its constraints")
         }
         Cause::Unavailable | Cause::Excluded => format!("{name}, which has{volumes} and {}", condition(node)),
-        Cause::Missing(volume) => format!("the files of{VOLUMES} {volume}, which {name} no longer has"),
+        Cause::Missing(volume) => format!("the files of its volume {volume}, which {name} no longer has"),
         Cause::Moving => format!("the last changes of{volumes} on {name}"),
         Cause::Split([(first, here), (second, there)]) => {
             let (here, there) = (store.node_name(*here), store.node_name(*there));
-            format!("a node with all of{VOLUMES}s: {first} is on {here}, and {second} is on {there}")
+            format!("a node with all of its volumes: {first} is on {here}, and {second} is on {there}")
         }
         Cause::Unclear(volume, nodes) => {
             let nodes: Vec<String> = nodes.iter().map(|id| store.node_name(*id)).collect();
-            format!("a choice between the files of{VOLUMES} {volume} on {}", list(&nodes))
+            format!("a choice between the files of its volume {volume} on {}", list(&nodes))
         }
     };
-    format!("{WAITING}{what}{}", until.unwrap_or_default())
+    format!("waiting for {what}{}", until.unwrap_or_default())
 }
 
 /// Returns the reason why a node cannot run a task now.
@@ -284,10 +284,4 @@ fn condition(node: Option<&Arc<Node>>) -> String {
         Availability::Pause => "is paused".to_owned(),
         Availability::Active => "has no room for it".to_owned(),
     }
-}
-
-/// True if `reason` is the error of a task that waits for the node with its volumes.
-#[must_use]
-pub fn waits_for_volumes(reason: &str) -> bool {
-    reason.starts_with(WAITING) && reason.contains(VOLUMES)
 }

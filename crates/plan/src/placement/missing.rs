@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use skep_state::Store;
 use skep_types::object::{Node, NodeState, Task, TaskState};
+use skep_types::reason::Wait;
 use skep_types::spec::Availability;
 use skep_types::volume_record::Remedy;
 
 use super::filter::{Group, NO_NODE};
-use super::waits_for_volumes;
 
 /// Max lines for a task. More do not help an operator, and a swarm may have thousands of nodes.
 const MAX_LINES: usize = 8;
@@ -43,7 +43,7 @@ fn list(nodes: &[&str]) -> String {
 /// Returns a text such as `w3: drained; w1, w2: does not meet node.labels.disk==ssd: not set`.
 pub(crate) fn missing(store: &Store, task: &Task) -> String {
     let known = || task.status.err.clone().unwrap_or_else(|| NO_NODE.to_owned());
-    if task.status.err.as_deref().is_some_and(waits_for_volumes) {
+    if task.status.waits_for().is_some_and(Wait::is_for_volumes) {
         return match task.remedies() {
             [Remedy::Follow { node, .. }] => format!("{}: the files move to {} first", known(), store.node_name(*node)),
             _ => known(),

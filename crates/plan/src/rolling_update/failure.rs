@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use skep_state::{ObjectKey, Op, ROLLED_BACK, Rejection};
 use skep_types::Time;
+use skep_types::history::COMPOSE_LABEL;
 use skep_types::object::{Service, Task, TaskState, UpdateState, UpdateStatus};
 use skep_types::spec::{FailureAction, UpdateOrder};
 
@@ -59,6 +60,7 @@ impl Update {
         task.status.state > TaskState::Running
             // Tasks that were stopped on request or lost with their node do not count as failed.
             && ended_on_its_own(task)
+            && !has_done_its_work(draft, service, task)
             && task.running_since.is_none_or(|at| task.status.timestamp < at.after(self.config.monitor))
     }
 
@@ -140,6 +142,17 @@ impl Update {
         draft.put_service(next);
         true
     }
+}
+
+/// True if a task of a Compose file has ended with success, is not restarted, and was no server. Docker's services count each end as a failure.
+fn has_done_its_work(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
+    task.status.state == TaskState::Complete
+        && service.spec.task.container.labels.contains_key(COMPOSE_LABEL)
+        && !restart::should_restart(&restart::policy(draft, service, task), TaskState::Complete)
+        && service.ports.is_empty()
+        && !skep_options::hosts::has_host(&service.spec)
+        && crate::deploy::probe_of(&draft.tables, service).is_none()
+        && draft.tables.tasks_of_slot(service.id, task.slot_key()).all(|other| other.id == task.id || !other.is_desired())
 }
 
 /// Restores the previous spec. Reuses the old revision number if that revision still exists. Fails without a change of the draft if another

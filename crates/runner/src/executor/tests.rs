@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use skep_engine_api::Result as ApiResult;
+use skep_types::answers::{PortAnswers, ProbeRequest};
 use skep_types::attach::HeldAddress;
 use skep_types::container::CreateContainer;
 use skep_types::control::NodeLocalNetwork;
@@ -59,6 +60,9 @@ impl Host {
 
 #[async_trait]
 impl TaskEngine for Host {
+    async fn probe(&self, _: &str, _: &ProbeRequest) -> ApiResult<PortAnswers> {
+        Ok(PortAnswers::new())
+    }
     fn node(&self) -> NodeDescription {
         NodeDescription { hostname: "alpha".to_owned(), ..NodeDescription::default() }
     }
@@ -151,6 +155,9 @@ impl TaskEngine for Host {
 
 #[async_trait]
 impl TaskImages for Host {
+    async fn borrow(&self, _: &str) -> ApiResult<bool> {
+        Ok(false)
+    }
     fn has(&self, reference: &str) -> bool {
         self.images.lock().unwrap().iter().any(|image| image == reference)
     }

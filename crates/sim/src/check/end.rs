@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_plan::waits_for_volumes;
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState};
+use skep_types::reason::Wait;
 use skep_types::spec::{Availability, Role, ServiceMode};
 use skep_types::{NodeId, TaskId};
 
@@ -182,10 +182,8 @@ fn has_no_room(store: &skep_state::Store, s: &skep_types::object::Service) -> bo
         let serves = |other: &std::sync::Arc<Task>| {
             other.is_desired() && other.status.state == TaskState::Running && other.node.is_some_and(is_paused)
         };
-        let keeps_volumes = || {
-            waits_for_volumes(t.status.err.as_deref().unwrap_or_default())
-                && store.tasks_of_slot(s.id, t.slot_key()).any(serves)
-        };
+        let keeps_volumes =
+            || t.status.waits_for().is_some_and(Wait::is_for_volumes) && store.tasks_of_slot(s.id, t.slot_key()).any(serves);
         waits && (says("could not find an available IP") || (limited && placeless) || keeps_volumes())
     })
 }

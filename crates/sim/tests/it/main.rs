@@ -5,6 +5,7 @@ mod bad_disks;
 mod certificates;
 mod data;
 mod failover;
+mod forecasts;
 mod lease;
 mod liar;
 mod load;

@@ -30,6 +30,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
 
 use super::entry::NodeEntry;
+use super::prober::HttpProber;
 use super::reload::Live;
 use super::scale_sources::SourceReader;
 use super::{AnyError, page};
@@ -60,6 +61,7 @@ impl ClusterApi {
         let extensions = ManagerExtensions {
             secrets: Some(Arc::new(SecretPlugins(Arc::clone(&engine.plugins)))),
             scale_sources: Some(Arc::new(SourceReader)),
+            prober: Some(Arc::new(HttpProber)),
             alerts: Some(Arc::new(HttpAlerts)),
             authority: Some(Arc::new(Acme)),
         };

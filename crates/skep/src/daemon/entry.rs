@@ -51,6 +51,10 @@ impl HostEntry for NodeEntry {
         self.0.error().await
     }
 
+    async fn failing_services(&self) -> Vec<String> {
+        self.0.failing_services().await
+    }
+
     fn requests(&self, host: &str, options: LogOptions) -> mpsc::Receiver<LogRecord> {
         self.0.requests(host, options)
     }

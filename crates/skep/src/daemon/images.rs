@@ -1,5 +1,6 @@
 //! Connects the images of this host with those of the other nodes in the swarm.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,8 @@ const GATHER: Duration = Duration::from_millis(300);
 const RETRY: Duration = Duration::from_secs(5);
 /// Interval for removing unused images. A disk that is almost full cannot wait much longer.
 const CLEAN: Duration = Duration::from_secs(60);
+/// Delay after a build, in which its deploy has the disk to itself.
+const AFTER_BUILD: Duration = Duration::from_secs(2);
 
 /// The images of this host, for other nodes.
 pub(crate) struct HostedImages {
@@ -100,10 +103,18 @@ pub(crate) async fn keep_copies(node: SwarmNode, images: Arc<HostImages>) {
     }
 }
 
-/// Removes fetched images that neither a container nor a service needs any more, as long as the daemon runs.
-pub(crate) async fn clean(node: SwarmNode, images: Arc<HostImages>, containers: Arc<dyn Containers>) {
+/// Removes the fetched images and the builds of stacks that neither a container nor a service needs any more, as long as the daemon runs.
+pub(crate) async fn clean(
+    node: SwarmNode,
+    images: Arc<HostImages>,
+    containers: Arc<dyn Containers>,
+    mut held: watch::Receiver<Arc<Vec<HeldImage>>>,
+) {
     loop {
-        tokio::time::sleep(CLEAN).await;
+        // A new build displaces an old one from the history, and the next one needs its space.
+        let _ = tokio::time::timeout(CLEAN, held.changed()).await;
+        tokio::time::sleep(AFTER_BUILD).await;
+        let has_own_images = !held.borrow_and_update().is_empty();
         // A manager that is locked or has failed may have the only copies, and cannot read which ones.
         if !node.knows_images_to_keep() {
             continue;
@@ -114,8 +125,17 @@ pub(crate) async fn clean(node: SwarmNode, images: Arc<HostImages>, containers: 
             let mounted = container.mounts.into_iter().filter(|mount| mount.kind == "image").map(|mount| mount.source);
             std::iter::once(container.image_id).chain(mounted)
         });
-        let kept = node.images_to_keep().into_iter().map(|(pin, _)| pin.id);
-        match images.clean(used.chain(kept).collect()).await {
+        let mut used: BTreeSet<String> = used.collect();
+        if has_own_images {
+            let Ok(needed) = node.needed_images().await else { continue };
+            if let Some(needed) = needed {
+                used.extend(needed.all.iter().cloned());
+                if let Err(error) = images.clean_stacks(used.clone(), needed).await {
+                    tracing::warn!(%error, "images: old builds of stacks stay");
+                }
+            }
+        }
+        match images.clean(used).await {
             Ok(removed) if removed.is_empty() => {}
             Ok(removed) => tracing::info!(images = removed.len(), "images: removed unused images of other nodes"),
             Err(error) => tracing::warn!(%error, "images: unused images of other nodes stay"),

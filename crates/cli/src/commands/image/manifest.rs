@@ -36,7 +36,7 @@ async fn inspect(app: &App, matches: &Matches) -> Result<u8, Failure> {
             print(&format!("{}\n", indent(String::from_utf8_lossy(&manifest).trim(), "", "   ")))?;
             Ok(0)
         }
-        Err(ClientError::Refused { status: 404, message }) if app.program != "docker" => {
+        Err(ClientError::Refused { status: 404, message, .. }) if app.program != "docker" => {
             Err(Failure::new(format!("no manifest of {image}: {message}")))
         }
         Err(ClientError::Refused { status: 404, .. }) => Err(Failure::new(format!("no such manifest: {image}"))),

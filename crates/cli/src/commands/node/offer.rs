@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_own_api::forecast::{Forecast, ForecastBody, TaskEffect};
 use skep_own_api::volumes::{MoveBody, NodeVolume};
+use skep_types::reason::Reason;
 
 use super::volumes::Left;
 use crate::app::{App, Failure};
@@ -87,7 +88,7 @@ pub(super) async fn run(
                     };
                     let failed = |e: Failure| match e.message.is_empty() {
                         true => e,
-                        false if e.message.contains("--replace") => {
+                        false if e.reason == Some(Reason::VolumeExists) => {
                             let (text, to) = (&e.message, text(&to["Description"]["Hostname"]));
                             Failure::new(format!(
                                 "{text}\n{from} was not drained. First run: skep volume move --replace {volume} {to}"

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep_compose::{BRACES_LABEL, escape_braces};
 use skep_options::{EXPIRES, GROUP, USERNS, VOLUME_WAIT};
+use skep_types::spec::NetworkAttachmentSpec;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::find;
@@ -59,7 +60,13 @@ fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure>
     // Other drivers may not return the output, and a limit would drop a part of it.
     task["LogDriver"] = json!({"Name": "json-file", "Options": {"max-size": "-1"}});
     // Requests for the service must not reach the job.
-    items(&mut task, "/Networks").for_each(|network| network["Aliases"] = json!([]));
+    for network in items(&mut task, "/Networks") {
+        network["Aliases"] = json!([]);
+        network
+            .get_mut("DriverOpts")
+            .and_then(Value::as_object_mut)
+            .and_then(|options| options.remove(NetworkAttachmentSpec::ADDRESS));
+    }
     for mount in items(&mut task, "/ContainerSpec/Mounts").filter(|mount| mount["Type"] == "volume") {
         mount["Source"] = json!(volume_name(text(&mount["Source"]), service, slot)?);
     }

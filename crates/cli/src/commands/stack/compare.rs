@@ -118,12 +118,16 @@ const KEPT: &[&str] = &[
     "Soft",
     "Hard",
     "MaxAttempts",
+    "MemorySwappiness",
+    "SwapBytes",
 ];
+/// Fields whose keys the user chooses. An empty value counts there.
+const FREE: [&str; 5] = ["Annotations", "DriverOpts", "Labels", "Options", "Sysctls"];
 
 fn without_defaults(value: &mut Value) {
     match value {
         Value::Object(map) => {
-            for inner in map.values_mut() {
+            for (_, inner) in map.iter_mut().filter(|(key, _)| !FREE.contains(&key.as_str())) {
                 without_defaults(inner);
             }
             map.retain(|key, v| match v {

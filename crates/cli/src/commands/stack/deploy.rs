@@ -165,7 +165,7 @@ async fn prepare(
 
 fn with_context(what: &str, e: ClientError) -> Failure {
     let why = Failure::from(e);
-    Failure::new(format!("{what}: {}", why.message))
+    Failure { reason: why.reason, ..Failure::new(format!("{what}: {}", why.message)) }
 }
 
 async fn apply_object(client: &Client, kind: ContentKind, step: ObjectStep) -> Result<(String, String), Failure> {

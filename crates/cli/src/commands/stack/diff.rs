@@ -8,6 +8,7 @@ use skep_options::{backup, hosts};
 use skep_own_api::forecast::{ChangeBody, Forecast, ForecastBody, TaskEffect};
 
 use super::compare::SpecDifference;
+use super::fixed::{self, FixedSetting};
 use super::image::{self, Resolve};
 use super::plan::{self, ContentKind, DeployedObjects, ObjectStep};
 use super::{fetch, host_port, scale, source};
@@ -35,6 +36,10 @@ pub struct DeployPreview {
     pub new_files: Vec<(ContentKind, String)>,
     /// Settings of the stack that have no effect.
     pub warnings: Vec<String>,
+    /// Images that could not be looked up, each with the cause.
+    pub unknown_images: Vec<(String, String)>,
+    /// Settings that existing objects lack, and cannot get.
+    pub fixed: Vec<FixedSetting>,
 }
 
 /// The changes of one service.
@@ -133,6 +138,7 @@ pub async fn diff(app: &App, matches: &Matches) -> Result<u8, Failure> {
         out = format!("Nothing would change in stack: {name}\n");
     }
     print(&out)?;
+    preview.fixed.iter().for_each(|setting| warn(&format!("WARNING: {}", setting.text)));
     preview.warnings.iter().chain(&separations(app, &preview).await).for_each(|warning| warn(warning));
     Ok(0)
 }
@@ -154,7 +160,7 @@ async fn separations(app: &App, preview: &DeployPreview) -> BTreeSet<String> {
         };
         let name = &services.iter().find(is_it)?.name;
         match &row.reason {
-            Some(reason) => Some(format!("WARNING: {name} would be {reason}")).filter(|_| reason.starts_with("waiting")),
+            Some(reason) => row.needs_files.then(|| format!("WARNING: {name} would be {reason}")),
             None => (row.from != row.to).then(|| format!("WARNING: {name} would start on another node, without its files")),
         }
     };
@@ -213,7 +219,18 @@ pub async fn preview(app: &App, stack: &Stack, resolve: Resolve, sends_credentia
             }
         });
     }
-    Ok(DeployPreview { leftover, objects, services, new_networks, new_files, warnings: scale::warnings(stack, &current) })
+    let unknown_images = resolved_images.into_iter().filter_map(|(image, found)| Some((image, found.err()?))).collect();
+    let fixed = fixed::differences(stack, &current);
+    Ok(DeployPreview {
+        unknown_images,
+        fixed,
+        leftover,
+        objects,
+        services,
+        new_networks,
+        new_files,
+        warnings: scale::warnings(stack, &current),
+    })
 }
 
 fn line(change: &SpecDifference) -> String {

@@ -98,8 +98,9 @@ pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Ok(u8::from(deploy.steps.iter().any(|step| !step.error.is_empty())));
     }
     let current = Current { services: fetch::services(client, stack).await?, ..Current::default() };
-    let Rollback { number, warnings, mut body } =
+    let Rollback { number, warnings, risks, mut body } =
         Rollback::plan(stack, &deploys, &current.services, target, matches.on("prune"))?;
+    crate::commands::up::ask(matches, &risks)?;
     print(&format!("Rolling back stack {stack} to deploy {number}\n"))?;
     warnings.iter().for_each(|warning| warn(warning));
     for service in &mut body.services {

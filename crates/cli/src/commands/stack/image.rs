@@ -45,8 +45,8 @@ pub struct ResolvedImage {
     platforms: Vec<Value>,
 }
 
-/// Results of the registries, keyed by image; `None` for images that could not be looked up.
-pub type ResolvedImages = BTreeMap<String, Option<ResolvedImage>>;
+/// Results of the registries, keyed by image; the cause for images that could not be looked up.
+pub type ResolvedImages = BTreeMap<String, Result<ResolvedImage, String>>;
 
 /// Looks up all images that need it.
 pub async fn look_up(
@@ -85,15 +85,15 @@ fn needs_lookup(service: &skep_compose::StackService, current: &Current, resolve
     }
 }
 
-async fn pin(app: &App, client: &Client, image: &str, send_auth: bool) -> Option<ResolvedImage> {
+async fn pin(app: &App, client: &Client, image: &str, send_auth: bool) -> Result<ResolvedImage, String> {
     let path = format!("/distribution/{}/json", image.split('/').map(escape).collect::<Vec<_>>().join("/"));
     let header = send_auth.then(|| auth::header(&app.config, image));
     let headers: Vec<(&str, &str)> = header.iter().map(|h| ("X-Registry-Auth", h.as_str())).collect();
-    let found = client.call_with("GET", &path, &headers, None).await.ok()?;
-    let digest = found["Descriptor"]["digest"].as_str().filter(|d| !d.is_empty())?;
+    let found = client.call_with("GET", &path, &headers, None).await.map_err(|e| e.to_string())?;
+    let digest = found["Descriptor"]["digest"].as_str().filter(|d| !d.is_empty()).ok_or("the answer has no digest")?;
     let platforms = found["Platforms"].as_array().cloned().unwrap_or_default();
     let platforms = platforms.iter().map(|p| json!({"Architecture": p["architecture"], "OS": p["os"]})).collect();
-    Some(ResolvedImage { image: format!("{}@{digest}", tagged(image)), platforms })
+    Ok(ResolvedImage { image: format!("{}@{digest}", tagged(image)), platforms })
 }
 
 /// Sets the image in a service's request body. Returns a warning if its digest is unknown.
@@ -109,12 +109,15 @@ pub fn apply(
     let keep = |body: &mut Value, s: &Value| {
         let task = &s["Spec"]["TaskTemplate"];
         body["TaskTemplate"]["ContainerSpec"]["Image"] = task["ContainerSpec"]["Image"].clone();
-        if body["TaskTemplate"]["Placement"]["Platforms"].is_null() && !task["Placement"]["Platforms"].is_null() {
+        // Platforms come from the registry only with a digest. Others were in an earlier version of the file.
+        let is_resolved = task["ContainerSpec"]["Image"].as_str().is_some_and(|image| image.contains('@'));
+        if is_resolved && body["TaskTemplate"]["Placement"]["Platforms"].is_null() && !task["Placement"]["Platforms"].is_null()
+        {
             body["TaskTemplate"]["Placement"]["Platforms"] = task["Placement"]["Platforms"].clone();
         }
     };
     match (resolved_images.get(&service.image), same) {
-        (Some(Some(pinned)), _) => {
+        (Some(Ok(pinned)), _) => {
             body["TaskTemplate"]["ContainerSpec"]["Image"] = json!(pinned.image);
             if body["TaskTemplate"]["Placement"]["Platforms"].is_null() && !pinned.platforms.is_empty() {
                 body["TaskTemplate"]["Placement"]["Platforms"] = json!(pinned.platforms);
@@ -173,7 +176,7 @@ mod tests {
     #[test]
     fn unreachable_registry_keeps_running_image() {
         let web = service("nginx");
-        let resolved_images = ResolvedImages::from([("nginx".to_owned(), None)]);
+        let resolved_images = ResolvedImages::from([("nginx".to_owned(), Err("denied".to_owned()))]);
         let image = |current: &Current| {
             let mut body = web.body.clone();
             let warning = apply(&mut body, &web, current, &resolved_images);

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use skep_explain::deploy::{events, summary};
 use skep_own_api::deploy::{DeployBody, DeployState, DeployView};
+use skep_types::reason::Reason;
 
 use super::deploy;
 use super::plan::Current;
 use crate::app::{App, Failure};
-use crate::client::{ANSWER_LOST, Client, ClientError, NO_LEADER, escape};
+use crate::client::{Client, ClientError, escape};
 use crate::commands::up::{program, run};
 use crate::output::time::now;
 use crate::output::{print, warn};
@@ -60,13 +61,10 @@ impl<'a> ManagedDeploy<'a> {
                 }
                 Err(error) => error,
             };
-            let has = |texts: &[&str]| texts.iter().any(|text| error.to_string().contains(text));
             let is_passing = match &error {
-                ClientError::Refused { status: 404, .. } if has(&["has no deploy"]) => return Ok(DeployAnswer::None),
-                ClientError::Refused { .. } if has(&["page not found"]) => {
-                    return Ok(DeployAnswer::Unsupported);
-                }
-                ClientError::Refused { status, .. } => *status == 503 || has(&[ANSWER_LOST, NO_LEADER]),
+                ClientError::Refused { reason: Some(Reason::NoDeploy), .. } => return Ok(DeployAnswer::None),
+                ClientError::Refused { reason: Some(Reason::NoSuchCall), .. } => return Ok(DeployAnswer::Unsupported),
+                ClientError::Refused { status, reason, .. } => *status == 503 || reason.is_some_and(Reason::is_election),
                 ClientError::Connection { .. } | ClientError::Unreachable { .. } => true,
                 ClientError::Unexpected { .. } => false,
             };

@@ -327,7 +327,11 @@ pub fn networks(stack: &Stack, current: &Current) -> Result<BTreeMap<String, Str
                 format!("{start} could not be found. You need to create a swarm-scoped network before the stack is deployed")
             }
             Some(local) => {
-                format!("{start} it is not in the right scope: {:?} instead of \"swarm\"", text(&local["Scope"]))
+                let remedy = format!("skep network rm {name} && skep network create --driver overlay --attachable {name}");
+                format!(
+                    "{start} it is not in the right scope: {:?} instead of \"swarm\". To replace it: {remedy}",
+                    text(&local["Scope"])
+                )
             }
         });
     }
@@ -512,7 +516,8 @@ mod tests {
         let message = networks(&stack, &with("local")).unwrap_err();
         assert!(
             message.ends_with(
-                "network \"corp\" is declared as external, but it is not in the right scope: \"local\" instead of \"swarm\""
+                "network \"corp\" is declared as external, but it is not in the right scope: \"local\" instead of \"swarm\". \
+                 To replace it: skep network rm corp && skep network create --driver overlay --attachable corp"
             ),
             "{message}"
         );

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use skep_compose::{ComposeWarning, FileErrors, FileReader, LoadOptions, Project, Stack, WarningKind, limits, load};
+use skep_compose::{ComposeWarning, FileErrors, FileInfo, FileReader, LoadOptions, Project, Stack, WarningKind, limits, load};
 
 use crate::app::Failure;
 use crate::grammar::Matches;
@@ -16,6 +17,12 @@ use crate::output::warn;
 pub struct Disk;
 
 impl FileReader for Disk {
+    fn info(&self, path: &Path) -> Option<FileInfo> {
+        let meta = std::fs::metadata(path).ok()?;
+        let is_directory_or_empty = meta.is_dir() || meta.is_file() && meta.len() == 0;
+        Some(FileInfo { uid: meta.uid(), gid: meta.gid(), mode: meta.mode() & 0o777, is_directory_or_empty })
+    }
+
     fn read(&self, path: &Path, limit: usize) -> Result<Option<Vec<u8>>, String> {
         let cut = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
         let mut bytes = Vec::new();

@@ -7,10 +7,12 @@ const MAX_HOSTS: usize = 20;
 
 /// Formats the response of `GET /skep/v1/swarm/failures`. Returns an empty text if it has no nodes.
 pub(super) fn table(failures: &Failures) -> String {
-    let (harmless, critical): (Vec<_>, Vec<_>) = failures.nodes.iter().partition(|node| node.problems.is_empty());
+    let (harmless, critical): (Vec<_>, Vec<_>) =
+        failures.nodes.iter().partition(|node| node.problems.is_empty() && node.failovers.is_empty());
     let mut lines: Vec<(String, String)> = Vec::new();
     for node in critical.iter().take(MAX_HOSTS) {
         let mut name = node.hostname.as_str();
+        lines.extend(node.failovers.iter().map(|text| (std::mem::take(&mut name).to_owned(), text.clone())));
         for problem in &node.problems {
             lines.push((std::mem::take(&mut name).to_owned(), problem.text.to_owned()));
             let advice = problem.advice.as_str();

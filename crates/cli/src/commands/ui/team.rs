@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use skep_own_api::access::{CreatedLink, LinkBody, Session};
+use skep_types::reason::Reason;
 
 use crate::app::{App, Failure};
 use crate::client::ClientError;
@@ -46,7 +47,7 @@ pub(in crate::commands) const RM: Command = Command::new(
 
 fn unsupported(error: ClientError) -> Failure {
     match error {
-        ClientError::Refused { status: 404, message } if message.contains("page not found") => {
+        ClientError::Refused { reason: Some(Reason::NoSuchCall), .. } => {
             Failure::new("this daemon does not support links to the web page: update Skep on its host")
         }
         e => e.into(),

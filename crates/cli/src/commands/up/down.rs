@@ -29,8 +29,11 @@ pub(in crate::commands) const DOWN: Command = Command::new(
 
 /// Removes the stack that the files and the options name.
 pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    if matches.args().len() > 1 {
+        return Err(Failure::new("--down removes a whole stack: for single services, use skep service rm"));
+    }
     let preview = PreviewRequest::read(matches)?;
-    let files = files::load(matches)
+    let files = files::load(matches, matches.args().first().map(String::as_str))
         .map_err(|e| Failure::new(format!("{}\nWithout its files, use: skep stack rm STACK", e.message)))?;
     let name = preview.as_ref().map_or_else(|| files.name.clone(), |preview| preview.stack(&files.name));
     check_manager(app).await?;

@@ -37,9 +37,9 @@ pub(super) struct ProjectFiles {
     pub(super) former_name: Option<String>,
 }
 
-/// Loads the files that the options and the variables name.
-pub(super) fn load(matches: &Matches) -> Result<ProjectFiles, Failure> {
-    let given = match (matches.args().first().map(String::as_str), matches.text("project-name")) {
+/// Loads the files that the options and the variables name. `argument` names the stack.
+pub(super) fn load(matches: &Matches, argument: Option<&str>) -> Result<ProjectFiles, Failure> {
+    let given = match (argument, matches.text("project-name")) {
         (Some(one), Some(other)) if one != other => {
             return Err(Failure::new(format!("conflicting names of the stack: {one} and --project-name {other}")));
         }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use skep_compose::{Stack, StackService, path_name};
 
+use super::pack::LocalPath;
 use super::text;
 use crate::commands::stack::plan::NAMESPACE;
 
@@ -24,8 +25,8 @@ pub(super) struct Surroundings<'a> {
     /// Sources of bind mounts with which a service of the stack has run. They have its files, so they stay.
     /// The value is true if the nodes create the path.
     pub(super) in_use: &'a BTreeMap<String, bool>,
-    /// True for a path of this computer that is a regular file.
-    pub(super) is_file: &'a dyn Fn(&Path) -> bool,
+    /// Describes a path of this computer.
+    pub(super) examine: &'a dyn Fn(&Path) -> LocalPath,
 }
 
 /// Files and nodes that the deploy must provide for the changed mounts.
@@ -61,9 +62,18 @@ pub(super) fn is_global(spec: &Value) -> bool {
     ["Global", "GlobalJob"].iter().any(|global| spec["Mode"].get(global).is_some())
 }
 
+pub(super) fn is_socket(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "sock")
+}
+
+/// True for a path through which the programs of one host communicate. It is gone after a reboot.
+pub(super) fn is_runtime(path: &Path) -> bool {
+    is_system(path) && path.parent().is_some_and(|parent| parent.starts_with("/run") || parent.starts_with("/var/run"))
+}
+
 fn is_system(path: &Path) -> bool {
     path.parent().is_none()
-        || path.extension().is_some_and(|end| end == "sock")
+        || is_socket(path)
         || SYSTEM.iter().any(|system| path.starts_with(system)) && !path.starts_with("/run/media")
 }
 
@@ -81,7 +91,7 @@ impl Surroundings<'_> {
             for mount in mounts(&service.body).filter(|mount| mount["Type"] == "bind" && mount["ReadOnly"] != true) {
                 let source = text(&mount["Source"]);
                 let path = Path::new(text(&mount["Source"]));
-                if if self.is_local(service, source) { !(self.is_file)(path) } else { !is_system(path) } {
+                if if self.is_local(service, source) { (self.examine)(path) != LocalPath::File } else { !is_system(path) } {
                     paths.insert(path.to_owned());
                 }
             }
@@ -116,9 +126,17 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                 |outer: &&Path| writable.contains(*outer) && (surroundings.is_on_node || local.contains(*outer) == is_local);
             let outer = path.ancestors().filter(is_related).last();
             let mut note = |line: String| needs.notes.entry(name.clone()).or_default().push(line);
+            let kind = (outer.is_none() && is_local).then(|| (surroundings.examine)(&path));
+            let stays = surroundings.is_on_node && matches!(kind, Some(LocalPath::Missing | LocalPath::Immovable));
+            if kind == Some(LocalPath::Missing) {
+                note(format!("{} does not exist, so the tasks get an empty directory", shown(&path)));
+            }
             match outer {
                 _ if shared.iter().any(|shared| path.starts_with(shared)) => {}
-                None if is_local => {
+                None if kind == Some(LocalPath::Missing) && !stays && mount["BindOptions"]["CreateMountpoint"] != false => {
+                    *mount = json!({"Type": "tmpfs", "Target": mount["Target"], "ReadOnly": true});
+                }
+                None if is_local && !stays => {
                     note(format!("{} is sent with the deploy, and is read-only", shown(&path)));
                     let sent = needs.sent.entry(name.clone()).or_default();
                     let options = json!({"Subpath": sent.len().to_string()});
@@ -139,14 +157,14 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     let is_read_only = mount["ReadOnly"] == true;
                     *mount = json!({"Type": "volume", "Source": volume, "Target": target, "ReadOnly": is_read_only, "VolumeOptions": options});
                 }
-                _ if !is_local && is_system(&path) => {}
+                _ if !is_local && is_system(&path) && (!is_runtime(&path) || is_socket(&path)) => {}
                 _ => {
                     // A change of this option alone must not replace tasks.
                     let is_created = surroundings.in_use.get(text(&mount["Source"])) != Some(&false);
                     if is_created && mount["BindOptions"]["CreateMountpoint"].is_null() {
                         mount["BindOptions"]["CreateMountpoint"] = json!(true);
                     }
-                    if !is_global {
+                    if !is_global && (is_local || !is_system(&path)) {
                         needs.paths.entry(name.clone()).or_default().insert(outer.unwrap_or(&path).display().to_string());
                     }
                 }
@@ -176,9 +194,9 @@ mod tests {
     /// Returns the needs, and type and source of each mount of `db`.
     fn decided(is_on_node: bool, in_use: &[&str]) -> (MountNeeds, Vec<String>) {
         let (mut stack, in_use) = (stack(FILE), in_use.iter().map(|path| ((*path).to_owned(), false)).collect());
-        let is_file = |path: &Path| path.ends_with("a.conf");
+        let examine = |path: &Path| if path.ends_with("a.conf") { LocalPath::File } else { LocalPath::Directory };
         let needs =
-            decide(&mut stack, &Surroundings { directory: Path::new("/x"), is_on_node, in_use: &in_use, is_file: &is_file });
+            decide(&mut stack, &Surroundings { directory: Path::new("/x"), is_on_node, in_use: &in_use, examine: &examine });
         let shown = |mount: &Value| {
             format!("{} {}{}", text(&mount["Type"]), text(&mount["Source"]), text(&mount["VolumeOptions"]["Subpath"]))
         };

@@ -14,6 +14,36 @@ const MAX_BYTES: u64 = 100_000_000;
 /// Size of a file's header in the archive.
 const HEADER_BYTES: u64 = 512;
 
+/// A path of this computer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LocalPath {
+    Missing,
+    File,
+    Directory,
+    /// It is too large to be sent, or contains sockets.
+    Immovable,
+}
+
+/// Finds out whether a path can be sent, without reading its files. Packing reports those that cannot be read.
+pub(super) fn examine(path: &Path) -> LocalPath {
+    let Ok(root) = fs::canonicalize(path) else {
+        return if path.try_exists().is_ok() { LocalPath::Missing } else { LocalPath::Directory };
+    };
+    let mut bytes = 0;
+    let mut open = vec![root];
+    while let Some(path) = open.pop() {
+        let Ok(meta) = fs::symlink_metadata(&path) else { continue };
+        bytes += HEADER_BYTES + if meta.is_file() { meta.len() } else { 0 };
+        if bytes > MAX_BYTES || !(meta.is_file() || meta.is_dir() || meta.is_symlink()) {
+            return LocalPath::Immovable;
+        }
+        if meta.is_dir() {
+            open.extend(fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        }
+    }
+    if path.is_file() { LocalPath::File } else { LocalPath::Directory }
+}
+
 /// An image with one layer.
 #[derive(Debug)]
 pub(super) struct PackedFiles {

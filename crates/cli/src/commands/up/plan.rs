@@ -1,15 +1,13 @@
 //! Decides what `up` will change: the services, the places of their tasks, and the risks to ask about.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skep_compose::Stack;
 use skep_explain::is_job;
-use skep_options::{VOLUME_WAIT, backup, hosts, standby};
 use skep_own_api::forecast::{Forecast, ForecastBody, TaskEffect};
+use skep_types::reason::Reason;
 
-use super::mounts::mounts;
 use super::start::DeployedServices;
 use super::{send, text};
 use crate::app::{App, Failure};
@@ -19,110 +17,15 @@ use crate::commands::stack::diff::{DeployPreview, ServicePreview};
 use crate::commands::stack::plan::IMAGE;
 use crate::output::human::ellipsis;
 
-/// Labels that protect a service or its data, each with the effect of its removal.
-const PROTECTIONS: [(&str, &str); 4] = [
-    (hosts::AUTH, "it will need no login"),
-    (hosts::ALLOW, "it will answer all addresses"),
-    (backup::BACKUP, "it will get no further backups"),
-    (standby::COPIES, "it will have no standby"),
-];
-/// Time in which failed health checks do not end a new task with files, unless the service has a deadline.
-const SLOW_START: Duration = Duration::from_secs(300);
-/// Max interval of the health check during that time, as in Docker.
-const START_INTERVAL: Duration = Duration::from_secs(5);
 /// Max nodes to name for a service.
 const MAX_NODES: usize = 5;
 /// Max length of the reason why a task waits.
 const MAX_REASON: usize = 200;
 
-/// Lets updates roll back on failure, unless the file chooses something else: there may be no one to watch. New tasks start first
-/// where that is safe, so that no request is lost.
-pub(super) fn prefer_rollback(stack: &mut Stack) {
-    for service in &mut stack.services {
-        // Jobs have no updates.
-        if is_job(&service.body) {
-            continue;
-        }
-        if service.body["UpdateConfig"].is_null() {
-            // An empty object would mean that all tasks are replaced at once.
-            service.body["UpdateConfig"] = json!({"Parallelism": 1});
-        }
-        if service.body["UpdateConfig"]["FailureAction"].is_null() {
-            service.body["UpdateConfig"]["FailureAction"] = json!("rollback");
-        }
-        // A rolling update counts exit code 0 as a failure. The deploy distinguishes them, and rolls back itself.
-        if may_end(&service.body) && service.body["UpdateConfig"]["MaxFailureRatio"].is_null() {
-            service.body["UpdateConfig"]["MaxFailureRatio"] = json!(1);
-            if service.body["RollbackConfig"].is_null() {
-                service.body["RollbackConfig"] = json!({"Parallelism": 1, "MaxFailureRatio": 1});
-            }
-        }
-        if service.body["UpdateConfig"]["Order"].is_null() && can_overlap(&service.body) {
-            service.body["UpdateConfig"]["Order"] = json!("start-first");
-            if service.body["RollbackConfig"].is_null() {
-                service.body["RollbackConfig"] = json!({"Parallelism": 1, "Order": "start-first"});
-            }
-        }
-    }
-}
-
 /// True if an update can turn one spec into the other.
 pub(super) fn has_same_mode(one: &Value, other: &Value) -> bool {
     let mode = |spec: &Value| spec["Mode"].as_object().and_then(|mode| mode.keys().next().cloned());
     mode(one) == mode(other)
-}
-
-/// True if a service has a host name or a published port.
-fn is_server(spec: &Value) -> bool {
-    let has_name = spec["Labels"][hosts::HOST].is_string() || spec["Labels"]["traefik.enable"] == "true";
-    has_name || spec["EndpointSpec"]["Ports"].as_array().is_some_and(|ports| !ports.is_empty())
-}
-
-/// True if exit code 0 can be the normal end of a service's tasks.
-fn may_end(spec: &Value) -> bool {
-    matches!(text(&spec["TaskTemplate"]["RestartPolicy"]["Condition"]), "none" | "on-failure") && !is_server(spec)
-}
-
-/// True if a service answers requests from outside, and needs nothing that its old task still holds. Other services may rely on running
-/// only once, as schedulers do.
-fn can_overlap(spec: &Value) -> bool {
-    let task = &spec["TaskTemplate"];
-    let ports = spec["EndpointSpec"]["Ports"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let holds_node = ports.iter().any(|port| port["PublishMode"] == "host")
-        || task["Networks"].as_array().into_iter().flatten().any(|network| network["Target"] == "host")
-        || ["Devices", "DeviceRequests"].iter().any(|field| !task["ContainerSpec"]["HostConfig"][field].is_null())
-        || !task["Placement"]["MaxReplicas"].is_null()
-        || !task["Resources"]["Reservations"].is_null();
-    is_server(spec) && !holds_node && !writes_files(spec) && !super::mounts::is_global(spec)
-}
-
-fn writes_files(spec: &Value) -> bool {
-    mounts(spec).any(|mount| matches!(text(&mount["Type"]), "volume" | "bind" | "cluster") && mount["ReadOnly"] != true)
-}
-
-/// Gives the health checks of services with files a start period, unless the file has one. Compose never stops an unhealthy container,
-/// and a database that is stopped during its first start stays incomplete.
-pub(super) fn permit_slow_starts(stack: &mut Stack) {
-    let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-    for service in stack.services.iter_mut().filter(|service| writes_files(&service.body)) {
-        let labels = serde_json::from_value(service.body["Labels"].clone()).unwrap_or_default();
-        let check = service.body.pointer_mut("/TaskTemplate/ContainerSpec/Healthcheck");
-        let Some(check) = check.filter(|check| check["StartPeriod"].is_null() && check["Test"][0] != "NONE") else { continue };
-        check["StartPeriod"] = json!(nanoseconds(skep_options::deadline(&labels).unwrap_or(SLOW_START)));
-        if check["StartInterval"].is_null() {
-            check["StartInterval"] = json!(check["Interval"].as_u64().unwrap_or(u64::MAX).min(nanoseconds(START_INTERVAL)));
-        }
-    }
-}
-
-/// Lets services wait for their volumes without a limit, unless the file chooses a time: on one host, a volume is always there. Tasks that
-/// share the name of a volume have their own files on each node, so they keep the default.
-pub(super) fn protect_volumes(stack: &mut Stack) {
-    for service in &mut stack.services {
-        if service.body["Labels"][VOLUME_WAIT].is_null() && skep_explain::has_own_volume(&service.body) {
-            service.body["Labels"][VOLUME_WAIT] = "forever".into();
-        }
-    }
 }
 
 /// The expected effect on the tasks of one service.
@@ -135,6 +38,8 @@ struct TaskEffects {
     /// Number of tasks that wait, and the reason of one of them.
     waits: usize,
     reason: String,
+    /// The nodes between which the managers move its volumes.
+    moves: Option<[String; 2]>,
 }
 
 /// The changes of a stack.
@@ -170,7 +75,9 @@ impl Details {
         let mut details = Self { notes, ..Self::default() };
         for service in &mut preview.services {
             let (name, Some(old)) = (&service.name, before.spec(&service.name)) else { continue };
-            details.risks.extend(losses(old, &service.body).into_iter().map(|loss| format!("{name}: {loss}")));
+            let losses =
+                skep_explain::losses(old, &service.body).into_iter().chain(super::image_volumes::losses(old, &service.body));
+            details.risks.extend(losses.map(|loss| format!("{name}: {loss}")));
             if !has_same_mode(old, &service.body) {
                 preview.leftover.extend(service.id.take().map(|id| (name.clone(), id)));
                 service.changes.clear();
@@ -194,27 +101,6 @@ impl Details {
     }
 }
 
-/// Returns the protections and files that a service loses with a new spec.
-fn losses(old: &Value, new: &Value) -> Vec<String> {
-    let removed = PROTECTIONS.iter().filter(|(label, _)| old["Labels"][label].is_string() && new["Labels"][label].is_null());
-    let labels = removed.map(|(label, effect)| format!("the file does not have its label {label}, so {effect}"));
-    let replaced = |old: &Value| {
-        let (target, source) = (text(&old["Target"]), text(&old["Source"]));
-        let new = mounts(new).find(|new| new["Target"] == target)?;
-        match (text(&old["Type"]), text(&new["Type"])) {
-            ("volume", _) if source.is_empty() => {
-                (!text(&new["Source"]).is_empty()).then(|| format!("{target} starts empty, because its volume has no name yet"))
-            }
-            // The same file gives either of them, depending on the computer that deploys it.
-            ("bind", "volume") | ("volume", "bind") => {
-                Some(format!("{target} will have the files of {}, and no longer those of {source}", text(&new["Source"])))
-            }
-            _ => None,
-        }
-    };
-    labels.chain(mounts(old).filter_map(replaced)).chain(super::image_volumes::losses(old, new)).collect()
-}
-
 impl StackChange {
     /// Asks the managers what the changes would do to the tasks.
     pub(super) async fn of(
@@ -228,9 +114,9 @@ impl StackChange {
             _ if body.changes.as_ref().is_none_or(Vec::is_empty) => Forecast::default(),
             Ok(forecast) => forecast,
             // Docker has no forecasts.
-            Err(ClientError::Refused { status: 400 | 404 | 501, message, .. }) if message.contains("not found") => {
-                Forecast::default()
-            }
+            Err(
+                ClientError::Refused { status: 404 | 501, .. } | ClientError::Refused { reason: Some(Reason::NoSuchCall), .. },
+            ) => Forecast::default(),
             Err(e) => return Err(Failure::new(format!("Nothing was changed: {}", Failure::from(e).message))),
         };
         let nodes = app.client().await?.call("GET", "/nodes", None).await?;
@@ -280,7 +166,8 @@ impl StackChange {
     /// Describes the changes, a line for each object.
     pub(super) fn text(&self, stack: &str) -> String {
         if self.is_empty() {
-            return format!("Stack {stack} is up to date\n");
+            let is_known = self.preview.unknown_images.is_empty() && self.preview.fixed.is_empty();
+            return format!("Stack {stack} is {}\n", if is_known { "up to date" } else { "unchanged" });
         }
         let mut out = format!("Stack {stack}:\n");
         out.extend(self.preview.leftover.iter().map(|(name, _)| format!("  - service {name}\n")));
@@ -310,6 +197,12 @@ impl StackChange {
             }
             let line = format!("  {sign} service {:<width$}   {}", service.name, parts.join(", "));
             out += &format!("{}\n", line.trim_end());
+            if self.effects.get(&service.name).is_some_and(|effects| effects.replaced == 1) {
+                out.extend(
+                    super::defaults::interruption(&service.body)
+                        .map(|cause| format!("      is interrupted: it stops first, because {cause}\n")),
+                );
+            }
             let is_placed = |change: &SpecDifference| change.path.ends_with("Mounts") || change.path.ends_with("Constraints");
             if service.id.is_none() || service.changes.iter().any(is_placed) {
                 out.extend(self.details.notes.get(&service.name).into_iter().flatten().map(|note| format!("      {note}\n")));
@@ -337,6 +230,13 @@ fn effects(forecast: &Forecast, preview: &DeployPreview, nodes: &BTreeMap<String
     for row in &forecast.waits {
         let Some(name) = name(row) else { continue };
         let effects = all.entry(name).or_default();
+        if row.follows {
+            let host = |node: &Option<String>| {
+                node.as_ref().and_then(|node| nodes.get(node)).map_or("their node", String::as_str).to_owned()
+            };
+            effects.moves = Some([&row.from, &row.move_to].map(host));
+            continue;
+        }
         effects.waits += 1;
         effects.reason = row.reason.clone().unwrap_or_default();
     }
@@ -357,6 +257,7 @@ impl TaskEffects {
             1 => parts.push("1 task is replaced".to_owned()),
             count => parts.push(format!("{count} tasks are replaced")),
         }
+        parts.extend(self.moves.iter().map(|[from, to]| format!("stops until its volumes have moved from {from} to {to}")));
         if self.waits > 0 {
             parts.push(format!("{} must wait for a node", self.waits));
         }
@@ -395,6 +296,8 @@ fn words(field: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn difference(path: &str) -> SpecDifference {
@@ -442,47 +345,11 @@ mod tests {
     }
 
     #[test]
-    fn removed_protections_and_anonymous_volumes_are_risks() {
-        let spec = |labels: Value, source: &str| json!({"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "volume", "Source": source, "Target": "/d"}]}}});
-        let old = spec(json!({"skep.host.auth": "users", "skep.backup": "@daily", "team": "a"}), "");
-        assert!(losses(&old, &old).is_empty());
-        let expected = [
-            "the file does not have its label skep.host.auth, so it will need no login",
-            "/d starts empty, because its volume has no name yet",
-        ];
-        assert_eq!(losses(&old, &spec(json!({"skep.backup": "@hourly"}), "named")), expected);
-    }
-
-    #[test]
     fn changed_labels_and_variables_are_named_without_their_values() {
         let spec = |labels: Value, env: &[&str]| json!({"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Env": env}}});
         let (old, new) =
             (spec(json!({"a.b": "1", "c": "1"}), &["KEY=old", "SAME=1"]), spec(json!({"c": "2"}), &["KEY=new", "SAME=1"]));
         let found = fields(&crate::commands::stack::compare::changes(&old, &new));
         assert_eq!(Vec::from_iter(found), ["env KEY", "label -a.b", "label c"]);
-    }
-
-    #[test]
-    fn only_servers_without_files_or_ports_of_their_node_start_first() {
-        let mut stack = crate::commands::up::tests::stack(
-            "services:
-  a: {image: i, ports: ['80:80']}
-  b: {image: i, labels: {skep.host: b.test}}
-  c: {image: i}
-  d: {image: i, ports: ['80:80'], volumes: [/data]}
-  e: {image: i, ports: ['127.0.0.1:80:80']}
-  f: {image: i, ports: ['80:80'], deploy: {update_config: {order: stop-first}}}",
-        );
-        prefer_rollback(&mut stack);
-        let first = stack.services.iter().filter(|service| service.body["UpdateConfig"]["Order"] == "start-first");
-        assert_eq!(first.map(|service| service.key.as_str()).collect::<String>(), "ab");
-    }
-
-    #[test]
-    fn change_between_a_directory_and_a_volume_is_a_risk() {
-        let spec = |kind: &str, source: &str| json!({"TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": kind, "Source": source, "Target": "/d"}]}}});
-        let (directory, volume) = (spec("bind", "/srv/shop/data"), spec("volume", "shop_data"));
-        assert_eq!(losses(&directory, &volume), ["/d will have the files of shop_data, and no longer those of /srv/shop/data"]);
-        assert_eq!((losses(&volume, &directory).len(), losses(&volume, &volume).len()), (1, 0));
     }
 }

@@ -3,10 +3,10 @@
 use serde_json::json;
 use skep_compose::{Condition, Stack, StackService};
 use skep_own_api::deploy::{DeployBody, ServiceBody};
+use skep_types::reason::Reason;
 
 use super::plan::StackChange;
 use crate::app::{App, Failure};
-use crate::client::{ANSWER_LOST, NO_LEADER};
 use crate::commands::stack::deploy::{self, DeployOptions, PreparedStack};
 use crate::commands::stack::managed::ManagedDeploy;
 use crate::commands::stack::plan;
@@ -49,7 +49,7 @@ async fn prepare<'a>(app: &App, stack: &'a Stack, options: DeployOptions) -> Res
     for _ in 1..ATTEMPTS {
         match deploy::prepare_stack(app, stack, options).await {
             // An object may or may not have been created, so the next attempt reads the swarm again.
-            Err(failure) if [ANSWER_LOST, NO_LEADER].iter().any(|text| failure.message.contains(text)) => {
+            Err(failure) if failure.reason.is_some_and(Reason::is_election) => {
                 warn("The leader of the managers was lost. Reading the stack again");
             }
             result => return result,

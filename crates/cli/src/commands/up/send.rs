@@ -1,8 +1,9 @@
 //! Brings files of this computer to the swarm: those that travel with each deploy, and the first files of volumes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -30,7 +31,7 @@ const POLL: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(super) struct Uploads {
     /// Images, each with its tag.
-    images: Vec<(String, PackedFiles)>,
+    images: Vec<(String, Arc<PackedFiles>)>,
     /// New volumes, each with its files.
     volumes: Vec<(String, PackedFiles)>,
 }
@@ -51,12 +52,19 @@ impl Uploads {
         deployed: &DeployedServices,
     ) -> Result<Self, Failure> {
         let mut uploads = Self::default();
+        // Services often share their mounts through an anchor.
+        let mut by_paths: BTreeMap<&[PathBuf], Arc<PackedFiles>> = BTreeMap::new();
         for service in &mut stack.services {
             let Some(paths) = needs.sent.get(&service.name) else { continue };
-            let packed = pack_paths(paths).map_err(|e| {
-                let remedy = "correct the path, or copy the files into the image";
-                Failure::new(format!("{}: service {}: send {e}: {remedy}. Nothing was changed", service.position, service.key))
-            })?;
+            let packed =
+                by_paths.get(&paths[..]).cloned().map_or_else(|| pack_paths(paths).map(Arc::new), Ok).map_err(|e| {
+                    let remedy = "correct the path, or copy the files into the image";
+                    Failure::new(format!(
+                        "{}: service {}: send {e}: {remedy}. Nothing was changed",
+                        service.position, service.key
+                    ))
+                })?;
+            by_paths.insert(paths, Arc::clone(&packed));
             // A service that does not run may lack the image.
             let same = deployed.working(&service.name).filter(|spec| spec["Labels"][DIGEST] == packed.digest.as_str());
             let known = same.and_then(|spec| mounts(spec).find(|mount| is_sent(mount)));
@@ -76,6 +84,15 @@ impl Uploads {
             uploads.volumes.extend(packed.map(|packed| (name.clone(), packed)));
         }
         Ok(uploads)
+    }
+
+    /// Drops the files that no service of the stack mounts.
+    pub(super) fn keep_for(&mut self, stack: &Stack) {
+        let mut sources: BTreeSet<&str> =
+            stack.services.iter().flat_map(|one| mounts(&one.body)).map(|mount| text(&mount["Source"])).collect();
+        // Equal files are sent once.
+        self.images.retain(|(_, packed)| sources.remove(packed.id.as_str()));
+        self.volumes.retain(|(name, _)| sources.contains(name.as_str()));
     }
 
     /// Returns the volumes that will get their files on the manager.

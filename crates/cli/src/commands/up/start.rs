@@ -103,6 +103,11 @@ impl DeployedServices {
         self.find(name).is_some_and(|one| one.result() == Some(false))
     }
 
+    /// Returns the ID of a running task of a service.
+    pub(super) fn running_task(&self, name: &str) -> Option<String> {
+        self.find(name)?.tasks.iter().find(|task| state_of(task) == "running").map(|task| text(&task["ID"]).to_owned())
+    }
+
     /// Returns the nodes on which a service runs.
     pub(super) fn nodes(&self, name: &str) -> BTreeSet<String> {
         let tasks = self.find(name).into_iter().flat_map(|one| &one.tasks);

@@ -1,6 +1,8 @@
 //! Ties services to the node with their directories, of which the planner has no record, with a constraint. The planner itself ties
 //! groups and the replicas that share a volume: for these, only their constraints are checked.
 
+mod host;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -109,6 +111,36 @@ fn constraints(spec: &Value) -> impl Iterator<Item = &str> {
     spec["TaskTemplate"]["Placement"]["Constraints"].as_array().into_iter().flatten().map(text)
 }
 
+fn tie_of(spec: &Value) -> Option<&str> {
+    constraints(spec).find_map(|one| one.strip_prefix(TIE))
+}
+
+/// Ties a service to a node, unless the file or its group chooses one. Returns whether it did.
+fn add_tie(spec: &mut Value, node: &str) -> bool {
+    let is_free = !constraints(spec).any(names_node) && spec["Labels"][GROUP].is_null();
+    if is_free {
+        spec["TaskTemplate"]["Placement"]["Constraints"] =
+            constraints(spec).map(str::to_owned).chain([format!("{TIE}{node}")]).collect();
+    }
+    is_free
+}
+
+/// Passes ties on to the services with the same volumes. One that starts first would otherwise create them on another node.
+pub(super) fn follow_volumes(stack: &mut Stack) {
+    let mut specs: Vec<&mut Value> =
+        stack.services.iter_mut().map(|one| &mut one.body).filter(|spec| skep_explain::has_own_volume(spec)).collect();
+    let mut open: Vec<usize> = (0..specs.len()).collect();
+    while let Some(position) = open.pop() {
+        let Some(node) = tie_of(specs[position]).map(str::to_owned) else { continue };
+        let volumes: BTreeSet<String> = local_volumes(specs[position]).map(str::to_owned).collect();
+        for (other, spec) in specs.iter_mut().enumerate() {
+            if local_volumes(spec).any(|volume| volumes.contains(volume)) && add_tie(spec, &node) {
+                open.push(other);
+            }
+        }
+    }
+}
+
 /// Finds the nodes for the groups of a stack.
 pub(super) struct TieFinder<'a> {
     pub(super) app: &'a App,
@@ -164,11 +196,7 @@ impl TieFinder<'_> {
                         .push("its replicas share a volume, so they run on one node".to_owned());
                 }
                 let Some(node) = node.as_ref().filter(|_| has_paths) else { continue };
-                if !constraints(&service.body).any(names_node) && service.body["Labels"][GROUP].is_null() {
-                    let all: Vec<String> =
-                        constraints(&service.body).map(str::to_owned).chain([format!("{TIE}{node}")]).collect();
-                    service.body["TaskTemplate"]["Placement"]["Constraints"] = json!(all);
-                }
+                add_tie(&mut service.body, node);
                 let note = format!("stays on {}, which has {}", hostname(nodes, node), group.files_text());
                 needs.notes.entry(service.name.clone()).or_default().push(note);
             }
@@ -295,6 +323,15 @@ impl TieFinder<'_> {
                 Files::Path(path) => {
                     let found = self.path_nodes(path, nodes).await?;
                     is_everywhere &= found.len() == nodes.len();
+                    let writes =
+                        |mount: &Value| mount["ReadOnly"] != true && Path::new(text(&mount["Source"])).starts_with(path);
+                    let is_filled = |(_, described): &&(String, HostPath)| described.empty != Some(true);
+                    if found.iter().filter(is_filled).count() == nodes.len()
+                        && !members.iter().flat_map(|one| mounts(&one.body)).any(writes)
+                    {
+                        // Any node can provide it, so the other paths decide.
+                        continue;
+                    }
                     let filled = found.into_iter().filter(|(_, described)| described.empty != Some(true));
                     // Nodes with the same directory, for example of a file server, count as one: the first that can run the tasks.
                     let mut distinct = BTreeMap::new();

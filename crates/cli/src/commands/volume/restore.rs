@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep_own_api::backups::{Backup, BackupBody, BackupWork};
 use skep_own_api::volumes::{MoveStatus, SwarmVolume, UseBody};
+use skep_types::reason::Reason;
 use tokio::time::Instant;
 
 use super::backup::{absolute, follow, local_time, source, through_managers};
@@ -147,7 +148,7 @@ async fn use_files(app: &App, volume: &str, node: &str) -> Result<Value, ClientE
     loop {
         match app.unversioned().call("POST", &path, Some(&json!(UseBody { node: node.to_owned(), ..UseBody::default() }))).await
         {
-            Err(ClientError::Refused { message, .. }) if message.contains("has no volume") && begun.elapsed() < PATIENCE => {
+            Err(ClientError::Refused { reason: Some(Reason::VolumeMissing), .. }) if begun.elapsed() < PATIENCE => {
                 tokio::time::sleep(POLL).await;
             }
             result => return result,
@@ -189,7 +190,7 @@ async fn with_services(app: &App, matches: &Matches, mut body: BackupBody, is_sc
     let volume = matches.arg(0);
     let chosen = match through_managers(app, volume, "choose", &body).await {
         // `volume backup` reads one volume. A script that has stopped the service restores such backups one after the other.
-        Err(apart) if !is_scheduled && apart.message.ends_with("add --alone") => {
+        Err(apart) if !is_scheduled && apart.reason == Some(Reason::OtherVolume) => {
             body.alone = true;
             let chosen = through_managers(app, volume, "choose", &body).await?;
             if !stopped(&chosen).is_empty() {

@@ -185,6 +185,12 @@ fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
     plain.move_on(&old);
     copied.fail_over();
     await_managers(&bed, "manager");
+    // In the middle of an upgrade.
+    for host in order(&bed).into_iter().take(2) {
+        replace(&bed, host, &binary());
+    }
+    copied.fail_over();
+    await_managers(&bed, "manager");
     install(&binary(), [&mut plain, &mut copied]);
     plain.restart();
     copied.restart();

@@ -101,7 +101,7 @@ fn files_of_another_computer_reach_the_tasks_and_data_survives_drains() {
     laptop.compose(FILES);
     laptop.write("app.conf", "first");
     laptop.write("data/seed", "seed");
-    laptop.skep("up").fails("site: no such file or directory");
+    assert!(laptop.skep("up --dry-run").out.contains("./site does not exist, so the tasks get an empty directory"));
     laptop.write("site/run", "#!/bin/sh\necho ran");
     laptop.write("site/empty", "");
     std::fs::set_permissions(laptop.files.join("site/run"), std::fs::Permissions::from_mode(0o755)).expect("changed");
@@ -267,7 +267,8 @@ fn keys_have_their_effect_or_stop_the_deploy() {
     laptop.compose(&KEYS.replace("network_mode: none", "network_mode: 'container:gone'"));
     laptop.skep("up").fails("services.alone.network_mode: no service has the container_name gone");
     laptop.compose(KEYS);
-    laptop.skep("up client").fails("client is a service of the file");
+    let plan = laptop.skep("up --dry-run client").out;
+    assert!(plan.contains("+ service shop_client") && plan.contains("+ service shop_db") && !plan.contains("alone"), "{plan}");
     assert_eq!(laptop.skep("service ls -q").ok(), "");
 
     let first = laptop.skep("up -d --build --profile debug");

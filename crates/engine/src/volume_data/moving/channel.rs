@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use skep_archive::pass::TreeSender;
 use skep_engine_api::VolumeLink;
 use skep_types::moving::PassHeader;
+use skep_types::reason::Reason;
 use tokio::sync::mpsc;
 
 use crate::error::{Result, internal};
@@ -32,12 +33,19 @@ pub(crate) async fn send_pass(
     let read = async { work.await.unwrap_or_else(|panic| Err(io::Error::other(panic))) };
     match tokio::join!(read, link.send(header, receiver)) {
         // Otherwise the other node has ended the connection, and its reason is better.
-        (Err(e), _) if e.kind() != ErrorKind::BrokenPipe => Err(internal(&format!("read volume {name}"), e)),
+        (Err(e), _) if e.kind() != ErrorKind::BrokenPipe => {
+            Err(internal(&format!("read volume {name}"), &e).because(reason_of(&e)))
+        }
         (_, Err(e)) => Err(e),
         (Ok(next), Ok(Some(digest))) if digest == next.digest() => Ok(Some(next)),
         (_, Ok(Some(_))) => Err(internal(&format!("copy volume {name}"), "the copy differs from the original")),
         (_, Ok(None)) => Ok(None),
     }
+}
+
+/// Returns the reason of a failed pass.
+pub(crate) fn reason_of(error: &io::Error) -> Option<Reason> {
+    (error.kind() == ErrorKind::FileTooLarge).then_some(Reason::Outgrown)
 }
 
 /// Reads the pieces that arrive from another node.

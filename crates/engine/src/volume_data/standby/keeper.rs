@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use super::copy::{self, VolumeCopies};
 use super::{StoredDuty, Surroundings};
 use crate::error::{Result, conflict, internal};
-use crate::volume_data::moving::{ImageFetch, PieceReader, RESERVE, blocking};
+use crate::volume_data::moving::{ImageFetch, PieceReader, RESERVE, blocking, reason_of};
 
 /// Interval at which the image is checked, and fetched again after a failure. Unused images are deleted after a day.
 const IMAGE_CHECK: Duration = Duration::from_secs(60);
@@ -247,7 +247,10 @@ impl Keeper {
             let free = (keeper.around.free)(&keeper.around.engine.config.data_root);
             let mut input = BufReader::new(PieceReader::new(pieces));
             let digest = free.and_then(|free| copies.receive(&volume, &mut input, free.saturating_sub(RESERVE)));
-            digest.map_err(|e| keeper.failure(&format!("receive volume {volume}"), e))
+            digest.map_err(|e| {
+                let reason = reason_of(&e);
+                keeper.failure(&format!("receive volume {volume}"), e).because(reason)
+            })
         };
         Ok(tokio::join!(forward, self.run(store)).1?.map(Vec::from))
     }

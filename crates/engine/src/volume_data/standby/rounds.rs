@@ -20,6 +20,7 @@ use skep_options::standby::FREEZE;
 use skep_task::lease::LastCopy;
 use skep_types::MoveId;
 use skep_types::moving::PassHeader;
+use skep_types::reason::Reason;
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 
 use super::leases::tell;
@@ -164,7 +165,7 @@ impl Rounds {
         let header = PassHeader { id: self.id, volume: tree.name.clone(), is_last: false };
         let result = send_pass(link, header, Arc::clone(&self.sent), write).await;
         // The list of the standby also gives a volume that has grown larger blocks.
-        let next = result.inspect_err(|error| drop(tree.sender.take_if(|_| error.message.contains("grown too much"))))?;
+        let next = result.inspect_err(|error| drop(tree.sender.take_if(|_| error.reason() == Some(Reason::Outgrown))))?;
         tree.sender = next.map(Arc::new);
         Ok(tree.sender.is_some())
     }

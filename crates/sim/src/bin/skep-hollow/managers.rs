@@ -66,6 +66,7 @@ impl LocalManager {
                 events: Some(events.clone()),
                 secrets: None,
                 scale_sources: None,
+                prober: None,
                 zones: Arc::new(HostTimeZones),
                 alerts: None,
                 authority: None,

@@ -22,7 +22,7 @@ interface Answer {
 
 /** Response of `GET /skep/v1/swarm/failures`. */
 export interface Failures {
-  Nodes: { NodeID: string; Hostname: string; Problems: { Text: string; Advice?: string }[] }[];
+  Nodes: { NodeID: string; Hostname: string; Problems: { Text: string; Advice?: string }[]; Failovers?: string[] }[];
   Unchecked?: number;
 }
 

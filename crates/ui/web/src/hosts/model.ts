@@ -15,6 +15,7 @@ export interface Host {
   RedirectsTo?: string | null;
   Wildcard?: string | null;
   Warnings?: string[];
+  Failing?: boolean;
 }
 
 /** Response of `GET /skep/v1/entry`. */
@@ -66,6 +67,7 @@ export function obstacle(host: Host, entry: Entry, service: { asleep: boolean; m
   if (entry.Nodes.every((node) => node.Error)) return "no node accepts requests";
   if (service.maintenance) return "in maintenance";
   if (host.Tasks === 0 && !service.asleep && !host.RedirectsTo) return "no task runs";
+  if (host.Failing) return "answers with errors";
   return service.plain || certificate(host, entry, now).valid ? "" : "no valid certificate";
 }
 

@@ -1,0 +1,111 @@
+//! Compares a stack with the swarm, and stops a deploy that could not make them equal.
+
+use serde_json::Value;
+use skep_compose::Stack;
+use skep_types::migrations::PREVIOUS;
+use skep_types::spec::NetworkAttachmentSpec;
+
+use super::defaults::{behave_as_in_compose, behaves_as_in_compose};
+use super::mounts::mounts;
+use super::start::DeployedServices;
+use super::ties;
+use crate::app::{App, Failure};
+use crate::client::{ClientError, escape};
+use crate::commands::stack::diff::{self, DeployPreview};
+use crate::commands::stack::image::Resolve;
+use crate::grammar::Matches;
+use crate::output::warn;
+
+/// Completes the specs, and returns their differences from the swarm.
+pub(super) async fn compare(
+    app: &App,
+    matches: &Matches,
+    stack: &mut Stack,
+    before: &DeployedServices,
+) -> Result<DeployPreview, Failure> {
+    let sends_credentials = matches.on("with-registry-auth");
+    for service in stack.services.iter_mut().filter(|service| before.spec(&service.name).is_none_or(behaves_as_in_compose)) {
+        behave_as_in_compose(&stack.name, service);
+    }
+    let mut preview = diff::preview(app, stack, Resolve::Always, sends_credentials).await?;
+    // The services of other clients and earlier releases follow when their tasks are replaced anyway.
+    let mut has_adopted = false;
+    for (service, compared) in stack.services.iter_mut().zip(&preview.services) {
+        let is_replaced = compared.changes.iter().any(|change| change.path.starts_with("TaskTemplate.ContainerSpec"));
+        if is_replaced && !behaves_as_in_compose(&service.body) {
+            behave_as_in_compose(&stack.name, service);
+            has_adopted = true;
+        }
+    }
+    if has_adopted {
+        preview = diff::preview(app, stack, Resolve::Always, sends_credentials).await?;
+    }
+    let mut problems: Vec<(String, bool)> = preview.fixed.iter().map(|one| (one.text.clone(), one.affects_tasks)).collect();
+    for (image, cause) in &preview.unknown_images {
+        let login = if sends_credentials { "skep login" } else { "--with-registry-auth" };
+        let text = format!(
+            "could not look up the image {image}, so services that have it keep their version: {cause}. A private image needs {login}"
+        );
+        problems.push((text, matches.text("pull") == Some("always")));
+    }
+    problems.extend(missing_volumes(app, stack, before).await?.into_iter().map(|text| (text, true)));
+    problems.extend(unsupported_address(app, stack).await?.map(|text| (text, true)));
+    let errors: String = problems.extract_if(.., |(_, stops)| *stops).map(|(text, _)| text + "\n").collect();
+    problems.iter().for_each(|(text, _)| warn(&format!("WARNING: {text}")));
+    if errors.is_empty() { Ok(preview) } else { Err(Failure::new(errors + "Nothing was changed")) }
+}
+
+/// Returns an error for each external volume that no node has. Its service would start with an empty one.
+async fn missing_volumes(app: &App, stack: &Stack, before: &DeployedServices) -> Result<Vec<String>, Failure> {
+    let mut errors = Vec::new();
+    for (name, position) in stack.external_volumes.iter().filter(|(name, _)| !name.contains("{{")) {
+        let has_it = |spec: &Value| mounts(spec).any(|mount| mount["Type"] == "volume" && mount["Source"] == name.as_str());
+        let is_new =
+            stack.services.iter().any(|service| has_it(&service.body) && !before.spec(&service.name).is_some_and(has_it));
+        if is_new && !exists(app, name).await? {
+            errors.push(format!(
+                "{position}: external volume {name:?} not found: correct its name, or run skep volume create {name}"
+            ));
+        }
+    }
+    Ok(errors)
+}
+
+async fn exists(app: &App, volume: &str) -> Result<bool, Failure> {
+    if !ties::volume_nodes(app, volume).await?.is_empty() {
+        return Ok(true);
+    }
+    // The managers have no records of the volumes of plugins and file servers.
+    let nodes = app.client().await?.call("GET", "/nodes", None).await?;
+    for node in nodes.as_array().into_iter().flatten().filter(|node| node["Status"]["State"] == "ready") {
+        match app
+            .at_node(super::text(&node["ID"]))
+            .unversioned()
+            .call("GET", &format!("/volumes/{}", escape(volume)), None)
+            .await
+        {
+            Err(ClientError::Refused { status: 404, .. }) => {}
+            result => return Ok(result.map(|_| true)?),
+        }
+    }
+    Ok(false)
+}
+
+/// Returns an error if a manager would ignore a fixed address.
+async fn unsupported_address(app: &App, stack: &Stack) -> Result<Option<String>, Failure> {
+    let has_address = |network: &Value| network["DriverOpts"][NetworkAttachmentSpec::ADDRESS].is_string();
+    let mut services = stack.services.iter();
+    let Some(service) =
+        services.find(|one| one.body["TaskTemplate"]["Networks"].as_array().into_iter().flatten().any(has_address))
+    else {
+        return Ok(None);
+    };
+    let nodes = app.client().await?.call("GET", "/nodes", None).await?;
+    let is_old =
+        |node: &Value| node["ManagerStatus"].is_object() && node["Description"]["Engine"]["EngineVersion"] == PREVIOUS.version;
+    let text = format!(
+        "{}: service {}: managers of {} ignore ipv4_address: finish the upgrade",
+        service.position, service.key, PREVIOUS.version
+    );
+    Ok(nodes.as_array().into_iter().flatten().any(is_old).then_some(text))
+}

@@ -1,0 +1,96 @@
+//! Deploys that are judged by the answers of the application.
+
+use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
+
+use skep_e2e::load::Load;
+use skep_e2e::{that, wait, web};
+
+use super::Project;
+use crate::swarm::needs;
+
+/// Answers with a status for visitors, and with another one for the probes of its own node.
+const PAGE: &str = r#"#!/bin/sh
+case $REMOTE_ADDR in *127.0.0.1*) status=$PROBES;; *) status=$VISITORS;; esac
+printf 'HTTP/1.1 %s X\r\nConnection: close\r\nContent-Length: 2\r\n\r\n%s' $status $VERSION
+"#;
+
+/// Returns an application that needs a second to listen, behind its own proxy.
+fn file(version: &str, probes: u16, visitors: u16, monitor: &str) -> String {
+    format!(
+        "services:
+  app:
+    <<: *idle
+    command: sh -c 'sleep 1; httpd -h /www; trap \"sleep 2; exit\" TERM; until test -e /crash; do sleep 0.1; done; exit 3'
+    stop_signal: TERM
+    volumes: ['./www:/www:ro']
+    environment: {{VERSION: {version}, PROBES: {probes}, VISITORS: {visitors}}}
+    networks: {{default: {{ipv4_address: 10.77.0.2}}}}
+    deploy: {{update_config: {{monitor: {monitor}}}, rollback_config: {{monitor: 1s, order: start-first}}}}
+  proxy: {{<<: *idle, command: nc -ll -p 80 -e nc 10.77.0.2 80, ports: ['8080:80']}}
+networks: {{default: {{ipam: {{config: [subnet: 10.77.0.0/24]}}}}}}"
+    )
+}
+
+fn await_version(shop: &Project, version: &str) {
+    wait(version, || web::get(&shop.bed.address("manager"), 8080).and_then(|page| that(page == version, page)));
+}
+
+fn deployed() -> Project {
+    let shop = Project::on(2);
+    shop.write("www/cgi-bin/index.cgi", PAGE);
+    std::fs::set_permissions(shop.directory.join("www/cgi-bin/index.cgi"), PermissionsExt::from_mode(0o755)).expect("changed");
+    let _ = shop.up(&file("v1", 200, 200, "1s"), "").ok();
+    await_version(&shop, "v1");
+    shop
+}
+
+#[test]
+fn deploys_behind_the_own_proxy_lose_no_request_and_errors_are_taken_back() {
+    needs!();
+    let shop = deployed();
+    let load = Load::start(&[shop.bed.address("manager")], 8080, 1, Duration::from_millis(50));
+    let _ = shop.up(&file("v2", 200, 200, "1s"), "").ok();
+    await_version(&shop, "v2");
+    shop.up(&file("v3", 500, 500, "1s"), "").fails("port 80 gives status 500, and the previous version gave status 200");
+    assert_eq!(load.so_far().1, 0, "{:?}", load.stop());
+
+    shop.up(&file("v4", 200, 500, "1s"), "").fails("port 8080 of shop_proxy gave status 200 before the deploy, and status 500");
+    await_version(&shop, "v2");
+    let _ = shop.up(&file("v5", 500, 500, "1s, failure_action: continue"), "").ok();
+    // An application that was broken before cannot fail a deploy.
+    let _ = shop.up(&file("v6", 500, 500, "1s"), "").ok();
+}
+
+#[test]
+fn new_task_serves_before_the_monitor_period_ends_and_the_old_one_returns_after_a_crash() {
+    needs!();
+    let shop = deployed();
+    let old = shop.bed.await_running("manager", "shop_app", 1);
+    std::thread::scope(|scope| {
+        let deploy = scope.spawn(|| shop.up(&file("v2", 200, 200, "100s"), ""));
+        wait("only the new version", || {
+            let pages: Vec<_> = (0..10).map(|_| web::get(&shop.bed.address("manager"), 8080)).collect();
+            that(pages.iter().all(|page| page.as_deref() == Ok("v2")), format!("{pages:?}"))
+        });
+        let both = shop.bed.await_running("manager", "shop_app", 2);
+        let new = both.iter().find(|task| !old.contains(task)).expect("a new task");
+        let _ = shop.inside(&new.id, "touch /crash");
+        deploy.join().expect("ended").fails("shop_app was rolled back");
+    });
+    await_version(&shop, "v1");
+    assert_eq!(shop.bed.running("manager", "shop_app"), old);
+}
+
+#[test]
+fn host_name_that_answers_with_errors_is_a_problem() {
+    needs!();
+    let shop = deployed();
+    let broken = file("v2", 200, 500, "1s, failure_action: continue");
+    let _ = shop.up(&broken.replace("deploy: {", "deploy: {labels: {skep.host: shop.test, skep.host.port: 80}, "), "-d").ok();
+    wait("the problem", || {
+        let _ = shop.bed.sh("manager", &format!("curl -s -H 'Host: shop.test' http://{}/", shop.bed.address("manager")));
+        let why = shop.skep("why").out;
+        that(why.contains("shop.test: most requests through manager get a status from 500"), why)
+    });
+}

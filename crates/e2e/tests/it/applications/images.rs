@@ -1,0 +1,82 @@
+//! The images and sent files of a stack: how long they live, and who can read them.
+
+use skep_e2e::testbed::Testbed;
+use skep_e2e::{that, wait};
+use skep_testkit::registry::Registry;
+
+use super::Project;
+use crate::swarm::needs;
+
+const BUILT: &str = "
+services:
+  web: {<<: *idle, build: app, image: shop-app, volumes: ['./key:/key:ro']}
+  worker: {<<: *idle, image: shop-app}";
+
+fn write_version(shop: &Project, version: &str) {
+    shop.write("app/Dockerfile", "FROM busybox:1.28\nCOPY version /\n");
+    shop.write("app/version", version);
+    shop.write("key", version);
+}
+
+#[test]
+fn builds_and_files_leave_with_their_version() {
+    needs!();
+    let shop = Project::on(1);
+    let count = || shop.bed.api("manager", "GET", "/info", None).expect("answered")["Images"].as_u64().expect("a number");
+    let others = count();
+    for version in 1..=8 {
+        write_version(&shop, &version.to_string());
+        let _ = shop.up(BUILT, "").ok();
+    }
+    wait("a build and files for each of six versions", || that(count() == others + 12, format!("{} images", count() - others)));
+    let cached = || {
+        shop.bed.api("manager", "GET", "/system/df?verbose=1", None).expect("answered")["BuildCacheUsage"]["Items"]
+            .as_array()
+            .map(Vec::len)
+    };
+    wait("their steps in the cache", || that(cached() == Some(6), format!("{:?}", cached())));
+    let _ = shop.skep("stack rollback --wait shop 1").ok();
+    assert_eq!(shop.inside("shop_web", "cat /version /key").ok(), "33");
+}
+
+#[test]
+fn preview_has_its_own_build_and_cannot_read_sent_files() {
+    needs!();
+    let shop = Project::on(1);
+    write_version(&shop, "main");
+    let _ = shop.up(BUILT, "").ok();
+    assert!(!shop.skep("image ls --all").ok().contains("skep-files"));
+    assert!(shop.skep("create --pull never skep-files:shop_web none").err.contains("No such image"));
+    write_version(&shop, "branch");
+    let _ = shop.up(BUILT, "--preview p1").ok();
+    assert_eq!(shop.inside("shop-p1_worker", "cat /version").ok(), "branch");
+}
+
+#[test]
+fn image_that_its_registry_refuses_is_reported_and_still_moves() {
+    needs!();
+    let bed = Testbed::bare_with(3, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
+    bed.form(1);
+    let address = format!("{}:5000", bed.playground.place.machine());
+    let start = |name| Registry::start(&bed.playground.place.data.join(name), address.parse().expect("an address"));
+    let Some(registry) = start("registry") else { return skep_testkit::skip("needs docker-registry") };
+    let empty = bed.playground.place.data.join("empty");
+    let shop = Project::of(bed);
+    write_version(&shop, "1");
+    for line in [format!("build -t {address}/app app"), format!("push {address}/app")] {
+        let _ = shop.skep(&line).ok();
+    }
+    let placement = "deploy: {update_config: {monitor: 1s}, placement: {constraints: [node.role == worker]}}";
+    let _ = shop
+        .up(&format!("services: {{web: {{<<: *idle, image: '{address}/app', pull_policy: always, {placement}}}}}"), "")
+        .ok();
+    drop(registry);
+    let _registry = Registry::start(&empty, address.parse().expect("an address"));
+    let run = shop.skep("up");
+    assert!(run.code == 0 && run.err.contains("could not look up the image") && !run.out.contains("up to date"), "{run:?}");
+    shop.skep("up --pull always").fails("could not look up the image");
+
+    let node = shop.node("shop_web");
+    let _ = shop.skep(&format!("node update --availability drain {node}")).ok();
+    wait("another node", || that(shop.node("shop_web") != node, "the same"));
+}
