@@ -16,7 +16,7 @@ const SINGLE: &str = "node4";
 const LAPTOP: &str = "node5";
 const PROJECTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/docs/projects");
 /// All ports that the projects publish.
-const PORTS: &str = "2283 3000 4000 5678 8001 8002 8080 9000";
+const PORTS: &str = "2283 3000 4000 5678 8001 8002 8080 8101 8102 8104 8105 8107 8108 8110 8111 8112 8113 8115 8116 9000";
 /// Checks out each project, with the files beside it. Only `.env` has the names of the project and of its file.
 const CHECK_OUT: &str = r#"
 for file in "$PROJECTS"/*.yaml; do
@@ -66,6 +66,7 @@ fn start(bed: &mut Testbed) -> Option<()> {
     must(bed, LAPTOP, "export DOCKER_HOST=unix://$DIR/node1.sock");
     for host in [SINGLE, LAPTOP] {
         must(bed, host, &format!("PROJECTS={PROJECTS}{CHECK_OUT}"));
+        must(bed, host, "skep volume create sentry-data");
     }
     Some(())
 }
@@ -91,9 +92,13 @@ impl Container {
     /// Runs the probe in the container and in its task, and compares the lines that `counts`.
     fn compare(&self, bed: &mut Testbed, arguments: &str, counts: impl Fn(&str) -> bool) {
         let Self { id, project, service } = self;
+        let mut name = format!("{project}_{}", service.replace('.', "-"));
+        if name.len() > 63 {
+            name = must(bed, LAPTOP, &format!("skep service ls --format '{{{{.Name}}}}' --filter name={}", &name[..45]));
+        }
         wait(&format!("the same result in {project}_{service}"), || {
             let expected = must(bed, SINGLE, &format!("skep exec {id} /probe {arguments}"));
-            let (code, found) = bed.run(LAPTOP, &format!("skep service exec {project}_{service}.1 /probe {arguments}"));
+            let (code, found) = bed.run(LAPTOP, &format!("skep service exec {name}.1 /probe {arguments}"));
             let only = |one: &str, other: &str| -> Vec<String> {
                 let differs = |line: &&str| counts(line) && !other.trim().lines().any(|same| same == *line);
                 one.trim().lines().filter(differs).map(str::to_owned).collect()
@@ -125,7 +130,7 @@ mod long {
         must(bed, SINGLE, "each docker compose up --detach --build");
         must(bed, LAPTOP, "each skep up");
         let containers = Container::all(bed);
-        assert_eq!(containers.len(), 31);
+        assert_eq!(containers.len(), 53);
         let mut names: BTreeMap<&str, String> = BTreeMap::new();
         for container in &containers {
             *names.entry(&container.project).or_default() += &format!(" {}", container.service);

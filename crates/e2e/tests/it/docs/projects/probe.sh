@@ -33,6 +33,8 @@ case $action in
         (cd /sys/fs/cgroup && cat memory.max memory/memory.limit_in_bytes pids.max pids/pids.max cpu.max cpu/cpu.cfs_quota_us) 2> /dev/null
         echo "servers: $(pidof httpd | wc -w | sed 's/[1-9]/some/'), first: $(grep -c httpd /proc/1/comm), shm: $(stat -f -c %b /dev/shm)"
         echo "devices: $(ls /dev | grep -E '^(extra|kmsg)$' | xargs), links: $(grep -c -m 1 eth /proc/net/dev)"
+        own=$(cat /dev/shm/index.html)
+        echo "default routes: $(ip route | grep -c -m 1 ^default), own name: $(timeout 5 wget -qO- "http://$own:8000/" 2> /dev/null)"
         grep example /etc/hosts | sed -E 's/^(10|172)[.0-9]*/own/'
         grep -rs . /run/secrets
         for path in / $(mounts); do
