@@ -25,7 +25,7 @@ use crate::{ContainerEvent, ExecError, Executor, Started};
 /// Delay before a failed step is repeated.
 const RETRY: Duration = Duration::from_secs(1);
 /// Default time between the stop signal and SIGKILL.
-pub(crate) const GRACE: Duration = Duration::from_secs(10);
+pub const GRACE: Duration = Duration::from_secs(10);
 
 /// Requested state of the task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,7 +130,9 @@ impl Driver {
     async fn act(&mut self, step: Step, m: &mut Machine) -> Option<Outcome> {
         let id = self.assignment.task.id;
         let executor = self.executor.clone();
-        let is_reachable = self.assignment.task.status.state >= TaskState::Running && !self.assignment.networks.is_empty();
+        // A member of a group gets requests at the addresses of the task whose namespace it joins.
+        let has_addresses = !self.assignment.networks.is_empty() || !self.assignment.task.joins.is_empty();
+        let is_reachable = self.assignment.task.status.state >= TaskState::Running && has_addresses;
         if step == Step::Shutdown {
             if is_reachable {
                 // The managers announced the change to all nodes before they requested the stop.

@@ -24,6 +24,10 @@ use tokio::sync::{mpsc, watch};
 
 use crate::Result;
 
+/// Label of a container that runs for one client, as with `service run`. Its task starts when that client has attached, and its output
+/// waits for the client without a time limit.
+pub const ATTACHED_LABEL: &str = "com.skep.run.attached";
+
 /// State of a container as seen by waiting callers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Phase {
@@ -72,6 +76,8 @@ pub trait TaskEngine: Send + Sync + 'static {
     /// Creates a container and returns its ID. `each_host` lists networks that every host creates for itself: the missing ones are
     /// created first.
     async fn create(&self, request: CreateContainer, each_host: &[NodeLocalNetwork]) -> Result<String>;
+    /// True if a client has attached to a container that has not started yet.
+    fn has_waiting_client(&self, container: &str) -> bool;
     /// Starts a container. `files` are the contents of its secrets and configs, which are never written to disk.
     async fn start(&self, container: &str, files: &[Bytes]) -> Result<()>;
     /// Returns the ports on which a container serves others, with their answers. There are none without a network of its own.

@@ -18,8 +18,14 @@ struct Streak<T> {
 }
 
 /// The verdicts. `T` describes the tasks of a service: other tasks begin without errors.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Failing<T>(BTreeMap<String, Streak<T>>);
+
+impl<T> Default for Failing<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
 
 impl<T: PartialEq> Failing<T> {
     /// Takes the tasks and the numbers of responses of all services, and returns the names of those that fail.

@@ -87,7 +87,7 @@ pub struct EntryProcess {
     target: watch::Sender<Target>,
     state: watch::Receiver<State>,
     requested: Mutex<watch::Receiver<Vec<ServiceId>>>,
-    failing: Mutex<Failing<Option<Route>>>,
+    failing: Mutex<Failing<Route>>,
     requests: Arc<RequestLog>,
 }
 
@@ -150,11 +150,10 @@ impl EntryProcess {
         let input = self.target.borrow().input.clone();
         let counts = self.responses();
         let routes = input.iter().flat_map(|input| &input.view.routes);
-        // Otherwise the errors are those of the entry.
+        // Without tasks and in maintenance, the entry itself answers with errors.
         let served = routes.filter(|route| !route.backends.is_empty() && route.rules.pause.is_none());
-        let services = served.map(|route| {
-            (route.service.as_str(), (Some(route.clone()), counts.get(&route.service).copied().unwrap_or_default()))
-        });
+        let services = served
+            .map(|route| (route.service.as_str(), (route.clone(), counts.get(&route.service).copied().unwrap_or_default())));
         failing.judge(services.collect(), std::time::Instant::now())
     }
 

@@ -47,7 +47,8 @@ pub fn failures(
         let forecast = forecasts.get(id)?;
         let hostname = text(node, "/Description/Hostname");
         let mut problems: Vec<LossProblem> = quorum(node, nodes).into_iter().collect();
-        if !problems.is_empty() {
+        let ends_quorum = !problems.is_empty();
+        if ends_quorum {
             problems.extend(standbys_without_quorum(id, services, &names));
         }
         if sole.entry.as_deref() == Some(id) && nodes.len() > 1 {
@@ -59,7 +60,7 @@ pub fn failures(
         problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), &by_id, &names));
         problems.extend(lost_backups(id, hostname, services));
-        let failovers = if quorum(node, nodes).is_some() {
+        let failovers = if ends_quorum {
             Vec::new()
         } else {
             let saved: BTreeSet<&str> =
@@ -178,7 +179,8 @@ fn lost_images(forecast: &Forecast, hostname: &str, sole: &SoleNodes, names: &Na
 /// Returns the services whose backups are all on this node.
 fn lost_backups(node: &str, hostname: &str, services: &[Value]) -> Vec<LossProblem> {
     let problem = |service: &Value| {
-        let keeper = service["Spec"]["Labels"][skep_options::backup::TO].as_str()?.trim().strip_prefix("node:")?;
+        let keeper =
+            service["Spec"]["Labels"][skep_options::backup::TO].as_str()?.trim().strip_prefix(skep_types::backup::NODE)?;
         let name = text(service, "/Spec/Name");
         let text = format!("{name} can be neither backed up nor restored: all its backups are on {hostname}");
         [node, hostname].contains(&keeper).then(|| without_advice("backups", name, text))

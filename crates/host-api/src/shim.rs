@@ -149,6 +149,9 @@ pub struct ShimConfig {
     pub open_stdin: bool,
     /// True if standard input is closed when the first client that is attached to it disconnects.
     pub stdin_once: bool,
+    /// True if attached clients get the whole output of the first process, however slowly they read.
+    #[serde(default)]
+    pub waits_for_clients: bool,
     /// The log file. It is written for every log driver except `none`.
     pub log: Option<LogConfig>,
     /// Path of the file for [`Exit`].

@@ -253,7 +253,7 @@ impl SwarmNode {
         self.shared.view().manager.map(|manager| manager.images_to_keep()).unwrap_or_default()
     }
 
-    /// Returns the images that the swarm needs. `None` if this host is no manager.
+    /// Returns the images that the swarm needs. `None` if this host is not a manager.
     ///
     /// # Errors
     /// [`ControlError`] if there is no quorum.

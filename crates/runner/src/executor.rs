@@ -38,7 +38,7 @@ use crate::container::{TASK_LABEL, request};
 use crate::creations::Creations;
 use crate::entry::{self, HostEntry};
 use crate::starts::Starts;
-use crate::{expand, hooks, lenders, logs, probe, unhealthy};
+use crate::{attached, expand, hooks, lenders, logs, probe, unhealthy};
 
 /// Timeout for a task's networks to appear in the data plane.
 const NETWORK_WAIT: Duration = Duration::from_secs(30);
@@ -407,7 +407,7 @@ impl Executor for TaskRunner {
             self.engine.admit_volume(claim).map_err(failed)?;
         }
         let container = expand::container(assignment, &self.engine.node()).map_err(permanent)?;
-        let id = match self.create(assignment, request(assignment, &container)).await {
+        let id = match self.create(assignment, attached::adapt(request(assignment, &container))).await {
             Ok(id) => id,
             // An earlier call is still in progress.
             Err(e) if e.code == Code::Conflict => match self.find(assignment.task.id) {
@@ -427,6 +427,7 @@ impl Executor for TaskRunner {
             // The container has already run, and `wait` returns its exit code. Or a client of the swarm socket starts it.
             _ => return Ok(started(&info)),
         }
+        attached::wait(&*self.engine, &info).await.map_err(permanent)?;
         for claim in assignment.task.claims() {
             self.engine.claim_volume(claim).map_err(failed)?;
         }
@@ -482,7 +483,7 @@ impl Executor for TaskRunner {
             ended = self.wait(task) => return ended,
         };
         let Err(cause) = ready else { return Ok(ContainerEvent::Healthy) };
-        let stopped = self.shutdown(task, assignment.spec.container.stop_grace.unwrap_or(probe::GRACE)).await;
+        let stopped = self.shutdown(task, assignment.spec.container.stop_grace.unwrap_or(skep_agent::GRACE)).await;
         // The task must not end while its container runs.
         stopped.map_err(|error| ExecError { temporary: true, ..error })?;
         Err(permanent(cause))

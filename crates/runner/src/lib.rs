@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+mod attached;
 mod attachments;
 mod container;
 mod creations;

@@ -21,9 +21,6 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// Time for which an old port may stay closed while others are open. After it, the new version is assumed not to have that port.
 const PORT_LIMIT: Duration = Duration::from_secs(5);
 
-/// Time for which a rejected task may stop, unless its service has another: Docker's default.
-pub(crate) const GRACE: Duration = Duration::from_secs(10);
-
 /// Waits until a started task can get requests. Returns the reason if it must not get any.
 pub(crate) async fn wait(engine: &dyn TaskEngine, info: &ContainerInfo, assignment: &Assignment) -> Result<(), String> {
     let verdict = match &assignment.probe {

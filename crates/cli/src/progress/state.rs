@@ -128,15 +128,15 @@ pub fn state(service: &Value, tasks: &[Value], nodes: &[Value], rolling_back: bo
     if mode.get("GlobalJob").is_some() {
         return global_job(service, tasks, nodes, width);
     }
-    // Docker's client waits for ever for a task that has done its work.
+    // Docker's client waits forever for a task that has done its work.
     let may_end = matches!(text(service, "/Spec/TaskTemplate/RestartPolicy/Condition"), "none" | "on-failure");
     let is_done = |t: &Value| may_end && text(t, "/Status/State") == "complete";
+    let counts = |t: &Value| is_done(t) || state_order(text(t, "/DesiredState")) <= RUNNING;
     let runs =
         |t: &Value| is_done(t) || state_order(text(t, "/DesiredState")) <= RUNNING && text(t, "/Status/State") == "running";
     if mode.get("Global").is_some() {
         let by_node = current_tasks(tasks, nodes, |t| text(t, "/NodeID").to_owned());
-        let active: Vec<(&String, &&Value)> =
-            by_node.iter().filter(|(_, t)| is_done(t) || state_order(text(t, "/DesiredState")) <= RUNNING).collect();
+        let active: Vec<(&String, &&Value)> = by_node.iter().filter(|(_, t)| counts(t)).collect();
         if active.is_empty() {
             return ServiceProgress {
                 rows: vec!["overall progress: waiting for new tasks".to_owned()],
@@ -158,8 +158,7 @@ pub fn state(service: &Value, tasks: &[Value], nodes: &[Value], rolling_back: bo
     let mut rows = vec![overall(done, all)];
     if all <= MAX_ROWS {
         // Slot numbers may have gaps, but rows are numbered consecutively.
-        let slots: Vec<&&Value> =
-            by_slot.values().filter(|t| is_done(t) || state_order(text(t, "/DesiredState")) <= RUNNING).collect();
+        let slots: Vec<&&Value> = by_slot.values().filter(|t| counts(t)).collect();
         for i in 0..all {
             let task = usize::try_from(i).ok().and_then(|i| slots.get(i));
             rows.push(format!("{}/{all}: {}", i + 1, task.map_or_else(String::new, |t| row(t, width))).trim_end().to_owned());

@@ -164,6 +164,10 @@ impl TaskEngine for LocalObjects {
         self.0.remove(container, true, with_volumes).await
     }
 
+    fn has_waiting_client(&self, container: &str) -> bool {
+        self.0.find(container).is_ok_and(|container| container.has_waiting_client())
+    }
+
     fn watch(&self, container: &str) -> Result<watch::Receiver<Phase>> {
         Ok(self.0.find(container)?.watch())
     }

@@ -145,6 +145,11 @@ impl Container {
         Ok(())
     }
 
+    /// True if a client has attached before the start, and is still connected.
+    pub(crate) fn has_waiting_client(&self) -> bool {
+        crate::lock(&self.pending).iter().any(|client| !client.ends.output.is_closed())
+    }
+
     /// Connects the clients that attached before the start.
     pub(super) async fn attach_pending(&self) {
         let waiting = std::mem::take(&mut *crate::lock(&self.pending));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use skep_engine_api::ATTACHED_LABEL;
 use skep_host_api::shim::{CONFIG_FILE, CopyUp, EXIT_FILE, Launch, Response, ShimConfig, ShimRequest};
 use skep_logdriver::Shipper;
 use skep_types::container::{ContainerState, HostConfig, MountPoint};
@@ -296,6 +297,7 @@ impl Engine {
             groups: info.host.groups.iter().cloned().chain(additions.groups).collect(),
             open_stdin: info.config.open_stdin,
             stdin_once: info.config.stdin_once,
+            waits_for_clients: info.config.labels.contains_key(ATTACHED_LABEL),
             log,
             exit_file: container.dir.join(EXIT_FILE),
             is_transient: info.host.auto_remove,

@@ -9,6 +9,8 @@ use skep_host_api::shim::{FrameKind, MAX_FRAME, Response, ShimRequest};
 /// Max output in bytes that waits for a slow client. Beyond it, the container's output is not read, so that nothing is
 /// lost.
 pub(crate) const MAX_PENDING: usize = 1 << 20;
+/// The same limit after the end of a process. The rest in its two pipes must fit, and programs can enlarge each to 1 MiB.
+const MAX_PENDING_AFTER_EXIT: usize = 4 * MAX_PENDING;
 /// Timeout after which a client that reads nothing is disconnected, so that the container can continue.
 const STALLED: Duration = Duration::from_secs(10);
 
@@ -34,6 +36,8 @@ pub(crate) struct ShimClient {
     pub(crate) dead: bool,
     /// Nothing more will be written. The connection closes once the buffered output has been sent.
     pub(crate) finished: bool,
+    /// No time limit applies to this client.
+    pub(crate) may_stall: bool,
 }
 
 /// A frame from a client.
@@ -55,6 +59,7 @@ impl ShimClient {
             role: ClientRole::Control,
             dead: false,
             finished: false,
+            may_stall: false,
         })
     }
 
@@ -66,12 +71,14 @@ impl ShimClient {
         !self.output.is_empty()
     }
 
-    pub(crate) fn is_full(&self) -> bool {
-        self.output.len() > MAX_PENDING
+    /// True if the client can get more output of a process. That of an ended process cannot wait, because its pipes are closed soon.
+    pub(crate) fn has_room(&self, has_exited: bool) -> bool {
+        self.output.len() <= if has_exited { MAX_PENDING_AFTER_EXIT } else { MAX_PENDING }
     }
 
     pub(crate) fn is_done(&self) -> bool {
-        self.dead || (self.finished && self.output.is_empty()) || (self.is_full() && self.moved.elapsed() > STALLED)
+        let is_stalled = !self.may_stall && !self.has_room(false) && self.moved.elapsed() > STALLED;
+        self.dead || (self.finished && self.output.is_empty()) || is_stalled
     }
 
     pub(crate) fn answer(&mut self, response: &Response) {
@@ -160,5 +167,24 @@ impl ShimClient {
                 None
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_client_gets_the_last_output_and_is_dropped_unless_it_may_stall() {
+        let (own, _reader) = UnixStream::pair().expect("sockets");
+        let mut client = ShimClient::new(own).expect("a client");
+        while client.has_room(false) {
+            client.send(FrameKind::Stdout, &[0; 4096]);
+        }
+        assert!(client.has_room(true) && !client.is_done());
+        client.moved = Instant::now().checked_sub(STALLED * 2).expect("an earlier time");
+        assert!(client.is_done());
+        client.may_stall = true;
+        assert!(!client.is_done());
     }
 }

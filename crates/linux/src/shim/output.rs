@@ -14,7 +14,7 @@ pub(crate) const LINGER: Duration = Duration::from_millis(200);
 
 /// True if a client that streams this session is so slow that the output must wait.
 pub(crate) fn blocked(session: &ProcessSession, clients: &[ShimClient]) -> bool {
-    clients.iter().any(|c| c.is_full() && !c.dead && streams(c, session))
+    clients.iter().any(|c| !c.has_room(session.exited.is_some()) && !c.dead && streams(c, session))
 }
 
 fn streams(client: &ShimClient, session: &ProcessSession) -> bool {

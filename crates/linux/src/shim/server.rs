@@ -25,6 +25,8 @@ const MAX_CLIENTS: usize = 256;
 const ORPHANS: Duration = Duration::from_secs(1);
 /// Time limit for the last output to reach slow clients after the container has ended.
 const FAREWELL: Duration = Duration::from_secs(5);
+/// Interval for sending that output to clients without a time limit. Each round fills their socket.
+const LAST_OUTPUT_POLL: Duration = Duration::from_millis(50);
 
 /// Time without any event after which the shim returns memory that it used for the last ones.
 const QUIET: Duration = Duration::from_secs(2);
@@ -305,6 +307,9 @@ impl ShimServer {
             }
             ShimRequest::Attach { stdin, stdout, stderr } => {
                 self.set_role(index, ClientRole::Attached { exec: None, stdin, stdout, stderr });
+                if let Some(client) = self.clients.get_mut(index) {
+                    client.may_stall = self.config.waits_for_clients;
+                }
                 Some(Response::Done)
             }
             ShimRequest::Exec(request) => {
@@ -502,6 +507,13 @@ impl ShimServer {
         self.clients.retain(|c| !c.is_done());
         while !self.clients.is_empty() && Instant::now() < deadline {
             self.wait(Some(Duration::from_millis(100)));
+            self.clients.iter_mut().for_each(ShimClient::flush);
+            self.clients.retain(|c| !c.is_done());
+        }
+        self.clients.retain(|c| c.may_stall);
+        while !self.clients.is_empty() {
+            // Not `wait`: input that is never read would end it at once.
+            std::thread::sleep(LAST_OUTPUT_POLL);
             self.clients.iter_mut().for_each(ShimClient::flush);
             self.clients.retain(|c| !c.is_done());
         }

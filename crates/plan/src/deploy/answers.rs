@@ -15,10 +15,11 @@ use skep_types::answers::{Answer, BadAnswers, Patience, ProbeRequest, StackAddre
 use skep_types::deploy::{Deploy, DeployState, DeployStep, StepChange, StepState};
 use skep_types::migrations::PREVIOUS;
 use skep_types::object::{Service, TaskState};
-use skep_types::spec::{FailureAction, MountKind, Protocol, PublishMode, ServiceMode, ServiceSpec, UpdateOrder};
+use skep_types::spec::{MountKind, Protocol, PublishMode, ServiceMode, ServiceSpec, UpdateOrder};
 use skep_types::{TaskId, Time};
 
 use super::readiness::{self, Readiness};
+use super::revert::rolls_back;
 use super::{PATIENCE, add_error, are_steps_over};
 
 /// Time for the start of an application without files.
@@ -50,10 +51,6 @@ pub enum Stage {
     Started,
     /// Only new tasks answer.
     Replaced,
-}
-
-fn rolls_back(spec: &ServiceSpec) -> bool {
-    spec.update.as_ref().is_some_and(|update| update.failure_action == FailureAction::Rollback)
 }
 
 fn writes_files(spec: &ServiceSpec) -> bool {

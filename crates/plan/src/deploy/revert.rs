@@ -62,11 +62,15 @@ fn settle(step: &mut DeployStep, result: Result<StepState, String>, now: Time) {
     set_state(step, state, now);
 }
 
+/// True if a failed update to this spec is rolled back.
+pub(super) fn rolls_back(spec: &ServiceSpec) -> bool {
+    spec.update.as_ref().is_some_and(|update| update.failure_action == FailureAction::Rollback)
+}
+
 /// Returns the next state of an applied step.
 fn take_back(step: &DeployStep, situation: &Situation, writer: &mut dyn ServiceWriter) -> Result<StepState, String> {
     let may_return = |service: &Service| {
-        let wants = service.spec.mode.is_job()
-            || service.spec.update.as_ref().is_some_and(|update| update.failure_action == FailureAction::Rollback);
+        let wants = service.spec.mode.is_job() || rolls_back(&service.spec);
         // The change of another client is not ours to undo.
         service.revision == step.revision && (wants || situation.is_cancelled)
     };

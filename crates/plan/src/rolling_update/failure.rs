@@ -144,7 +144,7 @@ impl Update {
     }
 }
 
-/// True if a task of a Compose file has ended with success, is not restarted, and was no server. Docker's services count each end as a failure.
+/// True if a task of a Compose file has ended with success, is not restarted, and was not a server. Docker's services count each end as a failure.
 fn has_done_its_work(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
     task.status.state == TaskState::Complete
         && service.spec.task.container.labels.contains_key(COMPOSE_LABEL)

@@ -38,6 +38,7 @@ struct Host {
     images: Mutex<Vec<String>>,
     pulled: Mutex<Vec<String>>,
     no_registry: AtomicBool,
+    has_client: AtomicBool,
 }
 
 fn missing() -> ControlError {
@@ -120,6 +121,9 @@ impl TaskEngine for Host {
     }
     async fn remove(&self, container: &str) -> ApiResult<()> {
         self.containers.lock().unwrap().remove(container).map(drop).ok_or_else(missing)
+    }
+    fn has_waiting_client(&self, _: &str) -> bool {
+        self.has_client.load(Ordering::Relaxed)
     }
     fn watch(&self, container: &str) -> ApiResult<watch::Receiver<Phase>> {
         self.containers.lock().unwrap().get(container).map(|(_, phase)| phase.subscribe()).ok_or_else(missing)
@@ -395,4 +399,17 @@ async fn task_is_neither_created_nor_started_without_its_files() {
     let moving = claiming(ClaimedFiles::Installed { id: Default::default(), origin: Default::default() });
     runner.prepare(&moving).await.expect("created");
     assert!(runner.start(&moving, &[]).await.is_err_and(|refused| refused.message == "other files"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn task_of_service_run_starts_only_with_its_client() {
+    let (host, runner) = runner();
+    let mut given = assignment(1);
+    given.spec.container.labels.insert(skep_engine_api::ATTACHED_LABEL.to_owned(), String::new());
+    runner.prepare(&given).await.expect("created");
+    let error = runner.start(&given, &[]).await.expect_err("no client");
+    assert!(!error.temporary && error.message.contains("has not attached"), "{error:?}");
+    assert_eq!(host.containers()[0].state, ContainerState::Created);
+    host.has_client.store(true, Ordering::Relaxed);
+    runner.start(&given, &[]).await.expect("started");
 }
