@@ -1,5 +1,7 @@
 //! The present problems of a swarm: services that do not run as they should, and nodes that others cannot use.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use skep_units::date::{Moment, parse};
 
@@ -17,6 +19,28 @@ fn age(task: &Value, now: Moment) -> Moment {
     parse(text(task, "/Status/Timestamp")).map_or(0, |since| now - since)
 }
 
+/// True if a job without a schedule has a failed task that no other one has followed. `tasks` may lack the running and completed ones.
+fn is_failed_job(service: &Value, tasks: &[&Value]) -> bool {
+    if !crate::is_job(&service["Spec"]) || service["Schedule"].is_object() {
+        return false;
+    }
+    let total = service["Spec"]["Mode"]["ReplicatedJob"]["TotalCompletions"].as_u64();
+    if total.is_some_and(|total| service["ServiceStatus"]["CompletedTasks"].as_u64() >= Some(total)) {
+        return false;
+    }
+    let is_global = service["Spec"]["Mode"].get("GlobalJob").is_some();
+    let (mut failed, mut followed) = (BTreeSet::new(), BTreeSet::new());
+    for task in tasks.iter().filter(|task| task["JobIteration"] == service["JobStatus"]["JobIteration"]) {
+        let slot = task[if is_global { "NodeID" } else { "Slot" }].to_string();
+        match text(task, "/Status/State") {
+            "failed" | "rejected" => _ = failed.insert(slot),
+            state if state == "complete" || is_active(task) => _ = followed.insert(slot),
+            _ => {}
+        }
+    }
+    !failed.is_subset(&followed)
+}
+
 /// True if the service does not run as it should.
 fn has_problem(service: &Value, tasks: &[&Value], nodes: &[Value], now: Moment) -> bool {
     let active: Vec<&Value> = tasks.iter().copied().filter(|task| is_active(task)).collect();
@@ -30,6 +54,7 @@ fn has_problem(service: &Value, tasks: &[&Value], nodes: &[Value], now: Moment) 
         || starting.iter().any(|task| age(task, now) >= PATIENCE)
         || running < replicas && !is_starting
         || tasks.iter().copied().filter(failed).count() > 1
+        || is_failed_job(service, tasks)
         || schedule::has_failed(service)
         || schedule::is_stuck(service)
         || schedule::without_node(service, nodes).is_some()
@@ -144,5 +169,23 @@ mod tests {
         };
         let found = problems(&[job("a"), job("b")], Swarm { nodes: &nodes, tasks: &[] }, &Names::new([], &nodes), NOW);
         assert!(matches!(&found[..], [only] if only.lines[1].contains("no node meets its constraints")), "{found:?}");
+    }
+
+    #[test]
+    fn failed_job_without_a_schedule_stays_a_problem() {
+        let job = json!({"ID": "j", "Spec": {"Name": "j", "Mode": {"ReplicatedJob": {"TotalCompletions": 1}}},
+                         "JobStatus": {"JobIteration": {"Index": 1}}});
+        let count = |tasks: &[(&str, u64)]| {
+            let of_job = |(state, iteration): &(&str, u64)| {
+                let mut task = task("j", 0, state, "00:00");
+                task["JobIteration"] = json!({"Index": iteration});
+                task
+            };
+            troubled(vec![job.clone()], &tasks.iter().map(of_job).collect::<Vec<_>>(), &[], NOW + 10 * PROBATION).len()
+        };
+        assert_eq!(count(&[("complete", 0), ("failed", 1)]), 1);
+        assert_eq!(count(&[("failed", 1), ("complete", 1)]), 0);
+        assert_eq!(count(&[("failed", 1), ("running", 1)]), 0);
+        assert_eq!(count(&[("failed", 0)]), 0);
     }
 }

@@ -112,6 +112,8 @@ fn disk_problem(node: &Node) -> Option<Problem> {
 #[derive(Default)]
 struct Slot<'a> {
     is_served: bool,
+    /// The slot of a job has done its work, so earlier failures no longer matter.
+    is_complete: bool,
     /// The task that should run.
     waiting: Option<&'a Task>,
     /// Failures of the current revision.
@@ -121,6 +123,7 @@ struct Slot<'a> {
 impl<'a> Slot<'a> {
     fn add(&mut self, task: &'a Task, revision: u64) {
         let state = task.status.state;
+        self.is_complete |= state == TaskState::Complete && task.iteration.is_some();
         if matches!(state, TaskState::Failed | TaskState::Rejected) {
             if task.revision == revision {
                 self.failures.push(task);
@@ -247,6 +250,7 @@ pub(crate) fn task_problem(store: &Store, service: &Service, now: Time) -> Optio
         // The others are history, for example of a larger number of replicas.
         slots.retain(|_, slot| slot.waiting.is_some());
     }
+    slots.retain(|_, slot| !slot.is_complete);
     let of = |found: usize| match (found, total) {
         (_, 1) => "its task".to_owned(),
         (some, all) if some >= all => format!("all {all} tasks"),
@@ -259,7 +263,8 @@ pub(crate) fn task_problem(store: &Store, service: &Service, now: Time) -> Optio
     let given_up: Vec<_> = slots.values().filter(|slot| slot.is_given_up()).collect();
     if let Some(task) = latest_failure(&given_up)
         && live < total
-        && !service.spec.mode.is_job()
+        // The runs of a scheduled job have outcomes of their own.
+        && service.schedule.is_none()
     {
         let text = format!("{} ended and will not be restarted: {}", of(given_up.len().min(total - live)), error(task));
         return Some((Some(task.meta.updated_at), text));

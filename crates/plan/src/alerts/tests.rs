@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use skep_state::{Op, Store, Transaction};
 use skep_types::alert::{AlertFormat, AlertSubject, Severity, Webhook};
-use skep_types::object::{Node, NodeState, Service, Task, TaskState, UpdateState, UpdateStatus};
+use skep_types::object::{JobStatus, Node, NodeState, Service, Task, TaskState, UpdateState, UpdateStatus};
 use skep_types::spec::{Availability, Role, ServiceMode, ServiceSpec};
 use skep_types::{NodeId, ServiceId, TaskId};
 
@@ -272,4 +272,29 @@ fn lasting_warning_hides_no_failure_and_is_not_repeated_for_a_short_one() {
         }
     }
     assert_eq!(lines, ["60 +Pause", "260 +Backup", "460 -Backup", "530 +Pause", "760 +Backup", "860 +Failure"]);
+}
+
+#[test]
+fn failed_job_without_a_schedule_is_a_problem_until_it_runs_again() {
+    let mut tables = Tables::new(ServiceMode::ReplicatedJob { max_concurrent: 2, total_completions: 2 });
+    let start = |tables: &mut Tables, iteration: u64| {
+        let job = Some(JobStatus { iteration, last_execution: at(0) });
+        let service = Service { job, ..(**tables.0.service(SERVICE).expect("exists")).clone() };
+        tables.write(0, Op::PutService(Box::new(service)));
+    };
+    start(&mut tables, 0);
+    let (failed, complete) = (TaskState::Failed, TaskState::Complete);
+    for (id, slot, state) in [(1, 0, failed), (2, 0, complete), (3, 1, failed), (4, 1, failed)] {
+        let mut task = Task { slot, iteration: Some(0), desired: TaskState::Shutdown, ..Task::new(TaskId(id), SERVICE, "web") };
+        (task.status.state, task.status.err) = (state, (state == failed).then(|| "task: non-zero exit (3)".into()));
+        tables.write(5, Op::PutTask(Box::new(task)));
+        if state == complete {
+            assert_eq!(tables.problems(1000), [], "the second attempt has succeeded");
+        }
+    }
+    assert_eq!(tables.problems(10).len(), 1);
+    let text = "service web: 1 of 2 tasks ended and will not be restarted: non-zero exit (3)";
+    assert_eq!(tables.problems(100_000), [(Some(at(5)), text.into())]);
+    start(&mut tables, 1);
+    assert_eq!(tables.problems(100_000), []);
 }
