@@ -1,8 +1,9 @@
 //! Schedules of jobs: the next run, and the result of the last one.
 
 use serde_json::Value;
-use skep_options::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_ZONE};
+use skep_options::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_TIMEOUT, SCHEDULE_ZONE};
 use skep_units::date::{Moment, parse, span};
+use skep_units::duration;
 
 use crate::scale::clock;
 use crate::{permitted_nodes, text};
@@ -96,10 +97,32 @@ pub(crate) fn without_node(service: &Value, nodes: &[Value]) -> Option<String> {
         .then(|| "  Its next run cannot start, because no node meets its constraints: change them, or label a node.".to_owned())
 }
 
+/// Returns the last run that should have completed.
+fn last_due(service: &Value) -> Option<&Value> {
+    runs(service).iter().rev().find(|run| !matches!(text(run, "/Outcome"), "running" | "skipped" | "stopped"))
+}
+
 /// True if the last run that should have completed did not.
 pub(crate) fn has_failed(service: &Value) -> bool {
-    let last = runs(service).iter().rev().find(|run| !matches!(text(run, "/Outcome"), "running" | "skipped" | "stopped"));
-    last.is_some_and(|run| run["Outcome"] != "succeeded")
+    last_due(service).is_some_and(|run| run["Outcome"] != "succeeded")
+}
+
+/// Returns the lines about the time limit of runs. The tasks do not show it: a run that has waited removes those of the previous one.
+fn time_limit(service: &Value, now: Moment) -> Vec<String> {
+    let written = label(service, SCHEDULE_TIMEOUT).trim();
+    let limit = duration::parse_with_days(written).ok().and_then(|limit| Moment::try_from(limit.as_nanos()).ok());
+    let Some(limit) = limit.filter(|limit| *limit > 0) else { return Vec::new() };
+    let end_of = |run: &Value| Some(parse(text(run, "/StartedAt"))? + limit);
+    let is_overdue = |run: &Value| end_of(run).is_some_and(|end| parse(text(run, "/EndedAt")) >= Some(end));
+    let mut lines = Vec::new();
+    if last_due(service).is_some_and(|run| run["Outcome"] == "failed" && is_overdue(run)) {
+        let next = format!("To allow more: skep service update --run-timeout TIME {}", text(service, "/Spec/Name"));
+        lines.push(format!("  The last run that ended has exceeded its time limit of {written}. {next}"));
+    }
+    if let Some(end) = runs(service).iter().find(|run| run["Outcome"] == "running").and_then(end_of) {
+        lines.push(format!("  This run reaches its time limit of {written} in {}.", span((end - now).max(0)).to_lowercase()));
+    }
+    lines
 }
 
 /// Returns the lines about the schedule of a job. There are none for other services.
@@ -107,6 +130,7 @@ pub(crate) fn lines(service: &Value, now: Moment) -> Vec<String> {
     let Some(next) = next_run(service, now) else { return Vec::new() };
     let last = last_result(service).map(|last| format!("; {last}")).unwrap_or_default();
     let mut lines = vec![format!("{next}{last}.")];
+    lines.extend(time_limit(service, now));
     if service["Schedule"]["WaitingRun"].is_string() {
         lines.push("  Another run waits for the end of this one.".to_owned());
     }
@@ -187,5 +211,19 @@ mod tests {
             service["PreviousSpec"] = json!({"TaskTemplate": {"ForceUpdate": previous}});
             assert_eq!(requested_run(&service), expected, "{previous}");
         }
+    }
+
+    #[test]
+    fn time_limit_is_named_also_if_the_next_run_has_waited() {
+        let labels = json!({"skep.schedule": "@hourly", "skep.schedule.overlap": "wait", "skep.schedule.timeout": "3h"});
+        let described = |ended: &str| {
+            let failed = json!({"Outcome": "failed", "StartedAt": "2026-11-20T01:00:00Z", "EndedAt": ended});
+            let runs = json!([failed, {"Outcome": "skipped"}, {"Outcome": "running", "StartedAt": "2026-11-20T04:00:00Z"}]);
+            lines(&job(&labels, &json!({"Runs": runs})), at("2026-11-20T06:50:00Z")).split_off(1)
+        };
+        let exceeded = "  The last run that ended has exceeded its time limit of 3h. To allow more: skep service update --run-timeout TIME backup";
+        let active = "  This run reaches its time limit of 3h in 10 minutes.";
+        assert_eq!(described("2026-11-20T04:00:00Z"), [exceeded, active]);
+        assert_eq!(described("2026-11-20T03:59:00Z"), [active]);
     }
 }
