@@ -1,6 +1,7 @@
 //! The `stack` commands: groups of services that are defined in Compose files. `skep-compose` reads the files; the
 //! daemon identifies stacks only by labels.
 
+mod access;
 pub mod compare;
 mod convert;
 pub mod deploy;

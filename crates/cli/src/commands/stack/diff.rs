@@ -11,7 +11,7 @@ use super::compare::SpecDifference;
 use super::fixed::{self, FixedSetting};
 use super::image::{self, Resolve};
 use super::plan::{self, ContentKind, DeployedObjects, ObjectStep};
-use super::{fetch, host_port, scale, source};
+use super::{access, fetch, host_port, scale, source};
 use crate::app::{App, Failure};
 use crate::grammar::Matches;
 use crate::output::{print, warn};
@@ -34,7 +34,7 @@ pub struct DeployPreview {
     pub new_networks: BTreeSet<String>,
     /// Types and names of the secrets and configs that a deploy would create.
     pub new_files: Vec<(ContentKind, String)>,
-    /// Settings of the stack that have no effect.
+    /// Settings of the stack that have no effect, or that others defeat.
     pub warnings: Vec<String>,
     /// Images that could not be looked up, each with the cause.
     pub unknown_images: Vec<(String, String)>,
@@ -229,7 +229,7 @@ pub async fn preview(app: &App, stack: &Stack, resolve: Resolve, sends_credentia
         services,
         new_networks,
         new_files,
-        warnings: scale::warnings(stack, &current),
+        warnings: [scale::warnings(stack, &current), access::warnings(stack)].concat(),
     })
 }
 

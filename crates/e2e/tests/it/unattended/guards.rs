@@ -41,4 +41,15 @@ fn published_port_beside_access_rules_causes_a_warning() {
     assert!(!warns(&format!("{create} -p 2222:22 busybox sleep 900")));
     assert!(warns("docker service update -d --publish-add 8080:80 a"));
     assert!(!warns("skep service update -d --label-rm skep.host.allow a"));
+    let file = bed.scratch().join("compose.yaml");
+    let deploy = "{update_config: {monitor: 1s}, labels: {skep.host: a.test, skep.host.allow: 192.0.2.0/24}}";
+    let service =
+        format!("{{image: busybox, pull_policy: never, command: httpd -f -h /, ports: ['8081:80'], deploy: {deploy}}}");
+    std::fs::write(&file, format!("services: {{web: {service}}}")).unwrap();
+    let _ = bed.sh("manager", "skep service rm a").ok();
+    for is_changed in [true, false] {
+        let text = bed.sh("manager", &format!("skep up -p shop -f {} 2>&1", file.display())).ok();
+        assert_eq!(text.contains("is up to date"), !is_changed, "{text}");
+        assert_eq!(text.matches("bypass the access rules of a.test").count(), 1, "{text}");
+    }
 }
