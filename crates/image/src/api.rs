@@ -292,10 +292,10 @@ impl Images for LocalImages {
     /// Writes the archive as fast as the client reads it.
     async fn save(&self, names: Vec<String>, platforms: &[String]) -> Result<Archive> {
         let platforms = platforms_of(platforms)?;
-        let selected: std::result::Result<Vec<_>, ImageError> =
-            names.iter().map(|name| self.store.selected_ids(name, &platforms)).collect();
-        for (name, ids) in names.iter().zip(selected?) {
-            for id in ids {
+        for name in &names {
+            let (store, text, platforms) = (Arc::clone(&self.store), name.clone(), platforms.clone());
+            let checked = TransferPool::ImageOut.spawn(move || store.check_selected(&text, &platforms)).await;
+            for id in checked.map_err(|e| ImageError::io("save image", name, std::io::Error::other(e)))?? {
                 self.publish("save", &id, name);
             }
         }

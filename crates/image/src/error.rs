@@ -1,6 +1,7 @@
 //! Errors of the image store. Errors that users can cause have Docker's texts.
 
 use std::io;
+use std::path::PathBuf;
 
 use skep_dockerfile::{Fault, Platform};
 use skep_types::control::{Code, ControlError};
@@ -80,6 +81,16 @@ pub enum ImageError {
     /// Rejected request (400) with exactly Docker's text.
     #[error("{0}")]
     Rejected(String),
+    /// An image cannot be saved, because one of its files is damaged or missing.
+    #[error("save image {name}: its file {} {problem} pull or load the image again, or build it with --pull", .file.display())]
+    Damaged {
+        /// Name as in the request.
+        name: String,
+        /// Path of the blob.
+        file: PathBuf,
+        /// State of the file, and the steps before the repair.
+        problem: &'static str,
+    },
     /// A request to a registry failed.
     #[error("{operation} {object}")]
     Registry {
@@ -186,7 +197,7 @@ impl ImageError {
             | Self::BlobUnknown(_) => 404,
             Self::PullDenied(_) | Self::NoPlatform(_) | Self::OtherPlatform { .. } => 404,
             Self::Conflict { .. } => 409,
-            Self::Registry { .. } | Self::Io { .. } => 500,
+            Self::Damaged { .. } | Self::Registry { .. } | Self::Io { .. } => 500,
         }
     }
 

@@ -119,8 +119,15 @@ impl ImageStore {
     /// No image matches, or there is none for one of the platforms.
     fn selected(&self, text: &str, platforms: &[Platform]) -> Result<Vec<SelectedImages>> {
         let index = self.index();
+        let platform_of = |id: &String| -> Result<Platform> {
+            let config = self.config(id);
+            if let (Err(_), Some(image)) = (&config, index.images.get(id)) {
+                self.check_image(text, id, image)?;
+            }
+            Ok(config?.platform())
+        };
         let select = |name: Option<String>, ids: Vec<String>| {
-            let own: Vec<Platform> = ids.iter().map(|id| Ok(self.config(id)?.platform())).collect::<Result<_>>()?;
+            let own: Vec<Platform> = ids.iter().map(platform_of).collect::<Result<_>>()?;
             if let Some(requested) = platforms.iter().find(|requested| !own.iter().any(|own| requested.accepts(own))) {
                 let name = text.to_owned();
                 let found = own.first().map(ToString::to_string).unwrap_or_default();
@@ -151,12 +158,12 @@ impl ImageStore {
         }
     }
 
-    /// Returns the IDs of the images that a text selects for [`ImageStore::save`].
+    /// Returns the images that a text selects for [`ImageStore::save`], each with its ID.
     ///
     /// # Errors
     /// No image matches, or there is none for one of the platforms.
-    pub fn selected_ids(&self, text: &str, platforms: &[Platform]) -> Result<Vec<String>> {
-        Ok(self.selected(text, platforms)?.into_iter().flat_map(|one| one.images).map(|(id, _)| id).collect())
+    pub(crate) fn selected_images(&self, text: &str, platforms: &[Platform]) -> Result<Vec<(String, StoredImage)>> {
+        Ok(self.selected(text, platforms)?.into_iter().flat_map(|one| one.images).collect())
     }
 
     /// Like [`ImageStore::save_for`], with all platforms.

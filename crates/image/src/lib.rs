@@ -18,6 +18,7 @@ mod collect;
 mod commit;
 mod compress;
 mod config;
+mod damage;
 mod digest;
 mod durable;
 mod error;

@@ -358,8 +358,8 @@ impl ImageStore {
         let layers = pairs.map(|(l, d)| LayerDigests { blob: l.digest.clone(), diff_id: d.clone() }).collect();
         let image = StoredImage { manifest: manifest_digest.to_owned(), media_type: media_type.to_owned(), layers };
         self.change(|index| {
-            // A pulled manifest replaces one that was created for an archive, never the reverse.
-            if pulled.is_some() || !index.images.contains_key(&id) {
+            // A pulled manifest replaces one that was created for an archive. The reverse happens only if blobs are missing.
+            if pulled.is_some() || index.images.get(&id).is_none_or(|known| !self.has_blobs(&id, known)) {
                 index.images.insert(id.clone(), image);
             }
             for name in names {
@@ -375,10 +375,13 @@ impl ImageStore {
         })
     }
 
-    /// True if a digest reference belongs to an image for this platform, or to one that this host would choose.
+    /// True if a digest reference belongs to a complete image for this platform, or to one that this host would choose.
     pub(crate) fn has_digest(&self, name: &Reference, digest: &str, platform: Option<&Platform>) -> bool {
         let index = self.index();
         let Some(id) = index.digests.get(&format!("{}@{digest}", name.name())) else { return false };
+        if index.images.get(id).is_some_and(|image| !self.has_blobs(id, image)) {
+            return false;
+        }
         let found = self.config(id).map(|config| config.platform()).unwrap_or_default();
         match platform {
             Some(requested) => requested.accepts(&found),

@@ -21,6 +21,7 @@ use crate::digest::digest_of;
 use crate::files::crash;
 use crate::store::ImageStore;
 
+mod damage;
 mod mock;
 mod push;
 mod shared;
