@@ -1,9 +1,10 @@
 //! Hosts of the playground: their daemons, and simulated power failures.
 
 use std::net::Ipv4Addr;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use async_recursion::async_recursion as boxed;
@@ -107,7 +108,7 @@ impl PlaygroundHost {
         self.await_daemon(config).await
     }
 
-    /// Starts the daemon without waiting for it.
+    /// Starts the daemon without waiting for its answer.
     ///
     /// # Errors
     /// The process cannot be started.
@@ -115,7 +116,7 @@ impl PlaygroundHost {
         self.spawn_daemon_with(config, &[])
     }
 
-    /// Starts the daemon with additional environment variables, without waiting for it.
+    /// Starts the daemon with additional environment variables, without waiting for its answer.
     ///
     /// # Errors
     /// The process cannot be started.
@@ -130,7 +131,7 @@ impl PlaygroundHost {
             // Ctrl-C in the user's terminal ends the command, but not the hosts.
             command.process_group(0);
         }
-        let mut child = command.spawn().map_err(fail)?;
+        let mut child = spawn_into(&mut command, &netns_path(config, &self.name)).map_err(fail)?;
         std::fs::write(self.pid_file(config), child.id().to_string()).map_err(fail)?;
         // Otherwise each daemon that ends is a zombie for as long as this process runs.
         std::thread::spawn(move || child.wait());
@@ -179,7 +180,6 @@ impl PlaygroundHost {
             if client.call("GET", "/_ping", None).await.is_ok() {
                 return Ok(());
             }
-            // Not `daemon`: on a busy machine, a new process needs some time to enter the host's namespace.
             let gone = self.process(config).is_none();
             if gone || Instant::now() > deadline {
                 let log = std::fs::read_to_string(self.log(config)).unwrap_or_default();
@@ -248,6 +248,25 @@ impl PlaygroundHost {
     }
 }
 
+/// Starts a program that enters a network namespace, and waits until it has done so or has ended. The processes of a host are found by
+/// their namespace, so a power failure would otherwise miss a new one.
+pub(crate) fn spawn_into(command: &mut Command, netns: &Path) -> std::io::Result<Child> {
+    let identity = |path: &Path| std::fs::metadata(path).map(|file| (file.dev(), file.ino()));
+    let namespace = identity(netns)?;
+    let mut child = command.spawn()?;
+    let own = PathBuf::from(format!("/proc/{}/ns/net", child.id()));
+    let deadline = Instant::now() + START_LIMIT;
+    while identity(&own).ok() != Some(namespace) && child.try_wait()?.is_none() {
+        if Instant::now() > deadline {
+            child.kill()?;
+            child.wait()?;
+            return Err(std::io::ErrorKind::TimedOut.into());
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(child)
+}
+
 fn await_gone(pids: &[i32]) {
     await_gone_within(pids, KILL_LIMIT);
 }
@@ -256,5 +275,40 @@ fn await_gone_within(pids: &[i32], limit: Duration) {
     let deadline = Instant::now() + limit;
     while processes::any_alive(pids) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use skep_host_api::net::NetHost;
+
+    use super::*;
+
+    #[test]
+    fn power_off_ends_a_daemon_that_is_slow_to_enter_its_namespace() {
+        if !skep_testkit::has_root() {
+            return;
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        let binary = dir.path().join("skep");
+        // The second argument is the namespace. The open descriptor keeps it usable after its removal.
+        std::fs::write(&binary, "#!/bin/sh\nexec 9< \"$2\"\nsleep 0.3\nexec nsenter --net=/proc/self/fd/9 sleep 30\n")
+            .expect("written");
+        std::fs::set_permissions(&binary, std::fs::Permissions::from_mode(0o755)).expect("executable");
+        let name = format!("slow{}", std::process::id());
+        let config = PlaygroundConfig {
+            prefix: format!("skep-{name}-"),
+            name,
+            run: dir.path().join("run"),
+            ..PlaygroundConfig::test(u8::MAX, binary, dir.path())
+        };
+        let (lan, host) = (Lan::open().expect("opened"), PlaygroundHost::new(&config, "manager".to_owned(), 1, &[]));
+        lan.net.create_ns(&crate::lan::ns(&config, &host.name)).expect("created");
+        host.spawn_daemon(&config).expect("started");
+        let pid = host.process(&config);
+        host.power_off(&config, &lan);
+        assert!(!processes::any_alive(&[pid.expect("a process")]));
     }
 }

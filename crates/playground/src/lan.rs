@@ -45,7 +45,7 @@ fn link(kind: LinkKind, mac: Option<Mac>, master: Option<&str>) -> Link {
     Link { kind, mtu: None, mac, master: master.map(str::to_owned), mode: PortMode::Usual }
 }
 
-fn ns(config: &PlaygroundConfig, host: &str) -> Ns {
+pub(crate) fn ns(config: &PlaygroundConfig, host: &str) -> Ns {
     Ns::Named(format!("{}{host}", config.prefix))
 }
 

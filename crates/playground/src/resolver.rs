@@ -18,7 +18,7 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use skep_engine::dns::host_dns;
 
-use crate::host::PlaygroundHost;
+use crate::host::{PlaygroundHost, spawn_into};
 use crate::lan::netns_path;
 use crate::{PlaygroundConfig, PlaygroundError};
 
@@ -54,7 +54,7 @@ pub(crate) fn start(config: &PlaygroundConfig, host: &PlaygroundHost) -> Result<
     command.args(["playground", "resolver"]).arg(netns_path(config, &host.name)).args(servers.iter().map(IpAddr::to_string));
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     // With its own process group, the process outlives the terminal.
-    command.process_group(0).spawn().map_err(fail)?;
+    spawn_into(command.process_group(0), &netns_path(config, &host.name)).map_err(fail)?;
     Ok(())
 }
 
