@@ -1,5 +1,6 @@
 //! Changes a project for a preview: a second stack from the same files, which must not touch the first one.
 
+mod auth;
 mod shared;
 mod traefik;
 
@@ -7,12 +8,14 @@ use std::collections::BTreeMap;
 
 use skep_options::{SCALE, backup, hosts};
 
+use self::auth::AuthNames;
 use self::shared::shared_objects;
 use self::traefik::TraefikNames;
 use crate::load::Project;
 use crate::node::{Map, Value, YamlNode, mapping};
 use crate::report::{FileErrors, ProblemReport};
 use crate::stack::FILE_LABELS;
+use crate::swarm_name;
 
 /// Labels with host names of a service.
 const HOSTS: [&str; 2] = [hosts::HOST, hosts::REDIRECT];
@@ -48,7 +51,14 @@ impl Project {
         }
         follow_builds(&mut self.root, first);
         let new_names = new_names(&self.root, first, stack);
+        let keys = self.root.get("services").into_iter().flat_map(YamlNode::entries).map(|(key, _)| key);
+        let services = keys.map(|key| (swarm_name(first, key).to_ascii_lowercase(), swarm_name(stack, key))).collect();
         let Some(root) = self.root.map_mut() else { return Ok(Vec::new()) };
+        let labels = all_labels(root);
+        let auth = AuthNames::new(prefix, services, &labels);
+        for labels in labels {
+            auth.change(labels);
+        }
         for section in SECTIONS {
             for object in children(root, section).filter(|object| !object.is_true("external")) {
                 if let Some(fields) = object.map_mut() {
@@ -109,8 +119,8 @@ fn with_prefix(hosts: &str, prefix: &str) -> String {
     hosts.split(',').map(|host| change(host.trim())).collect::<Vec<_>>().join(",")
 }
 
-/// Changes Traefik's labels, which belong to services or to their containers.
-fn change_traefik(root: &mut Map, prefix: &str) -> Result<(), FileErrors> {
+/// Returns the labels of all services and of their containers.
+fn all_labels(root: &mut Map) -> Vec<&mut Map> {
     let mut all: Vec<&mut Map> = Vec::new();
     for (key, entry) in children(root, "services").filter_map(YamlNode::map_mut).flatten() {
         let labels = match key.as_str() {
@@ -120,6 +130,12 @@ fn change_traefik(root: &mut Map, prefix: &str) -> Result<(), FileErrors> {
         };
         all.extend(labels.and_then(|labels| labels.node.map_mut()));
     }
+    all
+}
+
+/// Changes Traefik's labels, which belong to services or to their containers.
+fn change_traefik(root: &mut Map, prefix: &str) -> Result<(), FileErrors> {
+    let all = all_labels(root);
     let names = TraefikNames::new(prefix, all.iter().flat_map(|labels| labels.keys()));
     let mut report = ProblemReport::default();
     for labels in all {
@@ -372,5 +388,36 @@ configs: {pause: {name: page, content: x}}
         labels.retain(|key, _| key.starts_with("skep."));
         let expected = json!({"skep.host.auth": "shop-pr-1_users", "skep.host.pause": "shop-pr-1_pause", "skep.host.certificate": "wildcard"});
         assert_eq!(json!(labels), expected);
+    }
+
+    #[test]
+    fn forward_auth_uses_the_services_of_the_preview() {
+        for (address, expected) in [
+            ("http://shop_auth:9091/verify", "http://shop-pr-1_auth:9091/verify"),
+            ("https://Auth.test/verify?rd=x", "https://pr-1.auth.test/verify?rd=x"),
+            ("https://a.test/oauth2/auth", "https://pr-1.a.test/oauth2/auth"),
+            ("https://b.test/sso", "https://pr-1.b.test/sso"),
+            // Each stack has this name.
+            ("http://auth:9091/verify", "http://auth:9091/verify"),
+            // Other stacks have these.
+            ("http://sso_auth:9091", "http://sso_auth:9091"),
+            ("https://a.test/oauth22", "https://a.test/oauth22"),
+            ("https://b.test/other", "https://b.test/other"),
+        ] {
+            let text = "
+services:
+  auth: {image: i, deploy: {labels: {skep.host: 'auth.test, a.test/oauth2'}}}
+  sso: {image: i, deploy: {labels: {traefik.http.routers.sso.rule: 'Host(`b.test`) && PathPrefix(`/sso`)'}}}
+  web: {image: i, deploy: {labels: {skep.host: web.test, skep.host.auth: 'ADDRESS'}}}
+  wiki: {image: i, deploy: {labels: {traefik.http.middlewares.m.forwardAuth.address: 'ADDRESS'}}}
+";
+            let text: &str = text.replace("ADDRESS", address).leak();
+            let mut project = project(text);
+            project.make_preview("shop", "shop-pr-1", "pr-1", false).unwrap();
+            let stack = project.stack("shop-pr-1", &Memory(text)).unwrap();
+            let labels = |key: &str| &stack.services.iter().find(|service| service.key == key).unwrap().body["Labels"];
+            assert_eq!(labels("web")["skep.host.auth"], expected);
+            assert_eq!(labels("wiki")["traefik.http.middlewares.pr-1-m.forwardAuth.address"], expected);
+        }
     }
 }

@@ -104,10 +104,10 @@ impl<'a> TraefikNames<'a> {
     }
 }
 
-/// Renames the hosts in a rule such as ``Host(`a`) && PathPrefix(`/b`)``.
-fn rule(text: &str, prefix: &str) -> Option<String> {
+/// Replaces each quoted value of a rule. `change` gets its matcher in lower case, too.
+fn map_values(text: &str, mut change: impl FnMut(&str, &str) -> Option<String>) -> Option<String> {
     let (mut changed, mut rest) = (String::new(), text);
-    let (mut matcher, mut has_host) = (String::new(), false);
+    let mut matcher = String::new();
     while let Some(start) = rest.find(['`', '"', '\'']) {
         let (before, quote) = (&rest[..start], &rest[start..=start]);
         let (value, after) = rest[start + 1..].split_once(quote)?;
@@ -116,16 +116,46 @@ fn rule(text: &str, prefix: &str) -> Option<String> {
             let name = call.trim_end().rsplit(|c: char| !c.is_ascii_alphanumeric()).next();
             matcher = name.unwrap_or_default().to_ascii_lowercase();
         }
-        let is_host = MATCHERS.contains(&matcher.as_str());
+        changed.extend([before, quote, change(&matcher, value)?.as_str(), quote]);
+        rest = after;
+    }
+    Some(changed + rest)
+}
+
+/// Renames the hosts in a rule such as ``Host(`a`) && PathPrefix(`/b`)``.
+fn rule(text: &str, prefix: &str) -> Option<String> {
+    let mut has_host = false;
+    let changed = map_values(text, |matcher, value| {
+        let is_host = MATCHERS.contains(&matcher);
         if matcher.starts_with("host") && (!is_host || value == "*") {
             return None;
         }
         has_host |= is_host;
-        let value = if is_host { with_prefix(value, prefix) } else { value.to_owned() };
-        changed.extend([before, quote, value.as_str(), quote]);
-        rest = after;
+        Some(if is_host { with_prefix(value, prefix) } else { value.to_owned() })
+    })?;
+    has_host.then_some(changed)
+}
+
+/// Returns the host names of a label in lower case, each with each of its paths. Empty unless it is the rule of a router for HTTP.
+pub(super) fn routes(key: &str, value: &str) -> Vec<(String, String)> {
+    let is_rule = |label: NamedLabel<'_>| label.section == "http.routers" && label.option.eq_ignore_ascii_case("rule");
+    if !NamedLabel::parse(key).is_some_and(is_rule) {
+        return Vec::new();
     }
-    has_host.then(|| changed + rest)
+    let (mut hosts, mut paths) = (Vec::new(), Vec::new());
+    // An invalid rule is reported when its hosts are renamed.
+    let _ = map_values(value, |matcher, value| {
+        match matcher {
+            "path" | "pathprefix" => paths.push(value.to_owned()),
+            _ if MATCHERS.contains(&matcher) => hosts.push(value.to_ascii_lowercase()),
+            _ => {}
+        }
+        Some(String::new())
+    });
+    if paths.is_empty() {
+        paths.push(String::new());
+    }
+    hosts.iter().flat_map(|host| paths.iter().map(move |path| (host.clone(), path.clone()))).collect()
 }
 
 /// Renames the hosts in a rule such as `Host:a,b;PathPrefix:/c`.
