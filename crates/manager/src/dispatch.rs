@@ -6,6 +6,7 @@ mod attach;
 mod claims;
 mod dataplane;
 mod entry;
+mod groups;
 mod limits;
 mod mailboxes;
 mod news;

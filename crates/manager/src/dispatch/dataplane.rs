@@ -46,7 +46,7 @@ fn shown(t: &Task) -> impl PartialEq + '_ {
         t.status.state.is_terminal(),
         t.status.state >= TaskState::Assigned,
         (t.node, t.slot, &t.service_name),
-        &t.networks,
+        (&t.networks, &t.joins),
         container,
     )
 }
@@ -75,13 +75,16 @@ pub(super) fn counts_connections(s: &Service) -> bool {
 pub(crate) fn affected(c: &Change) -> bool {
     match c {
         Change::Task { old, new, .. } => {
-            old.iter().chain(new).any(|t| !t.networks.is_empty()) && old.as_deref().map(shown) != new.as_deref().map(shown)
+            // The members of a group decide which tasks of its network get requests.
+            let is_reachable = old.iter().chain(new).any(|t| !t.networks.is_empty() || !t.joins.is_empty());
+            is_reachable && old.as_deref().map(shown) != new.as_deref().map(shown)
         }
         Change::Service { old, new, .. } => match (old, new) {
             (Some(a), Some(b)) => {
                 a.ports != b.ports
                     || a.vips != b.vips
                     || a.spec.name != b.spec.name
+                    || skep_options::main_service(&a.spec) != skep_options::main_service(&b.spec)
                     || skep_options::prefers_local(&a.spec.labels) != skep_options::prefers_local(&b.spec.labels)
                     || is_requested(&a.spec.labels) != is_requested(&b.spec.labels)
                     || counts_connections(a) != counts_connections(b)

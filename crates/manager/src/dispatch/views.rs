@@ -18,7 +18,7 @@ use skep_types::list::{Keyed, List};
 use skep_types::object::{Network, Node, Service, Task};
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId};
 
-use super::{dataplane, entry};
+use super::{dataplane, entry, groups};
 
 /// Up to this number of nodes, each one knows all others. That costs little, and lets `network doctor` test every path in advance.
 const SMALL_SWARM: usize = 32;
@@ -81,6 +81,8 @@ pub(super) struct Views {
     networks: BTreeMap<NetworkId, NetworkParts>,
     /// Backends on the ingress network.
     backends: BTreeMap<ServiceId, List<IngressBackend>>,
+    /// See [`groups::incomplete_tasks`]. Only services that have some.
+    incomplete: BTreeMap<ServiceId, BTreeSet<TaskId>>,
     ports: List<IngressPort>,
     common: Common,
     /// Unions of two lists, by their digests. Like `edits`, it is cleared by each update, so it is limited by the number of sessions.
@@ -161,6 +163,7 @@ impl Views {
         self.unions.clear();
         self.edits.clear();
         let peers_before = self.all_peers.digest();
+        self.refresh_groups(&old, &mut touched);
         // All removals come first, because addresses, names and ports can pass to other objects.
         let versions = [(&old, false), (&store, true)];
         let mut memberships: Memberships = touched.networks.iter().map(|id| (*id, BTreeSet::new())).collect();
@@ -199,19 +202,38 @@ impl Views {
         Concerned::All
     }
 
+    /// Updates the incomplete tasks of the touched groups, and touches those that gain or lose their requests.
+    fn refresh_groups(&mut self, old: &Store, touched: &mut Touched) {
+        let mut grouped = BTreeSet::new();
+        for tables in [old, &*self.store].into_iter().filter(|tables| tables.has_groups()) {
+            let of_tasks = touched.tasks.iter().filter_map(|id| tables.task(*id)).map(|task| task.service);
+            let services: BTreeSet<ServiceId> = of_tasks.chain(touched.services.iter().copied()).collect();
+            grouped.extend(services.into_iter().flat_map(|id| groups::services(tables, id)));
+        }
+        for service in grouped {
+            let tasks = groups::incomplete_tasks(&self.store, service);
+            touched.tasks.extend(self.incomplete.remove(&service).unwrap_or_default().symmetric_difference(&tasks));
+            if !tasks.is_empty() {
+                self.incomplete.insert(service, tasks);
+            }
+        }
+    }
+
     fn set_task(&mut self, task: &Task, is_present: bool, memberships: &mut Memberships) {
         // Ended tasks, including orphaned ones, hold no addresses.
         let (Some(node), false) = (task.node, task.status.state.is_terminal()) else { return };
         let serves = dataplane::serves(task);
+        let is_complete = self.incomplete.get(&task.service).is_none_or(|tasks| !tasks.contains(&task.id));
+        let is_backend = is_present && serves && is_complete;
         for attachment in &task.networks {
             let (network, addr) = (attachment.network, attachment.addr.addr);
             self.count_container(node, network, is_present, memberships);
             if Some(network) != self.ingress {
                 let parts = self.networks.entry(network).or_default();
                 set(&mut parts.endpoints, dataplane::task_endpoint(task, node, addr), is_present);
-                set_backend(&mut parts.backends, task.service, addr, is_present && serves);
+                set_backend(&mut parts.backends, task.service, addr, is_backend);
             } else if serves {
-                set_backend(&mut self.backends, task.service, IngressBackend { addr, node, task: Some(task.id) }, is_present);
+                set_backend(&mut self.backends, task.service, IngressBackend { addr, node, task: Some(task.id) }, is_backend);
             }
         }
     }

@@ -207,3 +207,40 @@ fn edits_need_the_same_format_and_the_same_base() {
         "another digest needs another format, or mixed swarms reconnect at each change"
     );
 }
+
+#[test]
+fn slot_gets_no_requests_while_a_member_in_its_network_is_missing() {
+    let mut swarm = Swarm::new(2);
+    let mut settings = HostSettings::default();
+    settings.host.network_mode = "service:s1-0".to_owned();
+    let labels = [(skep_options::GROUP.to_owned(), "s1-0".to_owned())].into();
+    let mut spec = ServiceSpec { name: "member".to_owned(), mode: ServiceMode::Global, labels, ..ServiceSpec::default() };
+    spec.task.container.settings = Some(Box::new(settings));
+    let revision = Op::PutRevision { service: ServiceId(9), revision: 1, spec: Arc::new(spec.task.clone()) };
+    let member = Op::PutService(Box::new(Service::new(ServiceId(9), spec, Time(1))));
+    swarm.apply(vec![service(1, 2), member, revision]);
+    swarm.apply(vec![task(0, 1, 0, 10, TaskState::Running), task(1, 1, 1, 11, TaskState::Running)]);
+    // Writes a task of the member beside a task of the main service, and returns the hosts that get requests.
+    let mut put = |n: u32, lender: u32, desired: TaskState, state: TaskState| {
+        let lender = swarm.store.task(TaskId(id(lender))).unwrap();
+        let (node, joins) = (lender.node, [lender.container_name()].into());
+        let status = TaskStatus { state, ..TaskStatus::default() };
+        let task = Task { node, joins, revision: 1, desired, status, ..Task::new(TaskId(id(n)), ServiceId(9), "member") };
+        swarm.apply(vec![Op::PutTask(Box::new(task))]);
+        let plane = &swarm.agents[&NodeId(id(0))].1;
+        assert_eq!(plane.ingress, complete_planes(Arc::new(swarm.store.clone()))(NodeId(id(0))).ingress);
+        let port = plane.ingress.as_ref().unwrap().ports.iter().next().unwrap();
+        let hosts: Vec<u8> = port.backends.iter().map(|backend| backend.addr.octets()[3]).collect();
+        let behind_vip = &plane.networks[0].services.iter().next().unwrap().backends;
+        assert_eq!(behind_vip.iter().map(|addr| addr.octets()[3]).collect::<Vec<_>>(), hosts);
+        hosts
+    };
+    let (running, starting, stopped) = (TaskState::Running, TaskState::Starting, TaskState::Shutdown);
+    assert_eq!(put(2, 0, running, running), [10]);
+    assert_eq!(put(3, 1, running, running), [10, 11]);
+    assert_eq!(put(2, 0, stopped, running), [11], "before the member stops");
+    assert_eq!(put(4, 0, running, starting), [11]);
+    assert_eq!(put(4, 0, running, running), [10, 11]);
+    assert_eq!(put(3, 1, stopped, running), [10]);
+    assert_eq!(put(4, 0, stopped, running), [10, 11], "the member may not be the one that listens");
+}
