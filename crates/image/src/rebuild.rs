@@ -63,6 +63,9 @@ impl ImageStore {
                 self.blobs.read(&image.manifest).ok().and_then(|bytes| serde_json::from_slice::<ImageManifest>(&bytes).ok());
             let layers = manifest.iter().flat_map(|manifest| &manifest.layers);
             let odd = layers.filter(|layer| self.blobs.size(&layer.digest) != layer.size).map(|layer| &layer.digest);
+            // Without the manifest, the sizes of the layers are unknown.
+            let unknown = if manifest.is_none() { image.layers.as_slice() } else { &[] };
+            let odd = odd.chain(unknown.iter().map(|layer| &layer.blob));
             for digest in odd.chain([id, &image.manifest]).filter(|digest| !self.blobs.is_intact(digest)) {
                 let Ok(file) = self.blobs.path(digest) else { continue };
                 let names = index.names(id).0.join(" ");
