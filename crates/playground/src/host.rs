@@ -293,9 +293,9 @@ mod tests {
         }
         let dir = tempfile::tempdir().expect("a directory");
         let binary = dir.path().join("skep");
-        // The second argument is the namespace. The open descriptor keeps it usable after its removal.
-        std::fs::write(&binary, "#!/bin/sh\nexec 9< \"$2\"\nsleep 0.3\nexec nsenter --net=/proc/self/fd/9 sleep 30\n")
-            .expect("written");
+        // The second argument is the namespace. A process that has opened it in time outlives its removal, too.
+        let script = "#!/bin/sh\nsleep 0.3\n[ -e $2 ] && exec nsenter --net=$2 sleep 30\nexec sleep 5\n";
+        std::fs::write(&binary, script).expect("written");
         std::fs::set_permissions(&binary, std::fs::Permissions::from_mode(0o755)).expect("executable");
         let name = format!("slow{}", std::process::id());
         let config = PlaygroundConfig {
@@ -304,11 +304,12 @@ mod tests {
             run: dir.path().join("run"),
             ..PlaygroundConfig::test(u8::MAX, binary, dir.path())
         };
-        let (lan, host) = (Lan::open().expect("opened"), PlaygroundHost::new(&config, "manager".to_owned(), 1, &[]));
+        let lan = Lan::open().expect("opened");
+        let host = PlaygroundHost::new(&config, "manager".to_owned(), 1, &[]);
         lan.net.create_ns(&crate::lan::ns(&config, &host.name)).expect("created");
         host.spawn_daemon(&config).expect("started");
-        let pid = host.process(&config);
+        let pid = host.daemon(&config);
         host.power_off(&config, &lan);
-        assert!(!processes::any_alive(&[pid.expect("a process")]));
+        assert!(!processes::any_alive(&[pid.expect("the daemon is in its namespace")]));
     }
 }
