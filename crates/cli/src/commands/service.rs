@@ -10,7 +10,7 @@ mod logs;
 mod pretty;
 mod rebalance;
 mod resolve;
-mod run;
+pub(super) mod run;
 mod runs;
 mod schedule;
 mod settings;
@@ -186,13 +186,13 @@ pub const GROUP: Command = Command::group(
         Command::new(
             "run",
             "[OPTIONS] SERVICE[.SLOT] COMMAND [ARG...]",
-            "Run a command in a new container of a service, without input",
+            "Run a command in a new container of a service",
             Arity::AtLeast(2),
             &[run::FLAGS],
             |a, m| Box::pin(run::run(a, m)),
         )
         .flags_first()
-        .with_examples(&["service run web ./manage.py migrate", "service run -u root db.2 ls /data"]),
+        .with_examples(&["service run web ./manage.py migrate", "service run -it -u root db.2 sh"]),
         Command::new(
             "runs",
             "[OPTIONS] SERVICE",

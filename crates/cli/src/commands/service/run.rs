@@ -1,10 +1,11 @@
 //! `service run`: one command in a new container with the image, secrets, networks and volumes of a service. It runs as a job, which is
 //! removed afterwards.
 
+mod follow;
+
 use std::hash::{BuildHasher, RandomState};
 use std::io::IsTerminal;
 use std::os::unix::fs::FileTypeExt;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep_compose::{BRACES_LABEL, escape_braces};
@@ -12,26 +13,35 @@ use skep_options::{EXPIRES, GROUP, USERNS, VOLUME_WAIT};
 use skep_types::spec::NetworkAttachmentSpec;
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::follow::{Streams, follow};
 use super::find;
 use crate::app::{App, Failure};
-use crate::client::{Client, ResponseStream, query};
-use crate::commands::container::output::copy_frames;
+use crate::client::{Client, ClientError, query};
+use crate::commands::stack::plan::NAMESPACE;
 use crate::config::auth;
 use crate::grammar::Matches;
+use crate::options;
 use crate::output::warn;
 
 pub(super) const FLAGS: &str = "
     --entrypoint string Overwrite the entrypoint of the service
     -e --env list* Set environment variables
+    -i --interactive bool Send standard input to the command
+    -t --tty bool Allocate a pseudo-TTY
     -u --user string Username or UID
     --with-registry-auth bool Send registry authentication details to swarm agents
     -w --workdir string Working directory inside the container";
-/// Interval between two queries.
-const POLL: Duration = Duration::from_millis(200);
-/// Exit code if the command could not run, as with `docker run`.
-const NOT_RUN: u8 = 125;
+/// Label of the container: its node starts it only when the client has attached. The daemon has it as `ATTACHED_LABEL`.
+const ATTACHED: &str = "com.skep.run.attached";
+/// Label of the job with the stack of its service. With Docker's label for stacks, deploys would record and prune the job.
+const STACK: &str = "com.skep.run.stack";
 /// Labels of the service that decide where the job runs and how it is confined.
 const LABELS: [&str; 4] = [EXPIRES, GROUP, USERNS, VOLUME_WAIT];
+
+/// Returns the filter for the jobs that run for the services of a stack.
+pub(crate) fn jobs_of_stack(stack: &str) -> String {
+    options::filter("label", &[&format!("{STACK}={stack}")])
+}
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -57,7 +67,7 @@ fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure>
     let spec = &service["Spec"];
     let mut task = spec["TaskTemplate"].clone();
     task["RestartPolicy"] = json!({"Condition": "none"});
-    // Other drivers may not return the output, and a limit would drop a part of it.
+    // For nodes to which the client cannot attach. Other drivers may not return the output, and a limit would drop a part of it.
     task["LogDriver"] = json!({"Name": "json-file", "Options": {"max-size": "-1"}});
     // Requests for the service must not reach the job.
     for network in items(&mut task, "/Networks") {
@@ -76,14 +86,13 @@ fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure>
     }
     let container = &mut task["ContainerSpec"];
     container["Healthcheck"] = json!({"Test": ["NONE"]});
-    if let Some(fields) = container.as_object_mut() {
-        // Proxies find containers by their labels.
-        fields.retain(|key, _| !["Labels", "OpenStdin", "TTY"].contains(&key.as_str()));
-    }
+    // Proxies find containers by the labels of the service.
+    container["Labels"] = json!({ATTACHED: ""});
     if let Some(settings) = container.get_mut("HostConfig").and_then(Value::as_object_mut) {
         settings.retain(|key, _| !["PostStart", "PreStop"].contains(&key.as_str()));
     }
-    let labels: Value = LABELS.into_iter().filter_map(|key| Some((key, spec["Labels"].get(key)?.clone()))).collect();
+    let copied = LABELS.into_iter().map(|key| (key, key)).chain([(NAMESPACE, STACK)]);
+    let labels: Value = copied.filter_map(|(from, to)| Some((to, spec["Labels"].get(from)?.clone()))).collect();
     // A name has at most 63 characters.
     let name = format!("{:.50}-run-{:08x}", text(&spec["Name"]), RandomState::new().hash_one(slot) >> 32);
     let mode = json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}});
@@ -98,6 +107,8 @@ fn apply_options(container: &mut Value, matches: &Matches) {
         None => {}
     }
     container["Args"] = json!(words);
+    container["OpenStdin"] = json!(matches.on("interactive"));
+    container["TTY"] = json!(matches.on("tty"));
     for (flag, field) in [("user", "User"), ("workdir", "Dir")] {
         matches.text(flag).into_iter().for_each(|value| container[field] = json!(value));
     }
@@ -109,9 +120,10 @@ fn apply_options(container: &mut Value, matches: &Matches) {
     }
 }
 
-async fn tasks(client: &Client, service: &str) -> Result<Vec<Value>, Failure> {
-    let all = client.call("GET", &query("/tasks", &[("filters", &json!({"service": [service]}).to_string())]), None).await?;
-    serde_json::from_value(all).map_err(|e| Failure::new(format!("read the tasks of {service}: {e}")))
+async fn tasks(client: &Client, service: &str) -> Result<Vec<Value>, ClientError> {
+    let mut all =
+        client.call("GET", &query("/tasks", &[("filters", &json!({"service": [service]}).to_string())]), None).await?;
+    Ok(all.as_array_mut().map(std::mem::take).unwrap_or_default())
 }
 
 /// Returns the job for `SERVICE[.SLOT]`.
@@ -138,11 +150,15 @@ async fn job_for(client: &Client, argument: &str) -> Result<Value, Failure> {
 
 /// Runs `service run`.
 pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    let streams = Streams { has_input: matches.on("interactive"), has_terminal: matches.on("tty") };
+    if streams.has_input && streams.has_terminal && !std::io::stdin().is_terminal() {
+        return Err(Failure::new("the input device is not a TTY: omit -t"));
+    }
     let client = app.client().await?;
     let mut spec = job_for(client, matches.arg(0)).await?;
     // Not an error, because ssh and CI jobs provide a pipe even without input.
-    if std::fs::metadata("/dev/stdin").is_ok_and(|input| input.is_file() || input.file_type().is_fifo()) {
-        warn("WARNING: the command gets no input. To send some, use service exec -i");
+    if !streams.has_input && std::fs::metadata("/dev/stdin").is_ok_and(|input| input.is_file() || input.file_type().is_fifo()) {
+        warn("WARNING: the command gets no input. To send some, use -i");
     }
     spec["Labels"][BRACES_LABEL] = json!("{{");
     apply_options(&mut spec["TaskTemplate"]["ContainerSpec"], matches);
@@ -157,79 +173,19 @@ pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut hangup = listen(SignalKind::hangup())?;
     client.call_with("POST", "/services/create", &headers, Some(&spec)).await?;
     let result = tokio::select! {
-        result = follow(app, client, name) => result,
+        result = follow(app, client, name, streams) => result,
         _ = hangup.recv() => Err(Failure::quiet(129)),
         _ = interrupt.recv() => Err(Failure::quiet(130)),
         _ = terminate.recv() => Err(Failure::quiet(143)),
     };
-    if let Err(error) = client.call("DELETE", &format!("/services/{name}"), None).await {
-        warn(&format!(
-            "WARNING: remove the job {name}: {}: run `{} service rm {name}`",
-            Failure::from(error).message,
-            app.program
-        ));
+    match client.call("DELETE", &format!("/services/{name}"), None).await {
+        Ok(_) | Err(ClientError::Refused { status: 404, .. }) => {}
+        Err(error) => {
+            let cause = Failure::from(error).message;
+            warn(&format!("WARNING: remove the job {name}: {cause}: run `{} service rm {name}`", app.program));
+        }
     }
     result
-}
-
-/// Shows a log. Returns true if standard output had bytes that logs cannot store, and replace by U+FFFD.
-async fn show(log: ResponseStream) -> Result<bool, Failure> {
-    let mut is_damaged = false;
-    copy_frames(log, |stream, bytes| {
-        is_damaged |= stream == 1 && String::from_utf8_lossy(bytes).contains(char::REPLACEMENT_CHARACTER);
-    })
-    .await?;
-    Ok(is_damaged)
-}
-
-/// Shows the output of the job, and returns its exit code.
-async fn follow(app: &App, client: &Client, job: &str) -> Result<u8, Failure> {
-    let (mut is_shown, mut is_damaged, mut reason) = (false, false, String::new());
-    loop {
-        // A task is replaced if its volumes move before it starts.
-        let task =
-            tasks(client, job).await?.into_iter().max_by_key(|task| task["DesiredState"] != "shutdown").unwrap_or_default();
-        let id = text(&task["ID"]);
-        let state = text(&task["Status"]["State"]);
-        let error = text(&task["Status"]["Err"]);
-        let code = task["Status"]["ContainerStatus"]["ExitCode"].as_u64().and_then(|code| u8::try_from(code).ok());
-        match (state, code) {
-            ("complete", _) | ("failed", Some(1..)) => {
-                if !is_shown {
-                    is_damaged = show(client.open("GET", &format!("/tasks/{id}/logs?stdout=1&stderr=1"), &[]).await?).await?;
-                }
-                if is_damaged && !std::io::stdout().is_terminal() {
-                    let cause = "its output is damaged, because it is not UTF-8 text: use service exec for binary data";
-                    return Err(Failure::with_code(
-                        NOT_RUN,
-                        format!("the command ended with {}, but {cause}", code.unwrap_or(0)),
-                    ));
-                }
-                return Ok(code.unwrap_or(0));
-            }
-            _ if matches!(state, "failed" | "rejected" | "shutdown" | "orphaned") || task["DesiredState"] == "shutdown" => {
-                let cause = if error.is_empty() { "its node is down or drained" } else { error };
-                return Err(Failure::with_code(NOT_RUN, format!("the command did not run to its end: {cause}")));
-            }
-            ("running", _) if !is_shown => {
-                // This log ends with the container. If it has ended already, the next round shows the log of the task.
-                let at = app.at_task(id);
-                let path = "/containers/task/logs?stdout=1&stderr=1&follow=1";
-                if let Ok(node) = at.client().await
-                    && let Ok(stream) = node.open("GET", path, &[]).await
-                {
-                    is_damaged = show(stream).await?;
-                    is_shown = true;
-                }
-            }
-            _ if !error.is_empty() && error != reason => {
-                warn(&format!("{job}: {error}"));
-                error.clone_into(&mut reason);
-            }
-            _ => {}
-        }
-        tokio::time::sleep(POLL).await;
-    }
 }
 
 #[cfg(test)]

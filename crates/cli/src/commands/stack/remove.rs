@@ -11,6 +11,7 @@ use super::deploy::of_stack;
 use super::fetch;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, RequestRefusal, escape};
+use crate::commands::service::run::jobs_of_stack;
 use crate::grammar::Matches;
 use crate::output::{print, warn};
 
@@ -63,6 +64,8 @@ impl StackObjects {
             fetch::all(client, "/configs", &filter),
             fetch::all(client, "/networks", &filter),
         )?;
+        // They use the networks, secrets and configs of the stack.
+        services.extend(fetch::all(client, "/services", &jobs_of_stack(stack)).await?);
         services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
         Ok(Self { services, secrets, configs, networks })
     }

@@ -111,6 +111,16 @@ fn members_share_namespaces_through_restarts_drains_and_scaling() {
     project.skep("service create -d --label skep.group=app_web busybox:1.28").fails("name app_vpn instead");
     let _ = project.skep("service scale -d app_vpn=2").ok();
     check(2);
+
+    project.0.await_running("manager", "app_web", 2);
+    let mut update =
+        project.0.skep_command("manager", &["service", "update", "-q", "--force", "app_web"]).spawn().expect("started");
+    let mut lost = Vec::new();
+    while update.try_wait().expect("its state").is_none() {
+        lost.extend(web::get(&project.0.address("manager"), 8080).err());
+    }
+    assert!(update.wait().expect("ended").success());
+    assert_eq!(lost, [""; 0], "requests during an update of the member that listens");
 }
 
 const HOOKS: &str = "
@@ -189,8 +199,14 @@ configs: {greeting: {content: hello}}";
         let run = project.script("run -e B=c -u 12 app_db", &script);
         assert_eq!((run.code, run.out.trim(), run.err.trim()), (7, "{{.Name}}linux c 12 hello", "hello"));
     }
-    let binary = project.script("run app_db", r"printf 'a\377'");
-    assert!(binary.code == 125 && binary.err.contains("output is damaged"), "{binary:?}");
+    let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(3 << 20).collect();
+    let input = project.0.scratch().join("input");
+    std::fs::write(&input, &bytes).expect("written");
+    let mut copy = project.0.skep_command("manager", &["service", "run", "-i", "app_db", "cat"]);
+    let copied = copy.stdin(std::fs::File::open(&input).expect("there")).output().expect("ended");
+    assert!(copied.status.success() && copied.stdout == bytes, "{}", String::from_utf8_lossy(&copied.stderr));
+    let terminal = project.script("run -t app_db", "test -t 1 && echo terminal; exit 3");
+    assert_eq!((terminal.code, terminal.out.trim()), (3, "terminal"), "{terminal:?}");
     let missing = project.skep("service run app_db no-such-program");
     assert!(missing.code == 125 && missing.err.contains("no-such-program"), "{missing:?}");
     let mut with_input = project.0.skep_command("manager", &["service", "run", "app_db", "cat"]);
@@ -203,6 +219,13 @@ configs: {greeting: {content: hello}}";
     wait("the job", || that(services().contains("app_db-run-"), "none"));
     let _ = Run::of(std::process::Command::new("sh").args(["-c", &format!("kill {}", child.id())])).ok();
     assert_eq!((child.wait().expect("ended").code(), services().as_str()), (Some(143), "app_db"));
+
+    let child = command.stderr(std::process::Stdio::piped()).spawn().expect("started");
+    wait("the job", || that(services().contains("app_db-run-"), "none"));
+    let _ = project.with_file("down -f", file).ok();
+    assert!(!project.skep("network ls --format {{.Name}}").ok().contains("app_default"));
+    let ended = child.wait_with_output().expect("ended");
+    assert!(ended.status.code() == Some(125) && String::from_utf8_lossy(&ended.stderr).contains("was removed"), "{ended:?}");
 }
 
 #[test]
