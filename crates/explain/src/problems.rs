@@ -29,7 +29,8 @@ fn is_failed_job(service: &Value, tasks: &[&Value]) -> bool {
         return false;
     }
     let is_global = service["Spec"]["Mode"].get("GlobalJob").is_some();
-    let (mut failed, mut followed) = (BTreeSet::new(), BTreeSet::new());
+    let mut failed = BTreeSet::new();
+    let mut followed = BTreeSet::new();
     for task in tasks.iter().filter(|task| task["JobIteration"] == service["JobStatus"]["JobIteration"]) {
         let slot = task[if is_global { "NodeID" } else { "Slot" }].to_string();
         match text(task, "/Status/State") {

@@ -293,7 +293,9 @@ impl Images for LocalImages {
     async fn save(&self, names: Vec<String>, platforms: &[String]) -> Result<Archive> {
         let platforms = platforms_of(platforms)?;
         for name in &names {
-            let (store, text, platforms) = (Arc::clone(&self.store), name.clone(), platforms.clone());
+            let store = Arc::clone(&self.store);
+            let text = name.clone();
+            let platforms = platforms.clone();
             let checked = TransferPool::ImageOut.spawn(move || store.check_selected(&text, &platforms)).await;
             for id in checked.map_err(|e| ImageError::io("save image", name, std::io::Error::other(e)))?? {
                 self.publish("save", &id, name);

@@ -142,7 +142,8 @@ pub(super) fn routes(key: &str, value: &str) -> Vec<(String, String)> {
     if !NamedLabel::parse(key).is_some_and(is_rule) {
         return Vec::new();
     }
-    let (mut hosts, mut paths) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut paths = Vec::new();
     // An invalid rule is reported when its hosts are renamed.
     let _ = map_values(value, |matcher, value| {
         match matcher {

@@ -283,7 +283,8 @@ fn failed_job_without_a_schedule_is_a_problem_until_it_runs_again() {
         tables.write(0, Op::PutService(Box::new(service)));
     };
     start(&mut tables, 0);
-    let (failed, complete) = (TaskState::Failed, TaskState::Complete);
+    let failed = TaskState::Failed;
+    let complete = TaskState::Complete;
     for (id, slot, state) in [(1, 0, failed), (2, 0, complete), (3, 1, failed), (4, 1, failed)] {
         let mut task = Task { slot, iteration: Some(0), desired: TaskState::Shutdown, ..Task::new(TaskId(id), SERVICE, "web") };
         (task.status.state, task.status.err) = (state, (state == failed).then(|| "task: non-zero exit (3)".into()));

@@ -7,13 +7,15 @@ async fn save_names_a_damaged_file_that_a_pull_or_load_restores() {
     if !skep_testkit::has_root() {
         return;
     }
-    let (here, there) = (Store::new("damage-a"), Store::new("damage-b"));
+    let here = Store::new("damage-a");
+    let there = Store::new("damage-b");
     let content = Content::new(&here);
     let mut archive = Vec::new();
     here.store.save(&["local:1".to_owned()], &mut archive).expect("saved");
     let served = content.clone();
     let registry = Mock::start(move |request| served.answer(request));
-    let (store, name) = (&there.store, format!("{}/app:1", registry.address));
+    let store = &there.store;
+    let name = format!("{}/app:1", registry.address);
     store.pull(&name, &anonymous(), &quiet()).await.expect("pulled");
     for (digest, bytes) in &content.blobs {
         let file = store.blobs.path(digest).expect("valid");

@@ -223,7 +223,8 @@ fn slot_gets_no_requests_while_a_member_in_its_network_is_missing() {
     // Writes a task of the member beside a task of the main service, and returns the hosts that get requests.
     let mut put = |n: u32, lender: u32, desired: TaskState, state: TaskState| {
         let lender = swarm.store.task(TaskId(id(lender))).unwrap();
-        let (node, joins) = (lender.node, [lender.container_name()].into());
+        let node = lender.node;
+        let joins = [lender.container_name()].into();
         let status = TaskStatus { state, ..TaskStatus::default() };
         let task = Task { node, joins, revision: 1, desired, status, ..Task::new(TaskId(id(n)), ServiceId(9), "member") };
         swarm.apply(vec![Op::PutTask(Box::new(task))]);
@@ -235,7 +236,9 @@ fn slot_gets_no_requests_while_a_member_in_its_network_is_missing() {
         assert_eq!(behind_vip.iter().map(|addr| addr.octets()[3]).collect::<Vec<_>>(), hosts);
         hosts
     };
-    let (running, starting, stopped) = (TaskState::Running, TaskState::Starting, TaskState::Shutdown);
+    let running = TaskState::Running;
+    let starting = TaskState::Starting;
+    let stopped = TaskState::Shutdown;
     assert_eq!(put(2, 0, running, running), [10]);
     assert_eq!(put(3, 1, running, running), [10, 11]);
     assert_eq!(put(2, 0, stopped, running), [11], "before the member stops");
