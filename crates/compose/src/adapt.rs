@@ -6,6 +6,7 @@ mod braces;
 mod groups;
 mod labels;
 mod networks;
+mod overlays;
 mod pre_start;
 mod refused;
 mod volumes;
@@ -52,6 +53,7 @@ impl Project {
         labels::adapt(&mut self.root, stack, &mut report);
         addresses::adapt(&mut self.root, &mut report);
         networks::adapt(&mut self.root, &mut budget, &mut report);
+        overlays::adapt(&mut self.root, &mut report);
         volumes::adapt(&mut self.root, stack, &stages, &mut budget, &mut report);
         pre_start::adapt(&mut self.root, &mut budget, &mut report);
         groups::adapt(&mut self.root, &mut report);

@@ -12,9 +12,6 @@ use crate::yaml::Budget;
 const HOST: &str = "(host)";
 
 pub(super) fn adapt(root: &mut YamlNode, budget: &mut Budget, report: &mut ProblemReport) {
-    for (key, network) in root.get_mut("networks").and_then(YamlNode::map_mut).into_iter().flatten() {
-        connect_nodes(key, &mut network.node, report);
-    }
     let networks = root.get("networks").into_iter().flat_map(YamlNode::entries);
     let internal: BTreeSet<String> =
         networks.filter(|(_, one)| one.node.is_true("internal")).map(|(key, _)| key.clone()).collect();
@@ -48,27 +45,6 @@ pub(super) fn adapt(root: &mut YamlNode, budget: &mut Budget, report: &mut Probl
                 return;
             }
             network.node.push("aliases", alias);
-        }
-    }
-}
-
-/// Makes an overlay of a bridge, which would only connect the tasks of each node.
-fn connect_nodes(key: &str, network: &mut YamlNode, report: &mut ProblemReport) {
-    if text(network, "driver") == "bridge" {
-        network.take("driver");
-    }
-    if let Some(name) = network.get_mut("driver_opts").and_then(|options| options.take("com.docker.network.bridge.name")) {
-        report.note(
-            &name.at,
-            &format!("networks.{key}.driver_opts"),
-            "the nodes have no bridge with this name, so firewall rules that name it do not apply",
-        );
-    }
-    let options = network.get("driver_opts").filter(|_| text(network, "driver").is_empty());
-    for (option, entry) in options.into_iter().flat_map(YamlNode::entries) {
-        if option.starts_with("com.docker.network.bridge.") {
-            let cause = "the network spans all nodes, and is not a bridge: remove the option";
-            report.error(&entry.key_at, format!("networks.{key}.driver_opts.{option} is not supported: {cause}"));
         }
     }
 }
