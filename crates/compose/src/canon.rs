@@ -226,6 +226,7 @@ fn dictionary(node: &mut YamlNode, filled: bool) {
                 map.insert(key, MappingEntry { key_at: item.at.clone(), node: YamlNode::new(&item.at, value) });
             }
             node.value = Value::Map(map);
+            node.was_list = true;
         }
         _ => {}
     }

@@ -31,13 +31,15 @@ pub(crate) fn without_resets(node: &mut YamlNode) {
 
 fn merge_at(base: &mut YamlNode, over: YamlNode, path: &mut Vec<String>) {
     let names: Vec<&str> = path.iter().map(String::as_str).collect();
-    if over.merge != Merge::Default || replaces(&names, base, &over) {
+    // An earlier `!reset` that had nothing to remove must not remove this value.
+    if over.merge != Merge::Default || base.merge == Merge::Reset || replaces(&names, base, &over) {
         *base = over;
         return;
     }
     let identity = identity(&names);
     match (&mut base.value, over.value) {
         (Value::Map(below), Value::Map(above)) => {
+            base.was_list |= matches!(names[..], ["services", _, "environment"]);
             for (key, entry) in above {
                 match below.get_mut(&key) {
                     _ if entry.node.merge == Merge::Reset => {

@@ -36,7 +36,7 @@ impl Budget {
         enough
     }
 
-    /// Subtracts the size of a tree that an expansion has created, and reports it if the budget is exceeded.
+    /// Subtracts the size of a tree that an expansion creates, and reports it if the budget is exceeded.
     pub(crate) fn allows(&mut self, node: &YamlNode, report: &mut crate::report::ProblemReport) -> bool {
         let is_enough = self.spend_tree(node);
         if !is_enough {
@@ -218,7 +218,7 @@ impl<'a> TreeBuilder<'a> {
                 let (merge, value) = scalar(&text, style, tag.as_deref(), &at)?;
                 let plain_key = style == ScalarStyle::Plain && text == "<<";
                 let has_prefix = matches!(value, Value::Int(_)) && text.trim_start_matches(['+', '-']).starts_with('0');
-                self.finish(YamlNode { at, value, merge, has_prefix, was_relative: false }, anchor, plain_key)
+                self.finish(YamlNode { at, value, merge, has_prefix, was_relative: false, was_list: false }, anchor, plain_key)
             }
             Event::SequenceStart(anchor, tag) => {
                 let merge = collection_tag(tag.as_deref(), "seq", &at)?;

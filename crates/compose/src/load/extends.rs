@@ -17,8 +17,7 @@ impl Loader<'_> {
         if !names.iter().any(extending) {
             return;
         }
-        if !self.budget.spend_tree(file) {
-            self.report.error(&file.at, TOO_LARGE);
+        if !self.budget.allows(file, &mut self.report) {
             return;
         }
         let unextended = Arc::new(file.clone());
@@ -42,8 +41,7 @@ impl Loader<'_> {
     ) -> Option<YamlNode> {
         let service = file.get("services").and_then(|s| s.get(name))?;
         let Some(extends) = service.get("extends") else {
-            if !chain.is_empty() && !self.budget.spend_tree(service) {
-                self.report.error(&service.at, TOO_LARGE);
+            if !chain.is_empty() && !self.budget.allows(service, &mut self.report) {
                 return None;
             }
             return Some(service.clone());

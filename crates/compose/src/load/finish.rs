@@ -50,7 +50,7 @@ impl Loader<'_> {
     }
 
     /// Adds the contents of `env_file` and `label_file` to `environment` and `labels`. Variables without a value get
-    /// the caller's.
+    /// the caller's. As in Compose, the variables of included projects count for neither.
     pub(super) fn surroundings(&mut self, root: &mut YamlNode, variables: &Variables) {
         if !self.options.interpolate {
             return;
@@ -59,10 +59,6 @@ impl Loader<'_> {
         let literal = root.get("version").is_some();
         let Some(services) = root.map_mut().and_then(|m| m.get_mut("services")) else { return };
         for (name, entry) in services.node.map_mut().into_iter().flatten() {
-            let included = self.included.get(name).cloned();
-            // An included project has filled its own `environment`. What is still open belongs to the including one.
-            let callers = if self.is_compose { variables } else { included.as_deref().unwrap_or(variables) };
-            let variables = included.as_deref().unwrap_or(variables);
             for (key, target) in [("env_file", "environment"), ("label_file", "labels")] {
                 let found = self.named_files(&entry.node, name, key, literal, variables);
                 let Some(map) = entry.node.map_mut() else { continue };
@@ -77,11 +73,13 @@ impl Loader<'_> {
                     }
                 }
             }
-            inherit(&mut entry.node, "environment", callers, literal);
+            inherit(&mut entry.node, "environment", variables, literal);
+            self.note_unset(name, "environment", entry.node.get("environment"));
             if self.is_compose
                 && let Some(build) = entry.node.get_mut("build")
             {
                 inherit(build, "args", variables, literal);
+                self.note_unset(name, "build.args", build.get("args"));
                 build
                     .get_mut("args")
                     .and_then(YamlNode::map_mut)
@@ -91,6 +89,18 @@ impl Loader<'_> {
             for key in crate::canon::HOOKS {
                 let Some(Value::List(hooks)) = entry.node.get_mut(key).map(|hooks| &mut hooks.value) else { continue };
                 hooks.iter_mut().for_each(|hook| inherit(hook, "environment", variables, literal));
+            }
+        }
+    }
+
+    /// Warns about variables that stay without a value, although the included project of their service has one.
+    fn note_unset(&mut self, service: &str, key: &str, variables: Option<&YamlNode>) {
+        let Some(included) = self.included.get(service) else { return };
+        for (name, entry) in variables.into_iter().flat_map(YamlNode::entries) {
+            if matches!(entry.node.value, Value::Null) && included.contains_key(name) {
+                let text =
+                    format!("unset, as in Compose: only the included project has it. Write {name}: ${{{name}}} in its file");
+                self.report.note(&entry.key_at, &format!("services.{service}.{key}.{name}"), text);
             }
         }
     }

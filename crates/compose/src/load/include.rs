@@ -22,11 +22,9 @@ impl Loader<'_> {
             }
         }
         // In Compose, the including file overrides the included ones.
-        std::mem::swap(file, &mut all);
-        if file.entries().next().is_none() {
-            *file = all;
-        } else {
-            merge::merge(file, all);
+        if all.entries().next().is_some() {
+            let own = std::mem::replace(file, all);
+            merge::merge(file, own);
         }
         chain.pop();
     }
@@ -96,7 +94,8 @@ impl Loader<'_> {
     fn keep_surroundings(&mut self, project: &mut YamlNode, directory: &Path, variables: &Arc<Variables>, outer: &Variables) {
         for (name, service) in project.services_mut() {
             self.included.entry(name.clone()).or_insert_with(|| Arc::clone(variables));
-            if self.is_compose {
+            // Compose leaves the open variables of a mapping to the including project.
+            if service.get("environment").is_some_and(|environment| environment.was_list) {
                 super::finish::inherit(service, "environment", variables, false);
             }
             if let Some(build) = service.get_mut("build") {

@@ -41,6 +41,7 @@ fn containers_get_the_values_of_compose() {
         (&["secrets: [a]", "secrets: [{source: b, target: /run/secrets/a}]"], "/Secrets/0/SecretName", json!("app_b")),
         (&["tmpfs: '/t:size=1k'", "tmpfs: '/t:size=2k'"], "/Mounts/0/TmpfsOptions/SizeBytes", json!(2048)),
         (&["devices: ['/dev/a:/x']", "devices: ['/dev/b:/x']"], "/HostConfig/Devices/0/PathOnHost", json!("/dev/b")),
+        (&["dns: !reset []", "dns: 1.1.1.1"], "/DNSConfig/Nameservers", json!(["1.1.1.1"])),
         (&["dns: '${UNSET}', platform: '${UNSET:-}', memswap_limit: -1"], "/DNSConfig", Value::Null),
     ];
     for (keys, path, expected) in cases {
@@ -66,13 +67,73 @@ fn only_services_with_a_route_to_the_outside_publish_ports() {
 
 #[test]
 fn included_project_keeps_its_directory_and_variables_and_can_be_changed() {
-    let part = "services: {web: {build: {args: [V]}, env_file: a.env, secrets: [s]}}\nsecrets: {s: {environment: V}}";
+    let part = "services: {web: {build: {args: [V=$V]}, environment: [V], env_file: a.env, secrets: [s]}}\nsecrets: {s: {environment: V}}";
     let main = "include: [sub/part.yml]\nservices: {web: {environment: [B=main]}}";
     let (stack, builds) =
         up(&[("compose.yml", main), ("sub/part.yml", part), ("sub/.env", "V=sub"), ("sub/a.env", "A=$V")]).expect("valid");
-    assert_eq!(stack.services[0].body["TaskTemplate"]["ContainerSpec"]["Env"], json!(["A=sub", "B=main"]));
+    assert_eq!(stack.services[0].body["TaskTemplate"]["ContainerSpec"]["Env"], json!(["A=sub", "B=main", "V=sub"]));
     assert_eq!(stack.secrets[0].data.as_ref().map(|data| &data.bytes[..]), Some(&b"sub"[..]));
     assert!(builds[0].context == "/app/sub" && builds[0].options.contains(&"V=sub".to_owned()), "{builds:?}");
+}
+
+#[test]
+fn variables_of_an_included_project_fill_only_lists_in_environment() {
+    let files = |keys: &str| {
+        let part = format!("services: {{web: {{image: i, {keys}}}, zero: {{image: i, environment: {{Z: z}}}}}}");
+        let texts = [
+            ("compose.yml", "include: [sub/part.yml]"),
+            ("sub/part.yml", &part),
+            ("sub/.env", "V=sub"),
+            ("sub/a.env", "A=${V:-none}/$TAG"),
+        ];
+        Memory::of(&texts)
+    };
+    let load = |keys: &str| load_as_compose(&options(&["compose.yml"]), &files(keys)).expect("valid");
+    let cases = [
+        ("environment: [V, TAG]", json!(["TAG=1.2", "V=sub"]), false),
+        ("environment: {V: , TAG: }", json!(["TAG=1.2", "V"]), true),
+        ("environment: {V: }, extends: zero", json!(["V=sub", "Z=z"]), false),
+        ("env_file: a.env", json!(["A=none/1.2"]), false),
+    ];
+    for (keys, expected, warns) in cases {
+        let project = load(keys);
+        let stack = project.stack("app", &files(keys)).expect("valid");
+        assert_eq!(stack.services[0].body["TaskTemplate"]["ContainerSpec"]["Env"], expected, "{keys}");
+        assert_eq!(project.warnings().iter().any(|warning| warning.path == "services.web.environment.V"), warns, "{keys}");
+    }
+    let mut project = load("build: {args: [V, TAG]}");
+    assert!(project.warnings().iter().any(|warning| warning.path == "services.web.build.args.V"));
+    let options = project.take_builds("app", Path::new("/app")).expect("valid").remove(0).options.join(" ");
+    assert!(options.contains("TAG=1.2") && !options.contains("V="), "{options}");
+}
+
+#[test]
+fn options_of_bridges_keep_their_effect_or_are_refused_with_their_line() {
+    let network = |keys: &str| {
+        let keys = keys.replace('~', "com.docker.network.");
+        let file =
+            format!("services: {{web: {{image: i}}}}\nnetworks: {{default: {{{keys}}}, unused: {{driver_opts: {{a: b}}}}}}");
+        up(&[("compose.yml", &file)]).map(|(mut stack, _)| stack.networks.remove(0).body).map_err(|e| e.to_string())
+    };
+    let accepted = [
+        ("driver: bridge, driver_opts: {~enable_ipv6: 'false'}", false),
+        ("driver_opts: {~enable_ipv6: 1, ~enable_ipv4: 'true'}", true),
+        ("enable_ipv6: false, driver_opts: {~enable_ipv6: 'true'}", false),
+        ("enable_ipv6: false, ipam: {config: [{subnet: 'fd00::/64'}]}", false),
+        ("driver_opts: {~bridge.enable_icc: 'true', ~bridge.host_binding_ipv4: 0.0.0.0, ~bridge.name: br0}", false),
+    ];
+    for (keys, has_ipv6) in accepted {
+        let body = network(keys).unwrap_or_else(|e| panic!("{keys}: {e}"));
+        assert_eq!(body["EnableIPv6"] == true, has_ipv6, "{keys}");
+        assert!(body["Driver"] == "overlay" && body["Options"].is_null() && body["IPAM"]["Config"].is_null(), "{body}");
+    }
+    assert!(network("driver_opts: {~driver.mtu: 1400, encrypted: ''}").is_ok());
+    for option in
+        ["~bridge.enable_icc: 'false'", "~host_ipv4: 192.0.2.1", "~enable_ipv4: 'false'", "~enable_ipv6: maybe", "mtu: 1"]
+    {
+        let error = network(&format!("driver_opts: {{{option}}}")).expect_err(option);
+        assert!(error.contains("compose.yml:2:") && error.contains("networks.default"), "{error}");
+    }
 }
 
 #[test]
