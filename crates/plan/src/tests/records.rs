@@ -2,6 +2,7 @@
 
 mod groups;
 mod split;
+mod together;
 
 use skep_options::standby::COPIES;
 use skep_types::alert::Alerts;
