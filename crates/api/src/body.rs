@@ -39,9 +39,13 @@ pub(crate) fn is_json(headers: &HeaderMap) -> bool {
 
 /// Reads a JSON body.
 pub(crate) async fn read_json(body: Body) -> Handled<Bytes> {
-    let read = tokio::time::timeout(JSON_LIMIT, axum::body::to_bytes(body, MAX_JSON)).await;
+    read_up_to(body, MAX_JSON).await
+}
+
+async fn read_up_to(body: Body, limit: usize) -> Handled<Bytes> {
+    let read = tokio::time::timeout(JSON_LIMIT, axum::body::to_bytes(body, limit)).await;
     let late = |_| ApiError::invalid(format!("the request body was not received within {} s", JSON_LIMIT.as_secs()));
-    read.map_err(late)?.map_err(|_| ApiError::invalid(format!("request body too large: the limit is {MAX_JSON} bytes")))
+    read.map_err(late)?.map_err(|_| ApiError::invalid(format!("request body too large: the limit is {limit} bytes")))
 }
 
 /// A JSON value. A missing body counts as null.
@@ -49,6 +53,20 @@ pub(crate) async fn read_json(body: Body) -> Handled<Bytes> {
 pub(crate) struct JsonBody(Value);
 
 impl JsonBody {
+    /// Reads a body of at most `limit` bytes.
+    pub(crate) async fn read(request: Request<Body>, limit: usize) -> Handled<Self> {
+        let (head, body) = request.into_parts();
+        let bytes = read_up_to(body, limit).await?;
+        if bytes.is_empty() {
+            return Ok(Self(Value::Null));
+        }
+        if !is_json(&head.headers) {
+            let kind = media_type(&head.headers);
+            return Err(ApiError::invalid(format!("unsupported Content-Type header ({kind}): must be 'application/json'")));
+        }
+        serde_json::from_slice(&bytes).map(Self).map_err(|e| ApiError::invalid(json_error::text(&bytes, &e)))
+    }
+
     /// Returns the body as it was sent.
     pub(crate) fn value(&self) -> &Value {
         &self.0
@@ -74,16 +92,7 @@ impl<S: Send + Sync> FromRequest<S> for JsonBody {
     type Rejection = ApiError;
 
     async fn from_request(request: Request<Body>, _: &S) -> Handled<Self> {
-        let (head, body) = request.into_parts();
-        let bytes = read_json(body).await?;
-        if bytes.is_empty() {
-            return Ok(Self(Value::Null));
-        }
-        if !is_json(&head.headers) {
-            let kind = media_type(&head.headers);
-            return Err(ApiError::invalid(format!("unsupported Content-Type header ({kind}): must be 'application/json'")));
-        }
-        serde_json::from_slice(&bytes).map(Self).map_err(|e| ApiError::invalid(json_error::text(&bytes, &e)))
+        Self::read(request, MAX_JSON).await
     }
 }
 

@@ -34,11 +34,7 @@ impl ApiError {
 
     /// Returns the text without the prefix of gRPC, which only Docker's clients expect.
     pub(crate) fn plain(&self) -> &str {
-        let text = &self.0.message;
-        match text.strip_prefix("rpc error: ").and_then(|rest| rest.split_once(" desc = ")) {
-            Some((_, plain)) => plain,
-            None => text,
-        }
+        self.0.plain()
     }
 
     pub(crate) fn unbuilt(what: impl std::fmt::Display) -> Self {

@@ -54,11 +54,14 @@ use skep_types::control::{
     ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, RestoreRequest, SwarmStatus,
 };
 use skep_types::forecast::{ForecastRequest, TaskForecast};
+use skep_types::history::StackChange;
 use skep_types::host::LogOptions;
 use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::SwarmCounts;
 use skep_types::page::PageRole;
+use skep_types::stack::Stack;
+use skep_types::stack_plan::{StackGoal, StackPlan};
 use tokio::sync::mpsc;
 
 pub use command::run_command;
@@ -106,6 +109,10 @@ pub trait SwarmBackend: ObjectSource {
     async fn call(&self, request: ControlRequest) -> ApiResult<ControlResponse>;
     /// Simulates alternative changes and returns the effect of each on the tasks. Nothing is written.
     async fn forecast(&self, alternatives: Vec<ForecastRequest>) -> ApiResult<Vec<Vec<TaskForecast>>>;
+    /// Returns the versions of a stack. `older` are changes from before the managers recorded any.
+    async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack>;
+    /// Plans the way to the goal of a stack. Nothing is written. With `simulates`, the plan has the effects on tasks.
+    async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan>;
     /// Creates a link to the web page that this host serves. The link ends with the session `creator`, unless that is empty.
     async fn page_link(&self, role: PageRole, lifetime: Duration, creator: &str) -> ApiResult<PageLink>;
     /// Returns the logs of tasks from all nodes. With `follow`, the stream continues until the receiver is dropped.

@@ -21,6 +21,7 @@ mod request;
 pub(crate) mod service_load;
 pub(crate) mod shell;
 pub(crate) mod skep;
+pub(crate) mod stacks;
 pub(crate) mod swarm_backups;
 pub(crate) mod swarm_images;
 pub(crate) mod swarm_volumes;

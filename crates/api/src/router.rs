@@ -15,7 +15,7 @@ use crate::host::{
 };
 use crate::own::{
     alerts, deploys, entry, entry_logs, failures, forecast, history, load, netreport, node_volumes, page_access, page_logs,
-    paths, probe, reach, service_load, shell, skep, swarm_backups, swarm_images, swarm_volumes, timeline, url_check,
+    paths, probe, reach, service_load, shell, skep, stacks, swarm_backups, swarm_images, swarm_volumes, timeline, url_check,
     volume_backups, volume_moves, watch, why,
 };
 use crate::server::admission;
@@ -110,7 +110,9 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/entry/renew", post(entry::renew))
         .route("/skep/v1/entry/logs", get(entry_logs::logs))
         .route("/skep/v1/stacks/{name}/deploy", get(deploys::inspect).post(deploys::create).delete(deploys::cancel))
-        .route("/skep/v1/stacks/{name}/rollback", post(deploys::roll_back))
+        .route("/skep/v1/stacks/{name}/rollback", post(stacks::roll_back))
+        .route("/skep/v1/stacks/{name}/plan", post(stacks::plan))
+        .route("/skep/v1/stacks/{name}/apply", post(stacks::apply))
         .route("/skep/v1/stacks/{name}/history", get(history::history))
         .route("/skep/v1/services/{id}/rebalance", post(services::rebalance))
         .route("/skep/v1/services/{id}/scale-trial", get(scale_json::replay))

@@ -21,6 +21,7 @@ use skep_types::control::{
 };
 use skep_types::dataplane::DataPlane;
 use skep_types::forecast::{ForecastRequest, TaskForecast};
+use skep_types::history::StackChange;
 use skep_types::host::{ImageInfo, LocalNetworkInfo, LogOptions, LogRecord, Progress, RegistryAuth, Removed};
 use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
@@ -28,6 +29,8 @@ use skep_types::metrics::{EngineMeasurements, HostCounters, SwarmCounts};
 use skep_types::netreport::NetworkReport;
 use skep_types::object::Network;
 use skep_types::page::PageRole;
+use skep_types::stack::Stack;
+use skep_types::stack_plan::{StackGoal, StackPlan};
 use skep_types::usage::{FilesystemChange, HostLoad, LoadFilter, LoadHistory, NewLimits, Process, ProcessTable, Usage};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 use tokio::io::DuplexStream;
@@ -297,6 +300,8 @@ implement!(SwarmBackend {
     fn images() -> ApiResult<Vec<SwarmImage>>;
     fn call(ControlRequest) -> ApiResult<ControlResponse>;
     fn forecast(Vec<ForecastRequest>) -> ApiResult<Vec<Vec<TaskForecast>>>;
+    fn stack_versions(&str, Vec<StackChange>) -> ApiResult<Stack>;
+    fn plan_stack(&str, &StackGoal, bool) -> ApiResult<StackPlan>;
     fn page_link(PageRole, Duration, &str) -> ApiResult<PageLink>;
     fn logs(&LogTarget, LogOptions) -> ApiResult<mpsc::Receiver<LogItem>>;
     fn network_tunnel(&str) -> ApiResult<DuplexStream>;

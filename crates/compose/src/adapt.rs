@@ -20,7 +20,6 @@ use crate::report::{FileErrors, ProblemReport};
 use crate::stack::PullPolicy;
 use crate::volumes::SELINUX;
 use crate::yaml::Budget;
-pub use addresses::RESERVED_ADDRESS;
 pub use braces::{BRACES_LABEL, escape_braces};
 pub(crate) use groups::{NAMESPACES, lender};
 pub(crate) use pre_start::{IMAGE_OF, IS_STEP};

@@ -44,7 +44,7 @@ mod warn;
 pub mod words;
 mod yaml;
 
-pub use adapt::{BRACES_LABEL, RESERVED_ADDRESS, escape_braces};
+pub use adapt::{BRACES_LABEL, escape_braces};
 pub use builds::ServiceBuild;
 pub use convert::{check_name, path_name, swarm_name, version_name};
 pub use dependencies::{Condition, Dependency};

@@ -45,8 +45,7 @@ pub(crate) fn shortcomings(task: &Value, service: &Value, swarm: Swarm<'_>, name
 }
 
 /// Returns the number of nodes that meet the constraints of a service's spec.
-#[must_use]
-pub fn permitted_nodes(spec: &Value, nodes: &[Value]) -> usize {
+pub(crate) fn permitted_nodes(spec: &Value, nodes: &[Value]) -> usize {
     let constraints = items(spec, "/TaskTemplate/Placement/Constraints").filter_map(Value::as_str);
     let constraints: Vec<String> = constraints.map(str::to_owned).collect();
     let container = program(&spec["TaskTemplate"]["ContainerSpec"]);

@@ -5,8 +5,9 @@ use skep_options::{SCHEDULE, SCHEDULE_AFTER, SCHEDULE_TIMEOUT, SCHEDULE_ZONE};
 use skep_units::date::{Moment, parse, span};
 use skep_units::duration;
 
+use crate::fit::permitted_nodes;
 use crate::scale::clock;
-use crate::{permitted_nodes, text};
+use crate::text;
 
 /// A day in nanoseconds.
 const DAY: Moment = 86_400_000_000_000;

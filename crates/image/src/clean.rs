@@ -37,11 +37,14 @@ impl Index {
 }
 
 impl ImageStore {
+    pub(crate) fn is_almost_full(&self) -> bool {
+        statvfs(&self.root).is_ok_and(|disk| disk.f_bavail < disk.f_blocks / MIN_FREE)
+    }
+
     /// Removes the images that were fetched from other nodes and are no longer needed. Returns their IDs.
     pub(crate) fn clean(&self, used: &BTreeSet<String>, now: Time) -> Result<Vec<String>> {
         self.delete_abandoned_layers(SystemTime::now());
-        let is_full = statvfs(&self.root).is_ok_and(|disk| disk.f_bavail < disk.f_blocks / MIN_FREE);
-        let patience = if is_full { HURRY } else { PATIENCE };
+        let patience = if self.is_almost_full() { HURRY } else { PATIENCE };
         let removed = self.change(|index| {
             used.iter().for_each(|id| index.needed(id, now, PRECISION));
             let unused = index.unused(used, now, patience);

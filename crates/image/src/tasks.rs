@@ -87,6 +87,31 @@ impl HostImages {
         self.store.obtain(pin, reference).await
     }
 
+    /// Returns the ID of the image with this digest reference, if this host has it.
+    #[must_use]
+    pub fn id_of(&self, reference: &str) -> Option<String> {
+        self.store.get(reference).ok().map(|image| image.id)
+    }
+
+    /// Gets a copy of a registry's image from another node. It is removed when nothing needs it. Returns false if no node has the image, or
+    /// if the disk is almost full: the registry usually has it, too.
+    ///
+    /// # Errors
+    /// The transfer has failed.
+    pub async fn keep_pulled(&self, reference: &str) -> Result<bool> {
+        let turn = self.turn(reference);
+        let _turn = turn.lock().await;
+        let known: BTreeSet<String> = self.store.index().images.keys().cloned().collect();
+        if self.store.is_almost_full() || !self.store.stand_in(reference).await? {
+            return Ok(false);
+        }
+        // A user may have the same image under another name.
+        if let Some(id) = self.id_of(reference).filter(|id| !known.contains(id)) {
+            self.store.change(|index| Ok(index.fetched.insert(id, clock::now())))?;
+        }
+        Ok(true)
+    }
+
     /// True if this host has everything that other nodes need for the image of a service.
     #[must_use]
     pub fn has_copy(&self, pin: &ImagePin, reference: &str) -> bool {

@@ -31,10 +31,12 @@ mod volume;
 
 pub(crate) use backup::{access as backup_access, keeper as backup_keeper};
 pub use cluster::shown;
-pub(crate) use history::{needed_images, remove as record_removal};
+pub(crate) use file::add as add_file;
+pub(crate) use history::{changes as recorded_changes, needed_images, remove as record_removal};
 pub(crate) use hosts::{needs_dns_hook, status as entry_status};
 pub(crate) use lookup::{network as find_network, node as find_node, service as find_service, task as find_task};
 pub(crate) use moving::follow_constraints;
+pub(crate) use network::add as add_network;
 pub(crate) use node::removal as node_removal;
 pub(crate) use service::{DecisionError, add as add_service, delete as delete_service, replace_spec};
 pub(crate) use validate::reads_of_files;
@@ -130,7 +132,9 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         ControlRequest::GetFile { kind, target } => file::get(&store, kind, &target),
         ControlRequest::UpdateFile { target, version, spec } => file::update(shared, &target, version, &spec).await,
         ControlRequest::RemoveFile { kind, target } => file::remove(shared, kind, &target).await,
-        ControlRequest::GetStackHistory { stack } => Ok(history::of_stack(&store, &stack)),
+        ControlRequest::GetStackHistory { stack } => {
+            Ok(ControlResponse::StackHistory(history::changes(&store, &stack, store.deploy(&stack).map(|deploy| &**deploy))))
+        }
         ControlRequest::Deploy { stack, request } => crate::deploys::answer(shared, &stack, request).await,
         ControlRequest::TryScale { target, labels } => scale::replay(shared, &store, &target, &labels),
         ControlRequest::GetScaleHistory { target } => scale::history(shared, &store, &target),

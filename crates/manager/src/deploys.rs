@@ -6,7 +6,7 @@ mod writer;
 
 use std::sync::Arc;
 
-use skep_plan::deploy::{self, ServiceWrite};
+use skep_plan::deploy::{self, ServiceWrite, ServiceWriter};
 use skep_raft::MAX_PROPOSAL_BYTES;
 use skep_state::Store;
 use skep_types::Time;
@@ -19,10 +19,11 @@ use self::answers::Baseline;
 pub use self::answers::Prober;
 pub(crate) use self::answers::watch_addresses;
 pub(crate) use self::follow::run;
-use self::writer::{BATCH_BYTES, Batch};
-use crate::client;
+use self::writer::BATCH_BYTES;
+pub(crate) use self::writer::Batch;
 use crate::control::DecisionError;
 use crate::shared::Shared;
+use crate::{client, stacks};
 
 /// Earlier deploys whose result is kept. The specs of a service reach back less far.
 const MAX_EARLIER: usize = 50;
@@ -74,8 +75,11 @@ async fn advance(
         let now = shared.clock.now();
         let (mut next, mut batch) = (read(store, now)?, Batch::new(shared, store, now));
         deploy::advance(&mut next, &mut batch, now);
-        let mut transaction = batch.transaction;
+        let (tables, mut transaction) = batch.into_parts();
         if store.deploy(stack).is_none_or(|old| **old != next) {
+            if next.record.state.is_final() {
+                stacks::store_versions(&tables, &next, &mut transaction);
+            }
             let obsolete = store.deploys().filter(|old| deploy::is_obsolete(store, old, now));
             transaction.deploys = obsolete.map(|old| (old.stack.clone(), None)).collect();
             transaction.deploys.push((stack.to_owned(), Some(Arc::new(next.clone()))));
@@ -96,7 +100,6 @@ fn start(
     baseline: &Baseline,
     now: Time,
 ) -> Result<Deploy, ControlError> {
-    let refuse = |code, cause: &str| ControlError::new(code, format!("deploy stack {stack}: {cause}"));
     let mut earlier = Vec::new();
     if let Ok(mut old) = latest(store, stack, now) {
         if !order.key.is_empty() && old.key == order.key {
@@ -104,32 +107,53 @@ fn start(
         }
         if !old.record.state.is_final() {
             if !order.replaces {
-                let remedy = format!("wait for its end, or take it back with `skep stack rollback {stack}`");
-                return Err(refuse(Code::Conflict, &format!("another deploy is in progress: {remedy}")));
+                return Err(old.in_progress());
             }
             deploy::end(&mut old, DeployState::Failed, now);
         }
         let is_empty = old.steps.iter().all(|step| step.change == StepChange::Keep);
         earlier = old.records().skip(usize::from(is_empty)).take(MAX_EARLIER).collect();
     }
-    let mut order = order.clone();
+    let mut deploy = Deploy {
+        stack: stack.to_owned(),
+        key: order.key.clone(),
+        client: client::name(),
+        commit: order.commit.clone(),
+        record: DeployRecord { started: now, ..DeployRecord::default() },
+        steps: try_out(shared, &mut Batch::new(shared, store, now), stack, order.clone())?,
+        earlier,
+        ..Deploy::default()
+    };
+    baseline.apply(&mut deploy);
+    Ok(deploy)
+}
+
+/// Adds all changes of a request to a batch, and returns its steps.
+pub(crate) fn try_out(
+    shared: &Shared,
+    batch: &mut Batch<'_>,
+    stack: &str,
+    mut order: DeployOrder,
+) -> Result<Vec<DeployStep>, ControlError> {
+    let store = batch.tables();
     // Later steps use the images of this moment, also if their names get another meaning.
     for spec in order.services.iter_mut().filter_map(|service| service.spec.as_mut()) {
         let old = store.service_by_name(&spec.name).map(|old| &**old);
         shared.images.pin(store, old, &mut spec.task);
         spec.task.registry_auth = spec.task.registry_auth.take().or_else(|| old?.spec.task.registry_auth.clone());
     }
-    let steps = deploy::steps(store, stack, &order).map_err(|cause| refuse(Code::InvalidArgument, &cause))?;
-    check_size(store, &steps).map_err(|cause| refuse(Code::InvalidArgument, &cause))?;
-    let mut trial = Batch::new(shared, store, now);
+    let invalid = |cause| ControlError::new(Code::InvalidArgument, format!("deploy stack {stack}: {cause}"));
+    let steps = deploy::steps(store, stack, &order).map_err(invalid)?;
+    check_size(store, &steps).map_err(invalid)?;
     for (step, change) in steps.iter().filter_map(|step| Some((step, ServiceWrite::of(step)?))) {
-        trial.add(change).map_err(|error| refuse(error.code, &format!("service {}: {}", step.service, error.message)))?;
+        batch.add(change).map_err(|error| refusal(stack, &format!("service {}", step.service), &error))?;
     }
-    let record = DeployRecord { started: now, ..DeployRecord::default() };
-    let mut deploy =
-        Deploy { stack: stack.to_owned(), key: order.key, client: client::name(), record, steps, earlier, ..Deploy::default() };
-    baseline.apply(&mut deploy);
-    Ok(deploy)
+    Ok(steps)
+}
+
+/// Returns the error for a deploy in which the change of an object is refused.
+pub(crate) fn refusal(stack: &str, object: &str, cause: &ControlError) -> ControlError {
+    ControlError::new(cause.code, format!("deploy stack {stack}: {object}: {}", cause.plain()))
 }
 
 /// Checks that each transaction of a deploy fits into an entry of the log.

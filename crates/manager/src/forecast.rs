@@ -131,7 +131,7 @@ fn change_services(
 }
 
 /// Rejects services that take too long to simulate. The managers accept them.
-fn check_size(modes: &[&ServiceMode]) -> Result<(), ControlError> {
+pub(crate) fn check_size(modes: &[&ServiceMode]) -> Result<(), ControlError> {
     let total = modes.iter().map(|mode| mode.replicas()).fold(0, u64::saturating_add);
     if total > MAX_REPLICAS {
         let text =

@@ -265,13 +265,19 @@ impl Manager {
     pub async fn needed_images(&self) -> Result<NeededImages, ControlError> {
         let store = reads::current_store(&self.shared).await?;
         // This unpacks all histories.
-        tokio::task::spawn_blocking(move || crate::control::needed_images(&store)).await.map_err(|e| rpc(Code::Internal, e))
+        tokio::task::spawn_blocking(move || crate::control::needed_images(&store)).await.map_err(|e| rpc(Code::Internal, e))?
     }
 
     /// Returns the images of which this manager has to keep a copy, with the services' names for them.
     #[must_use]
     pub fn images_to_keep(&self) -> Vec<(ImagePin, String)> {
         skep_plan::copies::of_manager(&self.shared.store(), self.shared.config.node)
+    }
+
+    /// Returns the images from registries of which this manager has to keep a copy.
+    #[must_use]
+    pub fn pulled_to_keep(&self) -> BTreeSet<String> {
+        skep_plan::copies::pulled_of_manager(&self.shared.store(), self.shared.config.node)
     }
 }
 

@@ -6,6 +6,9 @@ use async_recursion::async_recursion as boxed;
 use skep_manager::Manager;
 use skep_types::control::ControlError;
 use skep_types::forecast::{ForecastRequest, TaskForecast};
+use skep_types::history::StackChange;
+use skep_types::stack::Stack;
+use skep_types::stack_plan::{StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 
 use crate::SwarmNode;
@@ -23,6 +26,24 @@ impl SwarmNode {
     #[boxed]
     pub async fn forecast(&self, alternatives: Vec<ForecastRequest>) -> Result<Vec<Vec<TaskForecast>>, ControlError> {
         self.manager()?.forecast(alternatives).await
+    }
+
+    /// Returns the versions of a stack; see [`Manager::stack_versions`].
+    ///
+    /// # Errors
+    /// Fails if there is no quorum, or if this host is not a manager.
+    #[boxed]
+    pub async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> Result<Stack, ControlError> {
+        self.manager()?.stack_versions(name, older).await
+    }
+
+    /// Plans the way to the goal of a stack; see [`Manager::plan_stack`].
+    ///
+    /// # Errors
+    /// Fails if the goal cannot be reached, or if this host is not a manager.
+    #[boxed]
+    pub async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> Result<StackPlan, ControlError> {
+        self.manager()?.plan_stack(name, goal, simulates).await
     }
 
     /// Returns the current state of the swarm as this host sees it.

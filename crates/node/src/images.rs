@@ -253,6 +253,12 @@ impl SwarmNode {
         self.shared.view().manager.map(|manager| manager.images_to_keep()).unwrap_or_default()
     }
 
+    /// Returns the images from registries of which this host has to keep a copy. Workers keep none.
+    #[must_use]
+    pub fn pulled_to_keep(&self) -> std::collections::BTreeSet<String> {
+        self.shared.view().manager.map(|manager| manager.pulled_to_keep()).unwrap_or_default()
+    }
+
     /// Returns the images that the swarm needs. `None` if this host is not a manager.
     ///
     /// # Errors

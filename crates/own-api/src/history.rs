@@ -12,11 +12,17 @@ pub struct HistoryEntry {
     /// Identifies it as long as it is listed.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Position, counted from the oldest deploy that is known.
+    /// Its number. Before the first deploy by the managers, it is counted from the oldest deploy that is known.
     pub number: u64,
     /// A [`crate::deploy::DeployState`]. Empty if a client has changed the services one by one.
     pub state: String,
-    /// The services that it has changed.
+    /// Name of the client, if it is known.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub author: String,
+    /// The Git commit of the files, if they have one.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub commit: String,
+    /// The services that it has changed, and those that it has inherited.
     pub services: Vec<ChangedService>,
 }
 
@@ -35,6 +41,9 @@ pub struct ChangedService {
     pub spec: Value,
     /// True if the managers have taken the change back.
     pub reverted: bool,
+    /// True if the change was made by an earlier deploy that is no longer listed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inherited: bool,
 }
 
 /// The request to return to an earlier deploy.

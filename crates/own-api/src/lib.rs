@@ -17,6 +17,7 @@ pub mod history;
 pub mod images;
 pub mod load;
 pub mod network;
+pub mod plan;
 pub mod scale;
 pub mod swarm;
 pub mod volumes;

@@ -1,5 +1,5 @@
-//! Chooses the managers that keep a copy of each image which no registry has. The choice follows from the tables alone, so nothing is
-//! stored, and all managers agree on it.
+//! Chooses the managers that keep a copy of each image which no registry has, and of those in the versions of stacks. The choice follows
+//! from the tables alone, so nothing is stored, and all managers agree on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
@@ -7,10 +7,12 @@ use std::hash::Hasher;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::digest::{Fnv, mix};
+use skep_types::history::COMPOSE_LABEL;
 use skep_types::image::ImagePin;
 use skep_types::object::{Node, NodeState};
 use skep_types::reference::Reference;
-use skep_types::spec::Role;
+use skep_types::spec::{Role, TaskSpec};
+use skep_types::stack::Stack;
 
 /// Number of copies of each image, besides those of the nodes that run it.
 pub const COPIES: usize = 2;
@@ -35,10 +37,11 @@ pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
 }
 
 /// Returns the images that services need and that no registry has, with the services' names for them. Services need the image of their current
-/// spec, and that of the previous one for a rollback. Deploys need those of their later steps.
+/// spec, and that of the previous one for a rollback. Deploys need those of their later steps, and stacks those of their versions.
 fn pins(store: &Store) -> impl Iterator<Item = (ImagePin, &str)> {
+    let listed = store.stacks().flat_map(|stack| &stack.images).map(|(pin, name)| (pin.clone(), name.as_str()));
     let coming = store.deploys().flat_map(|deploy| deploy.specs()).flat_map(|spec| spec.task.pins());
-    store.visible_services().flat_map(|service| service.pins()).chain(coming)
+    store.visible_services().flat_map(|service| service.pins()).chain(coming).chain(listed)
 }
 
 /// Returns the images of which a manager keeps a copy, with a service's name for each.
@@ -50,6 +53,48 @@ pub fn of_manager(store: &Store, manager: NodeId) -> Vec<(ImagePin, String)> {
     }
     let own = needed.into_values().filter(|(pin, _)| managers(store, &pin.id).contains(&manager));
     own.map(|(pin, name)| (pin, name.to_owned())).collect()
+}
+
+/// Returns the images without a registry that the versions of a stack name, each with its name.
+#[must_use]
+pub fn pins_of(stack: &Stack) -> Vec<(ImagePin, String)> {
+    let pins = stack.specs().flat_map(|spec| spec.task.pins());
+    let by_id: BTreeMap<_, _> = pins.map(|(pin, name)| (pin.id.clone(), (pin, name.to_owned()))).collect();
+    by_id.into_values().collect()
+}
+
+/// Returns the images from registries that `skep up` has deployed in the versions of a stack. They have no tag, because a copy must not
+/// move the tags of its manager.
+#[must_use]
+pub fn pulled_of(stack: &Stack) -> Vec<String> {
+    let name = |task: &TaskSpec| {
+        let is_pulled = task.image_pin.is_none() && !skep_types::program::is_program(&task.container.image);
+        if !is_pulled || !task.container.labels.contains_key(COMPOSE_LABEL) {
+            return None;
+        }
+        let name = Reference::parse(&task.container.image).ok()?;
+        Some(format!("{}@{}", name.name(), name.digest.as_ref()?))
+    };
+    let changes = stack.versions.iter().flat_map(|version| &version.changes).filter(|change| !change.is_reverted);
+    let names: BTreeSet<String> = changes.filter_map(|change| name(&change.spec.task)).collect();
+    names.into_iter().collect()
+}
+
+/// Returns the images from registries in all versions, each with its digest.
+fn pulled(store: &Store) -> impl Iterator<Item = (&String, &str)> {
+    store.stacks().flat_map(|stack| &stack.pulled).filter_map(|name| Some((name, name.split_once('@')?.1)))
+}
+
+/// Returns the images from registries of which a manager keeps a copy.
+#[must_use]
+pub fn pulled_of_manager(store: &Store, manager: NodeId) -> BTreeSet<String> {
+    pulled(store).filter(|(_, digest)| managers(store, digest).contains(&manager)).map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the managers that keep a copy of the image which a registry has under this digest.
+#[must_use]
+pub fn keepers(store: &Store, digest: &str) -> Vec<NodeId> {
+    if pulled(store).any(|(_, other)| other == digest) { managers(store, digest) } else { Vec::new() }
 }
 
 /// Returns the tags under which services use images that no registry has, by the ID of the image.

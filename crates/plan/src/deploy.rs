@@ -25,6 +25,7 @@ use skep_types::object::{Service, TaskState, UpdateState};
 use skep_types::spec::ServiceSpec;
 use skep_units::text::brief;
 
+pub(crate) use self::order::runs_at_each_update;
 pub use self::order::{is_obsolete, steps};
 use self::readiness::{Outlook, Readiness, Trouble};
 pub(crate) use self::trial::probe_of;
@@ -139,7 +140,7 @@ fn has_failed(deploy: &Deploy) -> bool {
     deploy.is_cancelled || deploy.steps.iter().any(|step| !step.error.is_empty() && blocks(step))
 }
 
-fn is_rolled_back(service: &Service) -> bool {
+pub(crate) fn is_rolled_back(service: &Service) -> bool {
     use UpdateState::{RollbackCompleted, RollbackPaused, RollbackStarted};
     matches!(
         service.update_status.as_ref().map(|update| update.state),

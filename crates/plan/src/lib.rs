@@ -47,6 +47,7 @@ mod rolling_update;
 pub mod scale;
 pub mod schedule;
 mod slot;
+pub mod stack;
 pub mod standby;
 pub mod transfers;
 pub mod volume;

@@ -340,6 +340,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     moves.connect(Arc::new(volumes::NodeVolumes(cluster.node.clone())));
     tokio::spawn(volumes::report_changes(cluster.node.clone(), engine.volumes.changes()));
     tokio::spawn(images::keep_copies(cluster.node.clone(), Arc::clone(&images)));
+    tokio::spawn(images::keep_pulled(cluster.node.clone(), Arc::clone(&images)));
     tokio::spawn(images::clean(cluster.node.clone(), Arc::clone(&images), Arc::clone(&objects) as _, store.held()));
     // After the engine has ended the build steps of a killed daemon, whose files are removed here.
     let open_builds = |root: &Path| {

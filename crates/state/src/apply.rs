@@ -75,6 +75,7 @@ impl Store {
         for (stack, deploy) in &transaction.deploys {
             set(&mut self.deploys, stack.clone(), deploy.clone());
         }
+        self.write_stacks(transaction, &changes);
         self.keep_unknown(transaction);
         self.record(index, &changes, transaction);
         Ok(changes)

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use skep_msgpack::Decoded;
 use skep_types::decode::Decode;
 use skep_types::spec::ServiceSpec;
+use skep_types::stack::Stack;
 
 use crate::timeline::RecordedEvent;
 use crate::{ObjectKey, Op, Store, Transaction};
@@ -162,6 +163,12 @@ fn decode_tree<T: Serialize + Decode>(all: &Value) -> Result<(T, Option<Unknown>
 pub fn encode_specs(specs: &[&ServiceSpec]) -> Vec<u8> {
     // Cannot fail: all types can be serialized, and the output is memory.
     encode(&specs).unwrap_or_default()
+}
+
+/// Serializes the versions of a stack, like [`encode_specs`].
+#[must_use]
+pub fn encode_stack(stack: &Stack) -> Vec<u8> {
+    encode(stack).unwrap_or_default()
 }
 
 /// Returns the number of bytes that operations take in a transaction.

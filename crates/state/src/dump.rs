@@ -16,6 +16,7 @@ use skep_types::history::ServiceHistory;
 use skep_types::object::{Cluster, Network, Node, Service, Task};
 use skep_types::site::{Issuer, Site};
 use skep_types::spec::TaskSpec;
+use skep_types::stack::StoredStack;
 
 use crate::codec::{Inline, SnapshotRecord, Unknown, Unreadable, unreadable};
 use crate::timeline::RecordedEvent;
@@ -37,6 +38,8 @@ pub struct Dump {
     histories: Vec<Inline<ServiceHistory>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     deploys: Vec<Inline<Deploy>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stacks: Vec<Inline<StoredStack>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     alerts: Option<Inline<Alerts>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -123,6 +126,7 @@ impl Store {
             files: self.files.values().map(SnapshotRecord::from).collect(),
             histories: self.histories.values().cloned().map(Inline).collect(),
             deploys: self.deploys.values().cloned().map(Inline).collect(),
+            stacks: self.stacks.values().cloned().map(Inline).collect(),
             alerts: self.alerts.clone().map(Inline),
             issuer: self.issuer.clone().map(Inline),
             sites: self.sites.values().cloned().map(Inline).collect(),
@@ -176,6 +180,7 @@ impl Store {
         }
         store.histories = dump.histories.into_iter().map(|Inline(history)| (history.id, history)).collect();
         store.deploys = dump.deploys.into_iter().map(|Inline(deploy)| (deploy.stack.clone(), deploy)).collect();
+        store.stacks = dump.stacks.into_iter().map(|Inline(stack)| (stack.name.clone(), stack)).collect();
         store.alerts = dump.alerts.map(|Inline(alerts)| alerts);
         store.issuer = dump.issuer.map(|Inline(issuer)| issuer);
         store.sites = dump.sites.into_iter().map(|Inline(site)| (site.name.clone(), site)).collect();

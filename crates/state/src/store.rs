@@ -15,6 +15,7 @@ use skep_types::hosts::HostPath;
 use skep_types::object::{Cluster, Network, Node, OverlaySubnet, Service, SlotKey, Task, Version};
 use skep_types::site::{Issuer, Site};
 use skep_types::spec::{Protocol, TaskSpec};
+use skep_types::stack::StoredStack;
 use skep_types::{FileId, Ipv4Net, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use crate::codec::Unknown;
@@ -35,6 +36,7 @@ pub struct Store {
     pub(crate) revisions: OrdMap<(ServiceId, u64), Arc<TaskSpec>>,
     pub(crate) histories: OrdMap<ServiceId, Arc<ServiceHistory>>,
     pub(crate) deploys: OrdMap<String, Arc<Deploy>>,
+    pub(crate) stacks: OrdMap<String, Arc<StoredStack>>,
     pub(crate) alerts: Option<Arc<Alerts>>,
     pub(crate) issuer: Option<Arc<Issuer>>,
     pub(crate) sites: OrdMap<String, Arc<Site>>,
@@ -66,6 +68,7 @@ impl Store {
             && self.revisions == other.revisions
             && self.histories == other.histories
             && self.deploys == other.deploys
+            && self.stacks == other.stacks
             && self.alerts == other.alerts
             && self.issuer == other.issuer
             && self.sites == other.sites

@@ -13,6 +13,7 @@ use skep_types::history::ServiceHistory;
 use skep_types::object::{Cluster, Network, Node, NodeState, Service, Task, Version};
 use skep_types::site::{Issuer, Site};
 use skep_types::spec::{Protocol, TaskSpec};
+use skep_types::stack::StoredStack;
 use skep_types::{FileId, NetworkId, NodeId, ServiceId, TaskId, Time};
 
 use crate::codec::Unknown;
@@ -126,6 +127,9 @@ pub struct Transaction {
     /// Deploys to write or to delete, by the name of their stack.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deploys: Vec<(String, Option<Arc<Deploy>>)>,
+    /// Stacks to write. They are no [`Op`], so that release 0.2.0 can skip them after a downgrade.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<Arc<StoredStack>>,
 }
 
 impl Transaction {

@@ -11,11 +11,14 @@ use skep_types::NodeId;
 use skep_types::container::Event;
 use skep_types::control::{ControlRequest, ControlResponse, InitRequest, JoinRequest, RestoreRequest, SwarmInfo, SwarmStatus};
 use skep_types::forecast::{ForecastRequest, TaskForecast};
+use skep_types::history::StackChange;
 use skep_types::host::LogOptions;
 use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::{EngineMeasurements, ResponseCounts, SwarmCounts};
 use skep_types::page::PageRole;
+use skep_types::stack::Stack;
+use skep_types::stack_plan::{StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
@@ -115,6 +118,14 @@ impl SwarmBackend for SwarmHost {
     }
 
     async fn forecast(&self, _: Vec<ForecastRequest>) -> Result<Vec<Vec<TaskForecast>>> {
+        not_offered()
+    }
+
+    async fn stack_versions(&self, _: &str, _: Vec<StackChange>) -> Result<Stack> {
+        not_offered()
+    }
+
+    async fn plan_stack(&self, _: &str, _: &StackGoal, _: bool) -> Result<StackPlan> {
         not_offered()
     }
 

@@ -12,6 +12,7 @@ use crate::history::ServiceHistory;
 use crate::object::{Cluster, Network, Node, Service, Task};
 use crate::site::{Issuer, Site};
 use crate::spec::TaskSpec;
+use crate::stack::{Stack, StoredStack};
 
 /// An object that managers store.
 pub trait Decode: Sized {
@@ -33,4 +34,19 @@ macro_rules! decode {
     )*};
 }
 
-decode!(Alerts, Cluster, Deploy, Issuer, Network, Node, Service, ServiceHistory, Site, StoredFile, Task, TaskSpec);
+decode!(
+    Alerts,
+    Cluster,
+    Deploy,
+    Issuer,
+    Network,
+    Node,
+    Service,
+    ServiceHistory,
+    Site,
+    Stack,
+    StoredFile,
+    StoredStack,
+    Task,
+    TaskSpec
+);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::answers::{Probe, WatchedAddress};
+use crate::control::{Code, ControlError};
 use crate::spec::ServiceSpec;
 use crate::{TaskId, Time};
 
@@ -138,6 +139,9 @@ pub struct Deploy {
     pub key: String,
     /// Name of the client, for the timeline.
     pub client: String,
+    /// See [`DeployOrder::commit`].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub commit: String,
     /// Time and result.
     pub record: DeployRecord,
     /// A user has ended it.
@@ -155,6 +159,14 @@ impl Deploy {
     /// Returns this deploy and the earlier ones, newest first.
     pub fn records(&self) -> impl Iterator<Item = DeployRecord> {
         std::iter::once(self.record).chain(self.earlier.iter().copied())
+    }
+
+    /// Returns the error for another deploy of the stack before the end of this one.
+    #[must_use]
+    pub fn in_progress(&self) -> ControlError {
+        let stack = &self.stack;
+        let remedy = format!("wait for its end, or take it back with `skep stack rollback {stack}`");
+        ControlError::new(Code::Conflict, format!("deploy stack {stack}: another deploy is in progress: {remedy}"))
     }
 
     /// Drops the specs of all steps.
@@ -192,6 +204,9 @@ pub struct DeployOrder {
     pub removals: Vec<String>,
     /// A deploy in progress ends where it is. Otherwise the request is refused.
     pub replaces: bool,
+    /// The Git commit of the files, for the history. May be empty.
+    #[serde(default)]
+    pub commit: String,
 }
 
 /// A request about the deploy of a stack.

@@ -1,4 +1,4 @@
-//! Earlier specs of services that belong to a stack, from which the deploys of the stack follow.
+//! The latest changes of services that belong to a stack. They are recorded until a [version](crate::stack) of the stack contains them.
 
 use serde::{Deserialize, Serialize};
 

@@ -65,6 +65,8 @@ pub mod session;
 pub mod sharing;
 pub mod site;
 pub mod spec;
+pub mod stack;
+pub mod stack_plan;
 pub mod stamp;
 pub mod standby;
 pub mod stored_backup;

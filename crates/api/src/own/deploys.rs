@@ -1,19 +1,13 @@
-//! `/skep/v1/stacks/{name}/deploy` and `/rollback`: deploys that the managers carry out.
+//! `/skep/v1/stacks/{name}/deploy`: deploys that the managers carry out.
 
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
-use serde_json::Value;
-use skep_explain::history::{Rollback, versions};
 use skep_own_api::deploy::{DeployBody, DeployView, ServiceBody, StepView};
-use skep_own_api::history::{RollbackBody, StartedRollback};
 use skep_types::control::{ControlRequest, ControlResponse};
 use skep_types::deploy::{Deploy, DeployOrder, DeployRequest, DeployStep, OrderedService, StepDependency};
-use skep_types::history::STACK_LABEL;
 
-use super::history;
-use super::request::typed;
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
@@ -21,11 +15,11 @@ use crate::swarm::cluster::unexpected;
 use crate::swarm::services;
 
 /// Max services in a request. Each costs a call to the leader before the managers can check the size of the deploy.
-const MAX_SERVICES: usize = 1000;
-/// Max bytes of the key, which the managers store.
+pub(super) const MAX_SERVICES: usize = 1000;
+/// Max bytes of the key and of the commit, which the managers store.
 const MAX_KEY: usize = 100;
 
-async fn call(app: &ApiState, stack: String, request: DeployRequest) -> Handled<Box<Deploy>> {
+pub(super) async fn call(app: &ApiState, stack: String, request: DeployRequest) -> Handled<Box<Deploy>> {
     match app.cluster.call(ControlRequest::Deploy { stack, request }).await? {
         ControlResponse::Deploy(deploy) => Ok(deploy),
         other => Err(unexpected(&other)),
@@ -42,30 +36,27 @@ pub(crate) async fn cancel(State(app): State<ApiState>, Path(stack): Path<String
 
 pub(crate) async fn create(State(app): State<ApiState>, Path(stack): Path<String>, body: JsonBody) -> Handled {
     let body = DeployBody::deserialize(body.value()).map_err(|e| ApiError::invalid(format!("deploy stack {stack}: {e}")))?;
-    Ok(Json(start(&app, stack, body).await?).into_response())
-}
-
-pub(crate) async fn roll_back(State(app): State<ApiState>, Path(stack): Path<String>, body: JsonBody) -> Handled {
-    let RollbackBody { deploy: target, prune: prunes } = typed(body)?;
-    let versions = versions(&history::entries(&app, &stack).await?);
-    let all = services::fetch(&app, ControlRequest::ListServices).await?;
-    let own = all.iter().filter(|service| service.spec.labels.get(STACK_LABEL) == Some(&stack));
-    let current: Vec<Value> = own.map(|service| services::shown(service, &[], false)).collect();
-    let rollback = Rollback::plan(&stack, &versions, &current, &target, prunes).map_err(ApiError::invalid)?;
-    let deploy = start(&app, stack, rollback.body).await?;
-    Ok(Json(StartedRollback { number: rollback.number, warnings: [rollback.risks, rollback.warnings].concat(), deploy })
-        .into_response())
-}
-
-async fn start(app: &ApiState, stack: String, body: DeployBody) -> Handled<DeployView> {
-    if !(1..=MAX_SERVICES).contains(&(body.services.len() + body.remove.len())) || body.key.len() > MAX_KEY {
-        let limits = format!("1 to {MAX_SERVICES} services, and a key of at most {MAX_KEY} bytes");
-        return Err(ApiError::invalid(format!("deploy stack {stack}: the request must have {limits}")));
+    if !(1..=MAX_SERVICES).contains(&(body.services.len() + body.remove.len())) {
+        return Err(ApiError::invalid(format!("deploy stack {stack}: the request must have 1 to {MAX_SERVICES} services")));
     }
-    let mut order = DeployOrder { key: body.key, services: Vec::new(), removals: body.remove, replaces: body.replace };
+    let mut order = DeployOrder { key: body.key, removals: body.remove, replaces: body.replace, ..DeployOrder::default() };
+    check_order(&stack, &order)?;
     for service in body.services {
-        order.services.push(read(app, service).await?);
+        order.services.push(read(&app, service).await?);
     }
+    Ok(Json(start(&app, stack, order).await?).into_response())
+}
+
+/// Checks the texts that a client has chosen for a deploy.
+pub(super) fn check_order(stack: &str, order: &DeployOrder) -> Handled<()> {
+    if order.key.len().max(order.commit.len()) > MAX_KEY || order.commit.contains(char::is_control) {
+        let limit = format!("at most {MAX_KEY} bytes each, and the commit no control characters");
+        return Err(ApiError::invalid(format!("deploy stack {stack}: the key and the commit must have {limit}")));
+    }
+    Ok(())
+}
+
+pub(super) async fn start(app: &ApiState, stack: String, order: DeployOrder) -> Handled<DeployView> {
     let mut view = shown(&*call(app, stack, DeployRequest::Start(order.clone())).await?);
     for spec in order.services.iter().filter_map(|service| service.spec.as_ref()) {
         view.warnings.extend(services::warnings(app, spec, &spec.name).await.unwrap_or_default());
@@ -73,18 +64,22 @@ async fn start(app: &ApiState, stack: String, body: DeployBody) -> Handled<Deplo
     Ok(view)
 }
 
-async fn read(app: &ApiState, body: ServiceBody) -> Handled<OrderedService> {
-    let dependencies =
+/// Returns the steps that a service waits for.
+pub(super) fn dependencies(after: Vec<String>, after_start: Vec<String>) -> Vec<StepDependency> {
+    let of =
         |names: Vec<String>, is_start_enough| names.into_iter().map(move |service| StepDependency { service, is_start_enough });
-    let after = dependencies(body.after, false).chain(dependencies(body.after_start, true)).collect();
-    let mut service = OrderedService { name: body.name, spec: None, after };
+    of(after, false).chain(of(after_start, true)).collect()
+}
+
+async fn read(app: &ApiState, body: ServiceBody) -> Handled<OrderedService> {
+    let mut service = OrderedService { name: body.name, spec: None, after: dependencies(body.after, body.after_start) };
     if let Some(spec) = body.spec {
         service.spec.insert(services::read(app, spec.into()).await?).task.registry_auth = body.registry_auth;
     }
     Ok(service)
 }
 
-fn shown(deploy: &Deploy) -> DeployView {
+pub(super) fn shown(deploy: &Deploy) -> DeployView {
     let step = |step: &DeployStep| StepView {
         service: step.service.clone(),
         change: step.change,

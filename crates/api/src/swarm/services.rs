@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use skep_options::{SCALE, SCHEDULE};
 use skep_types::clock;
 use skep_types::control::{Code, ControlRequest, ControlResponse, ServiceTaskCounts};
+use skep_types::host::LocalNetworkInfo;
 use skep_types::moving::MoveStep;
 use skep_types::object::{Network, Service, VirtualIp};
 use skep_types::spec::{EndpointMode, ServiceMode, ServiceSpec};
@@ -206,42 +207,67 @@ pub(crate) async fn inspect(
     Ok(Json(out).into_response())
 }
 
+/// The networks that a spec can name.
+pub(crate) struct KnownNetworks {
+    swarm: Vec<Arc<Network>>,
+    local: Vec<LocalNetworkInfo>,
+}
+
+impl KnownNetworks {
+    pub(crate) async fn read(app: &ApiState) -> Handled<Self> {
+        match app.cluster.call(ControlRequest::ListNetworks).await? {
+            ControlResponse::Networks(swarm) => Ok(Self { swarm, local: app.networks.list().await }),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Returns the ID of a network that a service may use.
+    pub(crate) fn find(&self, name: &str) -> Handled<NetworkId> {
+        let Self { swarm, local } = self;
+        // The `host` network can also be given by its id on this host.
+        let by_id = local.iter().find(|n| n.id == name).map(|n| n.name.as_str());
+        if let Some(own) = NetworkId::find_predefined(by_id.unwrap_or(name)) {
+            return Ok(own);
+        }
+        let found = swarm.iter().find(|n| n.id.to_string() == name).or_else(|| swarm.iter().find(|n| n.spec.name == name));
+        match found {
+            Some(n) if n.spec.ingress => Err(ApiError::invalid(format!(
+                "rpc error: code = InvalidArgument desc = Service cannot be explicitly attached to the ingress network \"{}\"",
+                n.spec.name
+            ))),
+            Some(n) => Ok(n.id),
+            None if local.iter().any(|n| n.name == name || n.id == name) => Err(ApiError::new(
+                Code::PermissionDenied,
+                format!(
+                    "The network {name} cannot be used with services. Only networks scoped to the swarm can be used, such as those \
+                     created with the overlay driver."
+                ),
+            )),
+            None => Err(ApiError::new(Code::NotFound, format!("network {name} not found"))),
+        }
+    }
+}
+
+/// Reads a spec. Its networks are returned separately, by name.
+fn parse(body: JsonBody) -> Handled<(ServiceSpec, Vec<spec_read::NamedNetwork>)> {
+    let omitted = omitted::of(body.value());
+    let (spec, networks) = spec_read::service(body.fields(&SERVICE_SPEC)?)?;
+    Ok((ServiceSpec { omitted, ..spec }, networks))
+}
+
+/// Reads a spec. `find` returns the ID of a network.
+pub(crate) fn read_with(body: JsonBody, find: impl Fn(&str) -> Handled<NetworkId>) -> Handled<ServiceSpec> {
+    let (mut spec, networks) = parse(body)?;
+    spec_read::attach(&mut spec, networks, find)?;
+    Ok(spec)
+}
+
 /// Reads a spec and resolves its networks to IDs.
 pub(crate) async fn read(app: &ApiState, body: JsonBody) -> Handled<ServiceSpec> {
-    let omitted = omitted::of(body.value());
-    let (mut spec, networks) = spec_read::service(body.fields(&SERVICE_SPEC)?)?;
-    spec.omitted = omitted;
+    let (mut spec, networks) = parse(body)?;
     if !networks.is_empty() {
-        let known = match app.cluster.call(ControlRequest::ListNetworks).await? {
-            ControlResponse::Networks(known) => known,
-            other => return Err(unexpected(&other)),
-        };
-        let local = app.networks.list().await;
-        let find = |name: &str| -> Handled<NetworkId> {
-            // The `host` network can also be given by its id on this host.
-            let by_id = local.iter().find(|n| n.id == name).map(|n| n.name.as_str());
-            if let Some(own) = NetworkId::find_predefined(by_id.unwrap_or(name)) {
-                return Ok(own);
-            }
-            let found = known.iter().find(|n| n.id.to_string() == name).or_else(|| known.iter().find(|n| n.spec.name == name));
-            match found {
-                Some(n) if n.spec.ingress => Err(ApiError::invalid(format!(
-                    "rpc error: code = InvalidArgument desc = Service cannot be explicitly attached to the ingress network \
-                     \"{}\"",
-                    n.spec.name
-                ))),
-                Some(n) => Ok(n.id),
-                None if local.iter().any(|n| n.name == name || n.id == name) => Err(ApiError::new(
-                    Code::PermissionDenied,
-                    format!(
-                        "The network {name} cannot be used with services. Only networks scoped to the swarm can be used, such \
-                         as those created with the overlay driver."
-                    ),
-                )),
-                None => Err(ApiError::new(Code::NotFound, format!("network {name} not found"))),
-            }
-        };
-        spec_read::attach(&mut spec, networks, find)?;
+        let known = KnownNetworks::read(app).await?;
+        spec_read::attach(&mut spec, networks, |name| known.find(name))?;
     }
     Ok(spec)
 }

@@ -1,23 +1,23 @@
 //! The `stack` commands: groups of services that are defined in Compose files. `skep-compose` reads the files; the
 //! daemon identifies stacks only by labels.
 
-mod access;
 pub mod compare;
 mod convert;
 pub mod deploy;
 pub mod diff;
 pub mod fetch;
-pub mod fixed;
 pub mod history;
 pub mod host_port;
 pub mod image;
 pub(crate) mod managed;
 pub mod plan;
 pub mod remove;
+pub(crate) mod request;
 mod scale;
 pub mod source;
 pub(crate) mod split;
 mod stop;
+mod versions;
 
 use std::collections::BTreeMap;
 

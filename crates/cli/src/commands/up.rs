@@ -5,6 +5,7 @@
 pub(super) mod address;
 mod build;
 mod checks;
+mod commit;
 mod defaults;
 pub(super) mod down;
 mod files;
@@ -14,7 +15,6 @@ mod mounts;
 mod pack;
 mod plan;
 mod preview;
-mod rollout;
 mod select;
 mod send;
 mod sources;
@@ -29,17 +29,16 @@ use serde_json::Value;
 use skep_compose::{PullPolicy, ServiceBuild, Stack, swarm_name};
 
 use self::address::CheckedAddress;
+use self::checks::PlannedStack;
 use self::files::ProjectFiles;
 use self::mounts::Surroundings;
-use self::plan::{Details, StackChange};
+use self::plan::StackChange;
 use self::preview::PreviewRequest;
 use self::send::Uploads;
 use self::start::DeployedServices;
 use self::ties::TieFinder;
-use super::stack::deploy::DeployOptions;
 use super::stack::host_port::add_host_ports;
-use super::stack::image::Resolve;
-use super::stack::managed::show_log;
+use super::stack::managed::{ManagedDeploy, show_log};
 use super::stack::source;
 use crate::app::{App, Failure};
 use crate::grammar::{Arity, Command, Matches};
@@ -115,7 +114,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         print(&format!("{name} shares {object} with others\n"))?;
     }
     if !matches.on("dry-run") {
-        rollout::await_turn(app, &stack).await?;
+        ManagedDeploy::of(app, &name).await?.await_turn().await?;
     }
     let manager = text(&info["Swarm"]["NodeID"]);
     let (mut uploads, mut notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
@@ -140,7 +139,7 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     } else {
         existing.iter().map(|service| text(&service["Spec"]["Name"]).to_owned()).collect()
     };
-    if let Some(result) = deploy(app, matches, PreparedDeploy { stack, uploads, notes, outdated, inactive }).await? {
+    if let Some(result) = deploy(app, matches, directory, PreparedDeploy { stack, uploads, notes, outdated, inactive }).await? {
         return Ok(result);
     }
     show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"])).await?;
@@ -234,31 +233,25 @@ struct PreparedDeploy {
 }
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
-async fn deploy(app: &App, matches: &Matches, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
+async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
     let PreparedDeploy { mut stack, uploads, notes, outdated, inactive } = prepared;
-    let client = app.client().await?;
-    let sends_credentials = matches.on("with-registry-auth");
-    let before = DeployedServices::read(client, &stack.name).await?;
-    let mut differences = checks::compare(app, matches, &mut stack, &before).await?;
-    differences.leftover.retain(|(name, _)| !inactive.contains(name));
-    let warnings = differences.warnings.clone();
-    let details = Details::of(&stack, &before, &mut differences, notes);
-    let change = StackChange::of(app, differences, outdated, details).await?;
-    print(&change.text(&stack.name))?;
-    // A deploy shows them itself.
-    if matches.on("dry-run") || change.is_empty() {
-        warnings.iter().for_each(|warning| warn(warning));
-    }
+    let before = DeployedServices::read(app.client().await?, &stack.name).await?;
+    let PlannedStack { mut request, plan, is_exact, unpinned } =
+        checks::plan(app, matches, &mut stack, &before, &inactive).await?;
+    let change = StackChange { stack: &stack, plan: &plan, is_exact, outdated: &outdated, notes: &notes };
+    print(&change.text())?;
+    plan.warnings.iter().for_each(|warning| warn(warning));
     if matches.on("dry-run") {
         return Ok(Some(if change.is_empty() { 0 } else { HAS_CHANGES }));
     }
     ask(matches, &change.risks())?;
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
     uploads.send(app, &stack).await?;
-    let options = DeployOptions { resolve: Resolve::Always, sends_credentials, prunes: false };
     // An unchanged stack is only a success if it runs.
     if !change.is_empty() || !stack.services.iter().all(|service| before.is_settled(&service.name)) {
-        rollout::run(app, &stack, &change, options).await?;
+        unpinned.iter().for_each(|warning| warn(warning));
+        request.commit = commit::of(directory);
+        ManagedDeploy::of(app, &stack.name).await?.apply(request, &plan, true, false).await?;
     }
     if let Some(known) = known_losses {
         losses::warn_about_new(app, &stack, &known).await;

@@ -10,7 +10,7 @@ use crate::node::YamlNode;
 use crate::report::ProblemReport;
 
 /// Start of the names under which a network reserves these addresses. A task that starts earlier would otherwise take them.
-pub const RESERVED_ADDRESS: &str = "service-";
+const RESERVED_ADDRESS: &str = skep_types::spec::NetworkSpec::SERVICE_ADDRESS;
 
 pub(super) fn adapt(root: &mut YamlNode, report: &mut ProblemReport) {
     let mut chosen = Vec::new();

@@ -4,6 +4,7 @@ mod answers;
 mod images;
 mod one_host;
 mod second_deploy;
+mod versions;
 
 use std::path::PathBuf;
 

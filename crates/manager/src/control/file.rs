@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use skep_options::hosts;
+use skep_plan::stack::named_by;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
+use skep_types::deploy::Deploy;
 use skep_types::file::{FileKind, FileSpec, StoredFile};
-use skep_types::object::{Meta, Service, Version};
+use skep_types::object::{Meta, Service, UpdateState, Version};
 use skep_types::site::MANAGED;
-use skep_types::spec::Labels;
-use skep_types::{FileId, template};
+use skep_types::spec::{FailureAction, Labels, ServiceSpec};
+use skep_types::{FileId, Time, template};
 
 use super::service::{DecisionError, out_of_sequence};
 use super::validate::labels;
@@ -65,18 +67,22 @@ fn check(spec: &FileSpec) -> Result<(), ControlError> {
     Ok(())
 }
 
+/// Returns the operation that creates a secret or config.
+pub(crate) fn add(store: &Store, id: FileId, spec: &FileSpec, now: Time) -> Result<Op, ControlError> {
+    check(spec)?;
+    expiry::check(&spec.labels, None, now)?;
+    if store.file_by_name(spec.kind, &spec.name).is_some() {
+        return Err(rpc(Code::AlreadyExists, format!("{} {} already exists", spec.kind.as_str(), spec.name)));
+    }
+    Ok(Op::PutFile(Box::new(StoredFile { id, meta: Meta::default(), spec: spec.clone() })))
+}
+
 pub(crate) async fn create(shared: &Shared, spec: &FileSpec) -> Result<ControlResponse, ControlError> {
     let id = FileId(shared.clock.new_id());
     shared
         .decide(|store| -> Result<_, DecisionError> {
-            check(spec)?;
-            expiry::check(&spec.labels, None, shared.clock.now())?;
-            if store.file_by_name(spec.kind, &spec.name).is_some() {
-                let text = format!("{} {} already exists", spec.kind.as_str(), spec.name);
-                return Err(rpc(Code::AlreadyExists, text).into());
-            }
-            let ops = vec![Op::PutFile(Box::new(StoredFile { id, meta: Meta::default(), spec: spec.clone() }))];
-            Ok((Transaction::new(shared.clock.now(), vec![], ops), ()))
+            let now = shared.clock.now();
+            Ok((Transaction::new(now, vec![], vec![add(store, id, spec, now)?]), ()))
         })
         .await?;
     Ok(ControlResponse::FileCreated { id })
@@ -140,10 +146,36 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
                 let (kind, name, users) = (kind.as_str(), &old.spec.name, users.join(", "));
                 return Err(invalid(format!("{kind} '{name}' is in use by the following {services}: {users}")).into());
             }
+            if let Some(service) = awaiting(store, &old) {
+                let (kind, name) = (kind.as_str(), &old.spec.name);
+                let remedy = "wait for the end of its update or deploy";
+                return Err(invalid(format!(
+                    "{kind} '{name}' is in use by service {service}, which may still get it: {remedy}"
+                ))
+                .into());
+            }
             // If a service starts to use it in the meantime, either the service or the removal is rejected.
             let ops = vec![Op::DeleteFile(old.id)];
             Ok((Transaction::new(shared.clock.now(), vec![], ops), ()))
         })
         .await?;
     Ok(ControlResponse::Done)
+}
+
+/// Returns the name of a service that gets a secret or config in a later step of its deploy, or if its update is rolled back.
+fn awaiting<'a>(store: &'a Store, file: &StoredFile) -> Option<&'a str> {
+    let may_return = |service: &&Arc<Service>| {
+        let is_updating = match &service.update_status {
+            Some(update) => update.state == UpdateState::Updating,
+            // The planner has not begun the update yet.
+            None => store.tasks_of_service(service.id).any(|task| task.is_desired() && task.revision != service.revision),
+        };
+        is_updating && service.spec.update.as_ref().is_some_and(|update| update.failure_action == FailureAction::Rollback)
+    };
+    let previous = store.services().filter(may_return).filter_map(|service| service.previous_spec.as_deref());
+    // `stack rm` removes the services of a deploy, and then its files.
+    let is_wanted = |deploy: &&Arc<Deploy>| store.services_of_stack(&deploy.stack).next().is_some();
+    let coming = store.deploys().filter(is_wanted).flat_map(|deploy| deploy.specs());
+    let names_it = |spec: &&ServiceSpec| named_by(spec).any(|named| named == (file.spec.kind, file.spec.name.as_str()));
+    previous.chain(coming).find(names_it).map(|spec| spec.name.as_str())
 }

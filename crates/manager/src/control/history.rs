@@ -1,24 +1,20 @@
-//! The history of stacks: the latest specs of each service.
+//! The latest specs of each service of a stack, until a [stored version](crate::stacks) contains them.
 //!
-//! Docker's clients deploy a stack with one call for each service, so this module
-//! records the changes of single services, and the API combines those that are close in time. Nothing is recorded for services
-//! without a stack, or before the first change. The records of a stack are removed with its last service, because specs can contain
-//! passwords.
+//! Docker's clients deploy a stack with one call for each service, so this module records the changes of single services. Nothing is
+//! recorded for services without a stack, or before the first change. The records of a stack are removed with its last service, because
+//! specs can contain passwords.
 
-use std::io::{Read, Write};
-
-use flate2::Compression;
-use flate2::read::DeflateDecoder;
-use flate2::write::DeflateEncoder;
 use skep_state::{Op, ServiceTag, Store};
 use skep_types::Time;
-use skep_types::control::ControlResponse;
-use skep_types::deploy::{DeployRecord, DeployState};
+use skep_types::control::ControlError;
+use skep_types::deploy::{Deploy, DeployRecord, DeployState};
 use skep_types::file::Bytes;
 use skep_types::history::{COMPOSE_LABEL, ChangeKind, RecordedChange, STACK_LABEL, ServiceHistory, StackChange};
 use skep_types::image::NeededImages;
 use skep_types::object::Service;
 use skep_types::spec::{ServiceMode, ServiceSpec, TaskSpec};
+
+use crate::{packing, stacks};
 
 /// Changes that are kept for a service: the current spec and five earlier ones.
 const MAX_CHANGES: usize = 6;
@@ -43,16 +39,12 @@ fn plain(spec: &ServiceSpec) -> ServiceSpec {
 
 fn pack(changes: &[ChangeWithSpec]) -> Bytes {
     let specs: Vec<&ServiceSpec> = changes.iter().map(|(_, spec)| spec).collect();
-    let mut out = DeflateEncoder::new(Vec::new(), Compression::default());
-    // Cannot fail: the output is memory.
-    let _ = out.write_all(&skep_state::encode_specs(&specs));
-    out.finish().unwrap_or_default().into()
+    packing::deflate(&skep_state::encode_specs(&specs))
 }
 
 fn unpack(history: &ServiceHistory) -> Vec<ChangeWithSpec> {
-    let mut plain = Vec::new();
     // Unreadable specs are treated as unknown: an empty text contains none.
-    let _ = DeflateDecoder::new(&*history.specs.0).take(MAX_SPECS).read_to_end(&mut plain);
+    let plain = packing::inflate(&history.specs, MAX_SPECS).unwrap_or_default();
     let specs: Vec<ServiceSpec> = skep_msgpack::from_slice(&plain).unwrap_or_default();
     history.changes.iter().copied().zip(specs).collect()
 }
@@ -78,15 +70,15 @@ fn current(store: &Store, service: &Service) -> Vec<ChangeWithSpec> {
 }
 
 /// Returns the deploy of the managers that was in progress at a time.
-fn deploy_at(store: &Store, stack: &str, time: Time) -> Option<DeployRecord> {
-    store.deploy(stack)?.records().find(|record| record.covers(time))
+fn deploy_at(latest: Option<&Deploy>, time: Time) -> Option<DeployRecord> {
+    latest?.records().find(|record| record.covers(time))
 }
 
 /// Makes room for a change by dropping the oldest ones that a failed deploy has taken back. Three such deploys would otherwise displace all
 /// versions that have worked.
 fn drop_reverted(store: &Store, stack: &str, changes: &mut Vec<ChangeWithSpec>) {
     let is_reverted = |[before, tried, after]: &[ChangeWithSpec; 3]| {
-        let deploy = deploy_at(store, stack, tried.0.time);
+        let deploy = deploy_at(store.deploy(stack).map(|deploy| &**deploy), tried.0.time);
         before.1 == after.1 && deploy.is_some_and(|deploy| deploy.state == DeployState::Failed && deploy.covers(after.0.time))
     };
     while changes.len() >= MAX_CHANGES
@@ -165,26 +157,26 @@ pub(crate) fn remove(store: &Store, old: &Service, now: Time) -> Vec<Op> {
     ops
 }
 
-/// Returns the changes of all services of a stack.
-pub(super) fn of_stack(store: &Store, name: &str) -> ControlResponse {
+/// Returns the changes of all services of a stack. `latest` is its latest deploy.
+pub(crate) fn changes(store: &Store, name: &str, latest: Option<&Deploy>) -> Vec<StackChange> {
     let shown = |id, changes: Vec<ChangeWithSpec>| {
         let one = move |(change, spec): ChangeWithSpec| StackChange {
             service: id,
             time: change.time,
             kind: change.kind,
             spec: Box::new(spec),
-            deploy: deploy_at(store, name, change.time),
+            deploy: deploy_at(latest, change.time),
         };
         changes.into_iter().map(one)
     };
     let present = store.services_with(ServiceTag::Stack(name.to_owned()));
     let removed = store.histories().filter(|history| history.stack == name && store.service(history.id).is_none());
     let present = present.flat_map(|service| shown(service.id, current(store, service)));
-    ControlResponse::StackHistory(present.chain(removed.flat_map(|history| shown(history.id, unpack(history)))).collect())
+    present.chain(removed.flat_map(|history| shown(history.id, unpack(history)))).collect()
 }
 
 /// Returns the images that a service or a listed version of a stack needs.
-pub(crate) fn needed_images(store: &Store) -> NeededImages {
+pub(crate) fn needed_images(store: &Store) -> Result<NeededImages, ControlError> {
     let mut needed = NeededImages::default();
     let mut add = |spec: &ServiceSpec| {
         for (pin, _) in spec.task.pins() {
@@ -197,7 +189,10 @@ pub(crate) fn needed_images(store: &Store) -> NeededImages {
     store.services().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]).flatten().for_each(&mut add);
     store.deploys().flat_map(|deploy| deploy.specs()).for_each(&mut add);
     store.histories().flat_map(|history| unpack(history)).for_each(|(_, spec)| add(&spec));
-    needed
+    for stored in store.stacks() {
+        stacks::unpack(stored)?.specs().for_each(&mut add);
+    }
+    Ok(needed)
 }
 
 #[cfg(test)]
@@ -252,7 +247,7 @@ mod tests {
         }
 
         fn changes(&self) -> Vec<(u128, i64, ChangeKind, String)> {
-            let ControlResponse::StackHistory(all) = of_stack(&self.0, "shop") else { panic!("a history") };
+            let all = changes(&self.0, "shop", None);
             all.into_iter().map(|c| (c.service.0, c.time.0, c.kind, c.spec.task.container.image)).collect()
         }
     }

@@ -9,7 +9,7 @@ use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::object::{Meta, Network, Node, TaskState};
 use skep_types::spec::NetworkSpec;
 use skep_types::swarm_host::OWNER_LABEL;
-use skep_types::{Ipv4Net, NetworkId};
+use skep_types::{Ipv4Net, NetworkId, Time};
 
 use super::service::DecisionError;
 use super::{expiry, lookup, validate};
@@ -79,71 +79,70 @@ fn check_name(spec: &NetworkSpec) -> Result<(), ControlError> {
     if is_host_name && spec.labels.contains_key(OWNER_LABEL) { Ok(()) } else { validate::name(&spec.name) }
 }
 
+/// Returns the operation that creates a network.
+pub(crate) fn add(store: &Store, id: NetworkId, spec: &NetworkSpec, now: Time) -> Result<Op, ControlError> {
+    if spec.name.is_empty() {
+        return Err(invalid("name must be provided"));
+    }
+    check_name(spec)?;
+    expiry::check(&spec.labels, None, now)?;
+    if store.network_by_name(&spec.name).is_some() {
+        let text = format!("network with name {} already exists", spec.name);
+        return Err(ControlError::new(Code::AlreadyExists, text));
+    }
+    if spec.ingress && spec.attachable {
+        return Err(invalid("ingress network cannot be attachable"));
+    }
+    if spec.ingress
+        && let Some(other) = store.ingress()
+    {
+        return Err(rpc(Code::AlreadyExists, format!("ingress network ({}) is already present", other.id)));
+    }
+    if spec.each_host.is_some() {
+        return Ok(Op::PutNetwork(Box::new(Network::node_local(id, spec.clone()))));
+    }
+    let c = store.cluster().ok_or_else(|| rpc(Code::Internal, "the swarm is not set up yet"))?;
+    let exhausted = |e| rpc(Code::FailedPrecondition, e);
+    let subnet = match spec.subnet {
+        Some(given) => given.network(),
+        None if spec.ingress => allocate::ingress_subnet(store, &c.address_pools, c.subnet_size).map_err(exhausted)?,
+        None => allocate::subnet(store, &c.address_pools, c.subnet_size).map_err(exhausted)?,
+    };
+    let gateway = gateway(subnet, spec.gateway, spec.ip_range, &spec.auxiliary)?;
+    if !spec.more_subnets.is_empty() {
+        check_more(subnet, spec)?;
+    }
+    let more = spec.more_subnets.iter().map(|other| other.auxiliary.len()).sum::<usize>();
+    if spec.auxiliary.len() + spec.auxiliary6.len() + more > MAX_AUXILIARY {
+        return Err(invalid(format!("more than {MAX_AUXILIARY} auxiliary addresses: reserve a range with --ip-range instead")));
+    }
+    // The ingress network always supports IPv4 and IPv6, so that published ports accept both.
+    let spec = NetworkSpec { ipv6: spec.ipv6 || spec.ingress, ..spec.clone() };
+    if !spec.ipv6
+        && let Some(net) = spec.subnet6
+    {
+        return Err(invalid(format!("invalid subnet {net}: the network has no IPv6: create it with --ipv6")));
+    }
+    let min_mtu = MIN_IPV6_MTU + if spec.is_encrypted() { WIREGUARD_OVERHEAD } else { 0 };
+    let mtu = spec.options.get(MTU).and_then(|v| v.parse::<u32>().ok());
+    if let Some(mtu) = mtu.filter(|mtu| *mtu < min_mtu && spec.ipv6 && !spec.ingress) {
+        return Err(invalid(format!("invalid MTU {mtu} for a network with IPv6: it needs {min_mtu} bytes at least")));
+    }
+    let v6 = match spec.ipv6 {
+        true => Some(allocate::side6(store, c.id, &spec, subnet).map_err(invalid)?),
+        false => None,
+    };
+    let vni = allocate::vni(store).map_err(exhausted)?;
+    let n = Network { id, meta: Meta::default(), spec, subnet, gateway, vni, v6 };
+    Ok(Op::PutNetwork(Box::new(n)))
+}
+
 pub(crate) async fn create(shared: &Shared, spec: &NetworkSpec) -> Result<ControlResponse, ControlError> {
     let id = NetworkId(shared.clock.new_id());
     shared
         .decide(|store| -> Result<_, DecisionError> {
-            if spec.name.is_empty() {
-                return Err(invalid("name must be provided").into());
-            }
-            check_name(spec)?;
-            expiry::check(&spec.labels, None, shared.clock.now())?;
-            if store.network_by_name(&spec.name).is_some() {
-                let text = format!("network with name {} already exists", spec.name);
-                return Err(ControlError::new(Code::AlreadyExists, text).into());
-            }
-            if spec.ingress && spec.attachable {
-                return Err(invalid("ingress network cannot be attachable").into());
-            }
-            if spec.ingress
-                && let Some(other) = store.ingress()
-            {
-                return Err(rpc(Code::AlreadyExists, format!("ingress network ({}) is already present", other.id)).into());
-            }
-            if spec.each_host.is_some() {
-                let ops = vec![Op::PutNetwork(Box::new(Network::node_local(id, spec.clone())))];
-                return Ok((Transaction::new(shared.clock.now(), vec![], ops), ()));
-            }
-            let c = store.cluster().ok_or_else(|| rpc(Code::Internal, "the swarm is not set up yet"))?;
-            let exhausted = |e| rpc(Code::FailedPrecondition, e);
-            let subnet = match spec.subnet {
-                Some(shared) => shared.network(),
-                None if spec.ingress => allocate::ingress_subnet(store, &c.address_pools, c.subnet_size).map_err(exhausted)?,
-                None => allocate::subnet(store, &c.address_pools, c.subnet_size).map_err(exhausted)?,
-            };
-            let gateway = gateway(subnet, spec.gateway, spec.ip_range, &spec.auxiliary)?;
-            if !spec.more_subnets.is_empty() {
-                check_more(subnet, spec)?;
-            }
-            let more = spec.more_subnets.iter().map(|other| other.auxiliary.len()).sum::<usize>();
-            if spec.auxiliary.len() + spec.auxiliary6.len() + more > MAX_AUXILIARY {
-                return Err(invalid(format!(
-                    "more than {MAX_AUXILIARY} auxiliary addresses: reserve a range with --ip-range instead"
-                ))
-                .into());
-            }
-            // The ingress network always supports IPv4 and IPv6, so that published ports accept both.
-            let spec = NetworkSpec { ipv6: spec.ipv6 || spec.ingress, ..spec.clone() };
-            if !spec.ipv6
-                && let Some(net) = spec.subnet6
-            {
-                return Err(invalid(format!("invalid subnet {net}: the network has no IPv6: create it with --ipv6")).into());
-            }
-            let min_mtu = MIN_IPV6_MTU + if spec.is_encrypted() { WIREGUARD_OVERHEAD } else { 0 };
-            let mtu = spec.options.get(MTU).and_then(|v| v.parse::<u32>().ok());
-            if let Some(mtu) = mtu.filter(|mtu| *mtu < min_mtu && spec.ipv6 && !spec.ingress) {
-                return Err(
-                    invalid(format!("invalid MTU {mtu} for a network with IPv6: it needs {min_mtu} bytes at least")).into()
-                );
-            }
-            let v6 = match spec.ipv6 {
-                true => Some(allocate::side6(store, c.id, &spec, subnet).map_err(invalid)?),
-                false => None,
-            };
-            let vni = allocate::vni(store).map_err(exhausted)?;
-            let n = Network { id, meta: Meta::default(), spec, subnet, gateway, vni, v6 };
-            let ops = vec![Op::PutNetwork(Box::new(n))];
-            Ok((Transaction::new(shared.clock.now(), vec![], ops), ()))
+            let now = shared.clock.now();
+            Ok((Transaction::new(now, vec![], vec![add(store, id, spec, now)?]), ()))
         })
         .await?;
     lookup::network(&shared.store(), &id.to_string()).map(|n| ControlResponse::Networks(vec![n]))

@@ -1,7 +1,7 @@
 //! Collects the changes of a deploy's services for one transaction.
 
 use skep_plan::deploy::{ServiceWrite, ServiceWriter};
-use skep_state::{ObjectKey, Store, Transaction};
+use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::{ServiceId, Time};
 
@@ -13,15 +13,15 @@ use crate::shared::Shared;
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 
 /// Changes on top of the tables.
-pub(super) struct Batch<'a> {
+pub(crate) struct Batch<'a> {
     shared: &'a Shared,
     tables: Store,
     bytes: usize,
-    pub(super) transaction: Transaction,
+    transaction: Transaction,
 }
 
 impl<'a> Batch<'a> {
-    pub(super) fn new(shared: &'a Shared, store: &Store, now: Time) -> Self {
+    pub(crate) fn new(shared: &'a Shared, store: &Store, now: Time) -> Self {
         Self { shared, tables: store.clone(), bytes: 0, transaction: Transaction::new(now, vec![], vec![]) }
     }
 
@@ -46,13 +46,24 @@ impl<'a> Batch<'a> {
             (ServiceWrite::Remove(_), None) => Vec::new(),
             (_, None) => return Err(rpc(Code::NotFound, format!("service {name} not found"))),
         };
-        let mut tables = store.clone();
-        ops.iter().try_for_each(|op| tables.stage(op, now)).map_err(|e| rpc(Code::FailedPrecondition, e))?;
+        self.stage(ops)?;
+        self.transaction.reads.extend(reads);
+        Ok(())
+    }
+
+    /// Adds operations completely, or not at all.
+    pub(crate) fn stage(&mut self, ops: Vec<Op>) -> Result<(), ControlError> {
+        let mut tables = self.tables.clone();
+        ops.iter().try_for_each(|op| tables.stage(op, self.transaction.time)).map_err(|e| rpc(Code::FailedPrecondition, e))?;
         self.tables = tables;
         self.bytes += skep_state::encoded_size(&ops);
-        self.transaction.reads.extend(reads);
         self.transaction.ops.extend(ops);
         Ok(())
+    }
+
+    /// Returns the tables with the changes, and the changes.
+    pub(crate) fn into_parts(self) -> (Store, Transaction) {
+        (self.tables, self.transaction)
     }
 }
 

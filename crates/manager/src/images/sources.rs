@@ -63,7 +63,11 @@ fn complete(store: &Store, digest: &str) -> Vec<NodeId> {
 impl Images {
     /// Returns the nodes from which a node gets an image. Without any, it uses the registry.
     pub(super) fn assign(&self, store: &Store, digest: &str, fetcher: &ImageFetcher, now: Time) -> Vec<ImageHolder> {
-        let complete = complete(store, digest);
+        let mut complete = complete(store, digest);
+        // They come last, because they have no copy if no task has run.
+        let mut keepers = skep_plan::copies::keepers(store, digest);
+        keepers.retain(|manager| !complete.contains(manager));
+        complete.extend(keepers);
         let mut fetches = lock(&self.fetches);
         fetches.retain(|_, fetches| fetches.last(now).is_some());
         if fetches.len() >= MAX_IMAGES && !fetches.contains_key(digest) {

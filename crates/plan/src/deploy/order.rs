@@ -14,9 +14,13 @@ use skep_types::spec::ServiceSpec;
 /// Time for which the result of a deploy outlasts its services, so that its client can read it.
 const RESULT_TIME: Duration = Duration::from_secs(60);
 
+/// True for a job without a schedule, such as a migration.
+pub(crate) fn runs_at_each_update(spec: &ServiceSpec) -> bool {
+    spec.mode.is_job() && ![SCHEDULE, SCHEDULE_AFTER].iter().any(|label| spec.labels.contains_key(*label))
+}
+
 fn step(spec: &ServiceSpec, change: StepChange) -> DeployStep {
-    let is_job = spec.mode.is_job() && ![SCHEDULE, SCHEDULE_AFTER].iter().any(|label| spec.labels.contains_key(*label));
-    DeployStep { service: spec.name.clone(), change, is_job, ..DeployStep::default() }
+    DeployStep { service: spec.name.clone(), change, is_job: runs_at_each_update(spec), ..DeployStep::default() }
 }
 
 /// Compares a requested spec with a stored one, which also has the values that the managers derive from its labels.

@@ -20,11 +20,14 @@ use skep_types::control::{
 use skep_types::deploy::DeployRequest;
 use skep_types::file::{SecretDriverRequest, SecretDriverResponse};
 use skep_types::forecast::{ForecastRequest, TaskForecast};
+use skep_types::history::StackChange;
 use skep_types::host::LogOptions;
 use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::{ResponseCounts, SwarmCounts};
 use skep_types::page::PageRole;
+use skep_types::stack::Stack;
+use skep_types::stack_plan::{StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
@@ -219,13 +222,23 @@ impl skep_api::SwarmBackend for ClusterApi {
         };
         for spec in specs {
             // The leader may not know yet that this host has built the image.
-            spec.task.image_pin = self.node.id().and_then(|node| self.images.pin(&spec.task.container.image, node));
+            let local = self.node.id().and_then(|node| self.images.pin(&spec.task.container.image, node));
+            // The spec of an earlier version has its own image.
+            spec.task.image_pin = spec.task.image_pin.take().or(local);
         }
         self.node.call_for(&skep_api::current_client(), request).await
     }
 
     async fn forecast(&self, alternatives: Vec<ForecastRequest>) -> ApiResult<Vec<Vec<TaskForecast>>> {
         self.node.forecast(alternatives).await
+    }
+
+    async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack> {
+        self.node.stack_versions(name, older).await
+    }
+
+    async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan> {
+        self.node.plan_stack(name, goal, simulates).await
     }
 
     async fn logs(&self, target: &LogTarget, options: LogOptions) -> ApiResult<mpsc::Receiver<LogItem>> {

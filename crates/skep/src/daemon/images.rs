@@ -1,6 +1,6 @@
 //! Connects the images of this host with those of the other nodes in the swarm.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,14 @@ use skep_node::SwarmNode;
 use skep_types::NodeId;
 use skep_types::image::{HeldImage, ImageDocuments, ImageHolder, LayerRequest};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 /// Changes of the swarm within this time are handled together.
 const GATHER: Duration = Duration::from_millis(300);
 /// Delay before a copy that could not be fetched is tried again.
 const RETRY: Duration = Duration::from_secs(5);
+/// The same for an image from a registry. No node has it until a task has run.
+const RETRY_PULLED: Duration = Duration::from_secs(60);
 /// Interval for removing unused images. A disk that is almost full cannot wait much longer.
 const CLEAN: Duration = Duration::from_secs(60);
 /// Delay after a build, in which its deploy has the disk to itself.
@@ -103,6 +106,35 @@ pub(crate) async fn keep_copies(node: SwarmNode, images: Arc<HostImages>) {
     }
 }
 
+/// Fetches the images from registries of which this host has to keep a copy, as long as the daemon runs. They can be large, so the images
+/// without a registry do not wait for them.
+pub(crate) async fn keep_pulled(node: SwarmNode, images: Arc<HostImages>) {
+    let mut attempts: BTreeMap<String, Instant> = BTreeMap::new();
+    loop {
+        let seen = node.moment();
+        let mut missing = node.pulled_to_keep();
+        missing.retain(|name| images.id_of(name).is_none());
+        attempts.retain(|name, at| missing.contains(name) && at.elapsed() < RETRY_PULLED);
+        for name in &missing {
+            if attempts.contains_key(name) {
+                continue;
+            }
+            match images.keep_pulled(name).await {
+                Ok(true) => tracing::info!(image = name, "images: this manager keeps a copy"),
+                Ok(false) => tracing::debug!(image = name, "images: no copy yet"),
+                Err(error) => tracing::warn!(image = name, %error, "images: this manager has no copy; trying again"),
+            }
+            attempts.insert(name.clone(), Instant::now());
+        }
+        if missing.is_empty() {
+            node.changed(&seen).await;
+        } else {
+            let _ = tokio::time::timeout(RETRY_PULLED, node.changed(&seen)).await;
+        }
+        tokio::time::sleep(AFTER_BUILD).await;
+    }
+}
+
 /// Removes the fetched images and the builds of stacks that neither a container nor a service needs any more, as long as the daemon runs.
 pub(crate) async fn clean(
     node: SwarmNode,
@@ -126,6 +158,7 @@ pub(crate) async fn clean(
             std::iter::once(container.image_id).chain(mounted)
         });
         let mut used: BTreeSet<String> = used.collect();
+        used.extend(node.pulled_to_keep().iter().filter_map(|name| images.id_of(name)));
         if has_own_images {
             let Ok(needed) = node.needed_images().await else { continue };
             if let Some(needed) = needed {

@@ -96,6 +96,9 @@ pub struct NodeLocalDriver {
 }
 
 impl NetworkSpec {
+    /// Start of the names of auxiliary addresses that are reserved for the fixed addresses of services.
+    pub const SERVICE_ADDRESS: &str = "service-";
+
     /// Returns true if traffic between nodes is encrypted.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {

@@ -22,11 +22,16 @@ function inspect({ world, match }) {
   return deploy;
 }
 
+function plan({ world, match: [, stack] }) {
+  const Services = [...world.tables.Services.values()].filter((s) => s.Stack === stack).map((s) => ({ Name: s.Name, Change: "update" }));
+  return { Number: 3, Remove: [], Services, Questions: world.questions ?? [], Warnings: [] };
+}
+
 function rollBack({ world, match: [, stack], body }) {
-  world.requests.push({ rollback: stack, ...body });
+  world.requests.push({ rollback: stack, ...body.Rollback, Accepted: body.Accepted });
   const Steps = [step(`${stack}_proxy`, "applied"), step(`${stack}_web`, "waiting", { After: [`${stack}_proxy`] })];
   world.deploys[stack] = { ID: "5", State: "running", StartedAt: at(0), EndedAt: null, Errors: [], Steps };
-  return { Number: 3, Warnings: [], Deploy: world.deploys[stack] };
+  return { Objects: [], Deploy: world.deploys[stack] };
 }
 
 const DEPLOY = /^\/skep\/v1\/stacks\/([^/]+)\/deploy$/;
@@ -35,5 +40,6 @@ const DEPLOY = /^\/skep\/v1\/stacks\/([^/]+)\/deploy$/;
 export const routes = [
   ["GET", DEPLOY, inspect],
   ["DELETE", DEPLOY, (request) => Object.assign(inspect(request), { State: "reverting", Errors: ["the deploy was cancelled"] })],
-  ["POST", /^\/skep\/v1\/stacks\/([^/]+)\/rollback$/, rollBack],
+  ["POST", /^\/skep\/v1\/stacks\/([^/]+)\/plan$/, plan],
+  ["POST", /^\/skep\/v1\/stacks\/([^/]+)\/apply$/, rollBack],
 ];

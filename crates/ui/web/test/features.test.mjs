@@ -150,12 +150,15 @@ test("a backup and a check report their results, also after their dialog is clos
 
 test("a failed deploy is rolled back, the steps appear as they happen, and a deploy is cancelled", async () => {
   const { page, mock, quiet, close } = await open({ path: "/ui/stacks/shop" });
+  mock.world.questions = ["shop_db: the file does not have its label skep.backup, so it will get no further backups"];
   await button(page, "steps").click();
   await button(page, "Roll back…").click();
   await sees(page, "skep stack rollback shop 3");
+  await sees(page, "it will get no further backups");
+  await page.locator("dialog input").fill("shop");
   await button(page, /^Change \d+ services?$/).click();
   await sees(page, "Waiting for shop_proxy");
-  assert.deepEqual(mock.world.requests, [{ rollback: "shop", Deploy: "3", Prune: false }]);
+  assert.deepEqual(mock.world.requests, [{ rollback: "shop", Deploy: "3", Prune: false, Accepted: mock.world.questions }]);
   await shot(page, "running-deploy");
   mock.world.deploys.shop.Steps[0].State = "done";
   await sees(page, "Converged");

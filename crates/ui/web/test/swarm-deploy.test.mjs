@@ -20,7 +20,7 @@ test("a viewer reads the log of a failed migration, and cannot roll back", { ski
   await page.getByLabel("Last lines of the log").getByText(LOG).waitFor();
   assert.equal(await page.getByRole("button", { name: /Roll back/ }).count(), 0);
   assert.deepEqual(messages, []);
-  for (const [method, path] of [["POST", "stacks/shop/rollback"], ["DELETE", "stacks/shop/deploy"], ["GET", "entry/logs"]]) {
+  for (const [method, path] of [["POST", "stacks/shop/rollback"], ["POST", "stacks/shop/plan"], ["POST", "stacks/shop/apply"], ["DELETE", "stacks/shop/deploy"], ["GET", "entry/logs"]]) {
     await refused(page, await request, method, `/skep/v1/${path}`);
   }
   await page.close();

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use skep_compose::Stack;
-use skep_own_api::deploy::DeployBody;
 
 use super::image::{self, Resolve};
 use super::plan::{self, ContentKind, Current, DeployedObjects, NAMESPACE, ObjectStep};
@@ -56,41 +55,17 @@ pub async fn deploy(app: &App, matches: &Matches) -> Result<u8, Failure> {
 
 /// Options of a deploy.
 #[derive(Debug, Clone, Copy)]
-pub struct DeployOptions {
+struct DeployOptions {
     /// Which images are looked up.
-    pub resolve: Resolve,
+    resolve: Resolve,
     /// Sends the credentials for the registries to the nodes.
-    pub sends_credentials: bool,
+    sends_credentials: bool,
     /// Removes services that the stack no longer defines.
-    pub prunes: bool,
+    prunes: bool,
 }
 
 /// Updates the swarm to match a stack. Returns names and IDs of the services that were changed.
 async fn apply_stack(app: &App, stack: &Stack, options: DeployOptions) -> Result<Vec<(String, String)>, Failure> {
-    let client = app.client().await?;
-    let prepared = prepare_stack(app, stack, options).await?;
-    let changed_services = apply_all(client, &prepared.bodies, &prepared.headers, &prepared.current).await?;
-    finish(client, stack, &prepared.current).await;
-    Ok(changed_services)
-}
-
-/// The requests for the services of a stack whose other objects exist.
-#[derive(Debug)]
-pub(crate) struct PreparedStack<'a> {
-    /// The swarm before the deploy.
-    pub(crate) current: Current,
-    /// Specs by the name of their service.
-    pub(crate) bodies: Map<String, Value>,
-    /// Credentials for the registries.
-    pub(crate) headers: BTreeMap<&'a str, String>,
-}
-
-/// Creates the networks, secrets and configs of a stack, and looks up its images.
-pub(crate) async fn prepare_stack<'a>(
-    app: &App,
-    stack: &'a Stack,
-    options: DeployOptions,
-) -> Result<PreparedStack<'a>, Failure> {
     let client = app.client().await?;
     let current = fetch::current(client, stack).await?;
     plan::references(stack, &current)?;
@@ -117,13 +92,10 @@ pub(crate) async fn prepare_stack<'a>(
         }
         bodies.insert(service.name.clone(), body);
     }
-    Ok(PreparedStack { current, bodies, headers })
-}
-
-/// Ends a deploy whose services have their specs. `before` is the swarm at its start.
-pub(crate) async fn finish(client: &Client, stack: &Stack, before: &Current) {
-    scale::warnings(stack, before).iter().for_each(|warning| warn(warning));
-    prune_versions(client, stack, before).await;
+    let changed_services = apply_all(client, &bodies, &headers, &current).await?;
+    scale::warnings(stack, &current).iter().for_each(|warning| warn(warning));
+    prune_versions(client, stack, &current).await;
+    Ok(changed_services)
 }
 
 /// Prepares the deploy: removes services that are no longer defined, and creates networks, secrets and configs.
@@ -202,25 +174,8 @@ async fn remove(client: &Client, name: &str, id: &str) -> Result<(), Failure> {
     Ok(client.call("DELETE", &format!("/services/{}", escape(id)), None).await.map(drop)?)
 }
 
-/// Makes the changes of a deploy with a call for each service, for managers that have no deploys.
-pub(super) async fn apply_unordered(
-    client: &Client,
-    body: &DeployBody,
-    current: &Current,
-) -> Result<Vec<(String, String)>, Failure> {
-    let mut current = current.clone();
-    for name in &body.remove {
-        remove(client, name, name).await?;
-        current.services.retain(|service| service["Spec"]["Name"] != *name);
-    }
-    let bodies = body.services.iter().filter_map(|service| Some((service.name.clone(), service.spec.clone()?))).collect();
-    let headers =
-        body.services.iter().filter_map(|service| Some((service.name.as_str(), service.registry_auth.clone()?))).collect();
-    apply_all(client, &bodies, &headers, &current).await
-}
-
 /// Creates or updates several services at a time. Returns names and IDs of those that were changed.
-async fn apply_all(
+pub(super) async fn apply_all(
     client: &Client,
     bodies: &Map<String, Value>,
     headers: &BTreeMap<&str, String>,
@@ -342,20 +297,6 @@ pub async fn wait(app: &App, client: &Client, services: Vec<(String, String)>, q
         failures.extend(done.err());
     }
     Failure::all(failures)
-}
-
-/// Like [`wait`], but fails if a service has converged with its previous version.
-pub(super) async fn wait_unless_rolled_back(app: &App, services: Vec<(String, String)>, quiet: bool) -> Result<(), Failure> {
-    let client = app.client().await?;
-    wait(app, client, services.clone(), quiet).await?;
-    for (name, id) in services {
-        if client.call("GET", &format!("/services/{}", escape(&id)), None).await?["UpdateStatus"]["State"]
-            == "rollback_completed"
-        {
-            return Err(Failure::new(format!("{name} was rolled back and runs its previous version")));
-        }
-    }
-    Ok(())
 }
 
 /// Returns the filter for objects of a stack.

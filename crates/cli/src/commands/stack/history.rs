@@ -1,14 +1,15 @@
 //! `stack history` and `stack rollback`: earlier deploys of a stack and how to restore them. The managers record them for
 //! deploys of any client.
 
-use serde_json::{Value, json};
-use skep_explain::history::{Rollback, StackVersion, versions};
-use skep_own_api::deploy::DeployState;
-use skep_own_api::history::HistoryEntry;
+use std::collections::BTreeSet;
 
-use super::fetch;
+use serde_json::{Value, json};
+use skep_own_api::deploy::DeployState;
+use skep_own_api::history::{HistoryEntry, RollbackBody};
+use skep_own_api::plan::StackBody;
+
 use super::managed::ManagedDeploy;
-use super::plan::{self, Current};
+use super::versions;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape};
 use crate::grammar::Matches;
@@ -25,9 +26,9 @@ async fn changes(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, Clie
 }
 
 /// Returns the deploys of a stack, newest first.
-async fn known(client: &Client, stack: &str) -> Result<Vec<StackVersion>, Failure> {
+async fn known(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, Failure> {
     skep_compose::check_name(stack)?;
-    let deploys = versions(&changes(client, stack).await?);
+    let deploys = changes(client, stack).await?;
     match deploys.is_empty() {
         true => Err(Failure::new(format!("nothing found in stack: {stack}"))),
         false => Ok(deploys),
@@ -43,13 +44,14 @@ pub async fn recorded_services(client: &Client, stack: &str) -> Result<Vec<Value
     Ok(changes(client, stack).await?.into_iter().flat_map(services).collect())
 }
 
-fn rows(deploys: &[StackVersion]) -> Vec<Value> {
-    let row = |d: &StackVersion| {
-        json!({"ID": d.id, "Deploy": d.number.to_string(), "Created": ago_text(&d.created), "CreatedAt": d.created,
-               "Services": d.services.len().to_string(), "Changed": d.changed.join(", "),
-               "State": d.state.map_or(json!(""), |state| json!(state))})
+fn rows(deploys: &[HistoryEntry]) -> Vec<Value> {
+    let row = |(d, services): (&HistoryEntry, BTreeSet<&str>)| {
+        let changed: BTreeSet<&str> = d.services.iter().filter(|one| !one.inherited).map(|one| one.name.as_str()).collect();
+        json!({"ID": d.id, "Deploy": d.number.to_string(), "Created": ago_text(&d.time), "CreatedAt": d.time,
+               "Services": services.len().to_string(), "Changed": Vec::from_iter(changed).join(", "), "State": d.state,
+               "Author": d.author, "Commit": d.commit})
     };
-    deploys.iter().map(row).collect()
+    deploys.iter().zip(versions::services(deploys)).map(row).collect()
 }
 
 /// Runs `stack history`.
@@ -66,8 +68,10 @@ pub async fn history(app: &App, matches: &Matches) -> Result<u8, Failure> {
         ("Changed", "CHANGED"),
         ("State", "STATE"),
         ("ID", "ID"),
+        ("Author", "AUTHOR"),
+        ("Commit", "COMMIT"),
     ];
-    let table = "{{.Deploy}}\t{{.Created}}\t{{.Services}}\t{{.Changed}}\t{{.State}}\t{{.ID}}";
+    let table = "{{.Deploy}}\t{{.Created}}\t{{.Services}}\t{{.Changed}}\t{{.State}}\t{{.ID}}\t{{.Author}}\t{{.Commit}}";
     List { table, quiet: "{{.Deploy}}", columns, rows: rows(&deploys) }
         .show(matches.text_or_empty("format"), matches.on("quiet"))?;
     Ok(0)
@@ -80,12 +84,11 @@ pub async fn history(app: &App, matches: &Matches) -> Result<u8, Failure> {
 /// Fails if the deploy does not exist, or at the first update that fails.
 pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let stack = matches.arg(0);
-    let client = app.client().await?;
+    skep_compose::check_name(stack)?;
     let managed = ManagedDeploy::of(app, stack).await?;
     let target = matches.arg(1);
     let waits = super::should_wait(matches);
     let is_quiet = matches.on("quiet");
-    let deploys = known(client, stack).await?;
     if target.is_empty()
         && !matches.on("prune")
         && let Some(mut deploy) = managed.cancel().await?
@@ -97,23 +100,18 @@ pub async fn rollback(app: &App, matches: &Matches) -> Result<u8, Failure> {
         skep_explain::deploy::summary(&deploy).iter().for_each(|line| warn(line));
         return Ok(u8::from(deploy.steps.iter().any(|step| !step.error.is_empty())));
     }
-    let current = Current { services: fetch::services(client, stack).await?, ..Current::default() };
-    let Rollback { number, warnings, risks, mut body } =
-        Rollback::plan(stack, &deploys, &current.services, target, matches.on("prune"))?;
-    crate::commands::up::ask(matches, &risks)?;
+    let rollback = RollbackBody { deploy: target.to_owned(), prune: matches.on("prune") };
+    let mut body = StackBody { rollback: Some(rollback.clone()), ..StackBody::default() };
+    let plan = managed.plan(&body).await?;
+    crate::commands::up::ask(matches, &plan.questions)?;
+    let number = plan.number.ok_or_else(|| Failure::new(format!("roll back stack {stack}: the plan names no deploy")))?;
     print(&format!("Rolling back stack {stack} to deploy {number}\n"))?;
-    warnings.iter().for_each(|warning| warn(warning));
-    for service in &mut body.services {
-        if let (Some(existing), Some(spec)) = (plan::service(&current, &service.name), &service.spec) {
-            let (changes, spec) = plan::update(existing, spec);
-            service.spec = (!changes.is_empty()).then_some(spec);
-        }
-    }
-    body.replace = true;
-    let is_running = deploys.iter().any(|deploy| deploy.state == Some(DeployState::Running));
-    if !is_running && body.remove.is_empty() && body.services.iter().all(|service| service.spec.is_none()) {
+    plan.warnings.iter().for_each(|warning| warn(warning));
+    if plan.is_empty() && managed.in_progress().await?.is_none_or(|deploy| deploy.state != DeployState::Running) {
         print(&format!("No service differs from it. To return further, name a deploy from `stack history {stack}`\n"))?;
         return Ok(0);
     }
-    managed.run(body, &current, waits, is_quiet).await.map(|()| 0)
+    // Another deploy may have ended while the user read the questions.
+    body.rollback = Some(RollbackBody { deploy: number.to_string(), ..rollback });
+    managed.apply(body, &plan, waits, is_quiet).await.map(|()| 0)
 }

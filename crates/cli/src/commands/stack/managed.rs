@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use skep_explain::deploy::{events, summary};
 use skep_own_api::deploy::{DeployBody, DeployState, DeployView};
+use skep_own_api::plan::{AppliedView, ObjectAction, ObjectChange, PlanView, StackBody};
 use skep_types::reason::Reason;
 
-use super::deploy;
-use super::plan::Current;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape};
 use crate::commands::up::{program, run};
@@ -50,28 +50,45 @@ impl<'a> ManagedDeploy<'a> {
     }
 
     /// Each request has the same effect when it is repeated.
-    async fn call(&self, method: &str, body: Option<&Value>) -> Result<DeployAnswer, Failure> {
-        let path = format!("/skep/v1/stacks/{}/deploy", escape(self.stack));
+    async fn request(&self, method: &str, route: &str, body: Option<&Value>) -> Result<Value, ClientError> {
+        let path = format!("/skep/v1/stacks/{}/{route}", escape(self.stack));
         let begin = Instant::now();
         loop {
-            let error = match self.client.call(method, &path, body).await {
-                Ok(answer) => {
-                    let invalid = |e| Failure::new(format!("read the deploy of stack {}: invalid response: {e}", self.stack));
-                    return serde_json::from_value(answer).map(DeployAnswer::Found).map_err(invalid);
-                }
-                Err(error) => error,
-            };
-            let is_passing = match &error {
-                ClientError::Refused { reason: Some(Reason::NoDeploy), .. } => return Ok(DeployAnswer::None),
-                ClientError::Refused { reason: Some(Reason::NoSuchCall), .. } => return Ok(DeployAnswer::Unsupported),
-                ClientError::Refused { status, reason, .. } => *status == 503 || reason.is_some_and(Reason::is_election),
-                ClientError::Connection { .. } | ClientError::Unreachable { .. } => true,
-                ClientError::Unexpected { .. } => false,
+            let result = self.client.call(method, &path, body).await;
+            let is_passing = match &result {
+                Err(ClientError::Refused { status, reason, .. }) => *status == 503 || reason.is_some_and(Reason::is_election),
+                Err(ClientError::Connection { .. } | ClientError::Unreachable { .. }) => true,
+                Ok(_) | Err(ClientError::Unexpected { .. }) => false,
             };
             if !is_passing || begin.elapsed() > OUTAGE {
-                return Err(error.into());
+                return result;
             }
             tokio::time::sleep(POLL).await;
+        }
+    }
+
+    fn parse<T: DeserializeOwned>(&self, answer: Value) -> Result<T, Failure> {
+        serde_json::from_value(answer).map_err(|e| Failure::new(format!("deploy stack {}: invalid response: {e}", self.stack)))
+    }
+
+    async fn call(&self, method: &str, body: Option<&Value>) -> Result<DeployAnswer, Failure> {
+        match self.request(method, "deploy", body).await {
+            Err(ClientError::Refused { reason: Some(Reason::NoDeploy), .. }) => Ok(DeployAnswer::None),
+            Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Ok(DeployAnswer::Unsupported),
+            result => self.parse(result?).map(DeployAnswer::Found),
+        }
+    }
+
+    /// Returns the changes that lead to a goal.
+    pub(crate) async fn plan(&self, body: &StackBody) -> Result<PlanView, Failure> {
+        match self.request("POST", "plan", Some(&json!(body))).await {
+            Ok(answer) => self.parse(answer),
+            Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Err(Failure::new(format!(
+                "plan stack {}: this daemon is Docker, or an earlier release of Skep: use a manager with Skep {}, or `stack deploy`",
+                self.stack,
+                env!("CARGO_PKG_VERSION")
+            ))),
+            Err(error) => Err(Failure::new(format!("Nothing was changed: {}", Failure::from(error).message))),
         }
     }
 
@@ -90,16 +107,21 @@ impl<'a> ManagedDeploy<'a> {
         })
     }
 
-    /// Waits until no deploy is in progress. Returns false if the managers have no deploys.
-    pub(crate) async fn await_turn(&self) -> Result<bool, Failure> {
-        match self.latest().await? {
-            DeployAnswer::Found(deploy) if !deploy.state.is_final() => {
-                print(&format!("Waiting for the deploy of {} that is in progress. {}\n", self.stack, self.remedies()))?;
-                summary(&self.follow(deploy, false).await?).iter().for_each(|line| warn(line));
-                Ok(true)
-            }
-            answer => Ok(!matches!(answer, DeployAnswer::Unsupported)),
+    /// Returns the deploy that is in progress.
+    pub(crate) async fn in_progress(&self) -> Result<Option<DeployView>, Failure> {
+        Ok(match self.latest().await? {
+            DeployAnswer::Found(deploy) if !deploy.state.is_final() => Some(deploy),
+            _ => None,
+        })
+    }
+
+    /// Waits until no deploy is in progress.
+    pub(crate) async fn await_turn(&self) -> Result<(), Failure> {
+        if let Some(deploy) = self.in_progress().await? {
+            print(&format!("Waiting for the deploy of {} that is in progress. {}\n", self.stack, self.remedies()))?;
+            summary(&self.follow(deploy, false).await?).iter().for_each(|line| warn(line));
         }
+        Ok(())
     }
 
     fn remedies(&self) -> String {
@@ -107,19 +129,29 @@ impl<'a> ManagedDeploy<'a> {
         format!("`{program} why {stack}` shows its state, and `{program} stack rollback {stack}` takes it back")
     }
 
-    /// Makes the changes. `current` is the swarm before them.
-    pub(crate) async fn run(
-        &self,
-        mut body: DeployBody,
-        current: &Current,
-        waits: bool,
-        is_quiet: bool,
-    ) -> Result<(), Failure> {
-        body.key = format!("{}-{}", now(), std::process::id());
-        let DeployAnswer::Found(deploy) = self.call("POST", Some(&json!(body))).await? else {
-            let changed = deploy::apply_unordered(self.client, &body, current).await?;
-            return if waits { deploy::wait_unless_rolled_back(self.app, changed, is_quiet).await } else { Ok(()) };
-        };
+    /// Lets the managers bring the stack to a goal. They refuse if `plan` lacks a question that they have by now.
+    pub(crate) async fn apply(&self, body: StackBody, plan: &PlanView, waits: bool, is_quiet: bool) -> Result<(), Failure> {
+        let body = StackBody { key: new_key(), accepted: Some(plan.questions.clone()), ..body };
+        let applied: AppliedView = self.parse(self.request("POST", "apply", Some(&json!(body))).await?)?;
+        print(&applied.objects.iter().filter_map(object_line).collect::<String>())?;
+        match applied.deploy {
+            Some(mut deploy) => {
+                deploy.warnings.retain(|warning| !plan.warnings.contains(warning));
+                self.report(deploy, waits, is_quiet).await
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Starts a deploy of single services, and waits for its end.
+    pub(crate) async fn run(&self, body: DeployBody) -> Result<(), Failure> {
+        match self.call("POST", Some(&json!(DeployBody { key: new_key(), ..body }))).await? {
+            DeployAnswer::Found(deploy) => self.report(deploy, true, false).await,
+            _ => Err(Failure::new(format!("wait for stack {}: this daemon is Docker: see `stack ps {0}`", self.stack))),
+        }
+    }
+
+    async fn report(&self, deploy: DeployView, waits: bool, is_quiet: bool) -> Result<(), Failure> {
         deploy.warnings.iter().for_each(|warning| warn(warning));
         if !waits {
             return print(&deploy.steps.iter().flat_map(events).map(|line| line + "\n").collect::<String>());
@@ -167,6 +199,19 @@ impl<'a> ManagedDeploy<'a> {
                 }
             };
         }
+    }
+}
+
+fn new_key() -> String {
+    format!("{}-{}", now(), std::process::id())
+}
+
+fn object_line(ObjectChange { kind, name, action }: &ObjectChange) -> Option<String> {
+    match action {
+        ObjectAction::Create => Some(format!("Creating {kind} {name}\n")),
+        ObjectAction::NewVersion => Some(format!("Creating {kind} {name} (its content has changed)\n")),
+        ObjectAction::Relabel => None,
+        ObjectAction::Remove => Some(format!("Removing unused {kind} {name}\n")),
     }
 }
 

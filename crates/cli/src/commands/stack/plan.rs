@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use skep_compose::{FILE_LABELS, Object, Stack};
 use skep_types::NetworkId;
+use skep_types::stack::{DIGEST_LABEL as DIGEST, KEY_LABEL as KEY};
 
 use super::compare::{SpecDifference, changes};
 use super::scale;
@@ -18,10 +19,6 @@ pub const NAMESPACE: &str = "com.docker.stack.namespace";
 pub const IMAGE: &str = "com.docker.stack.image";
 /// Label of the objects of a preview with the time at which the managers remove them.
 pub const EXPIRES: &str = skep_options::EXPIRES;
-/// Label of a secret or config with its key in the Compose file. All versions of the object have this label.
-const KEY: &str = "com.skep.stack.key";
-/// Label of a secret or config with the digest of its content.
-const DIGEST: &str = "com.skep.stack.digest";
 
 /// Type of an object with content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +49,7 @@ impl ContentKind {
     }
 
     /// Returns the labels of a service that name an object of this type, each with that name.
-    pub(super) fn in_labels(self, spec: &Value) -> Vec<(&'static str, &str)> {
+    fn in_labels(self, spec: &Value) -> Vec<(&'static str, &str)> {
         let labels = FILE_LABELS.into_iter().filter(|(_, section)| self.path().ends_with(section));
         labels.filter_map(|(label, _)| Some((label, spec["Labels"][label].as_str()?.trim()))).collect()
     }
@@ -117,18 +114,20 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// Returns the request that creates a secret or config under this name.
+pub(super) fn object_body(object: &Object, name: &str) -> Value {
+    let mut body = object.create_body(name);
+    body["Labels"][KEY] = json!(object.key);
+    if let Some(data) = &object.data {
+        body["Labels"][DIGEST] = json!(data.digest);
+    }
+    body
+}
+
 /// Returns the step for a secret or config.
 #[must_use]
 pub fn object_step(kind: ContentKind, object: &Object, stack: &str, existing: &[Value]) -> ObjectStep {
-    let digest = object.data.as_ref().map(|d| d.digest.as_str());
-    let body = |name: &str| {
-        let mut body = object.create_body(name);
-        body["Labels"][KEY] = json!(object.key);
-        if let Some(digest) = digest {
-            body["Labels"][DIGEST] = json!(digest);
-        }
-        body
-    };
+    let body = |name: &str| object_body(object, name);
     let spec = |one: &Value| one["Spec"].clone();
     let has_content = |one: &Value| -> Option<bool> {
         let spec = &one["Spec"];

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use skep_compose::{Stack, StackService};
 use skep_options::{SCALE_MAX, SCALE_MIN, SCALE_MODE};
+use skep_types::stack_plan::Notice;
 
 use super::plan::{self, Current};
 
@@ -40,9 +41,7 @@ pub(super) fn number_by_group(existing: &Value, desired: &Value) -> Option<u64> 
 fn warning(service: &StackService, existing: &Value) -> Option<String> {
     let (name, requested) = (&service.name, number(&service.body)?);
     let replicas = number_by_load(existing, &service.body).filter(|replicas| service.has_replicas && *replicas != requested)?;
-    Some(format!(
-        "{name} has {replicas} replicas, not {requested}: its load determines the number ({SCALE_MAX}). To prepare for more load, raise {SCALE_MIN}"
-    ))
+    Some(skep_explain::stack::notice(name, Notice::Scaled { replicas, requested }))
 }
 
 /// Returns warnings for the services that keep their number of tasks.

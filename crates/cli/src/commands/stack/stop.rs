@@ -1,5 +1,6 @@
 //! `stack stop` and `stack start`: end all tasks of a stack and bring them back, without its files.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -72,9 +73,8 @@ async fn change(app: &App, stack: &str, new_spec: fn(&Value) -> Option<Value>) -
     if current.services.is_empty() {
         return Err(Failure::new(format!("nothing found in stack: {stack}")));
     }
-    let body = |spec: Value| ServiceBody { name: text(&spec["Name"]), spec: Some(spec), ..ServiceBody::default() };
-    let services = current.services.iter().filter_map(new_spec).map(body).collect();
-    deploy::apply_unordered(client, &DeployBody { services, ..DeployBody::default() }, &current).await?;
+    let bodies = current.services.iter().filter_map(new_spec).map(|spec| (text(&spec["Name"]), spec)).collect();
+    deploy::apply_all(client, &bodies, &BTreeMap::new(), &current).await?;
     Ok(current.services)
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn start(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let unchanged = |service: &Value| ServiceBody { name: text(&service["Spec"]["Name"]), ..ServiceBody::default() };
     let body = DeployBody { services: services.iter().map(unchanged).collect(), ..DeployBody::default() };
     if !services.is_empty() {
-        ManagedDeploy::of(app, stack).await?.run(body, &Current::default(), true, false).await?;
+        ManagedDeploy::of(app, stack).await?.run(body).await?;
     }
     print(&format!("Stack {stack} is started\n")).map(|()| 0)
 }

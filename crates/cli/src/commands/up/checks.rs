@@ -1,7 +1,10 @@
-//! Compares a stack with the swarm, and stops a deploy that could not make them equal.
+//! Gets the plan for a stack from the managers, and stops a deploy that could not make the swarm equal to it.
+
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skep_compose::Stack;
+use skep_own_api::plan::{PlanView, PlannedChange, PlannedService, StackBody};
 use skep_types::migrations::PREVIOUS;
 use skep_types::spec::NetworkAttachmentSpec;
 
@@ -11,37 +14,58 @@ use super::start::DeployedServices;
 use super::ties;
 use crate::app::{App, Failure};
 use crate::client::{ClientError, escape};
-use crate::commands::stack::diff::{self, DeployPreview};
+use crate::commands::stack::compare::changes;
 use crate::commands::stack::image::Resolve;
+use crate::commands::stack::managed::ManagedDeploy;
+use crate::commands::stack::request::{Lookups, fixed_text};
 use crate::grammar::Matches;
 use crate::output::warn;
 
-/// Completes the specs, and returns their differences from the swarm.
-pub(super) async fn compare(
+/// A request with its plan.
+pub(super) struct PlannedStack {
+    pub(super) request: StackBody,
+    pub(super) plan: PlanView,
+    /// False if a part of the files could not be compared, or cannot be applied.
+    pub(super) is_exact: bool,
+    /// Warnings about images that get no digest.
+    pub(super) unpinned: Vec<String>,
+}
+
+/// Completes the specs, and returns their plan. The services in `kept` stay as they are.
+pub(super) async fn plan(
     app: &App,
     matches: &Matches,
     stack: &mut Stack,
     before: &DeployedServices,
-) -> Result<DeployPreview, Failure> {
+    kept: &BTreeSet<String>,
+) -> Result<PlannedStack, Failure> {
     let sends_credentials = matches.on("with-registry-auth");
     for service in stack.services.iter_mut().filter(|service| before.spec(&service.name).is_none_or(behaves_as_in_compose)) {
         behave_as_in_compose(&stack.name, service);
     }
-    let mut preview = diff::preview(app, stack, Resolve::Always, sends_credentials).await?;
+    let lookups = Lookups::read(app, stack, Resolve::Always, sends_credentials).await?;
+    let plan_for = async |stack: &Stack| {
+        let (mut request, unpinned) = lookups.request(app, stack);
+        request.keep = kept.iter().cloned().collect();
+        let plan = ManagedDeploy::of(app, &stack.name).await?.plan(&request).await?;
+        let is_exact = plan.fixed.is_empty() && lookups.images.values().all(Result::is_ok);
+        Ok::<_, Failure>(PlannedStack { request, plan, is_exact, unpinned })
+    };
+    let mut planned = plan_for(stack).await?;
     // The services of other clients and earlier releases follow when their tasks are replaced anyway.
+    let replaced: BTreeSet<&String> =
+        planned.plan.services.iter().filter(|one| has_new_container(one)).map(|one| &one.name).collect();
     let mut has_adopted = false;
-    for (service, compared) in stack.services.iter_mut().zip(&preview.services) {
-        let is_replaced = compared.changes.iter().any(|change| change.path.starts_with("TaskTemplate.ContainerSpec"));
-        if is_replaced && !behaves_as_in_compose(&service.body) {
-            behave_as_in_compose(&stack.name, service);
-            has_adopted = true;
-        }
+    for service in stack.services.iter_mut().filter(|one| replaced.contains(&one.name) && !behaves_as_in_compose(&one.body)) {
+        behave_as_in_compose(&stack.name, service);
+        has_adopted = true;
     }
     if has_adopted {
-        preview = diff::preview(app, stack, Resolve::Always, sends_credentials).await?;
+        planned = plan_for(stack).await?;
     }
-    let mut problems: Vec<(String, bool)> = preview.fixed.iter().map(|one| (one.text.clone(), one.affects_tasks)).collect();
-    for (image, cause) in &preview.unknown_images {
+    let mut problems: Vec<(String, bool)> =
+        planned.plan.fixed.iter().map(|one| (fixed_text(stack, one), one.affects_tasks)).collect();
+    for (image, cause) in lookups.images.iter().filter_map(|(image, found)| Some((image, found.as_ref().err()?))) {
         let login = if sends_credentials { "skep login" } else { "--with-registry-auth" };
         let text = format!(
             "could not look up the image {image}, so services that have it keep their version: {cause}. A private image needs {login}"
@@ -52,7 +76,12 @@ pub(super) async fn compare(
     problems.extend(unsupported_address(app, stack).await?.map(|text| (text, true)));
     let errors: String = problems.extract_if(.., |(_, stops)| *stops).map(|(text, _)| text + "\n").collect();
     problems.iter().for_each(|(text, _)| warn(&format!("WARNING: {text}")));
-    if errors.is_empty() { Ok(preview) } else { Err(Failure::new(errors + "Nothing was changed")) }
+    if errors.is_empty() { Ok(planned) } else { Err(Failure::new(errors + "Nothing was changed")) }
+}
+
+fn has_new_container(service: &PlannedService) -> bool {
+    service.change == PlannedChange::Replace
+        || changes(&service.old_spec, &service.spec).iter().any(|change| change.path.starts_with("TaskTemplate.ContainerSpec"))
 }
 
 /// Returns an error for each external volume that no node has. Its service would start with an empty one.

@@ -7,6 +7,7 @@ use futures_util::stream::{StreamExt, iter};
 use serde_json::{Value, json};
 use skep_compose::{PullPolicy, Stack, StackService, path_name};
 use skep_explain::is_job;
+use skep_types::stack::IMAGE_VOLUME_LABEL as DECLARED;
 
 use super::mounts::{is_global, mounts};
 use super::{address, text};
@@ -15,8 +16,6 @@ use crate::client::escape;
 use crate::commands::stack::plan::NAMESPACE;
 use crate::config::auth;
 
-/// Label of these volumes, with their path.
-const DECLARED: &str = "com.skep.image-volume";
 /// Max images that are looked up at the same time. Each takes one of the ten sessions of an SSH login.
 const PARALLEL: usize = 4;
 
@@ -26,12 +25,6 @@ fn declared_paths(spec: &Value) -> impl Iterator<Item = &str> {
 
 fn is_mounted(spec: &Value, path: &str) -> bool {
     mounts(spec).any(|mount| Path::new(text(&mount["Target"])) == Path::new(path))
-}
-
-/// Returns a text for each path at which the running tasks may have files in a volume without a name.
-pub(super) fn losses(old: &Value, new: &Value) -> Vec<String> {
-    let added = declared_paths(new).filter(|path| !is_mounted(old, path));
-    added.map(|path| format!("{path} starts empty, because the image's volume has no name yet")).collect()
 }
 
 /// Returns the volumes of an image. The manager's copy saves requests, which registries limit.

@@ -1,19 +1,13 @@
-//! Decides what `up` will change: the services, the places of their tasks, and the risks to ask about.
+//! Shows the managers' plan for `up`: the changes, the places of tasks, and the risks to ask about.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_compose::Stack;
-use skep_explain::is_job;
-use skep_own_api::forecast::{Forecast, ForecastBody, TaskEffect};
-use skep_types::reason::Reason;
+use skep_own_api::plan::{ObjectAction, ObjectChange, PlanView, PlannedChange, PlannedService};
 
-use super::start::DeployedServices;
 use super::{send, text};
-use crate::app::{App, Failure};
-use crate::client::ClientError;
-use crate::commands::stack::compare::SpecDifference;
-use crate::commands::stack::diff::{DeployPreview, ServicePreview};
+use crate::commands::stack::compare::{SpecDifference, changes};
 use crate::commands::stack::plan::IMAGE;
 use crate::output::human::ellipsis;
 
@@ -22,247 +16,112 @@ const MAX_NODES: usize = 5;
 /// Max length of the reason why a task waits.
 const MAX_REASON: usize = 200;
 
-/// True if an update can turn one spec into the other.
-pub(super) fn has_same_mode(one: &Value, other: &Value) -> bool {
-    let mode = |spec: &Value| spec["Mode"].as_object().and_then(|mode| mode.keys().next().cloned());
-    mode(one) == mode(other)
-}
-
-/// The expected effect on the tasks of one service.
-#[derive(Debug, Default)]
-struct TaskEffects {
-    /// Nodes of new tasks.
-    starts: BTreeSet<String>,
-    /// Number of tasks that are replaced.
-    replaced: usize,
-    /// Number of tasks that wait, and the reason of one of them.
-    waits: usize,
-    reason: String,
-    /// The nodes between which the managers move its volumes.
-    moves: Option<[String; 2]>,
-}
-
 /// The changes of a stack.
-pub(super) struct StackChange {
-    preview: DeployPreview,
-    effects: BTreeMap<String, TaskEffects>,
+pub(super) struct StackChange<'a> {
+    pub(super) stack: &'a Stack,
+    pub(super) plan: &'a PlanView,
+    /// False if a part of the files could not be compared, or cannot be applied.
+    pub(super) is_exact: bool,
     /// Images that a build would replace. Only known for `--dry-run`.
-    outdated: Vec<String>,
-    details: Details,
-}
-
-/// Effects that a comparison of the specs does not show.
-#[derive(Debug, Default)]
-pub(super) struct Details {
+    pub(super) outdated: &'a [String],
     /// Decisions about files and nodes, by service.
-    notes: BTreeMap<String, Vec<String>>,
-    /// Unchanged services that get new tasks, each with the reason.
-    restarts: BTreeMap<String, String>,
-    /// Services that are created again, because their mode changes.
-    replaced: BTreeSet<String>,
-    /// Losses to ask about.
-    risks: Vec<String>,
+    pub(super) notes: &'a BTreeMap<String, Vec<String>>,
 }
 
-impl Details {
-    /// Also marks the services with another mode as removed and new.
-    pub(super) fn of(
-        stack: &Stack,
-        before: &DeployedServices,
-        preview: &mut DeployPreview,
-        notes: BTreeMap<String, Vec<String>>,
-    ) -> Self {
-        let mut details = Self { notes, ..Self::default() };
-        for service in &mut preview.services {
-            let (name, Some(old)) = (&service.name, before.spec(&service.name)) else { continue };
-            let losses =
-                skep_explain::losses(old, &service.body).into_iter().chain(super::image_volumes::losses(old, &service.body));
-            details.risks.extend(losses.map(|loss| format!("{name}: {loss}")));
-            if !has_same_mode(old, &service.body) {
-                preview.leftover.extend(service.id.take().map(|id| (name.clone(), id)));
-                service.changes.clear();
-                details.replaced.insert(name.clone());
-                if !is_job(old) && !is_job(&service.body) {
-                    details.risks.push(format!("{name} stops, and is created again with another mode"));
-                }
-            }
-        }
-        let changed: BTreeSet<&str> =
-            preview.services.iter().filter(|one| one.is_changed()).map(|one| one.name.as_str()).collect();
-        for service in stack.services.iter().filter(|service| !changed.contains(service.name.as_str())) {
-            let cause = service.dependencies.iter().find(|one| one.restarts && changed.contains(one.service.as_str()));
-            if before.has_given_up(&service.name) {
-                details.restarts.insert(service.name.clone(), "runs again, because it has failed".to_owned());
-            } else if let Some(cause) = cause {
-                details.restarts.insert(service.name.clone(), format!("restarts with {}", cause.service));
-            }
-        }
-        details
-    }
-}
-
-impl StackChange {
-    /// Asks the managers what the changes would do to the tasks.
-    pub(super) async fn of(
-        app: &App,
-        preview: DeployPreview,
-        outdated: Vec<String>,
-        details: Details,
-    ) -> Result<Self, Failure> {
-        let body = ForecastBody::services(preview.changes());
-        let forecast = match app.unversioned().post_as("/skep/v1/forecast", &body).await {
-            _ if body.changes.as_ref().is_none_or(Vec::is_empty) => Forecast::default(),
-            Ok(forecast) => forecast,
-            // Docker has no forecasts.
-            Err(
-                ClientError::Refused { status: 404 | 501, .. } | ClientError::Refused { reason: Some(Reason::NoSuchCall), .. },
-            ) => Forecast::default(),
-            Err(e) => return Err(Failure::new(format!("Nothing was changed: {}", Failure::from(e).message))),
-        };
-        let nodes = app.client().await?.call("GET", "/nodes", None).await?;
-        let hostname = |node: &Value| (text(&node["ID"]).to_owned(), text(&node["Description"]["Hostname"]).to_owned());
-        let nodes = nodes.as_array().map(Vec::as_slice).unwrap_or_default();
-        let mut effects = effects(&forecast, &preview, &nodes.iter().map(hostname).collect());
-        for service in &preview.services {
-            // Where the managers have a choice, it depends on the order and the timing of the steps.
-            if let Some(effects) = effects.get_mut(&service.name)
-                && skep_explain::permitted_nodes(&service.body, nodes) > effects.starts.len()
-            {
-                effects.starts.clear();
-            }
-        }
-        Ok(Self { preview, effects, outdated, details })
-    }
-
-    /// Returns names and IDs of the services to remove.
-    pub(super) fn removed(&self) -> &[(String, String)] {
-        &self.preview.leftover
-    }
-
-    /// True if a service gets new tasks with its current spec.
-    pub(super) fn restarts(&self, name: &str) -> bool {
-        self.details.restarts.contains_key(name)
-    }
-
+impl StackChange<'_> {
     /// True if the swarm already matches the stack.
     pub(super) fn is_empty(&self) -> bool {
-        self.outdated.is_empty()
-            && self.details.restarts.is_empty()
-            && self.preview.leftover.is_empty()
-            && self.preview.objects.is_empty()
-            && !self.preview.services.iter().any(ServicePreview::is_changed)
+        self.outdated.is_empty() && self.plan.is_empty()
     }
 
     /// Returns what the user may not want.
     pub(super) fn risks(&self) -> Vec<String> {
-        let gone = self.preview.leftover.iter().filter(|(name, _)| !self.details.replaced.contains(name));
-        let removed = gone.map(|(name, _)| format!("{name} is no longer in the file and will be removed"));
-        let waiting = self.effects.iter().filter(|(_, effects)| effects.waits > 0).map(|(name, effects)| {
-            format!("{name}: {} of its tasks will wait for a node: {}", effects.waits, ellipsis(&effects.reason, MAX_REASON))
+        let waiting = self.plan.services.iter().filter(|service| service.waits > 0).map(|service| {
+            let reason = ellipsis(&service.reason, MAX_REASON);
+            format!("{}: {} of its tasks will wait for a node: {reason}", service.name, service.waits)
         });
-        removed.chain(self.details.risks.iter().cloned()).chain(waiting).collect()
+        self.plan.questions.iter().cloned().chain(waiting).collect()
     }
 
     /// Describes the changes, a line for each object.
-    pub(super) fn text(&self, stack: &str) -> String {
+    pub(super) fn text(&self) -> String {
+        let stack = &self.stack.name;
         if self.is_empty() {
-            let is_known = self.preview.unknown_images.is_empty() && self.preview.fixed.is_empty();
-            return format!("Stack {stack} is {}\n", if is_known { "up to date" } else { "unchanged" });
+            return format!("Stack {stack} is {}\n", if self.is_exact { "up to date" } else { "unchanged" });
         }
+        let planned: BTreeMap<&str, &PlannedService> = self.plan.services.iter().map(|one| (one.name.as_str(), one)).collect();
+        let replaced = planned.values().filter(|one| one.change == PlannedChange::Replace).map(|one| &one.name);
         let mut out = format!("Stack {stack}:\n");
-        out.extend(self.preview.leftover.iter().map(|(name, _)| format!("  - service {name}\n")));
-        out.extend(self.preview.objects.iter().map(|object| format!("  {object}\n")));
-        let width = self.preview.services.iter().map(|service| service.name.chars().count()).max().unwrap_or(0);
-        for service in &self.preview.services {
-            let image = text(&service.body["Labels"][IMAGE]);
-            let is_outdated = self.outdated.iter().any(|outdated| outdated == image);
-            let sign = match &service.id {
-                None => '+',
-                Some(_) if service.is_changed() || is_outdated || self.restarts(&service.name) => '~',
-                Some(_) => ' ',
-            };
-            let mut parts = fields(&service.changes);
-            if is_outdated && !parts.contains("image") {
-                parts.insert("image".to_owned());
-            }
-            let mut parts: Vec<String> = parts.into_iter().collect();
-            parts.extend(self.details.restarts.get(&service.name).cloned());
-            parts.extend(self.effects.get(&service.name).map(TaskEffects::text).filter(|text| !text.is_empty()));
-            if sign == ' ' {
-                parts = vec!["unchanged".to_owned()];
-                let settings = &service.body["TaskTemplate"]["ContainerSpec"]["HostConfig"];
-                let modes = ["NetworkMode", "PidMode", "IpcMode"].map(|field| text(&settings[field]).strip_prefix("service:"));
-                let is_replaced = |name: &&str| self.effects.get(*name).is_some_and(|effects| effects.replaced > 0);
-                parts.extend(modes.into_iter().flatten().find(is_replaced).map(|name| format!("restarts with {name}")));
-            }
-            let line = format!("  {sign} service {:<width$}   {}", service.name, parts.join(", "));
-            out += &format!("{}\n", line.trim_end());
-            if self.effects.get(&service.name).is_some_and(|effects| effects.replaced == 1) {
-                out.extend(
-                    super::defaults::interruption(&service.body)
-                        .map(|cause| format!("      is interrupted: it stops first, because {cause}\n")),
-                );
-            }
-            let is_placed = |change: &SpecDifference| change.path.ends_with("Mounts") || change.path.ends_with("Constraints");
-            if service.id.is_none() || service.changes.iter().any(is_placed) {
-                out.extend(self.details.notes.get(&service.name).into_iter().flatten().map(|note| format!("      {note}\n")));
-            }
+        out.extend(self.plan.remove.iter().chain(replaced).map(|name| format!("  - service {name}\n")));
+        out.extend(self.plan.objects.iter().map(object_line));
+        let width = planned.keys().map(|name| name.chars().count()).max().unwrap_or(0);
+        for service in &self.stack.services {
+            out.extend(planned.get(service.name.as_str()).map(|one| self.lines(one, &service.body, &planned, width)));
+        }
+        out
+    }
+
+    fn lines(&self, service: &PlannedService, spec: &Value, all: &BTreeMap<&str, &PlannedService>, width: usize) -> String {
+        let is_outdated = self.outdated.iter().any(|outdated| outdated == text(&spec["Labels"][IMAGE]));
+        let sign = match service.change {
+            PlannedChange::Create | PlannedChange::Replace => '+',
+            PlannedChange::Keep if !is_outdated => ' ',
+            PlannedChange::Keep | PlannedChange::Update | PlannedChange::Restart => '~',
+        };
+        let differences = changes(&service.old_spec, &service.spec);
+        let mut parts = fields(&differences);
+        parts.extend(is_outdated.then(|| "image".to_owned()));
+        let mut parts: Vec<String> = parts.into_iter().chain([service.cause.clone()]).chain(effects(service)).collect();
+        parts.retain(|part| !part.is_empty());
+        if sign == ' ' {
+            parts = vec!["unchanged".to_owned()];
+            let settings = &spec["TaskTemplate"]["ContainerSpec"]["HostConfig"];
+            let modes = ["NetworkMode", "PidMode", "IpcMode"].map(|field| text(&settings[field]).strip_prefix("service:"));
+            let is_replaced = |name: &&str| all.get(*name).is_some_and(|other| other.replaced > 0);
+            parts.extend(modes.into_iter().flatten().find(is_replaced).map(|name| format!("restarts with {name}")));
+        }
+        let line = format!("  {sign} service {:<width$}   {}", service.name, parts.join(", "));
+        let mut out = format!("{}\n", line.trim_end());
+        if service.replaced == 1 {
+            let cause = super::defaults::interruption(spec);
+            out.extend(cause.map(|cause| format!("      is interrupted: it stops first, because {cause}\n")));
+        }
+        let is_placed = |change: &SpecDifference| change.path.ends_with("Mounts") || change.path.ends_with("Constraints");
+        if sign == '+' || differences.iter().any(is_placed) {
+            out.extend(self.notes.get(&service.name).into_iter().flatten().map(|note| format!("      {note}\n")));
         }
         out
     }
 }
 
-/// Groups a forecast by service.
-fn effects(forecast: &Forecast, preview: &DeployPreview, nodes: &BTreeMap<String, String>) -> BTreeMap<String, TaskEffects> {
-    let mut all: BTreeMap<String, TaskEffects> = BTreeMap::new();
-    // Other services can move, too, but `up` did not change them.
-    let name = |row: &TaskEffect| {
-        let existing = preview.services.iter().find(|service| service.id.as_deref() == Some(row.service_id()));
-        row.name.as_ref().or(existing.map(|service| &service.name)).cloned()
-    };
-    for row in &forecast.starts {
-        let Some(name) = name(row) else { continue };
-        all.entry(name).or_default().starts.extend(row.to.as_ref().and_then(|node| nodes.get(node)).cloned());
+fn object_line(ObjectChange { kind, name, action }: &ObjectChange) -> String {
+    match action {
+        ObjectAction::Create => format!("  + {kind} {name}\n"),
+        ObjectAction::NewVersion => format!("  + {kind} {name} (its content has changed)\n"),
+        ObjectAction::Relabel => format!("  ~ {kind} {name} (its labels have changed)\n"),
+        ObjectAction::Remove => format!("  - {kind} {name}\n"),
     }
-    for name in forecast.moves.iter().filter_map(name) {
-        all.entry(name).or_default().replaced += 1;
-    }
-    for row in &forecast.waits {
-        let Some(name) = name(row) else { continue };
-        let effects = all.entry(name).or_default();
-        if row.follows {
-            let host = |node: &Option<String>| {
-                node.as_ref().and_then(|node| nodes.get(node)).map_or("their node", String::as_str).to_owned()
-            };
-            effects.moves = Some([&row.from, &row.move_to].map(host));
-            continue;
-        }
-        effects.waits += 1;
-        effects.reason = row.reason.clone().unwrap_or_default();
-    }
-    all
 }
 
-impl TaskEffects {
-    fn text(&self) -> String {
-        let mut parts = Vec::new();
-        if !self.starts.is_empty() {
-            let named: Vec<&str> = self.starts.iter().take(MAX_NODES).map(String::as_str).collect();
-            let more = self.starts.len().saturating_sub(MAX_NODES);
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            parts.push(format!("on {}{more}", named.join(", ")));
-        }
-        match self.replaced {
-            0 => {}
-            1 => parts.push("1 task is replaced".to_owned()),
-            count => parts.push(format!("{count} tasks are replaced")),
-        }
-        parts.extend(self.moves.iter().map(|[from, to]| format!("stops until its volumes have moved from {from} to {to}")));
-        if self.waits > 0 {
-            parts.push(format!("{} must wait for a node", self.waits));
-        }
-        parts.join(", ")
+/// Describes the effect on the tasks of a service.
+fn effects(service: &PlannedService) -> Vec<String> {
+    let mut parts = Vec::new();
+    if !service.nodes.is_empty() {
+        let named: Vec<&str> = service.nodes.iter().take(MAX_NODES).map(String::as_str).collect();
+        let more = service.nodes.len().saturating_sub(MAX_NODES);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        parts.push(format!("on {}{more}", named.join(", ")));
     }
+    match service.replaced {
+        0 => {}
+        1 => parts.push("1 task is replaced".to_owned()),
+        count => parts.push(format!("{count} tasks are replaced")),
+    }
+    parts.extend(service.moves.iter().map(|[from, to]| format!("stops until its volumes have moved from {from} to {to}")));
+    if service.waits > 0 {
+        parts.push(format!("{} must wait for a node", service.waits));
+    }
+    parts
 }
 
 /// Returns the names of the changed settings: `image`, `env PORT`, `label -team`. Values may be secret, so they are left out.
@@ -300,46 +159,35 @@ mod tests {
 
     use super::*;
 
-    fn difference(path: &str) -> SpecDifference {
-        SpecDifference { path: path.to_owned(), old: None, new: None }
-    }
-
-    fn service(name: &str, id: Option<&str>, changes: &[&str]) -> ServicePreview {
-        let changes = changes.iter().map(|path| difference(path)).collect();
-        ServicePreview { name: name.to_owned(), id: id.map(str::to_owned), changes, body: json!({"Name": name}) }
-    }
-
     #[test]
     fn changes_name_places_settings_and_risks() {
-        let image = "TaskTemplate.ContainerSpec.Image";
-        let preview = DeployPreview {
-            leftover: vec![("shop_old".to_owned(), "o".to_owned())],
-            objects: vec!["+ network shop_default".to_owned()],
-            services: vec![
-                service("shop_web", None, &[]),
-                service("shop_worker", Some("w"), &[image, "Labels.com.docker.stack.image"]),
-                service("shop_db", Some("d"), &[]),
+        let spec = |image: &str| json!({"Labels": {IMAGE: image}, "TaskTemplate": {"ContainerSpec": {"Image": image}}});
+        let plan = json!({
+            "Remove": ["app_old"],
+            "Objects": [{"Kind": "network", "Name": "app_default", "Action": "create"}],
+            "Services": [
+                {"Name": "app_web", "Change": "create", "Nodes": ["node1", "node2"], "Waits": 1, "Reason": "node1: full"},
+                {"Name": "app_worker", "Change": "update", "OldSpec": spec("a"), "Spec": spec("b"), "Replaced": 1},
+                {"Name": "app_db", "Change": "keep"},
             ],
-            ..DeployPreview::default()
-        };
-        let sent = preview.changes();
-        assert_eq!(sent.len(), 3, "{sent:?}");
-        let forecast = json!({
-            "Starts": [{"Service": null, "Name": "shop_web", "To": "n2"}, {"Service": null, "Name": "shop_web", "To": "n1"}],
-            "Moves": [{"Service": "w", "From": "n1", "To": "n1"}, {"Service": "other", "From": "n1", "To": "n2"}],
-            "Waits": [{"Service": null, "Name": "shop_web", "Reason": "node1: full"}],
+            "Questions": ["app_old is no longer in the file and will be removed"],
         });
-        let nodes = [("n1", "node1"), ("n2", "node2")].map(|(id, name)| (id.to_owned(), name.to_owned())).into();
-        let effects = effects(&crate::commands::tests::sample(&forecast), &preview, &nodes);
-        let change = StackChange { preview, effects, outdated: Vec::new(), details: Details::default() };
-        let expected = "Stack shop:\n  - service shop_old\n  + network shop_default\n  + service shop_web      on node1, node2, 1 must wait for a node\n  \
-                        ~ service shop_worker   image, 1 task is replaced\n    service shop_db       unchanged\n";
-        assert_eq!(change.text("shop"), expected);
+        let change = StackChange {
+            stack: &crate::commands::up::tests::stack("services: {web: {image: i}, worker: {image: i}, db: {image: i}}"),
+            plan: &crate::commands::tests::sample(&plan),
+            is_exact: true,
+            outdated: &[],
+            notes: &BTreeMap::new(),
+        };
+        let expected = "Stack app:\n  - service app_old\n  + network app_default\n    service app_db       unchanged\n  \
+                        + service app_web      on node1, node2, 1 must wait for a node\n  \
+                        ~ service app_worker   image, 1 task is replaced\n";
+        assert_eq!(change.text(), expected);
         assert_eq!(
             change.risks(),
             [
-                "shop_old is no longer in the file and will be removed",
-                "shop_web: 1 of its tasks will wait for a node: node1: full"
+                "app_old is no longer in the file and will be removed",
+                "app_web: 1 of its tasks will wait for a node: node1: full"
             ]
         );
     }
@@ -349,7 +197,7 @@ mod tests {
         let spec = |labels: Value, env: &[&str]| json!({"Labels": labels, "TaskTemplate": {"ContainerSpec": {"Env": env}}});
         let (old, new) =
             (spec(json!({"a.b": "1", "c": "1"}), &["KEY=old", "SAME=1"]), spec(json!({"c": "2"}), &["KEY=new", "SAME=1"]));
-        let found = fields(&crate::commands::stack::compare::changes(&old, &new));
+        let found = fields(&changes(&old, &new));
         assert_eq!(Vec::from_iter(found), ["env KEY", "label -a.b", "label c"]);
     }
 }

@@ -32,25 +32,22 @@ impl ServiceTasks {
         let is_updating = matches!(text(&self.service["UpdateStatus"]["State"]), "updating" | "rollback_started");
         let has_converged = state::state(&self.service, &self.tasks, &[], false, 0).converged;
         // A deploy does not start a job with a schedule.
-        self.service["Schedule"].is_object() || !is_updating && (has_converged || self.result() == Some(true))
+        self.service["Schedule"].is_object() || !is_updating && (has_converged || self.has_succeeded())
     }
 
-    /// Returns whether each slot has succeeded. `None` while a task runs, or will be restarted.
-    fn result(&self) -> Option<bool> {
+    /// True if each slot has succeeded, and is not restarted.
+    fn has_succeeded(&self) -> bool {
         let policy = &self.service["Spec"]["TaskTemplate"]["RestartPolicy"];
         let is_over = |task: &Value| matches!(state_of(task), "complete" | "shutdown" | "failed" | "rejected" | "orphaned");
         if self.tasks.is_empty() || self.service["Schedule"].is_object() || !self.tasks.iter().all(is_over) {
-            return None;
+            return false;
         }
         let is_global = super::mounts::is_global(&self.service["Spec"]);
         let slot = |task: &Value| task[if is_global { "NodeID" } else { "Slot" }].to_string();
         let complete: BTreeSet<String> = self.tasks.iter().filter(|task| state_of(task) == "complete").map(slot).collect();
         let may_end =
             skep_explain::is_job(&self.service["Spec"]) || matches!(text(&policy["Condition"]), "none" | "on-failure");
-        if may_end && self.tasks.iter().all(|task| complete.contains(&slot(task))) {
-            return Some(true);
-        }
-        (policy["Condition"] == "none" || policy["MaxAttempts"].as_u64().is_some_and(|max| max > 0)).then_some(false)
+        may_end && self.tasks.iter().all(|task| complete.contains(&slot(task)))
     }
 }
 
@@ -96,11 +93,6 @@ impl DeployedServices {
     /// Returns the spec of a service that runs, or has done its work.
     pub(super) fn working(&self, name: &str) -> Option<&Value> {
         self.spec(name).filter(|_| self.is_settled(name))
-    }
-
-    /// True if a service has failed, and the swarm does not try again.
-    pub(super) fn has_given_up(&self, name: &str) -> bool {
-        self.find(name).is_some_and(|one| one.result() == Some(false))
     }
 
     /// Returns the ID of a running task of a service.

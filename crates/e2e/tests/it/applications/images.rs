@@ -24,18 +24,19 @@ fn builds_and_files_leave_with_their_version() {
     let shop = Project::on(1);
     let count = || shop.bed.api("manager", "GET", "/info", None).expect("answered")["Images"].as_u64().expect("a number");
     let others = count();
-    for version in 1..=8 {
+    for version in 1..=12 {
         write_version(&shop, &version.to_string());
         let _ = shop.up(BUILT, "").ok();
     }
-    wait("a build and files for each of six versions", || that(count() == others + 12, format!("{} images", count() - others)));
+    wait("a build and files for each of ten versions", || that(count() == others + 20, format!("{} images", count() - others)));
     let cached = || {
         shop.bed.api("manager", "GET", "/system/df?verbose=1", None).expect("answered")["BuildCacheUsage"]["Items"]
             .as_array()
             .map(Vec::len)
     };
-    wait("their steps in the cache", || that(cached() == Some(6), format!("{:?}", cached())));
-    let _ = shop.skep("stack rollback --wait shop 1").ok();
+    wait("their steps in the cache", || that(cached() == Some(10), format!("{:?}", cached())));
+    shop.skep("stack rollback shop 2").fails("stack shop has no deploy \"2\"");
+    let _ = shop.skep("stack rollback --wait shop 3").ok();
     assert_eq!(shop.inside("shop_web", "cat /version /key").ok(), "33");
 }
 
@@ -79,4 +80,38 @@ fn image_that_its_registry_refuses_is_reported_and_still_moves() {
     let node = shop.node("shop_web");
     let _ = shop.skep(&format!("node update --availability drain {node}")).ok();
     wait("another node", || that(shop.node("shop_web") != node, "the same"));
+}
+
+#[test]
+fn earlier_version_returns_without_its_registry_and_its_node() {
+    needs!();
+    let bed = Testbed::bare_with(2, |place| vec!["--insecure-registry".to_owned(), format!("{}:5000", place.machine())]);
+    bed.form(1);
+    let address = format!("{}:5000", bed.playground.place.machine());
+    let data = bed.playground.place.data.join("registry");
+    let Some(registry) = Registry::start(&data, address.parse().expect("an address")) else {
+        return skep_testkit::skip("needs docker-registry");
+    };
+    let shop = Project::of(bed);
+    let placement = "deploy: {update_config: {monitor: 1s}, placement: {constraints: [node.role == worker]}}";
+    let ids = ["1", "2"].map(|version| {
+        write_version(&shop, version);
+        let id = shop.skep(&format!("build -q -t {address}/app app")).ok();
+        for line in [format!("push {address}/app"), format!("image rm {id}")] {
+            let _ = shop.skep(&line).ok();
+        }
+        let _ = shop
+            .up(&format!("services: {{web: {{<<: *idle, image: '{address}/app', pull_policy: always, {placement}}}}}"), "")
+            .ok();
+        wait("the copy of the manager", || that(shop.skep(&format!("image inspect {id}")).code == 0, "none"));
+        id
+    });
+    drop(registry);
+    wait("the removal from the worker", || {
+        let _ = shop.bed.d("worker1", "container prune --force").ok();
+        let run = shop.bed.d("worker1", &format!("image rm {}", ids[0]));
+        that(run.code == 0, format!("{run:?}"))
+    });
+    let _ = shop.skep("stack rollback --wait shop").ok();
+    assert_eq!(shop.inside("shop_web", "cat /version").ok(), "1");
 }

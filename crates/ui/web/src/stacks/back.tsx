@@ -1,4 +1,4 @@
-// Returns a stack to an earlier deploy. The confirmation lists each change; the managers carry it out as a deploy.
+// Returns a stack to an earlier deploy. The confirmation shows the managers' plan with its questions; they carry it out as a deploy.
 import { call } from "../core/api.ts";
 import { count } from "../core/format.ts";
 import { refresh } from "../core/polled.ts";
@@ -8,32 +8,45 @@ import { confirmAction } from "../parts/dialog.tsx";
 import { toast } from "../parts/toast.tsx";
 import { networkName } from "../service/spec.tsx";
 import { Differences, present, specs } from "./deploys.tsx";
-import { compareStates, isMigration, moment, stateAt, type Deploy, type State } from "./history.ts";
+import { compareStates, moment, stateAt, type Deploy, type State } from "./history.ts";
+
+/** Response of `POST /skep/v1/stacks/NAME/plan`. */
+interface Plan {
+  Remove: string[];
+  Services: { Name: string; Change: string }[];
+  Questions: string[];
+  Warnings: string[];
+}
 
 export async function goBack(stack: string, deploy: Deploy, history: readonly Deploy[]): Promise<void> {
+  const path = `/skep/v1/stacks/${encodeURIComponent(stack)}`;
   let now: State;
+  let plan: Plan;
   try {
-    now = specs(await present(stack));
+    [now, plan] = await Promise.all([present(stack).then(specs), call<Plan>("POST", `${path}/plan`, { Rollback: { Deploy: deploy.ID, Prune: true } })]);
   } catch (error) {
     return toast(String(error instanceof Error ? error.message : error), { bad: true });
   }
-  const wanted = stateAt(history, deploy.ID, now);
-  const all = compareStates(now, wanted, networkName);
-  const jobs = all.filter((d) => isMigration(wanted.get(d.name), history));
-  const notes = jobs.map((d) => `Job ${d.name} does not run again, and its changes to data are not undone.`);
-  const list = all.filter((d) => !jobs.includes(d));
-  const work = list.filter((d) => d.kind !== "unknown");
-  if (work.length === 0) return toast([list.length > 0 ? "The settings of that time are no longer known." : `${stack} is in this state already.`, ...notes].join(" "));
-  const removed = work.filter((d) => d.kind === "removed");
+  const removed = plan.Remove;
+  const work = [...removed, ...plan.Services.filter((s) => s.Change !== "keep").map((s) => s.Name)];
+  if (work.length === 0) return toast([`No service of ${stack} would change.`, ...plan.Warnings].join(" "));
+  const list = compareStates(now, stateAt(history, deploy.ID, now), networkName).filter((d) => work.includes(d.name));
+  const isRisky = removed.length + plan.Questions.length > 0;
   confirmAction({
     title: `Return ${stack} to the deploy of ${moment(deploy.Time)}?`,
     label: `Change ${count(work.length, "service")}`,
-    danger: removed.length > 0,
-    typed: removed.length > 0 ? stack : undefined,
+    danger: isRisky,
+    typed: isRisky ? stack : undefined,
     command: skep("stack", "rollback", ...(removed.length > 0 ? ["--prune"] : []), stack, deploy.ID),
-    children: <><div class="d-scrolled"><Differences stack={stack} list={list} /></div>{notes.map((note) => <p key={note} class="waiting">{note}</p>)}</>,
+    children: (
+      <>
+        <div class="d-scrolled"><Differences stack={stack} list={list} /></div>
+        {plan.Questions.map((question) => <p key={question} class="error">{question}</p>)}
+        {plan.Warnings.map((warning) => <p key={warning} class="waiting">{warning}</p>)}
+      </>
+    ),
     run: async () => {
-      await call("POST", `/skep/v1/stacks/${encodeURIComponent(stack)}/rollback`, { Deploy: deploy.ID, Prune: removed.length > 0 });
+      await call("POST", `${path}/apply`, { Rollback: { Deploy: deploy.ID, Prune: removed.length > 0 }, Accepted: plan.Questions });
       refresh();
       toast(`The rollback of ${stack} has begun.`);
       setParams({ tab: "deploy", deploy: "", with: "" });

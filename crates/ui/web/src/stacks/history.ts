@@ -1,7 +1,7 @@
 // Deploys of a stack: the state after each of them, and the differences between two states. Pure functions.
 import { count, moment as exact, seconds } from "../core/format.ts";
 import type { Json } from "../actions/spec.ts";
-import { at, image, shortImage } from "../actions/spec.ts";
+import { image, shortImage } from "../actions/spec.ts";
 import { changes, facts, type Change } from "../service/facts.ts";
 
 /** An entry of `GET /skep/v1/stacks/NAME/history`, which lists the newest first. */
@@ -10,8 +10,8 @@ export interface Deploy {
   ID: string;
   /** Empty unless the managers have carried it out. */
   State?: string;
-  /** `Reverted` marks a spec that was tried and taken back. */
-  Services: { ID: string; Name: string; Change: "created" | "updated" | "removed"; Spec: Json; Reverted?: boolean }[];
+  /** `Reverted` marks a spec that was tried and taken back, and `Inherited` one from a deploy that is no longer listed. */
+  Services: { ID: string; Name: string; Change: "created" | "updated" | "removed"; Spec: Json; Reverted?: boolean; Inherited?: boolean }[];
 }
 
 /** Specs of a stack's services by name. `undefined` means that the spec of that time is no longer known. */
@@ -72,7 +72,7 @@ function tag(spec: Json): string {
 /** A deploy in a few words: `web 2.3 → 2.4`, `+ pay`, `− legacy`. */
 export function describe(stack: string, history: readonly Deploy[], deploy: Deploy): string[] {
   const older = history.slice(history.indexOf(deploy) + 1);
-  return deploy.Services.map((s) => {
+  return deploy.Services.filter((s) => !s.Inherited).map((s) => {
     const name = ownName(stack, s.Name);
     if (s.Change === "created") return `+ ${name}`;
     if (s.Change === "removed") return `− ${name}`;
@@ -92,9 +92,3 @@ export function moment(time: string): string {
 }
 
 export const hasFailed = (deploy: { State?: string }) => deploy.State === "failed" || deploy.State === "reverting";
-
-/** True for a job that each update runs. The managers leave it out of a rollback once they have carried out a deploy of its stack. */
-export function isMigration(spec: Json | undefined, history: readonly Deploy[]): boolean {
-  const isJob = at(spec, "Mode", "ReplicatedJob") || at(spec, "Mode", "GlobalJob");
-  return !!isJob && !at(spec, "Labels", "skep.schedule") && !at(spec, "Labels", "skep.schedule.after") && history.some((d) => d.State);
-}

@@ -1,0 +1,148 @@
+//! `/skep/v1/stacks/{name}/plan`, `/apply` and `/rollback`: the way from the swarm to the files of a stack, or to one of its versions.
+
+mod goal;
+mod view;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::Request;
+use axum::response::IntoResponse;
+use skep_own_api::deploy::DeployView;
+use skep_own_api::history::{RollbackBody, StartedRollback};
+use skep_own_api::plan::{AppliedView, ObjectAction, StackBody};
+use skep_types::control::{Code, ControlRequest};
+use skep_types::deploy::{DeployOrder, DeployRequest};
+use skep_types::reason::Reason;
+use skep_types::stack_plan::{FileAction, StackGoal, StackPlan};
+
+use super::deploys;
+use super::request::typed;
+use crate::ApiState;
+use crate::body::JsonBody;
+use crate::error::{ApiError, Handled};
+use crate::host::networks::check_name;
+
+/// Max size of a request: that of 1,000 services with 20 configs of the largest size.
+const MAX_BODY: usize = 32 << 20;
+/// Max plans for a request. The second one has the IDs of the new objects. Only a concurrent removal needs a third one.
+const MAX_PLANS: usize = 3;
+
+async fn read_body(request: Request<Body>) -> Handled<StackBody> {
+    typed(JsonBody::read(request, MAX_BODY).await?)
+}
+
+async fn make_plan(app: &ApiState, stack: &str, goal: &StackGoal, simulates: bool) -> Handled<StackPlan> {
+    let plan = app.cluster.plan_stack(stack, goal, simulates).await?;
+    for network in &plan.networks {
+        check_name(app, &network.spec.name, true).await?;
+    }
+    Ok(plan)
+}
+
+pub(crate) async fn plan(State(app): State<ApiState>, Path(stack): Path<String>, request: Request<Body>) -> Handled {
+    let goal = goal::read(&app, &stack, read_body(request).await?).await?;
+    Ok(Json(view::plan(&make_plan(&app, &stack, &goal, true).await?)).into_response())
+}
+
+pub(crate) async fn apply(State(app): State<ApiState>, Path(stack): Path<String>, request: Request<Body>) -> Handled {
+    let mut body = read_body(request).await?;
+    let accepted = body.accepted.take();
+    let order = DeployOrder { key: body.key.clone(), commit: body.commit.clone(), ..DeployOrder::default() };
+    deploys::check_order(&stack, &order)?;
+    let is_rollback = body.rollback.is_some();
+    match deploys::call(&app, stack.clone(), DeployRequest::Get).await {
+        // The answer to this request was lost, and the stack has changed since.
+        Ok(deploy) if !order.key.is_empty() && deploy.key == order.key => {
+            return Ok(Json(AppliedView { objects: Vec::new(), deploy: Some(deploys::shown(&deploy)) }).into_response());
+        }
+        Ok(deploy) if !deploy.record.state.is_final() && !is_rollback => return Err(deploy.in_progress().into()),
+        Err(error) if error.0.reason() != Some(Reason::NoDeploy) => return Err(error),
+        Ok(_) | Err(_) => {}
+    }
+    let goal = goal::read(&app, &stack, body).await?;
+    let (applied, _) = carry_out(&app, &stack, &goal, order, accepted.as_deref()).await?;
+    Ok(Json(applied).into_response())
+}
+
+pub(crate) async fn roll_back(State(app): State<ApiState>, Path(stack): Path<String>, body: JsonBody) -> Handled {
+    let goal = goal::of_version(&app, &stack, typed::<RollbackBody>(body)?).await?;
+    let (applied, plan) = carry_out(&app, &stack, &goal, DeployOrder::default(), None).await?;
+    let view = view::plan(&plan);
+    let nothing = || ApiError::invalid(format!("roll back stack {stack}: that deploy has no service that can return"));
+    let deploy: DeployView = applied.deploy.ok_or_else(nothing)?;
+    let number = plan.version.unwrap_or_default();
+    Ok(Json(StartedRollback { number, warnings: [view.questions, view.warnings].concat(), deploy }).into_response())
+}
+
+/// Writes the networks, secrets and configs of a goal, and starts the deploy of its services. Each step can be repeated.
+async fn carry_out(
+    app: &ApiState,
+    stack: &str,
+    goal: &StackGoal,
+    request: DeployOrder,
+    accepted: Option<&[String]>,
+) -> Handled<(AppliedView, StackPlan)> {
+    let mut applied = AppliedView::default();
+    for _ in 0..MAX_PLANS {
+        let plan = make_plan(app, stack, goal, false).await?;
+        check(stack, &plan, accepted)?;
+        if plan.has_objects() {
+            write_objects(app, &plan).await?;
+            applied.objects.extend(view::objects(&plan));
+            continue;
+        }
+        let order = DeployOrder { key: request.key, commit: request.commit, ..plan.order() };
+        if !order.services.is_empty() || !order.removals.is_empty() {
+            applied.deploy = Some(deploys::start(app, stack.to_owned(), order).await?);
+        }
+        for file in &plan.unused {
+            // The next deploy tries again.
+            if app.cluster.call(ControlRequest::RemoveFile { kind: file.spec.kind, target: file.id.to_string() }).await.is_ok()
+            {
+                applied.objects.push(view::file(file, ObjectAction::Remove));
+            }
+        }
+        return Ok((applied, plan));
+    }
+    let text = format!("deploy stack {stack}: another client keeps changing its networks, secrets or configs: try again");
+    Err(ApiError::new(Code::Conflict, text))
+}
+
+/// Refuses a plan that cannot reach its goal, or that has a question which the user has not seen.
+fn check(stack: &str, plan: &StackPlan, accepted: Option<&[String]>) -> Handled<()> {
+    if let Some(fixed) = plan.fixed.iter().find(|fixed| fixed.affects_tasks).map(view::fixed) {
+        let (setting, kind, name) = (fixed.setting, fixed.kind, fixed.name);
+        let text = format!("deploy stack {stack}: {setting} of the {kind} {name} cannot be changed: use another name");
+        return Err(ApiError::invalid(text));
+    }
+    let mut questions = view::questions(plan).into_iter();
+    match accepted.and_then(|accepted| questions.find(|question| !accepted.contains(question))) {
+        Some(question) => Err(ApiError::new(
+            Code::Conflict,
+            format!(
+                "deploy stack {stack}: the swarm has changed since the plan: {question}. Repeat the command to see the new plan"
+            ),
+        )),
+        None => Ok(()),
+    }
+}
+
+async fn write_objects(app: &ApiState, plan: &StackPlan) -> Handled<()> {
+    let networks = plan.networks.iter().map(|network| ControlRequest::CreateNetwork { spec: network.spec.clone() });
+    let files = plan.files.iter().map(|(action, file)| {
+        let spec = Box::new(file.spec.clone());
+        match action {
+            FileAction::Create | FileAction::NewVersion => ControlRequest::CreateFile { spec },
+            FileAction::Relabel => ControlRequest::UpdateFile { target: file.id.to_string(), version: file.meta.version, spec },
+        }
+    });
+    for request in networks.chain(files).collect::<Vec<_>>() {
+        match app.cluster.call(request).await {
+            // An earlier attempt has created it. The next plan compares it.
+            Err(error) if error.code == Code::AlreadyExists => {}
+            result => drop(result?),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The plan of a stack for clients.
+
+use skep_explain::stack as texts;
+use skep_own_api::plan::{FixedView, ObjectAction, ObjectChange, PlanView, PlannedChange, PlannedService};
+use skep_types::file::{FileKind, StoredFile};
+use skep_types::stack_plan::{FileAction, FixedSetting, ServiceAction, ServicePlan, StackPlan};
+
+use crate::swarm::spec_write;
+
+pub(super) fn plan(plan: &StackPlan) -> PlanView {
+    let bypasses = plan.services.iter().flat_map(|service| skep_options::hosts::bypasses(&service.spec));
+    PlanView {
+        number: plan.version,
+        objects: objects(plan),
+        remove: plan.removals.clone(),
+        services: plan.services.iter().map(service).collect(),
+        fixed: plan.fixed.iter().map(fixed).collect(),
+        questions: questions(plan),
+        warnings: plan.notices.iter().map(|(name, notice)| texts::notice(name, *notice)).chain(bypasses).collect(),
+    }
+}
+
+pub(super) fn questions(plan: &StackPlan) -> Vec<String> {
+    plan.questions.iter().map(|(name, question)| texts::question(name, question)).collect()
+}
+
+pub(super) fn objects(plan: &StackPlan) -> Vec<ObjectChange> {
+    let network = |name: &String| ObjectChange { kind: "network".to_owned(), name: name.clone(), action: ObjectAction::Create };
+    let files = plan.files.iter().map(|(action, stored)| {
+        let action = match action {
+            FileAction::Create => ObjectAction::Create,
+            FileAction::NewVersion => ObjectAction::NewVersion,
+            FileAction::Relabel => ObjectAction::Relabel,
+        };
+        file(stored, action)
+    });
+    plan.networks.iter().map(|one| network(&one.spec.name)).chain(files).collect()
+}
+
+pub(super) fn file(file: &StoredFile, action: ObjectAction) -> ObjectChange {
+    ObjectChange { kind: file.spec.kind.as_str().to_owned(), name: file.spec.name.clone(), action }
+}
+
+pub(super) fn fixed(fixed: &FixedSetting) -> FixedView {
+    FixedView {
+        kind: fixed.kind.map_or("network", FileKind::as_str).to_owned(),
+        name: fixed.name.clone(),
+        setting: fixed.setting.to_owned(),
+        affects_tasks: fixed.affects_tasks,
+    }
+}
+
+fn service(service: &ServicePlan) -> PlannedService {
+    let effects = service.effects.clone();
+    let mut view = PlannedService {
+        name: service.spec.name.clone(),
+        change: match service.action {
+            ServiceAction::Keep => PlannedChange::Keep,
+            ServiceAction::Create => PlannedChange::Create,
+            ServiceAction::Update => PlannedChange::Update,
+            ServiceAction::Replace => PlannedChange::Replace,
+            ServiceAction::Retry | ServiceAction::RestartWith(_) => PlannedChange::Restart,
+        },
+        cause: texts::restart(&service.action).unwrap_or_default(),
+        nodes: effects.nodes.into_iter().collect(),
+        replaced: effects.replaced,
+        waits: effects.waits,
+        reason: effects.reason,
+        is_separated: effects.is_separated,
+        moves: effects.moves,
+        ..PlannedService::default()
+    };
+    if let (ServiceAction::Update, Some(old)) = (&service.action, &service.old) {
+        view.old_spec = spec_write::service(&old.spec, false);
+        view.spec = spec_write::service(&service.spec, false);
+    }
+    view
+}

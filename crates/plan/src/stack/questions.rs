@@ -1,0 +1,52 @@
+//! The protections and files that a service loses with another spec.
+
+use std::path::Path;
+
+use skep_options::{backup, hosts, standby};
+use skep_types::spec::{Mount, MountKind, ServiceSpec};
+use skep_types::stack::IMAGE_VOLUME_LABEL;
+use skep_types::stack_plan::{Protection, Question};
+
+/// Returns the label that gives a service a protection.
+#[must_use]
+pub fn label_of(protection: Protection) -> &'static str {
+    match protection {
+        Protection::Login => hosts::AUTH,
+        Protection::AllowedAddresses => hosts::ALLOW,
+        Protection::Backups => backup::BACKUP,
+        Protection::Standby => standby::COPIES,
+    }
+}
+
+/// Returns the losses of a service that gets another spec.
+pub(super) fn of(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Question> {
+    let protections = [Protection::Login, Protection::AllowedAddresses, Protection::Backups, Protection::Standby];
+    let is_lost = |one: &Protection| old.labels.contains_key(label_of(*one)) && !new.labels.contains_key(label_of(*one));
+    let mut all: Vec<Question> = protections.into_iter().filter(is_lost).map(Question::Unprotected).collect();
+    for mount in &new.task.container.mounts {
+        match old.task.container.mounts.iter().find(|other| Path::new(&other.target) == Path::new(&mount.target)) {
+            Some(old) => all.extend(of_mount(old, mount)),
+            None => all.extend(mount.volume_labels.get(IMAGE_VOLUME_LABEL).cloned().map(Question::NamedImageVolume)),
+        }
+    }
+    if old.mode.as_str() != new.mode.as_str() && !old.mode.is_job() && !new.mode.is_job() {
+        all.push(Question::OtherMode);
+    }
+    all
+}
+
+fn of_mount(old: &Mount, new: &Mount) -> Option<Question> {
+    let other_files = || Question::OtherFiles { target: old.target.clone(), old: old.source.clone(), new: new.source.clone() };
+    match (old.kind, new.kind) {
+        (MountKind::Volume, _) if old.source.is_empty() => {
+            (!new.source.is_empty()).then(|| Question::NamedVolume(old.target.clone()))
+        }
+        // The same file gives either of them, depending on the computer that deploys it.
+        (MountKind::Bind, MountKind::Volume) | (MountKind::Volume, MountKind::Bind) => Some(other_files()),
+        (MountKind::Volume, MountKind::Volume) if old.source != new.source => Some(other_files()),
+        (MountKind::Volume, MountKind::Volume) if old.volume_options != new.volume_options => {
+            Some(Question::VolumeOptions(old.source.clone()))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,121 @@
+//! Versions from the recorded changes of services, and what remains of them in the tables.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+use skep_state::Store;
+use skep_types::deploy::{DeployRecord, DeployState};
+use skep_types::history::ChangeKind::{Created, Removed, Updated};
+use skep_types::history::{ChangeKind, StackChange};
+use skep_types::stack::Stack;
+use skep_types::{ServiceId, Time};
+
+use super::spec;
+use crate::stack::versions::{MAX_VERSIONS, close, extend, services};
+
+const SECOND: i64 = 1_000_000_000;
+
+/// The image of the service is the time of the change.
+fn change(seconds: i64, name: &str, kind: ChangeKind) -> StackChange {
+    let spec = Box::new(spec(name, &seconds.to_string()));
+    StackChange { service: ServiceId(1), time: Time(seconds * SECOND), kind, spec, deploy: None }
+}
+
+fn of(changes: Vec<StackChange>) -> Stack {
+    let mut stack = Stack::default();
+    extend(&mut stack, changes, None);
+    stack
+}
+
+fn changed(stack: &Stack) -> Vec<String> {
+    stack.versions.iter().map(|version| version.changes.iter().map(|change| change.spec.name.as_str()).collect()).collect()
+}
+
+fn images(stack: &Stack, number: u64) -> BTreeMap<String, String> {
+    let image = |(name, change): (&str, Option<&skep_types::stack::VersionChange>)| {
+        (name.to_owned(), change.map_or_else(|| "unknown".to_owned(), |change| change.spec.task.container.image.clone()))
+    };
+    services(stack, number).into_iter().map(image).collect()
+}
+
+#[test]
+fn changes_close_in_time_are_one_version() {
+    let stack = of(vec![
+        change(100, "b", Created),
+        change(70, "a", Created),
+        // Each service changes once in a deploy, so this is the next one.
+        change(105, "a", Updated),
+        change(110, "b", Removed),
+        change(141, "c", Created),
+    ]);
+    assert_eq!(changed(&stack), ["ab", "ab", "c"]);
+}
+
+#[test]
+fn failed_deploy_of_the_managers_is_one_version_with_the_specs_that_it_tried() {
+    let deploy = Some(DeployRecord { started: Time(7), ended: None, state: DeployState::Failed });
+    let managed =
+        [(2, "job"), (100, "web"), (200, "web")].map(|(at, name)| StackChange { deploy, ..change(at, name, Updated) });
+    let stack = of([&[change(1, "web", Created)], &managed[..], &[change(201, "db", Updated)]].concat());
+    assert_eq!(changed(&stack), ["web", "jobweb", "db"]);
+    let failed = &stack.versions[1];
+    assert_eq!((failed.started, failed.state), (Time(7), Some(DeployState::Failed)));
+    assert_eq!([failed.changes[0].is_reverted, failed.changes[1].is_reverted], [false, true]);
+    assert_eq!(failed.changes[1].spec, managed[1].spec);
+    assert_eq!(Vec::from_iter(images(&stack, 2).into_values()), ["unknown", "2", "1"]);
+}
+
+#[test]
+fn only_changes_after_the_stored_versions_follow_them() {
+    let mut stored = of(vec![change(1, "a", Created), change(1, "b", Created)]);
+    close(&mut stored, &Store::default(), Time(2 * SECOND));
+    let with = |changes: Vec<StackChange>| {
+        let mut stack = stored.clone();
+        extend(&mut stack, changes, None);
+        changed(&stack)
+    };
+    // The time of a service without a history is that of its last write.
+    let current = |name| StackChange { time: Time(50 * SECOND), ..change(1, name, Updated) };
+    assert_eq!(with(vec![current("a"), current("b")]), ["ab"]);
+    assert_eq!(with(vec![current("a"), change(60, "a", Updated), current("b")]), ["ab", "a"]);
+    let mut forced = StackChange { time: Time(60 * SECOND), ..current("a") };
+    forced.spec.task.force_update = 1;
+    assert_eq!(with(vec![change(1, "a", Created), forced, current("b")]), ["ab", "a"]);
+    assert_eq!(with(vec![current("a")]), ["ab", "b"], "the history of a removed service is lost");
+}
+
+proptest! {
+    /// Each deploy creates, updates or removes one of four services, and may fail.
+    #[test]
+    fn each_listed_version_keeps_its_number_and_services(deploys in prop::collection::vec((0..4_u8, any::<[bool; 2]>()), 1..40)) {
+        let mut stack = Stack::default();
+        let mut current = BTreeMap::from([("base".to_owned(), change(0, "base", Created))]);
+        let mut expected = BTreeMap::new();
+        for (number, (service, [removes, fails])) in (1_u32..).zip(deploys) {
+            let (name, at) = (format!("s{service}"), i64::from(number) * 10);
+            let state = if fails { DeployState::Failed } else { DeployState::Succeeded };
+            let deploy = Some(DeployRecord { started: Time(at * SECOND), ended: None, state });
+            let old = current.get(&name).cloned();
+            let kind = if old.is_none() { Created } else if removes { Removed } else { Updated };
+            let mut recorded: Vec<StackChange> = current.values().cloned().collect();
+            recorded.push(StackChange { deploy, ..change(at, &name, kind) });
+            if fails {
+                let back = old.unwrap_or_else(|| change(at, &name, Removed));
+                recorded.push(StackChange { deploy, time: Time((at + 1) * SECOND), ..back });
+            } else if kind == Removed {
+                current.remove(&name);
+            } else {
+                current.insert(name.clone(), change(at, &name, kind));
+            }
+            extend(&mut stack, recorded, None);
+            close(&mut stack, &Store::default(), Time((at + 2) * SECOND));
+            let now = current.iter().map(|(name, change)| (name.clone(), change.spec.task.container.image.clone()));
+            expected.insert(u64::from(number) + 1, now.collect::<BTreeMap<_, _>>());
+            prop_assert_eq!(stack.versions.last().map(|version| version.number), Some(u64::from(number) + 1));
+            prop_assert!(stack.versions.len() <= MAX_VERSIONS && !stack.versions.iter().all(|version| version.has_failed()));
+            for version in stack.versions.iter().filter(|version| version.number > 1) {
+                prop_assert_eq!(&images(&stack, version.number), &expected[&version.number], "version {}", version.number);
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! A stack with its versions, as the managers store it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::deploy::DeployState;
+use crate::file::Bytes;
+use crate::history::ChangeKind;
+use crate::image::ImagePin;
+use crate::spec::{NetworkSpec, ServiceSpec};
+use crate::{NetworkId, ServiceId, Time};
+
+/// The first object format with a table of stacks.
+pub const STACKS_FORMAT: u32 = 17;
+/// Label of a secret or config with its key in the Compose file. All versions of the object have this label.
+pub const KEY_LABEL: &str = "com.skep.stack.key";
+/// Label of a secret or config with the digest of its content.
+pub const DIGEST_LABEL: &str = "com.skep.stack.digest";
+/// Label of a volume that an image declares, with its path.
+pub const IMAGE_VOLUME_LABEL: &str = "com.skep.image-volume";
+/// Label of the configs in which the first release stored its deploys. Its value is the number of the deploy.
+pub const FIRST_DEPLOY_LABEL: &str = "com.skep.stack.deploy";
+
+/// A row of the table of stacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredStack {
+    /// Name of the stack.
+    pub name: String,
+    /// The images of its versions that no registry has, each with its name. Managers read them after each change of the tables.
+    pub images: Vec<(ImagePin, String)>,
+    /// The images from registries that `skep up` has deployed in its versions, each as `NAME@DIGEST`.
+    pub pulled: Vec<String>,
+    /// The compressed [`Stack`].
+    pub packed: Bytes,
+}
+
+/// The versions of a stack.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Stack {
+    /// Oldest first. The first one has a change for each service of its time.
+    pub versions: Vec<StackVersion>,
+    /// The networks that the versions use. A rollback creates those again that were removed.
+    pub networks: Vec<StackNetwork>,
+    /// Time at which the versions were stored. Later changes are in the histories of the services.
+    pub stored: Time,
+}
+
+impl Stack {
+    /// Returns all specs that the versions name.
+    pub fn specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        self.versions.iter().flat_map(|version| &version.changes).map(|change| &*change.spec)
+    }
+}
+
+/// A network with the ID by which specs name it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackNetwork {
+    /// The ID in the specs. The network of this name may have another one.
+    pub id: NetworkId,
+    /// Its settings.
+    pub spec: NetworkSpec,
+}
+
+/// The result of one deploy.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackVersion {
+    /// Its number, which does not change once the version is stored.
+    pub number: u64,
+    /// Start of the deploy. It also identifies the version, because all changes pass through one log.
+    pub started: Time,
+    /// `None` if a client has changed the services one by one.
+    pub state: Option<DeployState>,
+    /// Name of the client, if it is known.
+    pub author: String,
+    /// The Git commit of the files, if they have one.
+    pub commit: String,
+    /// The differences from the previous version.
+    pub changes: Vec<VersionChange>,
+}
+
+impl StackVersion {
+    /// True if the deploy was taken back, or is being taken back.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        matches!(self.state, Some(DeployState::Reverting | DeployState::Failed))
+    }
+}
+
+/// A service in a version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionChange {
+    /// ID of the service. Zero if it is not known.
+    pub service: ServiceId,
+    /// Kind of the change.
+    pub kind: ChangeKind,
+    /// The spec after the change. For a removal, the last spec.
+    pub spec: Box<ServiceSpec>,
+    /// The managers have taken the change back.
+    #[serde(default)]
+    pub is_reverted: bool,
+    /// The change was made by an earlier version that is no longer listed.
+    #[serde(default)]
+    pub is_inherited: bool,
+}

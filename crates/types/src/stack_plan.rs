@@ -1,0 +1,245 @@
+//! Plans for stacks: the state that a user requests, and the changes, questions and effects that follow from it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::deploy::{DeployOrder, OrderedService, StepDependency};
+use crate::file::{FileKind, FileSpec, StoredFile};
+use crate::object::Service;
+use crate::spec::ServiceSpec;
+use crate::stack::{Stack, StackNetwork};
+
+/// The state that a stack should have.
+#[derive(Debug, Clone, PartialEq)]
+pub enum StackGoal {
+    /// That of Compose files.
+    Files(StackSpec),
+    /// That of an earlier version.
+    Version {
+        /// The versions.
+        history: Stack,
+        /// Number or ID of the version. Empty for the previous one.
+        target: String,
+        /// Services that were added later are removed.
+        prunes: bool,
+    },
+}
+
+/// The objects of Compose files.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct StackSpec {
+    /// Networks that are not external.
+    pub networks: Vec<StackNetwork>,
+    /// Secrets and configs that are not external.
+    pub files: Vec<StackFile>,
+    /// Each service after its dependencies. Specs refer to secrets and configs by name only.
+    pub services: Vec<StackService>,
+    /// Names of other services of the stack that stay as they are. The remaining ones are removed.
+    pub kept: BTreeSet<String>,
+}
+
+/// A secret or config of Compose files.
+#[derive(Debug, Clone, PartialEq)]
+pub struct StackFile {
+    /// Its content and labels, with the name by which services refer to it.
+    pub spec: FileSpec,
+    /// The name that it gets if an object with other content has the first one.
+    pub version_name: String,
+}
+
+/// A service of Compose files.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct StackService {
+    /// Its spec.
+    pub spec: ServiceSpec,
+    /// Earlier services that it waits for.
+    pub after: Vec<StepDependency>,
+    /// Services whose change also replaces its tasks.
+    pub restarts_with: Vec<String>,
+    /// The files set the number of tasks.
+    pub has_replicas: bool,
+}
+
+/// The way from the tables to a [`StackGoal`].
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct StackPlan {
+    /// Number of the version to which the stack returns.
+    pub version: Option<u64>,
+    /// Networks to create.
+    pub networks: Vec<StackNetwork>,
+    /// Secrets and configs to write. New ones have a provisional ID.
+    pub files: Vec<(FileAction, StoredFile)>,
+    /// Earlier contents of secrets and configs that no service and no version needs.
+    pub unused: Vec<Arc<StoredFile>>,
+    /// Names of the services to remove.
+    pub removals: Vec<String>,
+    /// The other services, each after its dependencies.
+    pub services: Vec<ServicePlan>,
+    /// Settings that existing objects lack, and cannot get.
+    pub fixed: Vec<FixedSetting>,
+    /// Losses that the user must accept, each with the name of its service.
+    pub questions: Vec<(String, Question)>,
+    /// Parts of the goal that have no effect, each with the name of its service.
+    pub notices: Vec<(String, Notice)>,
+}
+
+impl StackPlan {
+    /// True if the plan writes networks, secrets or configs.
+    #[must_use]
+    pub fn has_objects(&self) -> bool {
+        !self.networks.is_empty() || !self.files.is_empty()
+    }
+
+    /// True if the plan changes or removes a service.
+    #[must_use]
+    pub fn has_services(&self) -> bool {
+        !self.removals.is_empty() || self.services.iter().any(|service| service.action != ServiceAction::Keep)
+    }
+
+    /// Returns the request for the changes of services. Their networks, secrets and configs must exist.
+    #[must_use]
+    pub fn order(&self) -> DeployOrder {
+        let ordered = |service: &ServicePlan| {
+            // New credentials are no difference, but they go with a deploy.
+            let is_sent = service.action != ServiceAction::Keep || service.spec.task.registry_auth.is_some();
+            let spec = is_sent.then(|| service.spec.clone());
+            OrderedService { name: service.spec.name.clone(), spec, after: service.after.clone() }
+        };
+        DeployOrder {
+            services: self.services.iter().map(ordered).collect(),
+            removals: self.removals.clone(),
+            replaces: self.version.is_some(),
+            ..DeployOrder::default()
+        }
+    }
+}
+
+/// The change of a secret or config.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileAction {
+    /// It is created.
+    Create,
+    /// It is created beside one with an earlier content.
+    NewVersion,
+    /// It gets other labels.
+    Relabel,
+}
+
+/// The part of a plan that concerns one service.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ServicePlan {
+    /// The change.
+    pub action: ServiceAction,
+    /// The service before the change.
+    pub old: Option<Arc<Service>>,
+    /// The spec after the change. It has credentials only if the goal has some.
+    pub spec: ServiceSpec,
+    /// Earlier services that it waits for.
+    pub after: Vec<StepDependency>,
+    /// The simulated effect on its tasks.
+    pub effects: TaskEffects,
+}
+
+/// The change of a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ServiceAction {
+    /// None.
+    Keep,
+    /// It is created.
+    Create,
+    /// It gets another spec.
+    Update,
+    /// It is removed and created again, because its mode changes.
+    Replace,
+    /// It gets new tasks, because it has failed and is not restarted.
+    Retry,
+    /// It gets new tasks, because the service with this name changes.
+    RestartWith(String),
+}
+
+/// The effect of a plan on the tasks of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TaskEffects {
+    /// Host names of the nodes of new tasks. Empty if the managers have a choice.
+    pub nodes: BTreeSet<String>,
+    /// Number of tasks that are replaced.
+    pub replaced: usize,
+    /// Number of tasks that wait for a node.
+    pub waits: usize,
+    /// The reason of one of them.
+    pub reason: String,
+    /// One of them waits for the files of its volumes, or a task leaves its files behind.
+    pub is_separated: bool,
+    /// Host names of the nodes between which the managers move its volumes.
+    pub moves: Option<[String; 2]>,
+}
+
+/// A setting of a network, secret or config that differs from the goal. These objects keep the settings of their creation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FixedSetting {
+    /// `None` for a network.
+    pub kind: Option<FileKind>,
+    /// Name of the object in the goal.
+    pub name: String,
+    /// The key of Compose files for the setting.
+    pub setting: &'static str,
+    /// Tasks would behave differently with it.
+    pub affects_tasks: bool,
+}
+
+/// A loss for a service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Question {
+    /// The service is no longer in the files.
+    Removed,
+    /// It stops, and is created again with another mode.
+    OtherMode,
+    /// It loses a label that protects it.
+    Unprotected(Protection),
+    /// This path had a volume without a name, and gets a named one.
+    NamedVolume(String),
+    /// The same for a volume that the image declares.
+    NamedImageVolume(String),
+    /// A path gets another volume or directory.
+    OtherFiles {
+        /// Path in the container.
+        target: String,
+        /// The volume or directory that it has.
+        old: String,
+        /// The one that it gets.
+        new: String,
+    },
+    /// The volume with this name exists with other options.
+    VolumeOptions(String),
+}
+
+/// A protection of a service or its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Protection {
+    /// Visitors need a password.
+    Login,
+    /// Only some addresses get answers.
+    AllowedAddresses,
+    /// Its volumes have backups.
+    Backups,
+    /// Its volumes have a standby.
+    Standby,
+}
+
+/// The reason why a service does not get its state in the goal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Notice {
+    /// Its load determines the number of tasks.
+    Scaled {
+        /// The number that it keeps.
+        replicas: u64,
+        /// The number in the files.
+        requested: u64,
+    },
+    /// It was added after the version, and stays.
+    AddedLater,
+    /// It is a migration, which a rollback does not run again.
+    Migration,
+    /// Its spec in the version is no longer known.
+    Unknown,
+}
