@@ -5158,7 +5158,7 @@ function tag(spec) {
 }
 function describe(stack, history, deploy) {
 	const older = history.slice(history.indexOf(deploy) + 1);
-	return deploy.Services.map((s) => {
+	return deploy.Services.filter((s) => !s.Inherited).map((s) => {
 		const name = ownName(stack, s.Name);
 		if (s.Change === "created") return `+ ${name}`;
 		if (s.Change === "removed") return `− ${name}`;
@@ -5175,45 +5175,54 @@ function moment(time) {
 	return moment$1(seconds(time));
 }
 var hasFailed = (deploy) => deploy.State === "failed" || deploy.State === "reverting";
-function isMigration(spec, history) {
-	return !!(at(spec, "Mode", "ReplicatedJob") || at(spec, "Mode", "GlobalJob")) && !at(spec, "Labels", "skep.schedule") && !at(spec, "Labels", "skep.schedule.after") && history.some((d) => d.State);
-}
 // src/stacks/back.tsx
 async function goBack(stack, deploy, history) {
+	const path = `/skep/v1/stacks/${encodeURIComponent(stack)}`;
 	let now;
+	let plan;
 	try {
-		now = specs(await present(stack));
+		[now, plan] = await Promise.all([present(stack).then(specs), call("POST", `${path}/plan`, { Rollback: {
+			Deploy: deploy.ID,
+			Prune: true
+		} })]);
 	} catch (error) {
 		return toast(String(error instanceof Error ? error.message : error), { bad: true });
 	}
-	const wanted = stateAt(history, deploy.ID, now);
-	const all = compareStates(now, wanted, networkName);
-	const jobs = all.filter((d) => isMigration(wanted.get(d.name), history));
-	const notes = jobs.map((d) => `Job ${d.name} does not run again, and its changes to data are not undone.`);
-	const list = all.filter((d) => !jobs.includes(d));
-	const work = list.filter((d) => d.kind !== "unknown");
-	if (work.length === 0) return toast([list.length > 0 ? "The settings of that time are no longer known." : `${stack} is in this state already.`, ...notes].join(" "));
-	const removed = work.filter((d) => d.kind === "removed");
+	const removed = plan.Remove;
+	const work = [...removed, ...plan.Services.filter((s) => s.Change !== "keep").map((s) => s.Name)];
+	if (work.length === 0) return toast([`No service of ${stack} would change.`, ...plan.Warnings].join(" "));
+	const list = compareStates(now, stateAt(history, deploy.ID, now), networkName).filter((d) => work.includes(d.name));
+	const isRisky = removed.length + plan.Questions.length > 0;
 	confirmAction({
 		title: `Return ${stack} to the deploy of ${moment(deploy.Time)}?`,
 		label: `Change ${count(work.length, "service")}`,
-		danger: removed.length > 0,
-		typed: removed.length > 0 ? stack : void 0,
+		danger: isRisky,
+		typed: isRisky ? stack : void 0,
 		command: skep("stack", "rollback", ...removed.length > 0 ? ["--prune"] : [], stack, deploy.ID),
-		children: a($, { children: [a("div", {
-			class: "d-scrolled",
-			children: a(Differences, {
-				stack,
-				list
-			})
-		}), notes.map((note) => a("p", {
-			class: "waiting",
-			children: note
-		}, note))] }),
+		children: a($, { children: [
+			a("div", {
+				class: "d-scrolled",
+				children: a(Differences, {
+					stack,
+					list
+				})
+			}),
+			plan.Questions.map((question) => a("p", {
+				class: "error",
+				children: question
+			}, question)),
+			plan.Warnings.map((warning) => a("p", {
+				class: "waiting",
+				children: warning
+			}, warning))
+		] }),
 		run: async () => {
-			await call("POST", `/skep/v1/stacks/${encodeURIComponent(stack)}/rollback`, {
-				Deploy: deploy.ID,
-				Prune: removed.length > 0
+			await call("POST", `${path}/apply`, {
+				Rollback: {
+					Deploy: deploy.ID,
+					Prune: removed.length > 0
+				},
+				Accepted: plan.Questions
 			});
 			refresh();
 			toast(`The rollback of ${stack} has begun.`);
