@@ -113,6 +113,8 @@ pub trait SwarmBackend: ObjectSource {
     async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack>;
     /// Plans the way to the goal of a stack. Nothing is written. With `simulates`, the plan has the effects on tasks.
     async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan>;
+    /// Returns the IDs and digests of the images that the versions of stacks name, from the tables of this host.
+    async fn version_images(&self) -> Vec<String>;
     /// Creates a link to the web page that this host serves. The link ends with the session `creator`, unless that is empty.
     async fn page_link(&self, role: PageRole, lifetime: Duration, creator: &str) -> ApiResult<PageLink>;
     /// Returns the logs of tasks from all nodes. With `follow`, the stream continues until the receiver is dropped.

@@ -302,6 +302,7 @@ implement!(SwarmBackend {
     fn forecast(Vec<ForecastRequest>) -> ApiResult<Vec<Vec<TaskForecast>>>;
     fn stack_versions(&str, Vec<StackChange>) -> ApiResult<Stack>;
     fn plan_stack(&str, &StackGoal, bool) -> ApiResult<StackPlan>;
+    fn version_images() -> Vec<String>;
     fn page_link(PageRole, Duration, &str) -> ApiResult<PageLink>;
     fn logs(&LogTarget, LogOptions) -> ApiResult<mpsc::Receiver<LogItem>>;
     fn network_tunnel(&str) -> ApiResult<DuplexStream>;

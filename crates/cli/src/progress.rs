@@ -168,9 +168,8 @@ fn step(
             state.rolling_back = true;
         }
         "rollback_completed" => {
-            if state.rolling_back {
-                state.rollback_row = Some("rollback: rollback completed".to_owned());
-            }
+            // A rollback to spare tasks can begin and end between two queries.
+            state.rollback_row = Some("rollback: rollback completed".to_owned());
             state.rolling_back = false;
         }
         _ => {}

@@ -9,6 +9,7 @@ pub fn question(name: &str, question: &Question) -> String {
     match question {
         Question::Removed => format!("{name} is no longer in the file and will be removed"),
         Question::OtherMode => format!("{name} stops, and is created again with another mode"),
+        Question::StopsMigration => format!("{name} is still running, and will be stopped before its end"),
         Question::Unprotected(protection) => {
             let effect = match protection {
                 Protection::Login => "it will need no login",
@@ -20,6 +21,9 @@ pub fn question(name: &str, question: &Question) -> String {
         }
         Question::NamedVolume(target) => format!("{name}: {target} starts empty, because its volume has no name yet"),
         Question::NamedImageVolume(path) => format!("{name}: {path} starts empty, because the image's volume has no name yet"),
+        Question::OtherFiles { target, old, new } if new.is_empty() => {
+            format!("{name}: {target} starts empty in a volume without a name, and no longer has the files of {old}")
+        }
         Question::OtherFiles { target, old, new } => {
             format!("{name}: {target} will have the files of {new}, and no longer those of {old}")
         }

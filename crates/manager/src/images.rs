@@ -274,6 +274,12 @@ impl Manager {
         skep_plan::copies::of_manager(&self.shared.store(), self.shared.config.node)
     }
 
+    /// Returns the IDs and digests of the images that the versions of stacks name.
+    #[must_use]
+    pub fn version_images(&self) -> Vec<String> {
+        skep_plan::copies::of_versions(&self.shared.store(), self.shared.config.node)
+    }
+
     /// Returns the images from registries of which this manager has to keep a copy.
     #[must_use]
     pub fn pulled_to_keep(&self) -> BTreeSet<String> {

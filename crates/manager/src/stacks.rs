@@ -46,7 +46,7 @@ fn read(store: &Store, name: &str, latest: Option<&Deploy>, older: Vec<StackChan
 /// Moves the recorded changes of a stack into its versions. `tables` contain the transaction, which ends the deploy.
 pub(crate) fn store_versions(tables: &Store, deploy: &Deploy, transaction: &mut Transaction) {
     let name = &deploy.stack;
-    if !versions::can_store(tables, name) {
+    if !versions::should_store(tables, deploy) {
         return;
     }
     // If the versions stay as they are, the histories of the services keep the changes.

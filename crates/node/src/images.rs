@@ -259,6 +259,12 @@ impl SwarmNode {
         self.shared.view().manager.map(|manager| manager.pulled_to_keep()).unwrap_or_default()
     }
 
+    /// Returns the IDs and digests of the images that the versions of stacks name. A worker has none.
+    #[must_use]
+    pub fn version_images(&self) -> Vec<String> {
+        self.shared.view().manager.map(|manager| manager.version_images()).unwrap_or_default()
+    }
+
     /// Returns the images that the swarm needs. `None` if this host is not a manager.
     ///
     /// # Errors

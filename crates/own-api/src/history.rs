@@ -16,7 +16,7 @@ pub struct HistoryEntry {
     pub number: u64,
     /// A [`crate::deploy::DeployState`]. Empty if a client has changed the services one by one.
     pub state: String,
-    /// Name of the client, if it is known.
+    /// Name of the user, or else of the client. Empty if a client has changed the services one by one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub author: String,
     /// The Git commit of the files, if they have one.

@@ -24,7 +24,9 @@ pub struct StackBody {
     pub rollback: Option<RollbackBody>,
     /// For `apply`: identifies the request when it is repeated.
     pub key: String,
-    /// For `apply`: the Git commit of the files.
+    /// For `apply`: the name of the user, for the history.
+    pub author: String,
+    /// For `apply`: the Git commit of the files. A rollback has that of its version.
     pub commit: String,
     /// For `apply`: the questions that the user has accepted. A plan with another one is refused. `None` accepts all.
     pub accepted: Option<Vec<String>>,

@@ -91,6 +91,15 @@ pub fn pulled_of_manager(store: &Store, manager: NodeId) -> BTreeSet<String> {
     pulled(store).filter(|(_, digest)| managers(store, digest).contains(&manager)).map(|(name, _)| name.clone()).collect()
 }
 
+/// Returns the images that a manager must not prune: the IDs of the builds and files of all versions, because their copies may still be on
+/// their way, and the digests of its copies from registries.
+#[must_use]
+pub fn of_versions(store: &Store, manager: NodeId) -> Vec<String> {
+    let own = pulled(store).filter(|(_, digest)| managers(store, digest).contains(&manager));
+    let ids = store.stacks().flat_map(|stack| &stack.images).map(|(pin, _)| pin.id.clone());
+    ids.chain(own.map(|(_, digest)| digest.to_owned())).collect()
+}
+
 /// Returns the managers that keep a copy of the image which a registry has under this digest.
 #[must_use]
 pub fn keepers(store: &Store, digest: &str) -> Vec<NodeId> {

@@ -28,6 +28,7 @@ use skep_types::stack_plan::{
 pub use self::effects::add_effects;
 pub use self::files::named_by;
 pub use self::questions::label_of;
+use crate::deploy::runs_at_each_update;
 
 /// Returns the changes that bring a stack to its goal. `history` has the versions that must stay usable.
 ///
@@ -44,6 +45,7 @@ pub fn plan(store: &Store, name: &str, history: &Stack, goal: &StackGoal) -> Res
             plan.questions.extend(plan.removals.iter().map(|name| (name.clone(), Question::Removed)));
             plan_services(store, &services, &mut plan);
             add_restarts(store, &services, &mut plan);
+            protect_migrations(store, &mut plan);
         }
         StackGoal::Version { history, target, prunes } => {
             let mut services = rollback::select(store, name, history, target, *prunes, &mut plan)?;
@@ -58,6 +60,20 @@ pub fn plan(store: &Store, name: &str, history: &Stack, goal: &StackGoal) -> Res
         }
     }
     Ok(plan)
+}
+
+/// Asks before a migration is replaced that has not ended, for example after a cancelled deploy. Its data would stay half changed.
+fn protect_migrations(store: &Store, plan: &mut StackPlan) {
+    let is_running = |service: &Service| {
+        let has = |state| {
+            store.tasks_of_service(service.id).any(|task| task.iteration == service.iteration() && task.status.state == state)
+        };
+        // The deploy is probably the remedy for one that keeps failing.
+        runs_at_each_update(&service.spec) && has(TaskState::Running) && !has(TaskState::Failed)
+    };
+    let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep);
+    let running = changed.filter_map(|service| service.old.as_deref()).filter(|old| is_running(old));
+    plan.questions.extend(running.map(|service| (service.spec.name.clone(), Question::StopsMigration)));
 }
 
 /// Returns the names of the services that the files no longer have.

@@ -95,6 +95,26 @@ async fn check_tasks(world: &World, good: usize) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that the history has one version for each deploy up to `last`, with its result.
+async fn check_versions(world: &World, last: usize) -> Result<(), String> {
+    let end = Instant::now() + LIMIT;
+    let stack = loop {
+        if let Some(leader) = world.leader()
+            && let Ok(stack) = leader.stack_versions(STACK, Vec::new()).await
+        {
+            break stack;
+        }
+        if Instant::now() > end {
+            return Err("no leader returns the versions".to_owned());
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    };
+    let state = |crashing: &&str| Some(if crashing.is_empty() { DeployState::Succeeded } else { DeployState::Failed });
+    let listed: Vec<_> = stack.versions.iter().map(|version| (version.number, version.state)).collect();
+    let expected: Vec<_> = (1..).zip(DEPLOYS[..=last].iter().map(state)).collect();
+    if listed == expected { Ok(()) } else { Err(format!("the history has {listed:?} instead of {expected:?}")) }
+}
+
 /// Simulates good and bad deploys while the leader changes.
 ///
 /// # Errors
@@ -116,6 +136,7 @@ pub fn deploys_with_changing_leaders(seed: u64) -> Result<(), String> {
                 _ => return Err(format!("wrong result of deploy {version}: {deploy:?}")),
             }
             check_tasks(&world, good).await.map_err(|error| format!("{error}: {deploy:?}"))?;
+            check_versions(&world, version).await?;
         }
         let violation = world.check.violation();
         world.hosts.iter().for_each(|host| host.kill(true));

@@ -129,6 +129,10 @@ impl SwarmBackend for SwarmHost {
         not_offered()
     }
 
+    async fn version_images(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     async fn page_link(&self, _: PageRole, _: Duration, _: &str) -> Result<PageLink> {
         not_offered()
     }

@@ -139,9 +139,10 @@ pub struct Deploy {
     pub key: String,
     /// Name of the client, for the timeline.
     pub client: String,
-    /// See [`DeployOrder::commit`].
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub commit: String,
+    /// The origin of its specs.
+    pub origin: DeployOrigin,
+    /// It returns to an earlier version.
+    pub is_rollback: bool,
     /// Time and result.
     pub record: DeployRecord,
     /// A user has ended it.
@@ -202,10 +203,20 @@ pub struct DeployOrder {
     pub services: Vec<OrderedService>,
     /// Names of the services to remove.
     pub removals: Vec<String>,
-    /// A deploy in progress ends where it is. Otherwise the request is refused.
+    /// A deploy in progress ends where it is. Otherwise the request is refused. Only rollbacks set this.
     pub replaces: bool,
-    /// The Git commit of the files, for the history. May be empty.
+    /// The origin of the specs.
     #[serde(default)]
+    pub origin: DeployOrigin,
+}
+
+/// The client's statement about a deploy, for the history. Each field may be empty.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeployOrigin {
+    /// Name of the user on the client's computer.
+    pub author: String,
+    /// The Git commit of the files.
     pub commit: String,
 }
 

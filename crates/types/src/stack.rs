@@ -15,6 +15,8 @@ pub const STACKS_FORMAT: u32 = 17;
 pub const KEY_LABEL: &str = "com.skep.stack.key";
 /// Label of a secret or config with the digest of its content.
 pub const DIGEST_LABEL: &str = "com.skep.stack.digest";
+/// Label of a service that `stack stop` has stopped, with its number of replicas.
+pub const STOPPED_LABEL: &str = "com.skep.stopped";
 /// Label of a volume that an image declares, with its path.
 pub const IMAGE_VOLUME_LABEL: &str = "com.skep.image-volume";
 /// Label of the configs in which the first release stored its deploys. Its value is the number of the deploy.
@@ -71,7 +73,7 @@ pub struct StackVersion {
     pub started: Time,
     /// `None` if a client has changed the services one by one.
     pub state: Option<DeployState>,
-    /// Name of the client, if it is known.
+    /// Name of the user, or else of the client. Empty if a client has changed the services one by one.
     pub author: String,
     /// The Git commit of the files, if they have one.
     pub commit: String,

@@ -194,6 +194,8 @@ pub enum Question {
     Removed,
     /// It stops, and is created again with another mode.
     OtherMode,
+    /// It is a migration that is still running.
+    StopsMigration,
     /// It loses a label that protects it.
     Unprotected(Protection),
     /// This path had a volume without a name, and gets a named one.
@@ -206,7 +208,7 @@ pub enum Question {
         target: String,
         /// The volume or directory that it has.
         old: String,
-        /// The one that it gets.
+        /// The one that it gets. Empty for a volume without a name.
         new: String,
     },
     /// The volume with this name exists with other options.

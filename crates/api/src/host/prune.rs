@@ -118,7 +118,9 @@ pub(crate) async fn images(State(app): State<ApiState>, QueryFields(query): Quer
     let mut removed = Vec::new();
     let mut failures = Failures::default();
     for image in app.images.list().await {
-        if needed.contains(&image.id) || !(all || image.repo_tags.is_empty()) || !filter.matches(image.created, &image.labels) {
+        let digests = image.repo_digests.iter().filter_map(|name| Some(name.split_once('@')?.1));
+        let is_needed = digests.chain([image.id.as_str()]).any(|key| needed.contains(key));
+        if is_needed || !(all || image.repo_tags.is_empty()) || !filter.matches(image.created, &image.labels) {
             continue;
         }
         // Fails for the last name of an image that a container uses.
@@ -140,7 +142,7 @@ pub(crate) async fn images(State(app): State<ApiState>, QueryFields(query): Quer
 }
 
 /// Returns the IDs of the images that services need and that no registry has. A job between its runs has no container that would protect
-/// its image, and a manager may have the only copy.
+/// its image, and a manager may have the only copy. Adds the IDs and digests of the images in the versions of stacks.
 async fn needed_by_services(app: &ApiState) -> Handled<BTreeSet<String>> {
     if !app.cluster.info().await.control_available {
         return Ok(BTreeSet::new());
@@ -149,7 +151,8 @@ async fn needed_by_services(app: &ApiState) -> Handled<BTreeSet<String>> {
     let local =
         |error| app.cluster.objects(None).filter(|(moment, _)| moment.index > 0).map(|(_, all)| all.services).ok_or(error);
     let services = fetch(app, ControlRequest::ListServices).await.or_else(local)?;
-    Ok(services.iter().flat_map(|service| service.pins()).map(|(pin, _)| pin.id).collect())
+    let of_versions = app.cluster.version_images().await;
+    Ok(services.iter().flat_map(|service| service.pins()).map(|(pin, _)| pin.id).chain(of_versions).collect())
 }
 
 async fn layer_bytes(app: &ApiState) -> u64 {

@@ -16,7 +16,7 @@ use crate::swarm::services;
 
 /// Max services in a request. Each costs a call to the leader before the managers can check the size of the deploy.
 pub(super) const MAX_SERVICES: usize = 1000;
-/// Max bytes of the key and of the commit, which the managers store.
+/// Max bytes of the key, the author and the commit, which the managers store.
 const MAX_KEY: usize = 100;
 
 pub(super) async fn call(app: &ApiState, stack: String, request: DeployRequest) -> Handled<Box<Deploy>> {
@@ -49,9 +49,10 @@ pub(crate) async fn create(State(app): State<ApiState>, Path(stack): Path<String
 
 /// Checks the texts that a client has chosen for a deploy.
 pub(super) fn check_order(stack: &str, order: &DeployOrder) -> Handled<()> {
-    if order.key.len().max(order.commit.len()) > MAX_KEY || order.commit.contains(char::is_control) {
-        let limit = format!("at most {MAX_KEY} bytes each, and the commit no control characters");
-        return Err(ApiError::invalid(format!("deploy stack {stack}: the key and the commit must have {limit}")));
+    let texts = [&order.key, &order.origin.author, &order.origin.commit];
+    if texts.iter().any(|text| text.len() > MAX_KEY || text.contains(char::is_control)) {
+        let limit = format!("at most {MAX_KEY} bytes each, and no control characters");
+        return Err(ApiError::invalid(format!("deploy stack {stack}: Key, Author and Commit must have {limit}")));
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use skep_own_api::deploy::DeployView;
 use skep_own_api::history::{RollbackBody, StartedRollback};
 use skep_own_api::plan::{AppliedView, ObjectAction, StackBody};
 use skep_types::control::{Code, ControlRequest};
-use skep_types::deploy::{DeployOrder, DeployRequest};
+use skep_types::deploy::{DeployOrder, DeployOrigin, DeployRequest};
 use skep_types::reason::Reason;
 use skep_types::stack_plan::{FileAction, StackGoal, StackPlan};
 
@@ -48,7 +48,8 @@ pub(crate) async fn plan(State(app): State<ApiState>, Path(stack): Path<String>,
 pub(crate) async fn apply(State(app): State<ApiState>, Path(stack): Path<String>, request: Request<Body>) -> Handled {
     let mut body = read_body(request).await?;
     let accepted = body.accepted.take();
-    let order = DeployOrder { key: body.key.clone(), commit: body.commit.clone(), ..DeployOrder::default() };
+    let origin = DeployOrigin { author: body.author.clone(), commit: body.commit.clone() };
+    let order = DeployOrder { key: body.key.clone(), origin, ..DeployOrder::default() };
     deploys::check_order(&stack, &order)?;
     let is_rollback = body.rollback.is_some();
     match deploys::call(&app, stack.clone(), DeployRequest::Get).await {
@@ -92,7 +93,11 @@ async fn carry_out(
             applied.objects.extend(view::objects(&plan));
             continue;
         }
-        let order = DeployOrder { key: request.key, commit: request.commit, ..plan.order() };
+        let mut order = DeployOrder { key: request.key, origin: request.origin, ..plan.order() };
+        if let StackGoal::Version { history, .. } = goal {
+            let restored = history.versions.iter().find(|version| Some(version.number) == plan.version);
+            order.origin.commit = restored.map(|version| version.commit.clone()).unwrap_or_default();
+        }
         if !order.services.is_empty() || !order.removals.is_empty() {
             applied.deploy = Some(deploys::start(app, stack.to_owned(), order).await?);
         }

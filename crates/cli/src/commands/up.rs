@@ -157,6 +157,9 @@ async fn build_images(
     builds: &[ServiceBuild],
     stack: &mut Stack,
 ) -> Result<Vec<String>, Failure> {
+    if matches.on("no-build") {
+        build::check_built(app, &stack.name, builds).await?;
+    }
     let outdated = build::all(app, matches, builds).await?;
     for service in &mut stack.services {
         if outdated.contains(&service.image) {

@@ -208,7 +208,14 @@ async fn explain(app: &App, client: &Client, matches: &Matches) -> Result<u8, Fa
         return all(app, client).await;
     }
     let argument = matches.arg(0);
-    match client.call("GET", &format!("/services/{}", escape(argument)), None).await {
+    let service = client.call("GET", &format!("/services/{}", escape(argument)), None).await;
+    // A short name of a stack is often the start of some ID.
+    if !service.as_ref().is_ok_and(|found| found["Spec"]["Name"] == argument)
+        && !super::stack::fetch::services(client, argument).await?.is_empty()
+    {
+        return others::explain(app, client, argument).await.map(|()| 0);
+    }
+    match service {
         Ok(found) => return explain_service(app, client, &found, &list(client, NODES).await?).await.map(|()| 0),
         Err(ClientError::Refused { status: 404, .. }) => {}
         Err(e) => return Err(e.into()),

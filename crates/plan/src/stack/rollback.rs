@@ -91,7 +91,11 @@ fn find<'a>(store: &Store, stack: &str, versions: &'a [StackVersion], target: &s
 /// Returns the last version before one that has failed, if the newest versions only took that one back, service by service.
 fn before_failure<'a>(store: &Store, versions: &'a [StackVersion]) -> Option<&'a StackVersion> {
     let changed = |version: &'a StackVersion| {
-        version.changes.iter().filter(|change| !change.is_inherited).map(|change| change.spec.name.as_str())
+        version
+            .changes
+            .iter()
+            .filter(|change| !change.is_inherited && !change.is_reverted)
+            .map(|change| change.spec.name.as_str())
     };
     let mut returned: BTreeSet<&str> = BTreeSet::new();
     for version in versions.iter().rev() {

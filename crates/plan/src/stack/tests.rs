@@ -10,12 +10,12 @@ use skep_state::{Op, Transaction};
 use skep_types::deploy::DeployState;
 use skep_types::file::{FileKind, FileRef, FileSpec, StoredFile};
 use skep_types::history::{ChangeKind, STACK_LABEL};
-use skep_types::object::{Meta, Network, UpdateState, UpdateStatus};
+use skep_types::object::{Meta, Network, Task, UpdateState, UpdateStatus};
 use skep_types::scale::ScaleStatus;
 use skep_types::spec::{Mount, MountKind, NetworkAttachmentSpec, NetworkSpec, RestartPolicy, ServiceMode, ServiceSpec};
 use skep_types::stack::{DIGEST_LABEL, KEY_LABEL, StackNetwork, StackVersion, VersionChange};
 use skep_types::stack_plan::{FileAction, Protection, StackFile};
-use skep_types::{FileId, NetworkId, ServiceId, Time};
+use skep_types::{FileId, NetworkId, ServiceId, TaskId, Time};
 
 use super::*;
 
@@ -137,6 +137,19 @@ fn lost_protections_and_files_are_questions() {
     let directory = with(&["skep.backup"], Mount { kind: MountKind::Bind, ..volume("/srv/data", "/d") });
     let other = Question::OtherFiles { target: "/d".to_owned(), old: "/srv/data".to_owned(), new: "data".to_owned() };
     assert_eq!((questions::of(&directory, &named), questions::of(&named, &directory).len()), (vec![other], 1));
+}
+
+#[test]
+fn running_migration_is_a_question_unless_it_keeps_failing() {
+    let mut store = store_with(&[spec("job", "1")]);
+    let mut questions_with = |id, state| {
+        let mut task = Task { iteration: Some(0), ..Task::new(TaskId(id), ServiceId(1), "job") };
+        task.status.state = state;
+        write(&mut store, Op::PutTask(Box::new(task)));
+        ["1", "2"].map(|image| deploy(&store, files(&[spec("job", image)])).questions.len())
+    };
+    assert_eq!(questions_with(1, TaskState::Running), [0, 1]);
+    assert_eq!(questions_with(2, TaskState::Failed), [0, 0]);
 }
 
 fn secret(content: &str) -> StackFile {

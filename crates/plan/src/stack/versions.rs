@@ -2,6 +2,7 @@
 //!
 //! Docker's clients deploy a stack with one call for each service. So changes that are close in time count as one version, unless they
 //! belong to a deploy of the managers. At the end of such a deploy, all versions are stored, and keep their numbers from then on.
+//! In a stack of `skep up`, all changes between two deploys are one version, so they neither shift numbers nor displace deploys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,11 +10,11 @@ use std::time::Duration;
 use skep_options::{EXPIRES, GROUP, SCALE_MAX};
 use skep_state::Store;
 use skep_types::Time;
-use skep_types::deploy::{Deploy, DeployState};
+use skep_types::deploy::{Deploy, DeployState, StepChange};
 use skep_types::file::FileKind;
-use skep_types::history::{ChangeKind, STACK_LABEL, StackChange};
+use skep_types::history::{COMPOSE_LABEL, ChangeKind, STACK_LABEL, StackChange};
 use skep_types::spec::ServiceSpec;
-use skep_types::stack::{FIRST_DEPLOY_LABEL, STACKS_FORMAT, Stack, StackNetwork, StackVersion, VersionChange};
+use skep_types::stack::{FIRST_DEPLOY_LABEL, STACKS_FORMAT, STOPPED_LABEL, Stack, StackNetwork, StackVersion, VersionChange};
 
 use super::compare::is_equivalent;
 
@@ -48,16 +49,49 @@ pub fn services(stack: &Stack, number: u64) -> BTreeMap<&str, Option<&VersionCha
 /// Adds the versions that follow from the histories of the services. These have at least the current spec of each service. `latest` is the
 /// latest deploy of the managers.
 pub fn extend(stack: &mut Stack, recorded: Vec<StackChange>, latest: Option<&Deploy>) {
-    let changes = if stack.versions.is_empty() { recorded } else { not_stored(stack, recorded) };
+    let is_stored = !stack.versions.is_empty();
+    let mut changes = if is_stored { not_stored(stack, recorded) } else { recorded };
+    // A service that gets another mode is removed and created at the same time.
+    changes.sort_by_cached_key(|change| (change.time, change.spec.name.clone(), change.kind != ChangeKind::Removed));
+    drop_stops(stack, &mut changes);
     let first = stack.versions.last().map_or(1, |version| version.number + 1);
-    for (number, changes) in (first..).zip(group(changes)) {
+    for (number, changes) in (first..).zip(group(changes, is_stored)) {
         let mut version = version(number, changes);
         if let Some(deploy) = latest.filter(|deploy| deploy.record.started == version.started) {
-            version.author.clone_from(&deploy.client);
-            version.commit.clone_from(&deploy.commit);
+            version.author.clone_from(if deploy.origin.author.is_empty() { &deploy.client } else { &deploy.origin.author });
+            version.commit.clone_from(&deploy.origin.commit);
+        }
+        if is_stored && version.state.is_none() {
+            // The managers have rolled an update back, or the user has undone it.
+            let before = services(stack, number);
+            for change in version.changes.iter_mut().filter(|change| change.kind == ChangeKind::Updated) {
+                change.is_reverted =
+                    before.get(&*change.spec.name).copied().flatten().is_some_and(|old| old.spec == change.spec);
+            }
         }
         stack.versions.push(version);
     }
+}
+
+/// Removes the changes of `stack stop` and `stack start`. A rollback to a stopped version would take the application offline.
+fn drop_stops(stack: &Stack, changes: &mut Vec<StackChange>) {
+    let is_stop = |change: &StackChange| change.kind == ChangeKind::Updated && change.spec.labels.contains_key(STOPPED_LABEL);
+    if !changes.iter().any(is_stop) {
+        return;
+    }
+    let stored = services(stack, u64::MAX).into_values().flatten();
+    let mut running: BTreeMap<String, ServiceSpec> = stored.map(|one| (one.spec.name.clone(), (*one.spec).clone())).collect();
+    let mut stopped = BTreeSet::new();
+    changes.retain(|change| {
+        let name = &change.spec.name;
+        if is_stop(change) && running.contains_key(name) {
+            stopped.insert(name.clone());
+            return false;
+        }
+        let before = running.insert(name.clone(), (*change.spec).clone());
+        let is_start = stopped.remove(name) && change.kind == ChangeKind::Updated;
+        !(is_start && before.is_some_and(|before| is_same_version(&before, &change.spec)))
+    });
 }
 
 /// Returns the changes that the stored versions do not contain.
@@ -108,15 +142,16 @@ fn is_same_version(stored: &ServiceSpec, current: &ServiceSpec) -> bool {
     is_equivalent(stored, &current)
 }
 
-/// Groups changes into versions, oldest first. A client changes each service only once in a deploy.
-fn group(mut changes: Vec<StackChange>) -> Vec<Vec<StackChange>> {
-    // A service that gets another mode is removed and created at the same time.
-    changes.sort_by_cached_key(|change| (change.time, change.spec.name.clone(), change.kind != ChangeKind::Removed));
+/// Groups sorted changes into versions. A client changes each service only once in a deploy.
+fn group(changes: Vec<StackChange>, is_stored: bool) -> Vec<Vec<StackChange>> {
+    // `docker stack deploy` removes this label, and `service update` keeps it.
+    let is_adjustment = |change: &StackChange| is_stored && change.spec.task.container.labels.contains_key(COMPOSE_LABEL);
     let mut groups: Vec<Vec<StackChange>> = Vec::new();
     for change in changes {
         let continues = |group: &[StackChange]| {
             let Some(last) = group.last().filter(|last| last.deploy == change.deploy) else { return false };
             last.deploy.is_some()
+                || is_adjustment(last) && is_adjustment(&change)
                 || change.time.since(last.time) <= GAP && group.iter().all(|other| other.spec.name != change.spec.name)
         };
         match groups.last_mut() {
@@ -146,16 +181,18 @@ fn version(number: u64, changes: Vec<StackChange>) -> StackVersion {
     version
 }
 
-/// True if the versions of a stack can be stored.
+/// True if the versions of a stack are stored at the end of this deploy. Those of a stack that only Docker's clients deploy are not.
 #[must_use]
-pub fn can_store(store: &Store, stack: &str) -> bool {
+pub fn should_store(store: &Store, deploy: &Deploy) -> bool {
+    let stack = &deploy.stack;
+    let has_files = !deploy.is_rollback && deploy.steps.iter().any(|step| step.change != StepChange::Keep);
     let is_of_first_release = store.files(FileKind::Config).any(|config| {
         config.spec.labels.contains_key(FIRST_DEPLOY_LABEL)
             && config.spec.labels.get(STACK_LABEL).is_some_and(|name| name == stack)
     });
     // A manager that is still joining has reported nothing.
     let lacks_table = store.managers().any(|node| (1..STACKS_FORMAT).contains(&node.description.form));
-    !is_of_first_release && !lacks_table
+    (has_files || store.stack(stack).is_some()) && !is_of_first_release && !lacks_table
 }
 
 /// Prepares the versions of a stack for the tables: limits their number, and notes their networks.

@@ -241,6 +241,10 @@ impl skep_api::SwarmBackend for ClusterApi {
         self.node.plan_stack(name, goal, simulates).await
     }
 
+    async fn version_images(&self) -> Vec<String> {
+        self.node.version_images()
+    }
+
     async fn logs(&self, target: &LogTarget, options: LogOptions) -> ApiResult<mpsc::Receiver<LogItem>> {
         self.node.logs(target, options).await
     }

@@ -24,6 +24,8 @@ const OUTAGE: Duration = Duration::from_secs(60);
 const SILENCE: Duration = Duration::from_secs(30);
 /// Exit code after Ctrl-C.
 const INTERRUPTED: u8 = 130;
+/// Max bytes of the name of a user, as in `useradd`.
+const MAX_USER: usize = 32;
 /// Lines of the log to show if a service fails.
 const LOG_LINES: &str = "20";
 
@@ -84,7 +86,7 @@ impl<'a> ManagedDeploy<'a> {
         match self.request("POST", "plan", Some(&json!(body))).await {
             Ok(answer) => self.parse(answer),
             Err(ClientError::Refused { reason: Some(Reason::NoSuchCall), .. }) => Err(Failure::new(format!(
-                "plan stack {}: this daemon is Docker, or an earlier release of Skep: use a manager with Skep {}, or `stack deploy`",
+                "plan stack {}: this daemon is Docker, or an earlier release of Skep: use a manager with Skep {}, or the client of that daemon",
                 self.stack,
                 env!("CARGO_PKG_VERSION")
             ))),
@@ -131,7 +133,7 @@ impl<'a> ManagedDeploy<'a> {
 
     /// Lets the managers bring the stack to a goal. They refuse if `plan` lacks a question that they have by now.
     pub(crate) async fn apply(&self, body: StackBody, plan: &PlanView, waits: bool, is_quiet: bool) -> Result<(), Failure> {
-        let body = StackBody { key: new_key(), accepted: Some(plan.questions.clone()), ..body };
+        let body = StackBody { key: new_key(), author: user(), accepted: Some(plan.questions.clone()), ..body };
         let applied: AppliedView = self.parse(self.request("POST", "apply", Some(&json!(body))).await?)?;
         print(&applied.objects.iter().filter_map(object_line).collect::<String>())?;
         match applied.deploy {
@@ -204,6 +206,12 @@ impl<'a> ManagedDeploy<'a> {
 
 fn new_key() -> String {
     format!("{}-{}", now(), std::process::id())
+}
+
+/// Returns the name of the user who has typed the command, also under sudo. Empty if the daemon would refuse it.
+fn user() -> String {
+    let is_name = |name: &String| (1..=MAX_USER).contains(&name.len()) && !name.contains(char::is_control);
+    ["SUDO_USER", "USER"].into_iter().find_map(|variable| std::env::var(variable).ok().filter(is_name)).unwrap_or_default()
 }
 
 fn object_line(ObjectChange { kind, name, action }: &ObjectChange) -> Option<String> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep_options::{GROUP, SCHEDULE_PAUSE};
 use skep_own_api::deploy::{DeployBody, ServiceBody};
+use skep_types::stack::STOPPED_LABEL as STOPPED;
 
 use super::managed::ManagedDeploy;
 use super::plan::Current;
@@ -14,8 +15,6 @@ use crate::app::{App, Failure};
 use crate::grammar::Matches;
 use crate::output::{print, warn};
 
-/// Label of a stopped service, with its number of replicas.
-const STOPPED: &str = "com.skep.stopped";
 /// A constraint that no node meets. Global services have no number.
 const NOWHERE: &str = "node.id==stopped";
 /// Interval at which the tasks are listed.

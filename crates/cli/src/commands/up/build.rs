@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use skep_compose::ServiceBuild;
+use skep_own_api::images::ListedImage;
 use tokio::io::AsyncWriteExt;
 
 use super::sources;
@@ -61,6 +62,23 @@ pub(super) async fn all(app: &App, matches: &Matches, builds: &[ServiceBuild]) -
         print(&format!("Image {image} {result} ({})\n", short_id(&built)))?;
     }
     Ok(Vec::new())
+}
+
+/// For `--no-build`: fails if no manager has an image that only a build can provide. A public registry may have a stranger's image of that name.
+pub(super) async fn check_built(app: &App, stack: &str, builds: &[ServiceBuild]) -> Result<(), Failure> {
+    let has_derived_name = |build: &&ServiceBuild| build.image == format!("{}-{}:latest", stack.to_lowercase(), build.service);
+    for ServiceBuild { service, image, position, .. } in builds.iter().filter(has_derived_name) {
+        if sources::image_id(app, image).await?.is_some() {
+            continue;
+        }
+        let listed: Vec<ListedImage> = app.unversioned().get_as("/skep/v1/swarm/images").await?;
+        let is_built = |one: &ListedImage| one.builder.as_ref().is_some_and(|builder| !builder.hostname.is_empty());
+        if !listed.iter().any(|one| one.names.contains(image) && is_built(one)) {
+            let remedy = "omit --no-build, or start the manager that has built it";
+            return Err(Failure::new(format!("{position}: service {service}: no manager has a build named {image}: {remedy}")));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the arguments of the command `build`.

@@ -68,7 +68,7 @@ pub(super) async fn plan(
     for (image, cause) in lookups.images.iter().filter_map(|(image, found)| Some((image, found.as_ref().err()?))) {
         let login = if sends_credentials { "skep login" } else { "--with-registry-auth" };
         let text = format!(
-            "could not look up the image {image}, so services that have it keep their version: {cause}. A private image needs {login}"
+            "could not look up the image {image}, so services that already run it keep their version: {cause}. If it is private, use {login}"
         );
         problems.push((text, matches.text("pull") == Some("always")));
     }

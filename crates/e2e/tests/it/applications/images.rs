@@ -35,6 +35,7 @@ fn builds_and_files_leave_with_their_version() {
             .map(Vec::len)
     };
     wait("their steps in the cache", || that(cached() == Some(10), format!("{:?}", cached())));
+    let _ = shop.skep("image prune --force").ok();
     shop.skep("stack rollback shop 2").fails("stack shop has no deploy \"2\"");
     let _ = shop.skep("stack rollback --wait shop 3").ok();
     assert_eq!(shop.inside("shop_web", "cat /version /key").ok(), "33");
@@ -45,6 +46,7 @@ fn preview_has_its_own_build_and_cannot_read_sent_files() {
     needs!();
     let shop = Project::on(1);
     write_version(&shop, "main");
+    shop.up("services: {web: {build: app}}", "--no-build").fails("no manager has a build named shop-web:latest");
     let _ = shop.up(BUILT, "").ok();
     assert!(!shop.skep("image ls --all").ok().contains("skep-files"));
     assert!(shop.skep("create --pull never skep-files:shop_web none").err.contains("No such image"));
@@ -94,6 +96,7 @@ fn earlier_version_returns_without_its_registry_and_its_node() {
     };
     let shop = Project::of(bed);
     let placement = "deploy: {update_config: {monitor: 1s}, placement: {constraints: [node.role == worker]}}";
+    let _ = shop.skep("swarm update --task-history-limit 1").ok();
     let ids = ["1", "2"].map(|version| {
         write_version(&shop, version);
         let id = shop.skep(&format!("build -q -t {address}/app app")).ok();
@@ -107,8 +110,8 @@ fn earlier_version_returns_without_its_registry_and_its_node() {
         id
     });
     drop(registry);
+    let _ = shop.skep("image prune --force").ok();
     wait("the removal from the worker", || {
-        let _ = shop.bed.d("worker1", "container prune --force").ok();
         let run = shop.bed.d("worker1", &format!("image rm {}", ids[0]));
         that(run.code == 0, format!("{run:?}"))
     });

@@ -27,7 +27,9 @@ fn each_listed_version_keeps_its_number_and_can_be_deployed() {
     for version in 1..=13 {
         let _ = shop.up(&file(version, if version < 8 { "old" } else { "new" }), "").ok();
     }
-    let _ = shop.skep("service update --detach --label-add by=hand shop_db").ok();
+    for number in 0..8 {
+        let _ = shop.skep(&format!("service update --detach --label-add by=hand{number} shop_db")).ok();
+    }
     let listed = history(&shop, "{{.Deploy}}={{.Services}}={{.Changed}}");
     let expected = (4..=13).rev().map(|number| format!("{number}=2=shop_web"));
     assert_eq!(listed, Vec::from_iter(["14=2=shop_db".to_owned()].into_iter().chain(expected)));
@@ -66,10 +68,14 @@ fn stack_of_another_client_is_adopted_and_versions_name_their_commit() {
     for line in ["init", "add .", "commit -m first"] {
         git(line);
     }
-    let _ = shop.skep("up --pull never").ok();
+    let mut up = shop.bed.skep_command("manager", &["up", "--pull", "never"]);
+    let _ = Run::of(up.current_dir(&shop.directory).env("SUDO_USER", "ann")).ok();
     assert_eq!(task(), before);
     let commit = git("rev-parse --short=12 HEAD");
-    assert_eq!(history(&shop, "{{.Deploy}}={{.State}}={{.Commit}}"), [format!("2=succeeded={commit}"), "1==".to_owned()]);
+    for command in ["stop", "start"] {
+        let _ = shop.skep(&format!("stack {command} shop")).ok();
+    }
+    assert_eq!(history(&shop, "{{.Deploy}}={{.Author}}={{.Commit}}"), [format!("2=ann={commit}"), "1==".to_owned()]);
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! A swarm of three managers is upgraded from the previous release and back, host by host, under load.
 
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skep_e2e::load::Load;
 use skep_e2e::testbed::{LONG, Testbed, binary};
-use skep_e2e::{images, missing, released, that, wait, web};
+use skep_e2e::{Run, images, missing, released, that, wait, web};
 use skep_testkit::images::{archive, busybox};
 use skep_testkit::skip;
 
@@ -138,10 +139,24 @@ fn create_service(bed: &Testbed) {
     bed.await_running("manager", "new", 3);
 }
 
+/// Runs a command of a release in the project `shop`, whose service without tasks has this version.
+fn in_project(bed: &Testbed, program: &Path, host: &str, version: u32, line: &str) -> String {
+    // The releases differ in this default.
+    let order = "deploy: {update_config: {order: stop-first}}";
+    let file = format!(
+        "name: shop\nservices:\n  idle: {{image: 'ws:1', pull_policy: never, scale: 0, configs: [c], {order}}}\nconfigs: {{c: {{content: v{version}}}}}"
+    );
+    std::fs::write(bed.scratch().join("compose.yaml"), file).expect("written");
+    let socket = format!("unix://{}", bed.host(host).socket(&bed.playground.place).display());
+    Run::of(Command::new(program).env("DOCKER_HOST", socket).args(line.split(' ')).current_dir(bed.scratch())).ok()
+}
+
 /// Upgrades a follower, which must work with the leader of the previous release.
 fn check_one_new_manager(bed: &Testbed) {
     let host = order(bed)[0];
     replace(bed, host, &binary());
+    assert_eq!(in_project(bed, &binary(), host, 1, "up"), "Stack shop is up to date");
+    in_project(bed, &binary(), host, 2, "up");
     bed.await_running(host, "web", 3);
     assert_eq!(bed.d(host, "service ls --filter name=web --format {{.Replicas}}").ok(), "3/3");
 }
@@ -153,11 +168,19 @@ fn managers_are_upgraded_and_downgraded_under_load() {
     }
     let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
     let bed = start(&old);
+    in_project(&bed, &old, "manager", 1, "up");
+    let history = "stack history --quiet shop";
     under_load(&bed, || {
         check_one_new_manager(&bed);
         replace_all(&bed, &binary());
         create_service(&bed);
+        // Clients of the previous release keep their routes.
+        in_project(&bed, &old, "manager", 3, "up");
+        in_project(&bed, &old, "manager", 3, "stack rollback --wait shop 1");
+        assert_eq!(in_project(&bed, &binary(), "manager", 1, history), "4\n3\n2\n1");
         replace_all(&bed, &old);
+        assert_eq!(in_project(&bed, &old, "manager", 1, "up"), "Stack shop is up to date");
+        assert_eq!(in_project(&bed, &old, "manager", 1, history), "1");
         bed.await_running("manager", "new", 3);
     });
 }

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use skep_state::Store;
 use skep_types::deploy::{DeployRecord, DeployState};
 use skep_types::history::ChangeKind::{Created, Removed, Updated};
-use skep_types::history::{ChangeKind, StackChange};
-use skep_types::stack::Stack;
+use skep_types::history::{COMPOSE_LABEL, ChangeKind, StackChange};
+use skep_types::stack::{STOPPED_LABEL, Stack};
 use skep_types::{ServiceId, Time};
 
 use super::spec;
@@ -82,6 +82,34 @@ fn only_changes_after_the_stored_versions_follow_them() {
     forced.spec.task.force_update = 1;
     assert_eq!(with(vec![change(1, "a", Created), forced, current("b")]), ["ab", "a"]);
     assert_eq!(with(vec![current("a")]), ["ab", "b"], "the history of a removed service is lost");
+}
+
+/// Returns the versions of a service of `skep up` that is stored with the image `1`. `later` has the image of each change, or `stop`.
+fn after_changes(later: &[&str]) -> Stack {
+    let of_up = |(seconds, image): (i64, &&str)| {
+        let mut change = change(seconds * 100, "web", Updated);
+        change.spec.task.container.labels.insert(COMPOSE_LABEL.to_owned(), "true".to_owned());
+        change.spec.task.container.image = (*image).to_owned();
+        change.spec.labels.extend((*image == "stop").then(|| (STOPPED_LABEL.to_owned(), "1".to_owned())));
+        change
+    };
+    let mut stack = of(vec![of_up((0, &"1"))]);
+    close(&mut stack, &Store::default(), Time(SECOND));
+    extend(&mut stack, (0..).zip(["1"].iter().chain(later)).map(of_up).collect(), None);
+    stack
+}
+
+#[test]
+fn changes_between_two_deploys_are_one_version() {
+    let stack = after_changes(&["2", "3", "4"]);
+    assert_eq!((stack.versions.len(), &images(&stack, 2)["web"][..]), (2, "4"));
+    assert!(after_changes(&["bad", "1"]).versions[1].changes[0].is_reverted);
+}
+
+#[test]
+fn stopped_stack_is_no_version() {
+    assert_eq!([&["stop"][..], &["stop", "1"]].map(|later| after_changes(later).versions.len()), [1, 1]);
+    assert_eq!(images(&after_changes(&["stop", "2", "stop"]), 2)["web"], "2");
 }
 
 proptest! {
