@@ -19,8 +19,10 @@ use crate::error::rpc;
 use crate::shared::Shared;
 use crate::{Manager, forecast, packing, reads};
 
-/// Max compressed bytes of a stack. They share an entry of the log with the last steps of a deploy. Ten typical versions take 5 KB.
+/// Max bytes of a stored stack: a third of an entry of the log, which also has the deploy and its last steps.
 const MAX_BYTES: usize = 512 << 10;
+/// Bytes of an image in a stored stack, besides its name.
+const IMAGE_BYTES: usize = 150;
 /// Max size of the uncompressed versions: each fits into an entry of the log.
 const MAX_UNPACKED: u64 = versions::MAX_VERSIONS as u64 * (4 << 20);
 
@@ -34,6 +36,17 @@ pub(crate) fn unpack(stored: &StoredStack) -> Result<Stack, ControlError> {
     };
     let bytes = packing::inflate(&stored.packed, MAX_UNPACKED).map_err(|error| unreadable(&error))?;
     Ok(Stack::from_msgpack(&bytes).map_err(|error| unreadable(&error))?.value)
+}
+
+fn pack(name: &str, stack: &Stack) -> StoredStack {
+    let packed = packing::deflate(&skep_state::encode_stack(stack));
+    StoredStack { name: name.to_owned(), images: copies::pins_of(stack), pulled: copies::pulled_of(stack), packed }
+}
+
+/// Returns about the bytes of a row in the log.
+fn size(row: &StoredStack) -> usize {
+    let names = row.images.iter().map(|(_, name)| name).chain(&row.pulled);
+    row.packed.0.len() + names.map(|name| name.len() + IMAGE_BYTES).sum::<usize>()
 }
 
 /// Returns all versions of a stack. `older` are changes from before the managers recorded any.
@@ -52,17 +65,15 @@ pub(crate) fn store_versions(tables: &Store, deploy: &Deploy, transaction: &mut 
     // If the versions stay as they are, the histories of the services keep the changes.
     let Ok(mut stack) = read(tables, name, Some(deploy), Vec::new()) else { return };
     versions::close(&mut stack, tables, transaction.time);
-    let packed = loop {
-        let packed = packing::deflate(&skep_state::encode_stack(&stack));
-        if packed.0.len() <= MAX_BYTES {
-            break packed;
-        }
-        if !versions::drop_one(&mut stack) {
-            return;
-        }
-    };
-    let (images, pulled) = (copies::pins_of(&stack), copies::pulled_of(&stack));
-    transaction.stacks.push(Arc::new(StoredStack { name: name.clone(), images, pulled, packed }));
+    let mut row = pack(name, &stack);
+    while size(&row) > MAX_BYTES && versions::drop_one(&mut stack) {
+        row = pack(name, &stack);
+    }
+    // An entry that the log refuses would keep the deploy from ending.
+    if size(&row) > MAX_BYTES || skep_state::encoded_size(&transaction.ops) > MAX_BYTES {
+        return;
+    }
+    transaction.stacks.push(Arc::new(row));
     let histories = tables.histories().filter(|history| history.stack == *name);
     transaction.ops.extend(histories.map(|history| Op::DeleteHistory(history.id)));
 }
@@ -97,7 +108,8 @@ impl Manager {
             let _one_at_a_time = shared.forecasting.lock().await;
             let clock = shared.clock.clone();
             let work = move || {
-                let (now, ids) = (clock.now(), &mut || clock.new_id());
+                let now = clock.now();
+                let ids = &mut || clock.new_id();
                 Baseline::new(&store, now, ids).forecast(&ops, now, ids)
             };
             let done = tokio::task::spawn_blocking(work).await;

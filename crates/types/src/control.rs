@@ -358,15 +358,6 @@ pub struct ControlError {
 }
 
 impl ControlError {
-    /// Returns the text without the prefix of gRPC, which only Docker's clients expect.
-    #[must_use]
-    pub fn plain(&self) -> &str {
-        match self.message.strip_prefix("rpc error: ").and_then(|rest| rest.split_once(" desc = ")) {
-            Some((_, plain)) => plain,
-            None => &self.message,
-        }
-    }
-
     /// Creates an error with the given text.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), reason: None }

@@ -10,7 +10,7 @@ use axum::http::Request;
 use axum::response::IntoResponse;
 use skep_own_api::deploy::DeployView;
 use skep_own_api::history::{RollbackBody, StartedRollback};
-use skep_own_api::plan::{AppliedView, ObjectAction, StackBody};
+use skep_own_api::plan::{AppliedView, FixedView, ObjectAction, StackBody};
 use skep_types::control::{Code, ControlRequest};
 use skep_types::deploy::{DeployOrder, DeployOrigin, DeployRequest};
 use skep_types::reason::Reason;
@@ -116,8 +116,7 @@ async fn carry_out(
 
 /// Refuses a plan that cannot reach its goal, or that has a question which the user has not seen.
 fn check(stack: &str, plan: &StackPlan, accepted: Option<&[String]>) -> Handled<()> {
-    if let Some(fixed) = plan.fixed.iter().find(|fixed| fixed.affects_tasks).map(view::fixed) {
-        let (setting, kind, name) = (fixed.setting, fixed.kind, fixed.name);
+    if let Some(FixedView { setting, kind, name, .. }) = plan.fixed.iter().find(|fixed| fixed.affects_tasks).map(view::fixed) {
         let text = format!("deploy stack {stack}: {setting} of the {kind} {name} cannot be changed: use another name");
         return Err(ApiError::invalid(text));
     }

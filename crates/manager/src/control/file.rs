@@ -147,7 +147,8 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
                 return Err(invalid(format!("{kind} '{name}' is in use by the following {services}: {users}")).into());
             }
             if let Some(service) = awaiting(store, &old) {
-                let (kind, name) = (kind.as_str(), &old.spec.name);
+                let kind = kind.as_str();
+                let name = &old.spec.name;
                 let remedy = "wait for the end of its update or deploy";
                 return Err(invalid(format!(
                     "{kind} '{name}' is in use by service {service}, which may still get it: {remedy}"

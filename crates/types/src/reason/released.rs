@@ -1,6 +1,7 @@
 //! Recognises reasons in the texts of Docker and of Skep 0.2.0, which send no types. These texts do not follow today's wording.
 
 use super::{Reason, Wait};
+use crate::control::ControlError;
 
 const REASONS: [(&str, Reason); 8] = [
     ("does not have a leader", Reason::NoLeader),
@@ -18,6 +19,17 @@ impl Reason {
     #[must_use]
     pub fn of_released(message: &str) -> Option<Self> {
         REASONS.iter().find(|(text, _)| message.contains(text)).map(|(_, reason)| *reason)
+    }
+}
+
+impl ControlError {
+    /// Returns the text without the prefix of gRPC, which only Docker's clients expect.
+    #[must_use]
+    pub fn plain(&self) -> &str {
+        match self.message.strip_prefix("rpc error: ").and_then(|rest| rest.split_once(" desc = ")) {
+            Some((_, plain)) => plain,
+            None => &self.message,
+        }
     }
 }
 
