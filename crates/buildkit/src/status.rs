@@ -217,7 +217,7 @@ mod tests {
         assert_eq!(translate(&mut Translator::new(DockerfileText::default()), vec![output]), StatusResponse::default());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn changes_in_quick_succession_share_a_message() {
         use tokio_stream::StreamExt;
         let (reporter, events) = mpsc::channel(8);
