@@ -96,7 +96,7 @@ fn earlier_version_returns_without_its_registry_and_its_node() {
     };
     let shop = Project::of(bed);
     let placement = "deploy: {update_config: {monitor: 1s}, placement: {constraints: [node.role == worker]}}";
-    let _ = shop.skep("swarm update --task-history-limit 1").ok();
+    let _ = shop.bed.d("manager", "swarm update --task-history-limit 1").ok();
     let ids = ["1", "2"].map(|version| {
         write_version(&shop, version);
         let id = shop.skep(&format!("build -q -t {address}/app app")).ok();
