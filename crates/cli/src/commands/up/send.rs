@@ -189,7 +189,9 @@ async fn fill(app: &App, name: &str, labels: Option<&Value>, packed: &PackedFile
     discard_unfinished(client, name).await?;
     // Only a container can receive files, and it needs an image. It never starts.
     let mut empty = Packer::new();
-    let empty = empty.add_directory(Path::new(ROOT)).and_then(|()| empty.finish()).map_err(|e| Failure::new(e.to_string()))?;
+    // Each volume has another image, because a concurrent deploy could not remove a shared one.
+    let added = [ROOT, &helper].into_iter().try_for_each(|directory| empty.add_directory(Path::new(directory)));
+    let empty = added.and_then(|()| empty.finish()).map_err(|e| Failure::new(e.to_string()))?;
     load(app, &tag, &empty).await?;
     let mount = json!({"Type": "volume", "Source": name, "Target": format!("/{ROOT}"), "VolumeOptions": {"Labels": labels}});
     let body = json!({"Image": tag, "Cmd": ["none"], "HostConfig": {"NetworkMode": "none", "Mounts": [mount]}});
