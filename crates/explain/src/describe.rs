@@ -197,8 +197,7 @@ fn only_node<'a>(service: &Value, running: &[&'a Value], nodes: &[Value]) -> Opt
 
 /// Returns the time at which a service has done its work: the last task of each slot has succeeded, and is not restarted.
 fn completion<'a>(service: &Value, tasks: &'a [Value]) -> Option<&'a str> {
-    let may_end = crate::is_job(&service["Spec"])
-        || matches!(text(service, "/Spec/TaskTemplate/RestartPolicy/Condition"), "none" | "on-failure");
+    let may_end = crate::is_job(&service["Spec"]) || crate::accepts_success(&service["Spec"]);
     let is_global = ["Global", "GlobalJob"].iter().any(|mode| service["Spec"]["Mode"].get(mode).is_some());
     let mut tasks: Vec<&Value> = tasks.iter().collect();
     tasks.sort_by_key(|task| skep_units::date::parse(text(task, "/CreatedAt")));

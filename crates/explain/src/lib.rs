@@ -124,6 +124,12 @@ pub fn is_job(spec: &Value) -> bool {
     ["ReplicatedJob", "GlobalJob"].iter().any(|job| spec["Mode"].get(job).is_some())
 }
 
+/// True if the restart policy in a service's spec does not replace a task that has succeeded.
+#[must_use]
+pub fn accepts_success(spec: &Value) -> bool {
+    matches!(spec["TaskTemplate"]["RestartPolicy"]["Condition"].as_str(), Some("none" | "on-failure"))
+}
+
 /// True if a task is waiting for a node, so that the tasks of all services help to explain why.
 #[must_use]
 pub fn needs_all_tasks(tasks: &[Value]) -> bool {

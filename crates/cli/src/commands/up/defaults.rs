@@ -55,7 +55,7 @@ fn is_server(spec: &Value) -> bool {
 
 /// True if exit code 0 can be the normal end of a service's tasks.
 fn may_end(spec: &Value) -> bool {
-    matches!(text(&spec["TaskTemplate"]["RestartPolicy"]["Condition"]), "none" | "on-failure") && !is_server(spec)
+    skep_explain::accepts_success(spec) && !is_server(spec)
 }
 
 /// Returns the reason why the new task of a service cannot start while the old one runs.

@@ -37,7 +37,6 @@ impl ServiceTasks {
 
     /// True if each slot has succeeded, and is not restarted.
     fn has_succeeded(&self) -> bool {
-        let policy = &self.service["Spec"]["TaskTemplate"]["RestartPolicy"];
         let is_over = |task: &Value| matches!(state_of(task), "complete" | "shutdown" | "failed" | "rejected" | "orphaned");
         if self.tasks.is_empty() || self.service["Schedule"].is_object() || !self.tasks.iter().all(is_over) {
             return false;
@@ -45,8 +44,7 @@ impl ServiceTasks {
         let is_global = super::mounts::is_global(&self.service["Spec"]);
         let slot = |task: &Value| task[if is_global { "NodeID" } else { "Slot" }].to_string();
         let complete: BTreeSet<String> = self.tasks.iter().filter(|task| state_of(task) == "complete").map(slot).collect();
-        let may_end =
-            skep_explain::is_job(&self.service["Spec"]) || matches!(text(&policy["Condition"]), "none" | "on-failure");
+        let may_end = skep_explain::is_job(&self.service["Spec"]) || skep_explain::accepts_success(&self.service["Spec"]);
         may_end && self.tasks.iter().all(|task| complete.contains(&slot(task)))
     }
 }
