@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use skep_options::hosts::routed_ports;
-use skep_state::{ServiceTag, Store};
+use skep_state::Store;
 use skep_types::answers::{Answer, BadAnswers, Patience, ProbeRequest, StackAddress};
 use skep_types::deploy::{Deploy, DeployState, DeployStep, StepChange, StepState};
 use skep_types::migrations::PREVIOUS;
@@ -101,7 +101,7 @@ pub fn survey(store: &Store, stack: &str, steps: &[DeployStep]) -> Option<Survey
     if updated.iter().all(is_stopped) || is_mixed {
         return None;
     }
-    let services: Vec<&Service> = store.services_with(ServiceTag::Stack(stack.to_owned())).map(|one| &**one).collect();
+    let services: Vec<&Service> = store.services_of_stack(stack).map(|one| &**one).collect();
     let host_of = |service: &&Service| {
         let options = store.options(service.id);
         let mut names = options.hosts().iter().flat_map(|group| &group.names);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use skep_options::volume::max_tasks;
 use skep_options::{main_service, shares_volumes};
-use skep_state::{ServiceTag, Store};
+use skep_state::Store;
 use skep_types::deploy::DeployState;
 use skep_types::history::{COMPOSE_LABEL, STACK_LABEL};
 use skep_types::object::{Node, Service, Task};
@@ -41,7 +41,7 @@ fn links(spec: &ServiceSpec) -> Vec<Link<'_>> {
 
 /// Returns the specs that the services of a stack have at the end of its deploy.
 fn final_specs<'a>(store: &'a Store, stack: &str) -> Vec<&'a ServiceSpec> {
-    let current = store.services_with(ServiceTag::Stack(stack.to_owned())).map(|service| &service.spec);
+    let current = store.services_of_stack(stack).map(|service| &service.spec);
     let deploy = store.deploy(stack).filter(|deploy| deploy.record.state == DeployState::Running);
     let waiting = deploy.into_iter().flat_map(|deploy| &deploy.steps).filter_map(|step| step.spec.as_deref());
     let by_name: BTreeMap<&str, &ServiceSpec> = current.chain(waiting).map(|spec| (spec.name.as_str(), spec)).collect();
@@ -110,7 +110,7 @@ fn node_of_stack<'a>(store: &'a Store, group: &Group, task: &Task, suits: impl F
     if group.has_preferences() || store.tasks_of_service(service.id).any(|other| other.status.state.is_terminal()) {
         return None;
     }
-    let others = store.services_with(ServiceTag::Stack(service.spec.labels.get(STACK_LABEL)?.clone()));
+    let others = store.services_of_stack(service.spec.labels.get(STACK_LABEL)?);
     let tasks = others.filter_map(|other| {
         store.tasks_of_service(other.id).find(|task| task.is_desired()).filter(|task| needs_its_node(store, other, task))
     });
