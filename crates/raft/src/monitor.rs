@@ -31,8 +31,8 @@ const HANDOVER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The log may grow to this multiple of the snapshot. So its memory follows the size of the swarm, and snapshots add a quarter to the writes.
 const LOG_PER_SNAPSHOT: u64 = 4;
-/// A smaller log is not worth a snapshot.
-const SMALL_LOG: u64 = 4 << 20;
+/// A smaller log is not worth a snapshot. A manager that starts keeps about three times the size of its log in memory.
+const SMALL_LOG: u64 = 1 << 20;
 
 /// State of a member's disk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

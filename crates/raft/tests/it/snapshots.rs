@@ -158,8 +158,8 @@ async fn small_group_takes_a_snapshot_long_before_the_limits() {
     let (one, _) =
         start_with(&net, dir(root.path(), 1), skep_raft::RaftConfig { snapshot_every: 1_000_000, ..config(1) }).await;
     one.initialize(&peer(1)).await.unwrap();
-    for i in 0..5 {
-        write(&[&one], &format!("{i} {}", "x".repeat(1_000_000))).await;
+    for i in 0..2 {
+        write(&[&one], &format!("{i} {}", "x".repeat(600_000))).await;
     }
     until("a snapshot", || one.metrics().snapshot > 0).await;
 }
