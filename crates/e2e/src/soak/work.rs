@@ -99,7 +99,7 @@ impl<'a> Operator<'a> {
         loop {
             match wait("a leader", || bed.leader("manager")).as_str() {
                 "manager" => break,
-                other => operator.restart(other)?,
+                other => operator.pass_on_leadership(other)?,
             }
         }
         // Each node reports its last 200 removed volumes. The cycles alone would fill these lists only after the end of a run.
@@ -127,6 +127,17 @@ impl<'a> Operator<'a> {
     fn restart(&self, host: &str) -> io::Result<()> {
         self.bed.stop_daemon(host);
         self.start(host)?;
+        self.wait_for_nodes();
+        Ok(())
+    }
+
+    /// Restarts a leader while the other worker is away. Otherwise the two can choose each other as their successor forever.
+    fn pass_on_leadership(&self, leader: &str) -> io::Result<()> {
+        let other = if leader == HOSTS[1] { HOSTS[2] } else { HOSTS[1] };
+        self.bed.cut(other);
+        self.bed.stop_daemon(leader);
+        self.start(leader)?;
+        self.bed.heal(other);
         self.wait_for_nodes();
         Ok(())
     }
