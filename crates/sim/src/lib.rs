@@ -18,6 +18,7 @@ mod disks;
 mod executor;
 mod failover;
 mod forecasts;
+mod groups;
 mod host;
 mod large;
 mod lease;
@@ -44,6 +45,7 @@ pub use failover::{
     down_after_power_loss, pause_of_all_hosts, write_after_leader_loss, write_before_leader_loss, write_during_stall,
 };
 pub use forecasts::forecast_against_failure;
+pub use groups::groups_and_containers_under_faults;
 pub use large::large_swarm_with_observers;
 pub use lease::{LeaseOutcome, standby_under_faults};
 pub use liar::swarm_with_lying_worker;

@@ -6,6 +6,7 @@ mod certificates;
 mod data;
 mod failover;
 mod forecasts;
+mod groups;
 mod lease;
 mod liar;
 mod load;
