@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use skep_plan::backups::{BackupResult, advance, attempts, finish, has_container, is_being_replaced, pending, sources};
-use skep_state::Store;
+use skep_plan::backups::{
+    BackupResult, advance, attempts, finish, has_container, is_being_replaced, note_in_records, pending, sources,
+};
+use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand};
 use skep_types::control::{Code, ControlError};
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder, VolumeReport};
@@ -18,6 +20,7 @@ use skep_types::{MoveId, NodeId, ServiceId, Time};
 use tokio::time::Instant;
 
 use crate::control::{backup_access, backup_keeper};
+use crate::error::WriteError;
 use crate::links::VolumeClient;
 use crate::moving::{client, send};
 use crate::shared::Shared;
@@ -123,8 +126,7 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, names: Vec<String>, at
                 tracing::warn!(name, error, "backups: a scheduled backup failed");
             }
         }
-        if let Err(error) = shared.change_service(service, |service, store, now| finish(store, service, id, &result, now)).await
-        {
+        if let Err(error) = store_result(shared, service, id, &result).await {
             tracing::warn!(%error, name, "backups: cannot store the result of a backup; trying again");
             tokio::time::sleep(RETRY).await;
         }
@@ -135,6 +137,21 @@ async fn follow(shared: &Arc<Shared>, service: ServiceId, names: Vec<String>, at
         let _ = connection.send(shared, release.clone()).await;
     }
     id
+}
+
+/// Stores the result of an attempt with its service, and in the records of its volumes.
+async fn store_result(shared: &Shared, service: ServiceId, id: MoveId, result: &BackupResult) -> Result<(), WriteError> {
+    let write = |store: &Store| -> Result<_, WriteError> {
+        let now = shared.clock.now();
+        let mut transaction = Transaction::new(now, vec![], vec![]);
+        if let Some(new) = store.service(service).and_then(|old| finish(store, old, id, result, now)) {
+            note_in_records(store, &new).add_to(&mut transaction);
+            transaction.reads.push((ObjectKey::Service(service), new.meta.version));
+            transaction.ops.push(Op::PutService(Box::new(new)));
+        }
+        Ok((transaction, ()))
+    };
+    shared.decide(write).await
 }
 
 /// Sends the order for an attempt, or queries its state. Returns `None` as long as there is no result.

@@ -74,6 +74,9 @@ pub struct SwarmVolume {
     pub protected: bool,
     /// Files with this name on other nodes.
     pub copies: Vec<VolumeCopy>,
+    /// Time of its latest scheduled backup, also if no service makes further ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
 }
 
 /// Files that a node reports.

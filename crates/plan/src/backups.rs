@@ -11,6 +11,7 @@
 //! [`pending`] finds the services for which there is something to decide, [`advance`] decides, and [`finish`] records the result of an
 //! attempt. A service can have several backups: one for each volume. One attempt makes those of a group ([`sources`]).
 
+mod records;
 mod request;
 mod sources;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use skep_types::{MoveId, ServiceId, Time};
 use skep_units::text::brief;
 
 use crate::{moving, volume};
+pub use records::note_in_records;
 pub use request::{Requested, request};
 pub use sources::{Source, held_with, sources};
 
@@ -86,11 +88,10 @@ pub fn revise(
         return;
     };
     let known = old.and_then(|old| Some((store.options(old.id).backup()?, old.backup.as_deref()?.clone())));
-    let mut state = match known {
-        // Another target has no backups yet. Attempts for the previous one end.
-        Some((known, state)) if (&known.to, &known.dump) == (&settings.to, &settings.dump) => state,
-        _ => BackupSchedule::default(),
-    };
+    // Attempts for another target end.
+    let known = known.filter(|(known, _)| (&known.to, &known.dump) == (&settings.to, &settings.dump));
+    let is_new = known.is_none();
+    let mut state = known.map(|(_, state)| state).unwrap_or_default();
     let has_changed = old.is_none_or(|old| !options(&old.spec.labels).eq(options(&service.spec.labels)));
     if has_changed || state.zone != zone || state.next.is_none() {
         state.zone = zone;
@@ -101,6 +102,9 @@ pub fn revise(
             // The new settings may be the remedy for a failure.
             item.retry_at = None;
         }
+    }
+    if is_new {
+        records::inherit(store, service, settings, &mut state, now);
     }
     if !is_stopped(service) {
         state.items.values_mut().for_each(|item| item.unchanged = None);

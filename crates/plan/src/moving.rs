@@ -136,7 +136,7 @@ fn replaced(store: &Store, service: &Service, state: &VolumeMove, record: &Volum
     let apart = record.apart.iter().copied().filter(|id| *id != service.id).collect();
     // The origin is that of the files on the source.
     let claim = VolumeClaim { files: ClaimedFiles::Any, ..record.claim.clone() };
-    Some(installed(store, &VolumeRecord { claim, holder: state.from, apart, ..*record }, state.id, state.to, now))
+    Some(installed(store, &VolumeRecord { claim, holder: state.from, apart, ..record.clone() }, state.id, state.to, now))
 }
 
 /// Returns the record of a volume after a move or a standby has put its files in place on another node.

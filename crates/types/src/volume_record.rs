@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::backup::LastBackup;
 use crate::spec::ServiceSpec;
 use crate::stamp::{ClaimedFiles, VolumeClaim};
 use crate::template::{TemplateContext, expand};
@@ -27,6 +28,18 @@ pub struct VolumeRecord {
     /// Services that have their own files under this name on other nodes, as with Docker. The record does not apply to them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub apart: BTreeSet<ServiceId>,
+    /// The latest scheduled backup of any service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Box<RecordedBackup>>,
+}
+
+/// A backup of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordedBackup {
+    /// Its target, as in the label `skep.backup.to`.
+    pub to: String,
+    /// Its time and size.
+    pub last: LastBackup,
 }
 
 impl VolumeRecord {
@@ -34,7 +47,7 @@ impl VolumeRecord {
     #[must_use]
     pub fn next(&self, holder: NodeId, files: ClaimedFiles, now: Time) -> Self {
         let claim = VolumeClaim { name: self.claim.name.clone(), generation: self.claim.generation.saturating_add(1), files };
-        Self { claim, holder, since: now, apart: self.apart.clone() }
+        Self { claim, holder, since: now, ..self.clone() }
     }
 }
 

@@ -47,6 +47,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
             constraints: constraints.into_iter().cloned().collect(),
             protected: is_protected,
             copies: copies.cloned().collect(),
+            backup: record.backup.as_ref().map(|backup| backup.last.at.rfc3339()),
         }
     };
     Ok(Json(records.into_iter().map(shown).collect::<Vec<_>>()).into_response())

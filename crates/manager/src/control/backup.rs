@@ -45,8 +45,8 @@ pub(crate) fn keeper(store: &Store, settings: &Backup) -> Result<Option<Arc<Node
 
 /// Rejects another key for a target that has backups of the service. It would neither read those nor add any.
 fn check_key(store: &Store, old: &Service, settings: &Backup, new: &BackupAccess) -> Result<(), String> {
-    // After a failure, the present key may be the wrong one.
-    let is_good = |item: &BackupItem| item.last.is_some() && item.failure.is_none();
+    // After a failure, or if only an earlier service has made backups, the present key may be the wrong one.
+    let is_good = |item: &BackupItem| item.last.is_some_and(|last| last.at >= old.meta.created_at) && item.failure.is_none();
     let has_backups = old.backup.iter().flat_map(|state| state.items.values()).any(is_good);
     let before = store.options(old.id).backup().filter(|before| has_backups && before.to == settings.to);
     // Without the former secret, the keys cannot be compared.

@@ -192,6 +192,30 @@ fn backup_reads_the_recorded_files_and_not_those_of_a_task() {
 }
 
 #[test]
+fn next_service_of_a_volume_knows_its_latest_backup_in_the_same_target() {
+    let mut tables = Tables::new();
+    tables.service(1, spec("db", &[]), 0);
+    tables.record("db-data", 1);
+    tables.decide(3 * HOUR);
+    tables.complete(3 * HOUR);
+    let changes = note_in_records(&tables.store, tables.store.service(ServiceId(1)).expect("exists"));
+    tables.write(changes.into_writes().into_iter().map(|(_, _, op)| op).collect());
+    // Neither the end of the service nor a new generation changes the record's backup.
+    tables.write(vec![Op::DeleteTask(TaskId(1)), Op::DeleteService(ServiceId(1))]);
+    tables.record("db-data", 2);
+    let inherited = |target| {
+        let mut service = Service::new(ServiceId(2), spec("db", &[(TO, target)]), at(30 * DAY));
+        let settings = ServiceOptions::parse(&service.spec).backup.expect("valid");
+        revise(&tables.store, settings.as_ref(), None, &mut service, Vec::new(), at(30 * DAY));
+        service.backup.expect("backups").items.remove("db-data")
+    };
+    let item = inherited("/mnt/nas").expect("known");
+    assert_eq!(item.last.map(|last| last.at), Some(at(3 * HOUR)));
+    assert!(item.overdue_at > Some(at(30 * DAY)), "{item:?}");
+    assert_eq!(inherited("/mnt/other"), None);
+}
+
+#[test]
 fn sleeping_service_is_backed_up_if_it_has_run_since_the_last_backup() {
     let mut tables = Tables::new();
     tables.service(1, spec("wiki", &[]), 0);

@@ -65,7 +65,8 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
         match found {
             Ok(volumes) => rows.extend(volumes.iter().map(|volume| {
                 let mut row = row(volume, &name);
-                row["Backup"] = backup(volume, &id, &services).into();
+                row["Backup"] =
+                    backup(volume, &id, &services).or_else(|| last_backup(volume, &id, &records)).unwrap_or_default().into();
                 row["Files"] = files(volume, &id, &records).into();
                 row
             })),
@@ -77,7 +78,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     rows.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
     let quiet = matches.on("quiet");
     let has_others = rows.iter().any(|row| matches!(text(&row["Files"]), "former" | "other"));
-    let table = match (services.is_empty(), has_others) {
+    let table = match (services.is_empty() && rows.iter().all(|row| row["Backup"] == ""), has_others) {
         (true, false) => TABLE,
         (true, true) => WITH_FILES,
         (false, false) => WITH_BACKUPS,
@@ -165,7 +166,7 @@ fn row(volume: &NodeVolume, node: &str) -> Value {
 }
 
 /// Returns the age of the last scheduled backup of a volume, and whether the next one failed. Empty without a schedule.
-fn backup(volume: &NodeVolume, node: &Value, services: &[&Value]) -> String {
+fn backup(volume: &NodeVolume, node: &Value, services: &[&Value]) -> Option<String> {
     let uses = |service: &Value| volume.services.iter().any(|name| *name == service["Spec"]["Name"]);
     // The backups of a service also contain the volumes that are tied to its own.
     let contains = |service: &Value| service["Backup"]["Volumes"][volume.name.as_str()]["Last"]["Node"] == *node;
@@ -183,9 +184,15 @@ fn backup(volume: &NodeVolume, node: &Value, services: &[&Value]) -> String {
             (false, true) => ", overdue",
             _ => "",
         };
-        return last + problem;
+        return Some(last + problem);
     }
-    String::new()
+    None
+}
+
+/// Describes the latest backup of a volume that gets no further ones.
+fn last_backup(volume: &NodeVolume, node: &Value, records: &BTreeMap<&str, &SwarmVolume>) -> Option<String> {
+    let record = records.get(volume.name.as_str()).filter(|record| *node == record.node_id.as_str())?;
+    Some(ago_text(record.backup.as_ref()?) + ", ended")
 }
 
 #[cfg(test)]
@@ -199,6 +206,7 @@ mod tests {
         let service = json!({"Spec": {"Name": "db"}, "Backup": {"Volumes": {"pg": item}}});
         let of = |is_used: bool, node: &str, service: &Value| {
             backup(&sample(&json!({"Name": "pg", "Services": ["db"], "InUse": is_used})), &json!(node), &[service])
+                .unwrap_or_default()
         };
         assert!(of(true, "n2", &service).ends_with(" years ago, failed"));
         assert!(of(false, "n1", &service).ends_with(" years ago, failed"));
