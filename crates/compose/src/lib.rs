@@ -51,4 +51,4 @@ pub use dependencies::{Condition, Dependency};
 pub use load::{FileInfo, FileReader, LoadOptions, Project, load, load_as_compose, with_variables};
 pub use report::{ComposeWarning, FileError, FileErrors, SourcePosition, WarningKind};
 pub use skep_types::program::is_program;
-pub use stack::{Data, FILE_LABELS, Object, PullPolicy, Stack, StackNetwork, StackService};
+pub use stack::{Data, Object, PullPolicy, Stack, StackNetwork, StackService, file_labels};

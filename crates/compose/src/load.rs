@@ -88,7 +88,7 @@ pub struct Project {
     pub(crate) is_compose: bool,
     /// Directory in which relative paths start.
     pub(crate) directory: PathBuf,
-    inactive: Vec<String>,
+    inactive: BTreeMap<String, Vec<String>>,
 }
 
 impl Project {
@@ -101,13 +101,12 @@ impl Project {
     /// True if the files define a service with this key.
     #[must_use]
     pub fn has_service(&self, key: &str) -> bool {
-        self.root.get("services").is_some_and(|services| services.get(key).is_some())
-            || self.inactive.iter().any(|other| other == key)
+        self.root.get("services").is_some_and(|services| services.get(key).is_some()) || self.inactive.contains_key(key)
     }
 
-    /// Returns the keys of the services whose profiles are not active.
+    /// Returns the services whose profiles are not active: their keys, each with its profiles.
     #[must_use]
-    pub fn inactive_services(&self) -> &[String] {
+    pub fn inactive_services(&self) -> &BTreeMap<String, Vec<String>> {
         &self.inactive
     }
 
@@ -179,7 +178,7 @@ fn read_variables(name: &str, bytes: &[u8], known: &Variables, report: &mut Prob
 fn read(options: &LoadOptions, files: &dyn FileReader, is_compose: bool) -> Result<Project, FileErrors> {
     let mut loader = Loader {
         is_compose,
-        inactive: Vec::new(),
+        inactive: BTreeMap::new(),
         files,
         options,
         budget: Budget::new(),
@@ -199,7 +198,7 @@ fn read(options: &LoadOptions, files: &dyn FileReader, is_compose: bool) -> Resu
 struct Loader<'a> {
     is_compose: bool,
     /// Services whose profiles are not active.
-    inactive: Vec<String>,
+    inactive: BTreeMap<String, Vec<String>>,
     files: &'a dyn FileReader,
     options: &'a LoadOptions,
     budget: Budget,

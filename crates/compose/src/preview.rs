@@ -14,7 +14,7 @@ use self::traefik::TraefikNames;
 use crate::load::Project;
 use crate::node::{Map, Value, YamlNode, mapping};
 use crate::report::{FileErrors, ProblemReport};
-use crate::stack::FILE_LABELS;
+use crate::stack::file_labels;
 use crate::swarm_name;
 
 /// Labels with host names of a service.
@@ -154,7 +154,7 @@ fn change_labels(labels: &mut Map, prefix: &str, new_names: &NewNames) {
             host.node.value = Value::Str(names);
         }
     }
-    for (label, section) in FILE_LABELS {
+    for (label, section) in file_labels() {
         if let Some(entry) = labels.get_mut(label)
             && let Some(name) = entry.node.str().and_then(|name| new_names.get(&(section, name.trim().to_owned())))
         {

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::Value;
-use skep_options::{backup, hosts};
+use skep_types::file::FileKind;
 
 use crate::dependencies::Dependency;
 use crate::report::{ComposeWarning, SourcePosition};
 
-/// Labels of services whose value is the name of a secret or config, each with the section that defines such objects.
-pub const FILE_LABELS: [(&str, &str); 4] =
-    [(backup::SECRET, "secrets"), (hosts::AUTH, "secrets"), (hosts::CERTIFICATE, "secrets"), (hosts::PAUSE, "configs")];
+/// Returns the labels of services whose value is the name of a secret or config, each with the section that defines such objects.
+#[must_use]
+pub fn file_labels() -> [(&'static str, &'static str); 4] {
+    skep_options::FILE_LABELS.map(|(label, kind)| (label, if kind == FileKind::Secret { "secrets" } else { "configs" }))
+}
 
 /// A stack: all objects that are deployed under one name, as JSON for the Engine API.
 #[derive(Debug, Clone)]

@@ -64,7 +64,7 @@ pub use networks::Networks;
 pub use nodes::{SwarmImages, SwarmVolumes, VolumeLink};
 pub use settings::{merge_with_container, merge_with_image};
 pub use steps::{BuildEngine, StepEnd, StepProgram};
-pub use tasks::{ATTACHED_LABEL, Phase, TaskEngine, TaskImages};
+pub use tasks::{Phase, TaskEngine, TaskImages};
 pub use transfers::TransferPool;
 pub use volumes::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, S3Access, Volumes};
 

@@ -24,10 +24,6 @@ use tokio::sync::{mpsc, watch};
 
 use crate::Result;
 
-/// Label of a container that runs for one client, as with `service run`. Its task starts when that client has attached, and its output
-/// waits for the client without a time limit.
-pub const ATTACHED_LABEL: &str = "com.skep.run.attached";
-
 /// State of a container as seen by waiting callers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Phase {

@@ -216,10 +216,11 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
             Some(all) => format!(" ({count} of {all} tasks)"),
             None => format!(" ({count} tasks)"),
         };
-        // `skep up` ties a service to its directories with this constraint.
         let paths: Vec<&str> = service.into_iter().flat_map(written_paths).collect();
         let constraints = service.and_then(|service| service["Spec"]["TaskTemplate"]["Placement"]["Constraints"].as_array());
-        let cause = if !paths.is_empty() && constraints.is_some_and(|all| all.contains(&format!("node.id=={node}").into())) {
+        let cause = if !paths.is_empty()
+            && constraints.is_some_and(|all| all.contains(&skep_types::spec::Placement::tie_to(node).into()))
+        {
             format!("its files in {} are only on {hostname}, and cannot move", paths.join(", "))
         } else if let Some(service) = service.filter(|service| crate::has_own_volume(&service["Spec"]))
             && forecast.waits.iter().any(|row| row.service_id() == *id && row.needs_files)

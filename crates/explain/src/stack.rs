@@ -1,7 +1,19 @@
 //! The texts for the plan of a stack.
 
 use skep_options::{SCALE_MAX, SCALE_MIN};
-use skep_types::stack_plan::{Notice, Protection, Question, ServiceAction};
+use skep_types::migrations::PREVIOUS;
+use skep_types::stack::SHARED_PATHS_LABEL;
+use skep_types::stack_plan::{Interruption, NodeFiles, Notice, Obstacle, PlacementCause, Protection, Question, ServiceAction};
+
+const CHOOSE: &str = "with the constraint node.hostname==NAME";
+
+fn files_text(files: &[NodeFiles]) -> String {
+    let name = |files: &NodeFiles| match files {
+        NodeFiles::Path(path) => path.clone(),
+        NodeFiles::Volume(name) => format!("the volume {name}"),
+    };
+    files.iter().map(name).collect::<Vec<_>>().join(", ")
+}
 
 /// Describes a loss of the service with this name.
 #[must_use]
@@ -33,9 +45,9 @@ pub fn question(name: &str, question: &Question) -> String {
     }
 }
 
-/// Describes why the service with this name does not get its requested state.
+/// Describes why the object with this name does not get its requested state.
 #[must_use]
-pub fn notice(name: &str, notice: Notice) -> String {
+pub fn notice(name: &str, notice: &Notice) -> String {
     match notice {
         Notice::Scaled { replicas, requested } => format!(
             "{name} has {replicas} replicas, not {requested}: its load determines the number ({SCALE_MAX}). To prepare for more load, \
@@ -46,6 +58,92 @@ pub fn notice(name: &str, notice: Notice) -> String {
         }
         Notice::Migration => format!("job {name} does not run again, and its changes to data are not undone"),
         Notice::Unknown => format!("service {name} is not changed, because its settings at that time are no longer known"),
+        Notice::BuildMissing(image) => format!(
+            "WARNING: {name} needs a build of {image} that no node reports. Unless a registry has it, the rollback fails: deploy the \
+             files of that version instead"
+        ),
+        Notice::Stopped => format!("service {name} stays stopped: name it or its profile, or use `skep stack start`"),
+        Notice::SplitFiles(nodes, files) => format!(
+            "WARNING: {} each have their own files of {}: choose one {CHOOSE}, or name a shared directory in the label \
+             {SHARED_PATHS_LABEL}",
+            nodes.join(", "),
+            files_text(files)
+        ),
+        Notice::NoCommonHost(keys) => format!(
+            "WARNING: {} use the network or sockets of their host, but their constraints and files permit no common node",
+            keys.join(", ")
+        ),
+        Notice::InUse { object, service } => {
+            let user = service.as_ref().map_or_else(|| "a container".to_owned(), |service| format!("the service {service}"));
+            format!("WARNING: {} {name} stays, because {user} uses it. Remove that, and repeat the command", object.kind())
+        }
+    }
+}
+
+/// Describes why a service runs on a certain node.
+#[must_use]
+pub fn placement(cause: &PlacementCause) -> String {
+    match cause {
+        PlacementCause::Group(main) => format!("runs beside {main}"),
+        PlacementCause::SharedVolume => "its replicas share a volume, so they run on one node".to_owned(),
+        PlacementCause::Files(node, files) => format!("stays on {node}, which has {}", files_text(files)),
+        PlacementCause::Host(node) => format!("stays on {node}, whose network or sockets it uses"),
+    }
+}
+
+/// Describes why a service cannot be deployed.
+#[must_use]
+pub fn obstacle(obstacle: &Obstacle) -> String {
+    let shared = format!("If all nodes share a directory, name it in the label {SHARED_PATHS_LABEL}");
+    match obstacle {
+        Obstacle::NoNodeForGroup { members, constraints } => format!(
+            "it runs beside {}, and no node meets all of their constraints ({}): change one of them",
+            members.join(", "),
+            constraints.join(", ")
+        ),
+        Obstacle::ExcludesNewVolume { node, volume } => {
+            format!(
+                "its constraints exclude {node}, which would get the files of {volume}: use another manager, or a named volume"
+            )
+        }
+        Obstacle::ExcludesFiles(nodes, files) => format!(
+            "the constraints exclude {}, which has {}: copy the files to another node, and name it with node.hostname==",
+            nodes.join(", "),
+            files_text(files)
+        ),
+        Obstacle::AmbiguousFiles(nodes, files) => {
+            format!("{} each have {}: choose one {CHOOSE}. {shared}", nodes.join(", "), files_text(files))
+        }
+        Obstacle::NoCommonNode(keys, files) => {
+            format!(
+                "no node meets the constraints of all services that use {} ({}). {shared}",
+                files_text(files),
+                keys.join(", ")
+            )
+        }
+        Obstacle::PathUnknown { path, node, cause } => {
+            format!(
+                "look for {path} on {node}: {}: choose a node {CHOOSE}",
+                cause.as_deref().unwrap_or("the node is not ready")
+            )
+        }
+        Obstacle::AddressIgnored => format!("managers of {} ignore ipv4_address: finish the upgrade", PREVIOUS.version),
+    }
+}
+
+/// Returns the reason why the old task of a service stops first.
+#[must_use]
+pub fn interruption(cause: Interruption) -> &'static str {
+    match cause {
+        Interruption::WritesFiles => "it writes to a volume or directory",
+        Interruption::HostPort => "it has a port of its node",
+        Interruption::HostNetwork => "it uses the network of its node",
+        Interruption::Device => "it has a device",
+        Interruption::MaxReplicas => "it has max_replicas_per_node",
+        Interruption::Reservations => "it has reservations",
+        Interruption::Global => "it is global",
+        Interruption::Group => "it belongs to a group",
+        Interruption::Order => "deploy.update_config.order is not start-first",
     }
 }
 

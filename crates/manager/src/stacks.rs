@@ -11,7 +11,8 @@ use skep_types::decode::Decode;
 use skep_types::deploy::Deploy;
 use skep_types::history::StackChange;
 use skep_types::stack::{Stack, StoredStack};
-use skep_types::stack_plan::{FileAction, ServiceAction, StackGoal, StackPlan};
+use skep_types::stack_plan::{FileAction, Notice, ServiceAction, StackGoal, StackPlan};
+use skep_wire::FindImages;
 
 use crate::control::{add_file, add_network, recorded_changes};
 use crate::deploys::{self, Batch};
@@ -96,11 +97,14 @@ impl Manager {
     pub async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> Result<StackPlan, ControlError> {
         let shared = &*self.shared;
         let store = reads::current_store(shared).await?;
-        let history = read(&store, name, store.deploy(name).map(|deploy| &**deploy), Vec::new())?;
+        let history = || read(&store, name, store.deploy(name).map(|deploy| &**deploy), Vec::new()).map_err(|e| e.message);
         let mut plan =
             stack::plan(&store, name, &history, goal).map_err(|cause| ControlError::new(Code::InvalidArgument, cause))?;
-        if !plan.has_objects() && !plan.has_services() {
+        if *goal == StackGoal::Removed || !plan.has_objects() && !plan.has_services() {
             return Ok(plan);
+        }
+        if simulates && plan.version.is_some() {
+            self.name_missing_builds(&mut plan).await?;
         }
         let (tables, ops) = try_out(shared, &store, name, &plan)?;
         let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep);
@@ -117,6 +121,19 @@ impl Manager {
             stack::add_effects(&mut plan, &tables, &effects.map_err(|e| rpc(Code::FailedPrecondition, e))?);
         }
         Ok(plan)
+    }
+
+    /// Warns about the builds of an earlier version that a user has removed. The reports do not list images that were pushed since, so
+    /// this is no refusal.
+    async fn name_missing_builds(&self, plan: &mut StackPlan) -> Result<(), ControlError> {
+        for spec in plan.services.iter().filter(|service| service.action != ServiceAction::Keep).map(|service| &service.spec) {
+            let Some(pin) = &spec.task.image_pin else { continue };
+            if self.find_images(FindImages { target: pin.id.clone(), ..FindImages::default() }).await?.is_empty() {
+                let name = spec.task.container.image.split('@').next().unwrap_or_default();
+                plan.notices.push((spec.name.clone(), Notice::BuildMissing(name.to_owned())));
+            }
+        }
+        Ok(())
     }
 }
 

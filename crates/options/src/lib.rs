@@ -19,6 +19,7 @@ pub mod volume;
 
 use std::borrow::Cow;
 
+use skep_types::file::FileKind;
 use skep_types::hosts::HostOptions;
 use skep_types::spec::ServiceSpec;
 
@@ -28,6 +29,14 @@ use self::scale::Scale;
 use self::schedule::Schedule;
 pub use self::spelling::value;
 use self::standby::StandbySettings;
+
+/// Labels of services whose value is the name of a secret or config.
+pub const FILE_LABELS: [(&str, FileKind); 4] = [
+    (backup::SECRET, FileKind::Secret),
+    (hosts::AUTH, FileKind::Secret),
+    (hosts::CERTIFICATE, FileKind::Secret),
+    (hosts::PAUSE, FileKind::Config),
+];
 
 /// A group of labels: absent, valid, or the text that names its invalid label.
 pub type Group<T> = Result<Option<T>, String>;

@@ -27,6 +27,12 @@ pub fn max_tasks(spec: &ServiceSpec) -> Option<u64> {
     }
 }
 
+/// True if a replicated service can have more than one task.
+#[must_use]
+pub fn has_many_tasks(spec: &ServiceSpec) -> bool {
+    !spec.mode.is_job() && max_tasks(spec) > Some(1)
+}
+
 /// Returns the names of the volumes with records for a task in a slot. Names under which several tasks have their own files on their own
 /// nodes have no record, and neither have names that depend on the node or the task.
 #[must_use]

@@ -22,6 +22,9 @@ pub struct HistoryEntry {
     /// The Git commit of the files, if they have one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub commit: String,
+    /// Number of the deploy to which a rollback has returned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restores: Option<u64>,
     /// The services that it has changed, and those that it has inherited.
     pub services: Vec<ChangedService>,
 }

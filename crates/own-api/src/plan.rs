@@ -1,12 +1,15 @@
 //! `stacks/{name}/plan` and `stacks/{name}/apply`: the state that a stack should have, and the changes that lead to it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::deploy::DeployView;
 use crate::history::RollbackBody;
+use crate::volumes::HostPath;
 
-/// The goal of a stack: its files, or else `Rollback`.
+/// The goal of a stack: its files, or else `Rollback` or `Remove`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct StackBody {
@@ -20,8 +23,14 @@ pub struct StackBody {
     pub services: Vec<StackServiceBody>,
     /// Names of other services of the stack that stay. The remaining ones are removed.
     pub keep: Vec<String>,
+    /// Services of the files that are not deployed now. Their files also decide the nodes of the others.
+    pub unselected: Vec<StackServiceBody>,
+    /// With it, the services get the nodes of their files and the defaults of `skep up`. Without it, the specs are complete.
+    pub files: Option<FilesBody>,
     /// The earlier version to return to.
     pub rollback: Option<RollbackBody>,
+    /// Removes the stack. Its volumes stay.
+    pub remove: bool,
     /// For `apply`: identifies the request when it is repeated.
     pub key: String,
     /// For `apply`: the name of the user, for the history.
@@ -30,6 +39,30 @@ pub struct StackBody {
     pub commit: String,
     /// For `apply`: the questions that the user has accepted. A plan with another one is refused. `None` accepts all.
     pub accepted: Option<Vec<String>>,
+}
+
+/// The places of files that the managers have no record of.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct FilesBody {
+    /// ID of the manager that gets the request.
+    pub manager: String,
+    /// Directory of the project, if that manager has it.
+    pub project: Option<String>,
+    /// Volumes that get their first files on that manager.
+    pub filled: BTreeSet<String>,
+    /// For each of [`PlanView::unknown_paths`]: the answers by the ID of their node.
+    pub paths: BTreeMap<String, BTreeMap<String, PathAnswer>>,
+}
+
+/// The result of `GET /skep/v1/paths` on a node.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum PathAnswer {
+    /// Its response.
+    Found(HostPath),
+    /// Its error.
+    Failed(String),
 }
 
 /// A secret or config in a [`StackBody`].
@@ -58,6 +91,12 @@ pub struct StackServiceBody {
     pub restarts_with: Vec<String>,
     /// The files set the number of tasks.
     pub has_replicas: bool,
+    /// Its key in the files.
+    pub key: String,
+    /// Paths of a node that it needs. It is tied to the node that has them.
+    pub paths: BTreeSet<String>,
+    /// [`PlannedService::tie`] of an earlier plan, which is kept if that is possible.
+    pub tie: Option<String>,
 }
 
 /// The changes that lead to a [`StackBody`].
@@ -67,7 +106,7 @@ pub struct PlanView {
     /// For a rollback: the number of the version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
-    /// Networks, secrets and configs that are written.
+    /// Networks, secrets and configs that are written or removed.
     pub objects: Vec<ObjectChange>,
     /// Names of the services that are removed.
     pub remove: Vec<String>,
@@ -79,6 +118,22 @@ pub struct PlanView {
     pub questions: Vec<String>,
     /// Parts of the goal that have no effect, or that others defeat.
     pub warnings: Vec<String>,
+    /// Paths that all nodes must describe first. The rest of the plan is then missing.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unknown_paths: BTreeSet<String>,
+    /// Reasons why the goal cannot be reached. The rest of the plan is then missing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub obstacles: Vec<ObstacleView>,
+}
+
+/// The reason why a service cannot be deployed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ObstacleView {
+    /// Name of the service.
+    pub service: String,
+    /// The cause, and a remedy.
+    pub text: String,
 }
 
 impl PlanView {
@@ -111,7 +166,7 @@ pub enum ObjectAction {
     NewVersion,
     /// It gets other labels.
     Relabel,
-    /// It has an earlier content that nothing needs, and is removed.
+    /// It is removed: with its stack, or because nothing needs its earlier content.
     Remove,
 }
 
@@ -134,8 +189,17 @@ pub struct PlannedService {
     pub cause: String,
     /// Host names of the nodes of new tasks. Empty if the managers have a choice.
     pub nodes: Vec<String>,
+    /// ID of the node that it is tied to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tie: Option<String>,
+    /// The reasons for its node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub placement: Vec<String>,
     /// Number of tasks that are replaced.
     pub replaced: usize,
+    /// The reason why each of them stops before its replacement starts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interruption: Option<String>,
     /// Number of tasks that wait for a node.
     pub waits: usize,
     /// The reason of one of them.
@@ -187,4 +251,7 @@ pub struct AppliedView {
     pub objects: Vec<ObjectChange>,
     /// The deploy of the services. `None` if there are none.
     pub deploy: Option<DeployView>,
+    /// For `Remove`: the IDs of the services by their name. Their tasks may still be stopping.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed: BTreeMap<String, String>,
 }

@@ -28,6 +28,7 @@ use skep_units::text::brief;
 pub(crate) use self::order::runs_at_each_update;
 pub use self::order::{is_obsolete, steps};
 use self::readiness::{Outlook, Readiness, Trouble};
+pub use self::revert::rolls_back;
 pub(crate) use self::trial::probe_of;
 pub use self::trial::{probe, trial};
 use crate::slot::ended_on_its_own;

@@ -1,28 +1,32 @@
-//! Plans the way from the tables to the files of a stack, or to one of its versions. Dry runs, deploys, rollbacks and the web page all use
-//! [`plan`], so they see the same changes and ask the same questions.
+//! Plans the way from the tables to the files of a stack, to one of its versions, or to its removal. Dry runs, the commands and the web page
+//! all use [`plan`], so they see the same changes and ask the same questions.
 //!
 //! ```text
-//! files ─────────────┐
-//!                    ├─► networks ─► secrets and configs ─► services ─► questions
-//! version ─► select ─┘
+//! files ─► nodes ─► defaults ─┐
+//!                             ├─► networks ─► secrets and configs ─► services ─► questions
+//! version ─► select ──────────┘
 //! ```
 
 mod compare;
+mod defaults;
 mod effects;
 mod files;
 mod networks;
 mod questions;
+mod removal;
 mod rollback;
+mod ties;
 pub mod versions;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_state::Store;
+use skep_types::migrations::PREVIOUS;
 use skep_types::object::{Service, TaskState};
-use skep_types::spec::RestartCondition;
-use skep_types::stack::Stack;
+use skep_types::spec::{NetworkAttachmentSpec, RestartCondition};
+use skep_types::stack::{STOPPED_LABEL, Stack};
 use skep_types::stack_plan::{
-    Notice, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
+    Notice, Obstacle, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
 };
 
 pub use self::effects::add_effects;
@@ -30,23 +34,39 @@ pub use self::files::named_by;
 pub use self::questions::label_of;
 use crate::deploy::runs_at_each_update;
 
-/// Returns the changes that bring a stack to its goal. `history` has the versions that must stay usable.
+/// Returns the changes that bring a stack to its goal. `history` reads the versions that must stay usable, which few plans need.
 ///
 /// # Errors
 /// The reason why the goal cannot be reached.
-pub fn plan(store: &Store, name: &str, history: &Stack, goal: &StackGoal) -> Result<StackPlan, String> {
+pub fn plan(
+    store: &Store,
+    name: &str,
+    history: &dyn Fn() -> Result<Stack, String>,
+    goal: &StackGoal,
+) -> Result<StackPlan, String> {
     let mut plan = StackPlan::default();
     match goal {
         StackGoal::Files(spec) => {
-            let mut services = spec.services.clone();
+            let mut services = [&spec.services[..], &spec.unselected].concat();
+            if let Some(facts) = &spec.facts {
+                ties::plan(store, facts, &mut services, &mut plan);
+                plan.obstacles.extend(ignored_address(store, &spec.services));
+            }
+            services.truncate(spec.services.len());
+            if !plan.unknown_paths.is_empty() || !plan.obstacles.is_empty() {
+                return Ok(plan);
+            }
             networks::plan(store, &spec.networks, &mut services, &mut plan);
             files::plan(store, name, history, &spec.files, &mut services, &mut plan)?;
-            plan.removals = removals(store, name, spec);
-            plan.questions.extend(plan.removals.iter().map(|name| (name.clone(), Question::Removed)));
+            if spec.facts.is_some() {
+                services.iter_mut().for_each(|service| defaults::complete(store, name, service));
+            }
+            plan_others(store, name, spec, &mut plan);
             plan_services(store, &services, &mut plan);
             add_restarts(store, &services, &mut plan);
             protect_migrations(store, &mut plan);
         }
+        StackGoal::Removed => removal::plan(store, name, &mut plan),
         StackGoal::Version { history, target, prunes } => {
             let mut services = rollback::select(store, name, history, target, *prunes, &mut plan)?;
             networks::plan(store, &rollback::lost_networks(store, name, history, &services), &mut services, &mut plan);
@@ -62,27 +82,44 @@ pub fn plan(store: &Store, name: &str, history: &Stack, goal: &StackGoal) -> Res
     Ok(plan)
 }
 
-/// Asks before a migration is replaced that has not ended, for example after a cancelled deploy. Its data would stay half changed.
-fn protect_migrations(store: &Store, plan: &mut StackPlan) {
-    let is_running = |service: &Service| {
-        let has = |state| {
-            store.tasks_of_service(service.id).any(|task| task.iteration == service.iteration() && task.status.state == state)
-        };
-        // The deploy is probably the remedy for one that keeps failing.
-        runs_at_each_update(&service.spec) && has(TaskState::Running) && !has(TaskState::Failed)
+/// Returns the first service with a fixed address, if a manager would ignore that.
+fn ignored_address(store: &Store, services: &[StackService]) -> Option<(String, Obstacle)> {
+    let has_address = |network: &NetworkAttachmentSpec| network.driver_opts.contains_key(NetworkAttachmentSpec::ADDRESS);
+    let service = services.iter().find(|service| service.spec.task.networks.iter().any(has_address))?;
+    let is_ignored = store.managers().any(|node| node.description.form == PREVIOUS.objects);
+    is_ignored.then(|| (service.spec.name.clone(), Obstacle::AddressIgnored))
+}
+
+/// True for a migration that has not ended, for example after a cancelled deploy. Without it, its data would stay half changed.
+fn is_migrating(store: &Store, service: &Service) -> bool {
+    let has = |state| {
+        store.tasks_of_service(service.id).any(|task| task.iteration == service.iteration() && task.status.state == state)
     };
+    // A change is probably the remedy for one that keeps failing.
+    runs_at_each_update(&service.spec) && has(TaskState::Running) && !has(TaskState::Failed)
+}
+
+/// Asks before a running migration is replaced.
+fn protect_migrations(store: &Store, plan: &mut StackPlan) {
     let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep);
-    let running = changed.filter_map(|service| service.old.as_deref()).filter(|old| is_running(old));
+    let running = changed.filter_map(|service| service.old.as_deref()).filter(|old| is_migrating(store, old));
     plan.questions.extend(running.map(|service| (service.spec.name.clone(), Question::StopsMigration)));
 }
 
-/// Returns the names of the services that the files no longer have.
-fn removals(store: &Store, stack: &str, spec: &StackSpec) -> Vec<String> {
-    let mut names: BTreeSet<&String> = store.services_of_stack(stack).map(|service| &service.spec.name).collect();
-    for name in spec.services.iter().map(|service| &service.spec.name).chain(&spec.kept) {
-        names.remove(name);
+/// Removes the services that the files no longer have, and names those that stay stopped.
+fn plan_others(store: &Store, stack: &str, spec: &StackSpec, plan: &mut StackPlan) {
+    let mut others: BTreeMap<_, _> = store.services_of_stack(stack).map(|service| (&service.spec.name, service)).collect();
+    for service in &spec.services {
+        others.remove(&service.spec.name);
     }
-    names.into_iter().cloned().collect()
+    for (name, service) in others {
+        if !spec.kept.contains(name) {
+            plan.removals.push(name.clone());
+            plan.questions.push((name.clone(), Question::Removed));
+        } else if spec.facts.is_some() && service.spec.labels.contains_key(STOPPED_LABEL) {
+            plan.notices.push((name.clone(), Notice::Stopped));
+        }
+    }
 }
 
 fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan) {
@@ -111,7 +148,9 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
                 ServiceAction::Update
             };
         }
-        plan.services.push(ServicePlan { action, old, spec, after: service.after.clone(), effects: TaskEffects::default() });
+        let interruption = defaults::interruption(&spec);
+        let after = service.after.clone();
+        plan.services.push(ServicePlan { action, old, spec, after, effects: TaskEffects::default(), interruption });
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use skep_engine_api::{ATTACHED_LABEL, TaskEngine};
+use skep_engine_api::TaskEngine;
+use skep_types::container::ATTACHED_LABEL;
 use skep_types::container::{ContainerInfo, CreateContainer};
 
 /// Interval for checking whether the client has attached.

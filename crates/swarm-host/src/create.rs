@@ -11,7 +11,7 @@ use skep_types::image::ImagePin;
 use skep_types::program::is_program;
 use skep_types::reason::Wait;
 use skep_types::sharing::other_container;
-use skep_types::spec::{Mount, MountKind, Resources, ServiceSpec};
+use skep_types::spec::{Mount, MountKind, Placement, Resources, ServiceSpec};
 use skep_types::swarm_host::JobChange;
 use skep_types::{NetworkId, NodeId, ServiceId};
 use tokio::sync::oneshot;
@@ -56,7 +56,7 @@ impl NewJob {
             ))),
             Some(_) => Ok(()),
             None => {
-                self.spec.task.placement.constraints.push(format!("node.id=={node}"));
+                self.spec.task.placement.constraints.push(Placement::tie_to(node));
                 self.node = Some((node, object));
                 Ok(())
             }

@@ -218,6 +218,8 @@ pub struct DeployOrigin {
     pub author: String,
     /// The Git commit of the files.
     pub commit: String,
+    /// Number of the version to which a rollback returns.
+    pub restores: Option<u64>,
 }
 
 /// A request about the deploy of a stack.

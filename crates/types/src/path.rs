@@ -1,4 +1,30 @@
-//! Paths in containers, as Docker writes them.
+//! Paths in containers, as Docker writes them, and the paths of hosts that have no data.
+
+use std::path::Path;
+
+/// Directories that describe or control a node. Each task gets those of its own node.
+const SYSTEM: [&str; 9] =
+    ["/dev", "/etc/localtime", "/etc/machine-id", "/etc/timezone", "/lib/modules", "/proc", "/run", "/sys", "/var/run"];
+
+/// True for the usual name of a Unix socket.
+#[must_use]
+pub fn is_socket(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "sock")
+}
+
+/// True for a path through which the programs of one host communicate. It is gone after a reboot.
+#[must_use]
+pub fn is_runtime(path: &Path) -> bool {
+    is_system(path) && path.parent().is_some_and(|parent| parent.starts_with("/run") || parent.starts_with("/var/run"))
+}
+
+/// True for a path that describes or controls a host.
+#[must_use]
+pub fn is_system(path: &Path) -> bool {
+    path.parent().is_none()
+        || is_socket(path)
+        || SYSTEM.iter().any(|system| path.starts_with(system)) && !path.starts_with("/run/media")
+}
 
 /// Removes `.`, `..` and repeated slashes from an absolute path, and a slash at its end. Returns other texts unchanged.
 #[must_use]

@@ -17,6 +17,7 @@ mod host_ip;
 mod network;
 mod omitted;
 mod settings;
+mod tie;
 
 pub use container::{BindOptions, ContainerSpec, DnsConfig, Mount, MountKind, Seccomp, SelinuxContext, Ulimit};
 pub use network::{FurtherSubnet, NetworkSpec, NodeLocalDriver};

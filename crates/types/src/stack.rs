@@ -19,6 +19,10 @@ pub const DIGEST_LABEL: &str = "com.skep.stack.digest";
 pub const STOPPED_LABEL: &str = "com.skep.stopped";
 /// Label of a volume that an image declares, with its path.
 pub const IMAGE_VOLUME_LABEL: &str = "com.skep.image-volume";
+/// Label of a service with paths that all nodes share, separated by commas.
+pub const SHARED_PATHS_LABEL: &str = "com.skep.shared-paths";
+/// Label of a job of `service run` with the stack of its service. With Docker's label for stacks, deploys would record and prune the job.
+pub const RUN_STACK_LABEL: &str = "com.skep.run.stack";
 /// Label of the configs in which the first release stored its deploys. Its value is the number of the deploy.
 pub const FIRST_DEPLOY_LABEL: &str = "com.skep.stack.deploy";
 
@@ -77,6 +81,8 @@ pub struct StackVersion {
     pub author: String,
     /// The Git commit of the files, if they have one.
     pub commit: String,
+    /// Number of the version to which a rollback has returned.
+    pub restores: Option<u64>,
     /// The differences from the previous version.
     pub changes: Vec<VersionChange>,
 }

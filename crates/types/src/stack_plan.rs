@@ -1,13 +1,17 @@
 //! Plans for stacks: the state that a user requests, and the changes, questions and effects that follow from it.
 
+mod places;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub use self::places::{FileFacts, NodeFiles, Obstacle, PathFact, PlacementCause};
 use crate::deploy::{DeployOrder, OrderedService, StepDependency};
 use crate::file::{FileKind, FileSpec, StoredFile};
 use crate::object::Service;
 use crate::spec::ServiceSpec;
 use crate::stack::{Stack, StackNetwork};
+use crate::{FileId, NetworkId, NodeId};
 
 /// The state that a stack should have.
 #[derive(Debug, Clone, PartialEq)]
@@ -23,6 +27,8 @@ pub enum StackGoal {
         /// Services that were added later are removed.
         prunes: bool,
     },
+    /// No services, networks, secrets and configs. Volumes stay.
+    Removed,
 }
 
 /// The objects of Compose files.
@@ -36,6 +42,10 @@ pub struct StackSpec {
     pub services: Vec<StackService>,
     /// Names of other services of the stack that stay as they are. The remaining ones are removed.
     pub kept: BTreeSet<String>,
+    /// Services of the files that are not deployed now. Their files also decide the nodes of the others.
+    pub unselected: Vec<StackService>,
+    /// With it, the services get the nodes of their files and the defaults of `skep up`. Without it, the specs are complete.
+    pub facts: Option<FileFacts>,
 }
 
 /// A secret or config of Compose files.
@@ -58,6 +68,27 @@ pub struct StackService {
     pub restarts_with: Vec<String>,
     /// The files set the number of tasks.
     pub has_replicas: bool,
+    /// Its key in the files.
+    pub key: String,
+    /// Settings that the files have, and that therefore get no default.
+    pub given: BTreeSet<GivenSetting>,
+    /// Paths of a node that it needs. A path within another one counts as the outer one.
+    pub paths: BTreeSet<String>,
+    /// The node that an earlier plan has shown. It is preferred where the managers have a choice.
+    pub shown_node: Option<NodeId>,
+}
+
+/// A setting for which a spec does not show whether the files have it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GivenSetting {
+    /// `update_config.failure_action`
+    FailureAction,
+    /// `update_config.max_failure_ratio`
+    MaxFailureRatio,
+    /// `update_config.order`
+    Order,
+    /// `healthcheck.start_period`
+    StartPeriod,
 }
 
 /// The way from the tables to a [`StackGoal`].
@@ -73,13 +104,21 @@ pub struct StackPlan {
     pub unused: Vec<Arc<StoredFile>>,
     /// Names of the services to remove.
     pub removals: Vec<String>,
+    /// Networks, secrets and configs to remove after the services, each with its name.
+    pub ending: Vec<(StackObject, String)>,
     /// The other services, each after its dependencies.
     pub services: Vec<ServicePlan>,
+    /// The reasons for the nodes of services, each with the name of its service.
+    pub placements: Vec<(String, PlacementCause)>,
+    /// Paths that the nodes must describe first. The rest of the plan is then missing.
+    pub unknown_paths: BTreeSet<String>,
+    /// Reasons why the goal cannot be reached, each with the name of its service. The rest of the plan is then missing.
+    pub obstacles: Vec<(String, Obstacle)>,
     /// Settings that existing objects lack, and cannot get.
     pub fixed: Vec<FixedSetting>,
     /// Losses that the user must accept, each with the name of its service.
     pub questions: Vec<(String, Question)>,
-    /// Parts of the goal that have no effect, each with the name of its service.
+    /// Parts of the goal that have no effect, each with the name of its object.
     pub notices: Vec<(String, Notice)>,
 }
 
@@ -114,6 +153,26 @@ impl StackPlan {
     }
 }
 
+/// An object of a stack, other than a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StackObject {
+    /// A network.
+    Network(NetworkId),
+    /// A secret or config.
+    File(FileKind, FileId),
+}
+
+impl StackObject {
+    /// Returns its kind, as in commands.
+    #[must_use]
+    pub fn kind(self) -> &'static str {
+        match self {
+            Self::Network(_) => "network",
+            Self::File(kind, _) => kind.as_str(),
+        }
+    }
+}
+
 /// The change of a secret or config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileAction {
@@ -138,6 +197,31 @@ pub struct ServicePlan {
     pub after: Vec<StepDependency>,
     /// The simulated effect on its tasks.
     pub effects: TaskEffects,
+    /// The reason why an update leaves a slot without a task for a moment.
+    pub interruption: Option<Interruption>,
+}
+
+/// The reason why the old task of a service stops before the new one starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Interruption {
+    /// It writes to a volume or directory.
+    WritesFiles,
+    /// It has a port of its node.
+    HostPort,
+    /// It uses the network of its node.
+    HostNetwork,
+    /// It has a device.
+    Device,
+    /// The number of its tasks on a node is limited.
+    MaxReplicas,
+    /// It has reservations.
+    Reservations,
+    /// It is global.
+    Global,
+    /// It is a member of a group.
+    Group,
+    /// Its settings request this order.
+    Order,
 }
 
 /// The change of a service.
@@ -228,8 +312,8 @@ pub enum Protection {
     Standby,
 }
 
-/// The reason why a service does not get its state in the goal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The reason why an object does not get its state in the goal.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
     /// Its load determines the number of tasks.
     Scaled {
@@ -244,4 +328,19 @@ pub enum Notice {
     Migration,
     /// Its spec in the version is no longer known.
     Unknown,
+    /// No node reports the build with this name that the version has.
+    BuildMissing(String),
+    /// `stack stop` has stopped it, and the goal does not have it.
+    Stopped,
+    /// Its tasks on these nodes have different files under the same names.
+    SplitFiles(Vec<String>, Vec<NodeFiles>),
+    /// The services with these keys communicate through their host, but no node suits all of them.
+    NoCommonHost(Vec<String>),
+    /// It stays after the removal of its stack.
+    InUse {
+        /// The network, secret or config.
+        object: StackObject,
+        /// Name of a service of another stack that uses it. `None` for a container.
+        service: Option<String>,
+    },
 }

@@ -57,6 +57,7 @@ fn shown(version: &StackVersion) -> HistoryEntry {
         state: json!(version.state).as_str().unwrap_or_default().to_owned(),
         author: version.author.clone(),
         commit: version.commit.clone(),
+        restores: version.restores,
         services: version.changes.iter().map(service).collect(),
     }
 }

@@ -59,6 +59,7 @@
 //! | `GET /skep/v1/manifests/{image}` | header `X-Registry-Auth` | the manifest or index of an image in its registry, unchanged |
 //! | `GET /skep/v1/stacks/{name}/history` | | `[HistoryEntry]`, newest first |
 //! | `GET`, `POST`, `DELETE /skep/v1/stacks/{name}/deploy` | `DeployBody` for `POST` | the latest deploy. `POST` starts one, and `DELETE` takes it back |
+//! | `POST /skep/v1/stacks/{name}/plan`, `/apply` | `StackBody` | `PlanView`; `AppliedView` |
 //! | `POST /skep/v1/stacks/{name}/rollback` | `RollbackBody` | `StartedRollback` |
 //! | `POST /skep/v1/services/{id}/rebalance` | | empty. The service has the field `RebalancingSince` until its tasks are evenly spread over the nodes |
 //! | `GET /skep/v1/services/{id}/scale-trial` | settings of autoscaling, such as `cpu=60%25` | `Trial` |

@@ -1,6 +1,7 @@
-//! `/skep/v1/stacks/{name}/plan`, `/apply` and `/rollback`: the way from the swarm to the files of a stack, or to one of its versions.
+//! `/skep/v1/stacks/{name}/plan`, `/apply` and `/rollback`: the way to the files of a stack, to one of its versions, or to its removal.
 
 mod goal;
+mod removal;
 mod view;
 
 use axum::Json;
@@ -10,7 +11,7 @@ use axum::http::Request;
 use axum::response::IntoResponse;
 use skep_own_api::deploy::DeployView;
 use skep_own_api::history::{RollbackBody, StartedRollback};
-use skep_own_api::plan::{AppliedView, FixedView, ObjectAction, StackBody};
+use skep_own_api::plan::{AppliedView, FixedView, ObjectAction, ObstacleView, StackBody};
 use skep_types::control::{Code, ControlRequest};
 use skep_types::deploy::{DeployOrder, DeployOrigin, DeployRequest};
 use skep_types::reason::Reason;
@@ -48,14 +49,18 @@ pub(crate) async fn plan(State(app): State<ApiState>, Path(stack): Path<String>,
 pub(crate) async fn apply(State(app): State<ApiState>, Path(stack): Path<String>, request: Request<Body>) -> Handled {
     let mut body = read_body(request).await?;
     let accepted = body.accepted.take();
-    let origin = DeployOrigin { author: body.author.clone(), commit: body.commit.clone() };
+    if body.remove {
+        let goal = goal::read(&app, &stack, body).await?;
+        return Ok(Json(removal::carry_out(&app, &stack, &goal, accepted.as_deref()).await?).into_response());
+    }
+    let origin = DeployOrigin { author: body.author.clone(), commit: body.commit.clone(), restores: None };
     let order = DeployOrder { key: body.key.clone(), origin, ..DeployOrder::default() };
     deploys::check_order(&stack, &order)?;
     let is_rollback = body.rollback.is_some();
     match deploys::call(&app, stack.clone(), DeployRequest::Get).await {
         // The answer to this request was lost, and the stack has changed since.
         Ok(deploy) if !order.key.is_empty() && deploy.key == order.key => {
-            return Ok(Json(AppliedView { objects: Vec::new(), deploy: Some(deploys::shown(&deploy)) }).into_response());
+            return Ok(Json(AppliedView { deploy: Some(deploys::shown(&deploy)), ..AppliedView::default() }).into_response());
         }
         Ok(deploy) if !deploy.record.state.is_final() && !is_rollback => return Err(deploy.in_progress().into()),
         Err(error) if error.0.reason() != Some(Reason::NoDeploy) => return Err(error),
@@ -97,6 +102,7 @@ async fn carry_out(
         if let StackGoal::Version { history, .. } = goal {
             let restored = history.versions.iter().find(|version| Some(version.number) == plan.version);
             order.origin.commit = restored.map(|version| version.commit.clone()).unwrap_or_default();
+            order.origin.restores = plan.version;
         }
         if !order.services.is_empty() || !order.removals.is_empty() {
             applied.deploy = Some(deploys::start(app, stack.to_owned(), order).await?);
@@ -116,6 +122,13 @@ async fn carry_out(
 
 /// Refuses a plan that cannot reach its goal, or that has a question which the user has not seen.
 fn check(stack: &str, plan: &StackPlan, accepted: Option<&[String]>) -> Handled<()> {
+    if let Some(ObstacleView { service, text }) = view::obstacles(plan).next() {
+        return Err(ApiError::invalid(format!("deploy stack {stack}: service {service}: {text}")));
+    }
+    if let Some(path) = plan.unknown_paths.first() {
+        let text = format!("deploy stack {stack}: not all nodes have described {path}: repeat the command to see the new plan");
+        return Err(ApiError::new(Code::Conflict, text));
+    }
     if let Some(FixedView { setting, kind, name, .. }) = plan.fixed.iter().find(|fixed| fixed.affects_tasks).map(view::fixed) {
         let text = format!("deploy stack {stack}: {setting} of the {kind} {name} cannot be changed: use another name");
         return Err(ApiError::invalid(text));

@@ -54,7 +54,7 @@ async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
         }
     }
     for name in matches.args() {
-        down::remove(app, name, true).await?;
+        down::remove_preview(app, name).await?;
     }
     Ok(0)
 }

@@ -6,20 +6,19 @@ pub(super) mod address;
 mod build;
 mod checks;
 mod commit;
-mod defaults;
 pub(super) mod down;
 mod files;
 mod image_volumes;
 mod losses;
 mod mounts;
 mod pack;
+mod paths;
 mod plan;
 mod preview;
 mod select;
 mod send;
 mod sources;
 mod start;
-mod ties;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -27,16 +26,16 @@ use std::path::Path;
 
 use serde_json::Value;
 use skep_compose::{PullPolicy, ServiceBuild, Stack, swarm_name};
+use skep_own_api::plan::FilesBody;
 
 use self::address::CheckedAddress;
-use self::checks::PlannedStack;
+use self::checks::{GoalContext, PlannedStack};
 use self::files::ProjectFiles;
 use self::mounts::Surroundings;
 use self::plan::StackChange;
 use self::preview::PreviewRequest;
 use self::send::Uploads;
 use self::start::DeployedServices;
-use self::ties::TieFinder;
 use super::stack::host_port::add_host_ports;
 use super::stack::managed::{ManagedDeploy, show_log};
 use super::stack::source;
@@ -117,15 +116,12 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         ManagedDeploy::of(app, &name).await?.await_turn().await?;
     }
     let manager = text(&info["Swarm"]["NodeID"]);
-    let (mut uploads, mut notes) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
+    let (mut uploads, mut notes, mut context) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
     // The mounts and nodes of a service also depend on the others.
-    stack.services.retain(|service| selected.contains(&service.name));
+    context.unselected = stack.services.extract_if(.., |service| !selected.contains(&service.name)).collect();
     uploads.keep_for(&stack);
     let outdated = build_images(app, matches, &builds, &mut stack).await?;
     image_volumes::add(app, &mut stack, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
-    defaults::prefer_rollback(&mut stack);
-    defaults::protect_volumes(&mut stack);
-    defaults::permit_slow_starts(&mut stack);
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
     if let Some(preview) = &preview {
@@ -134,12 +130,12 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         preview::add_labels(&mut stack, later);
         end = Some(later);
     }
-    let inactive = if keys.is_empty() {
-        project.inactive_services().iter().map(|key| swarm_name(&name, key)).collect()
+    context.kept = if keys.is_empty() {
+        project.inactive_services().keys().map(|key| swarm_name(&name, key)).collect()
     } else {
         existing.iter().map(|service| text(&service["Spec"]["Name"]).to_owned()).collect()
     };
-    if let Some(result) = deploy(app, matches, directory, PreparedDeploy { stack, uploads, notes, outdated, inactive }).await? {
+    if let Some(result) = deploy(app, matches, directory, PreparedDeploy { stack, uploads, notes, outdated, context }).await? {
         return Ok(result);
     }
     show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"])).await?;
@@ -199,28 +195,26 @@ async fn check_new_name(app: &App, matches: &Matches, files: &ProjectFiles) -> R
     }
 }
 
-/// Decides how the services get the files of their bind mounts. Returns the files to send, and the lines of the plan by service.
+/// Decides how the services get the files of their bind mounts. Returns the files to send, the lines of the plan by service, and
+/// the files that stay on their nodes.
 async fn provide_files(
     app: &App,
     stack: &mut Stack,
     directory: &Path,
     manager: &str,
     is_preview: bool,
-) -> Result<(Uploads, BTreeMap<String, Vec<String>>), Failure> {
+) -> Result<(Uploads, BTreeMap<String, Vec<String>>, GoalContext), Failure> {
     let deployed = DeployedServices::read(app.client().await?, &stack.name).await?;
     let in_use = deployed.binds_in_use();
     let has_binds =
         stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(|mount| mount["Type"] == "bind");
     // A preview must not write to the directories of its stack.
     let is_on_node = has_binds && !is_preview && send::is_on_node(app, directory).await?;
-    let mut needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, examine: &pack::examine });
+    let needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, examine: &pack::examine });
     let uploads = Uploads::pack(app, stack, &needs, &deployed).await?;
-    let project = is_on_node.then_some(directory);
-    let finder = TieFinder { app, deployed: &deployed, manager, project, filled: uploads.new_volumes() };
-    finder.tie(stack, &mut needs).await?;
-    finder.share_host(stack, &mut needs).await?;
-    ties::follow_volumes(stack);
-    Ok((uploads, needs.notes))
+    let project = is_on_node.then(|| directory.display().to_string());
+    let files = FilesBody { manager: manager.to_owned(), project, filled: uploads.new_volumes(), ..FilesBody::default() };
+    Ok((uploads, needs.notes, GoalContext { paths: needs.paths, files, ..GoalContext::default() }))
 }
 
 /// A stack with all that its deploy needs.
@@ -231,16 +225,14 @@ struct PreparedDeploy {
     notes: BTreeMap<String, Vec<String>>,
     /// Images that a build would replace. Only known for `--dry-run`.
     outdated: Vec<String>,
-    /// Services of other profiles, or that the arguments do not select. As in Compose, they stay as they are.
-    inactive: BTreeSet<String>,
+    context: GoalContext,
 }
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
 async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
-    let PreparedDeploy { mut stack, uploads, notes, outdated, inactive } = prepared;
+    let PreparedDeploy { stack, uploads, notes, outdated, context } = prepared;
     let before = DeployedServices::read(app.client().await?, &stack.name).await?;
-    let PlannedStack { mut request, plan, is_exact, unpinned } =
-        checks::plan(app, matches, &mut stack, &before, &inactive).await?;
+    let PlannedStack { mut request, plan, is_exact, unpinned } = checks::plan(app, matches, &stack, &before, context).await?;
     let change = StackChange { stack: &stack, plan: &plan, is_exact, outdated: &outdated, notes: &notes };
     print(&change.text())?;
     plan.warnings.iter().for_each(|warning| warn(warning));

@@ -7,7 +7,7 @@ use skep_options::hosts;
 use super::{section, text};
 use crate::node::{Value, YamlNode};
 use crate::report::{ComposeWarning, ProblemReport, WarningKind};
-use crate::stack::FILE_LABELS;
+use crate::stack::file_labels;
 
 pub(super) fn adapt(root: &mut YamlNode, stack: &str, report: &mut ProblemReport) {
     let mut names = BTreeMap::new();
@@ -22,7 +22,7 @@ pub(super) fn adapt(root: &mut YamlNode, stack: &str, report: &mut ProblemReport
         copy(key, service, report);
         other_proxies(key, service, report);
         let Some(labels) = service.get_mut("deploy").and_then(|deploy| deploy.get_mut("labels")) else { continue };
-        for (label, kind) in FILE_LABELS {
+        for (label, kind) in file_labels() {
             if let Some(name) = names.get(&(kind, text(labels, label).trim().to_owned()))
                 && let Some(value) = labels.get_mut(label)
             {

@@ -35,7 +35,8 @@ impl Loader<'_> {
                 let on = |n: &YamlNode| n.str().is_some_and(|p| active.contains(&p) || active.contains(&"*"));
                 let keep = list.items().is_empty() || list.items().iter().any(on);
                 if !keep {
-                    self.inactive.push(name.clone());
+                    self.inactive
+                        .insert(name.clone(), list.items().iter().filter_map(YamlNode::str).map(str::to_owned).collect());
                     entry.node.value = Value::Null;
                 }
                 // The output of `stack config` contains only active services, which must stay active when it is loaded.

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{FileInfo, Loader};
 use crate::interpolate::Variables;
 use crate::node::{Value, YamlNode, mapping};
-use crate::stack::FILE_LABELS;
+use crate::stack::file_labels;
 
 /// The content of a secret or config, as far as it matters for its users.
 enum Content {
@@ -66,7 +66,7 @@ fn names(reference: &YamlNode, key: &str) -> bool {
 fn uses(service: &YamlNode, kind: &str, key: &str) -> bool {
     let mut references = [Some(service), service.get("build")].into_iter().flatten().flat_map(|node| node.list(kind));
     let labels = [Some(service), service.get("deploy")].into_iter().filter_map(|node| node?.get("labels"));
-    let mut named = labels.flat_map(|labels| FILE_LABELS.iter().filter_map(|(label, _)| labels.get(label)?.str()));
+    let mut named = labels.flat_map(|labels| file_labels().into_iter().filter_map(|(label, _)| labels.get(label)?.str()));
     references.any(|reference| names(reference, key)) || named.any(|name| name.trim().ends_with(key))
 }
 

@@ -3,6 +3,7 @@
 mod answers;
 mod images;
 mod one_host;
+mod removal;
 mod second_deploy;
 mod versions;
 

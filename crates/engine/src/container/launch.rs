@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use skep_engine_api::ATTACHED_LABEL;
 use skep_host_api::shim::{CONFIG_FILE, CopyUp, EXIT_FILE, Launch, Response, ShimConfig, ShimRequest};
 use skep_logdriver::Shipper;
+use skep_types::container::ATTACHED_LABEL;
 use skep_types::container::{ContainerState, HostConfig, MountPoint};
 use skep_types::file::Bytes;
 use skep_types::health::Health;

@@ -10,7 +10,7 @@ use skep_types::deploy::Deploy;
 use skep_types::file::{FileKind, FileSpec, StoredFile};
 use skep_types::object::{Meta, Service, UpdateState, Version};
 use skep_types::site::MANAGED;
-use skep_types::spec::{FailureAction, Labels, ServiceSpec};
+use skep_types::spec::{Labels, ServiceSpec};
 use skep_types::{FileId, Time, template};
 
 use super::service::{DecisionError, out_of_sequence};
@@ -171,7 +171,7 @@ fn awaiting<'a>(store: &'a Store, file: &StoredFile) -> Option<&'a str> {
             // The planner has not begun the update yet.
             None => store.tasks_of_service(service.id).any(|task| task.is_desired() && task.revision != service.revision),
         };
-        is_updating && service.spec.update.as_ref().is_some_and(|update| update.failure_action == FailureAction::Rollback)
+        is_updating && skep_plan::deploy::rolls_back(&service.spec)
     };
     let previous = store.services().filter(may_return).filter_map(|service| service.previous_spec.as_deref());
     // `stack rm` removes the services of a deploy, and then its files.

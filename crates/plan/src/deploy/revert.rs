@@ -63,7 +63,8 @@ fn settle(step: &mut DeployStep, result: Result<StepState, String>, now: Time) {
 }
 
 /// True if a failed update to this spec is rolled back.
-pub(super) fn rolls_back(spec: &ServiceSpec) -> bool {
+#[must_use]
+pub fn rolls_back(spec: &ServiceSpec) -> bool {
     spec.update.as_ref().is_some_and(|update| update.failure_action == FailureAction::Rollback)
 }
 

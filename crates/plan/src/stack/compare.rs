@@ -10,6 +10,11 @@ pub(super) fn is_equivalent(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     one == other || normal(one) == normal(other)
 }
 
+/// True if two specs give their tasks the same container.
+pub(super) fn has_same_container(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    normal(one).task.container == normal(other).task.container
+}
+
 fn normal(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     // The managers derive these, or keep them.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use skep_options::{backup, hosts};
+use skep_options::FILE_LABELS;
 use skep_state::Store;
 use skep_types::FileId;
 use skep_types::file::{FileKind, FileSpec, StoredFile};
@@ -13,20 +13,12 @@ use skep_types::spec::ServiceSpec;
 use skep_types::stack::{DIGEST_LABEL, KEY_LABEL, Stack};
 use skep_types::stack_plan::{FileAction, FixedSetting, StackFile, StackPlan, StackService};
 
-/// Labels of services whose value is the name of a secret or config.
-const LABELS: [(&str, FileKind); 4] = [
-    (backup::SECRET, FileKind::Secret),
-    (hosts::AUTH, FileKind::Secret),
-    (hosts::CERTIFICATE, FileKind::Secret),
-    (hosts::PAUSE, FileKind::Config),
-];
-
 /// The name and ID of the object that has the content, by the kind and name in the goal.
 type Chosen<'a> = BTreeMap<(FileKind, &'a str), (String, FileId)>;
 
 /// Returns the secrets and configs that a spec needs.
 pub fn named_by(spec: &ServiceSpec) -> impl Iterator<Item = (FileKind, &str)> {
-    let in_labels = LABELS.into_iter().filter_map(|(label, kind)| Some((kind, spec.labels.get(label)?.trim())));
+    let in_labels = FILE_LABELS.into_iter().filter_map(|(label, kind)| Some((kind, spec.labels.get(label)?.trim())));
     spec.task.container.files.iter().map(|file| (file.kind, file.name.as_str())).chain(in_labels)
 }
 
@@ -34,7 +26,7 @@ pub fn named_by(spec: &ServiceSpec) -> impl Iterator<Item = (FileKind, &str)> {
 pub(super) fn plan(
     store: &Store,
     stack: &str,
-    history: &Stack,
+    history: &dyn Fn() -> Result<Stack, String>,
     files: &[StackFile],
     services: &mut [StackService],
     plan: &mut StackPlan,
@@ -58,6 +50,7 @@ pub(super) fn plan(
     }
     services.iter_mut().try_for_each(|service| resolve(store, &chosen, &mut service.spec))?;
     if !earlier.is_empty() {
+        let history = history()?;
         let deployed = store.services().flat_map(|service| [Some(&service.spec), service.previous_spec.as_deref()]).flatten();
         let coming = store.deploys().flat_map(|deploy| deploy.specs()).chain(services.iter().map(|service| &service.spec));
         let needed: BTreeSet<_> = deployed.chain(coming).chain(history.specs()).flat_map(named_by).collect();
@@ -94,7 +87,7 @@ fn choose(store: &Store, file: &StackFile, own: &[&Arc<StoredFile>], new_id: Fil
 }
 
 fn resolve(store: &Store, chosen: &Chosen<'_>, spec: &mut ServiceSpec) -> Result<(), String> {
-    for (label, kind) in LABELS {
+    for (label, kind) in FILE_LABELS {
         if let Some(value) = spec.labels.get_mut(label)
             && let Some((name, _)) = chosen.get(&(kind, value.trim()))
         {

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod compose;
+mod removal;
 mod versions;
 
 use std::time::Duration;
@@ -53,7 +55,7 @@ fn files(specs: &[ServiceSpec]) -> StackSpec {
 }
 
 fn deploy(store: &Store, spec: StackSpec) -> StackPlan {
-    plan(store, "shop", &Stack::default(), &StackGoal::Files(spec)).unwrap()
+    plan(store, "shop", &|| Ok(Stack::default()), &StackGoal::Files(spec)).unwrap()
 }
 
 fn actions(plan: &StackPlan) -> Vec<ServiceAction> {
@@ -205,10 +207,10 @@ fn each_content_gets_an_object_that_stays_while_a_version_needs_it() {
     assert_eq!((back.has_objects(), &back.services[0].spec), (false, &with_secret("shop_pw", 1)));
     assert_eq!(back.unused.iter().map(|file| file.id).collect::<Vec<_>>(), [FileId(2)]);
     let listed = history([version(1, None, &[(ChangeKind::Created, with_secret("shop_pw_b", 2))])]);
-    assert_eq!(plan(&store, "shop", &listed, &StackGoal::Files(goal("a"))).unwrap().unused, []);
+    assert_eq!(plan(&store, "shop", &|| Ok(listed.clone()), &StackGoal::Files(goal("a"))).unwrap().unused, []);
 
     let external = StackGoal::Files(files(&[with_secret("other", 0)]));
-    assert_eq!(plan(&store, "shop", &listed, &external), Err("service web: secret not found: other".to_owned()));
+    assert_eq!(plan(&store, "shop", &|| Ok(listed.clone()), &external), Err("service web: secret not found: other".to_owned()));
     write(&mut store, Op::DeleteFile(FileId(2)));
     assert!(roll_back(&store, &listed, "1").unwrap_err().contains("web needs the secret shop_pw_b, which was removed"));
 }
@@ -250,7 +252,12 @@ fn existing_network_is_used_and_its_differences_are_named() {
 }
 
 fn roll_back(store: &Store, history: &Stack, target: &str) -> Result<StackPlan, String> {
-    plan(store, "shop", history, &StackGoal::Version { history: history.clone(), target: target.to_owned(), prunes: false })
+    plan(
+        store,
+        "shop",
+        &|| Ok(history.clone()),
+        &StackGoal::Version { history: history.clone(), target: target.to_owned(), prunes: false },
+    )
 }
 
 #[test]

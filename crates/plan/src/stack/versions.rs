@@ -60,6 +60,7 @@ pub fn extend(stack: &mut Stack, recorded: Vec<StackChange>, latest: Option<&Dep
         if let Some(deploy) = latest.filter(|deploy| deploy.record.started == version.started) {
             version.author.clone_from(if deploy.origin.author.is_empty() { &deploy.client } else { &deploy.origin.author });
             version.commit.clone_from(&deploy.origin.commit);
+            version.restores = deploy.origin.restores;
         }
         if is_stored && version.state.is_none() {
             // The managers have rolled an update back, or the user has undone it.

@@ -405,7 +405,7 @@ async fn task_is_neither_created_nor_started_without_its_files() {
 async fn task_of_service_run_starts_only_with_its_client() {
     let (host, runner) = runner();
     let mut given = assignment(1);
-    given.spec.container.labels.insert(skep_engine_api::ATTACHED_LABEL.to_owned(), String::new());
+    given.spec.container.labels.insert(skep_types::container::ATTACHED_LABEL.to_owned(), String::new());
     runner.prepare(&given).await.expect("created");
     let error = runner.start(&given, &[]).await.expect_err("no client");
     assert!(!error.temporary && error.message.contains("has not attached"), "{error:?}");

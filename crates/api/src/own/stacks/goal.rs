@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 use skep_own_api::history::RollbackBody;
-use skep_own_api::plan::{FileBody, StackBody, StackServiceBody};
-use skep_types::NetworkId;
+use skep_own_api::plan::{FileBody, FilesBody, PathAnswer, StackBody, StackServiceBody};
+use skep_own_api::volumes::HostPath;
 use skep_types::file::FileKind;
 use skep_types::stack::StackNetwork;
-use skep_types::stack_plan::{StackFile, StackGoal, StackService, StackSpec};
+use skep_types::stack_plan::{FileFacts, GivenSetting, PathFact, StackFile, StackGoal, StackService, StackSpec};
+use skep_types::{NetworkId, NodeId};
 
 use crate::ApiState;
 use crate::body::JsonBody;
@@ -17,6 +18,14 @@ use crate::own::history;
 use crate::schema::{FILE_SPEC, NETWORK_CREATE};
 use crate::swarm::services::{self, KnownNetworks};
 
+/// The fields whose absence a spec does not show.
+const SETTINGS: [(&str, GivenSetting); 4] = [
+    ("/UpdateConfig/FailureAction", GivenSetting::FailureAction),
+    ("/UpdateConfig/MaxFailureRatio", GivenSetting::MaxFailureRatio),
+    ("/UpdateConfig/Order", GivenSetting::Order),
+    ("/TaskTemplate/ContainerSpec/Healthcheck/StartPeriod", GivenSetting::StartPeriod),
+];
+
 pub(super) async fn of_version(app: &ApiState, stack: &str, body: RollbackBody) -> Handled<StackGoal> {
     Ok(StackGoal::Version { history: history::versions(app, stack).await?, target: body.deploy, prunes: body.prune })
 }
@@ -24,20 +33,25 @@ pub(super) async fn of_version(app: &ApiState, stack: &str, body: RollbackBody) 
 pub(super) async fn read(app: &ApiState, stack: &str, body: StackBody) -> Handled<StackGoal> {
     let refuse = |cause: &str| ApiError::invalid(format!("deploy stack {stack}: {cause}"));
     let objects = body.networks.len() + body.secrets.len() + body.configs.len();
-    if let Some(rollback) = body.rollback {
-        if objects + body.services.len() + body.keep.len() > 0 {
-            return Err(refuse("a request with Rollback cannot have networks, secrets, configs or services"));
+    let services = body.services.len() + body.unselected.len();
+    match (body.rollback, body.remove) {
+        (None, false) => {}
+        (Some(_), true) => return Err(refuse("a request cannot have both Rollback and Remove")),
+        _ if objects + services + body.keep.len() > 0 => {
+            return Err(refuse("a request with Rollback or Remove cannot have networks, secrets, configs or services"));
         }
-        return of_version(app, stack, rollback).await;
+        (Some(rollback), false) => return of_version(app, stack, rollback).await,
+        (None, true) => return Ok(StackGoal::Removed),
     }
-    if body.services.len().max(objects) > MAX_SERVICES {
+    if services.max(objects) > MAX_SERVICES {
         return Err(refuse(&format!("it may have {MAX_SERVICES} services, and as many other objects: split the stack")));
     }
     let about = |kind: &str, spec: &Value| {
         let start = format!("deploy stack {stack}: {kind} {}", spec["Name"].as_str().unwrap_or_default());
         move |error: ApiError| ApiError::new(error.0.code, format!("{start}: {}", error.plain()))
     };
-    let mut spec = StackSpec { kept: body.keep.into_iter().collect(), ..StackSpec::default() };
+    let mut spec =
+        StackSpec { kept: body.keep.into_iter().collect(), facts: body.files.map(facts).transpose()?, ..StackSpec::default() };
     for (position, body) in (0..).zip(body.networks) {
         let context = about("network", &body);
         // Stored IDs are random, so the highest ones are free.
@@ -58,8 +72,35 @@ pub(super) async fn read(app: &ApiState, stack: &str, body: StackBody) -> Handle
         let context = about("service", &body.spec);
         service(body, find).map_err(context)
     };
+    let read_unselected = |body: StackServiceBody| {
+        let context = about("service", &body.spec);
+        // Its external networks need not exist yet.
+        service(body, |name| Ok(find(name).unwrap_or_default())).map_err(context)
+    };
     spec.services = body.services.into_iter().map(read).collect::<Handled<_>>()?;
+    spec.unselected = body.unselected.into_iter().map(read_unselected).collect::<Handled<_>>()?;
     Ok(StackGoal::Files(spec))
+}
+
+fn node_id(text: &str) -> Handled<NodeId> {
+    text.parse().map_err(|_| ApiError::invalid(format!("invalid node ID {text:?}: use one from `skep node ls`")))
+}
+
+fn facts(body: FilesBody) -> Handled<FileFacts> {
+    let fact = |answer| match answer {
+        PathAnswer::Failed(cause) => PathFact::Failed(cause),
+        PathAnswer::Found(HostPath { exists: false, .. }) => PathFact::Missing,
+        PathAnswer::Found(HostPath { empty: Some(true), .. }) => PathFact::Empty,
+        PathAnswer::Found(HostPath { inode: Some(inode), changed: Some(changed), .. }) => PathFact::Filled { inode, changed },
+        PathAnswer::Found(_) => PathFact::Failed("its answer has no inode".to_owned()),
+    };
+    let manager = node_id(&body.manager)?;
+    let mut facts = FileFacts { manager, project: body.project, filled: body.filled, ..FileFacts::default() };
+    for (path, answers) in body.paths {
+        let answers = answers.into_iter().map(|(node, answer)| Ok((node_id(&node)?, fact(answer))));
+        facts.paths.insert(path, answers.collect::<Handled<_>>()?);
+    }
+    Ok(facts)
 }
 
 fn network(id: NetworkId, body: Value) -> Handled<StackNetwork> {
@@ -79,8 +120,13 @@ fn service(mut body: StackServiceBody, find: impl Fn(&str) -> Handled<NetworkId>
             file.insert(id.to_owned(), json!("by-name"));
         }
     }
+    let is_given = |(field, _): &(&str, _)| body.spec.pointer(field).is_some_and(|value| !value.is_null());
+    let given = SETTINGS.into_iter().filter(is_given).map(|(_, setting)| setting).collect();
     let mut spec = services::read_with(body.spec.into(), find)?;
     spec.task.registry_auth = body.registry_auth;
     let after = deploys::dependencies(body.after, body.after_start);
-    Ok(StackService { spec, after, restarts_with: body.restarts_with, has_replicas: body.has_replicas })
+    let key = if body.key.is_empty() { spec.name.clone() } else { body.key };
+    let shown_node = body.tie.as_deref().map(node_id).transpose()?;
+    let StackServiceBody { restarts_with, has_replicas, paths, .. } = body;
+    Ok(StackService { spec, after, restarts_with, has_replicas, key, given, paths, shown_node })
 }

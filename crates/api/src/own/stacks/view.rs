@@ -1,23 +1,41 @@
 //! The plan of a stack for clients.
 
+use std::collections::BTreeMap;
+
 use skep_explain::stack as texts;
-use skep_own_api::plan::{FixedView, ObjectAction, ObjectChange, PlanView, PlannedChange, PlannedService};
+use skep_own_api::plan::{FixedView, ObjectAction, ObjectChange, ObstacleView, PlanView, PlannedChange, PlannedService};
 use skep_types::file::{FileKind, StoredFile};
-use skep_types::stack_plan::{FileAction, FixedSetting, ServiceAction, ServicePlan, StackPlan};
+use skep_types::stack_plan::{FileAction, FixedSetting, ServiceAction, ServicePlan, StackObject, StackPlan};
 
 use crate::swarm::spec_write;
 
 pub(super) fn plan(plan: &StackPlan) -> PlanView {
+    let mut placements: BTreeMap<&String, Vec<String>> = BTreeMap::new();
+    for (name, cause) in &plan.placements {
+        placements.entry(name).or_default().push(texts::placement(cause));
+    }
+    let placed =
+        |one: &ServicePlan| PlannedService { placement: placements.remove(&one.spec.name).unwrap_or_default(), ..service(one) };
     let bypasses = plan.services.iter().flat_map(|service| skep_options::hosts::bypasses(&service.spec));
     PlanView {
         number: plan.version,
         objects: objects(plan),
         remove: plan.removals.clone(),
-        services: plan.services.iter().map(service).collect(),
+        services: plan.services.iter().map(placed).collect(),
         fixed: plan.fixed.iter().map(fixed).collect(),
         questions: questions(plan),
-        warnings: plan.notices.iter().map(|(name, notice)| texts::notice(name, *notice)).chain(bypasses).collect(),
+        warnings: plan.notices.iter().map(|(name, notice)| texts::notice(name, notice)).chain(bypasses).collect(),
+        unknown_paths: plan.unknown_paths.clone(),
+        obstacles: obstacles(plan).collect(),
     }
+}
+
+pub(super) fn obstacles(plan: &StackPlan) -> impl Iterator<Item = ObstacleView> {
+    plan.obstacles.iter().map(|(name, obstacle)| ObstacleView { service: name.clone(), text: texts::obstacle(obstacle) })
+}
+
+pub(super) fn ending((object, name): &(StackObject, String)) -> ObjectChange {
+    ObjectChange { kind: object.kind().to_owned(), name: name.clone(), action: ObjectAction::Remove }
 }
 
 pub(super) fn questions(plan: &StackPlan) -> Vec<String> {
@@ -34,7 +52,7 @@ pub(super) fn objects(plan: &StackPlan) -> Vec<ObjectChange> {
         };
         file(stored, action)
     });
-    plan.networks.iter().map(|one| network(&one.spec.name)).chain(files).collect()
+    plan.networks.iter().map(|one| network(&one.spec.name)).chain(files).chain(plan.ending.iter().map(ending)).collect()
 }
 
 pub(super) fn file(file: &StoredFile, action: ObjectAction) -> ObjectChange {
@@ -63,7 +81,9 @@ fn service(service: &ServicePlan) -> PlannedService {
         },
         cause: texts::restart(&service.action).unwrap_or_default(),
         nodes: effects.nodes.into_iter().collect(),
+        tie: service.spec.task.placement.tie().map(|node| node.to_string()),
         replaced: effects.replaced,
+        interruption: service.interruption.map(|cause| texts::interruption(cause).to_owned()),
         waits: effects.waits,
         reason: effects.reason,
         is_separated: effects.is_separated,

@@ -10,7 +10,9 @@ use std::os::unix::fs::FileTypeExt;
 use serde_json::{Value, json};
 use skep_compose::{BRACES_LABEL, escape_braces};
 use skep_options::{EXPIRES, GROUP, USERNS, VOLUME_WAIT};
-use skep_types::spec::NetworkAttachmentSpec;
+use skep_types::container::ATTACHED_LABEL;
+use skep_types::spec::{NetworkAttachmentSpec, Placement};
+use skep_types::stack::RUN_STACK_LABEL;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::follow::{Streams, follow};
@@ -31,16 +33,12 @@ pub(super) const FLAGS: &str = "
     -u --user string Username or UID
     --with-registry-auth bool Send registry authentication details to swarm agents
     -w --workdir string Working directory inside the container";
-/// Label of the container: its node starts it only when the client has attached. The daemon has it as `ATTACHED_LABEL`.
-const ATTACHED: &str = "com.skep.run.attached";
-/// Label of the job with the stack of its service. With Docker's label for stacks, deploys would record and prune the job.
-const STACK: &str = "com.skep.run.stack";
 /// Labels of the service that decide where the job runs and how it is confined.
 const LABELS: [&str; 4] = [EXPIRES, GROUP, USERNS, VOLUME_WAIT];
 
 /// Returns the filter for the jobs that run for the services of a stack.
 pub(crate) fn jobs_of_stack(stack: &str) -> String {
-    options::filter("label", &[&format!("{STACK}={stack}")])
+    options::filter("label", &[&format!("{RUN_STACK_LABEL}={stack}")])
 }
 
 fn text(value: &Value) -> &str {
@@ -82,16 +80,16 @@ fn job(service: &Value, slot: u64, node: Option<&str>) -> Result<Value, Failure>
     }
     let has_files = items(&mut task, "/ContainerSpec/Mounts").any(|mount| matches!(text(&mount["Type"]), "volume" | "bind"));
     if let Some(node) = node.filter(|_| has_files) {
-        task["Placement"]["Constraints"] = json!([format!("node.id=={node}")]);
+        task["Placement"]["Constraints"] = json!([Placement::tie_to(node)]);
     }
     let container = &mut task["ContainerSpec"];
     container["Healthcheck"] = json!({"Test": ["NONE"]});
     // Proxies find containers by the labels of the service.
-    container["Labels"] = json!({ATTACHED: ""});
+    container["Labels"] = json!({ATTACHED_LABEL: ""});
     if let Some(settings) = container.get_mut("HostConfig").and_then(Value::as_object_mut) {
         settings.retain(|key, _| !["PostStart", "PreStop"].contains(&key.as_str()));
     }
-    let copied = LABELS.into_iter().map(|key| (key, key)).chain([(NAMESPACE, STACK)]);
+    let copied = LABELS.into_iter().map(|key| (key, key)).chain([(NAMESPACE, RUN_STACK_LABEL)]);
     let labels: Value = copied.filter_map(|(from, to)| Some((to, spec["Labels"].get(from)?.clone()))).collect();
     // A name has at most 63 characters.
     let name = format!("{:.50}-run-{:08x}", text(&spec["Name"]), RandomState::new().hash_one(slot) >> 32);

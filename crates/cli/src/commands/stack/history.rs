@@ -49,7 +49,7 @@ fn rows(deploys: &[HistoryEntry]) -> Vec<Value> {
         let changed: BTreeSet<&str> = d.services.iter().filter(|one| !one.inherited).map(|one| one.name.as_str()).collect();
         json!({"ID": d.id, "Deploy": d.number.to_string(), "Created": ago_text(&d.time), "CreatedAt": d.time,
                "Services": services.len().to_string(), "Changed": Vec::from_iter(changed).join(", "), "State": d.state,
-               "Author": d.author, "Commit": d.commit})
+               "Author": d.author, "Commit": d.commit, "RollbackTo": d.restores.map(|number| number.to_string()).unwrap_or_default()})
     };
     deploys.iter().zip(versions::services(deploys)).map(row).collect()
 }
@@ -70,8 +70,11 @@ pub async fn history(app: &App, matches: &Matches) -> Result<u8, Failure> {
         ("ID", "ID"),
         ("Author", "AUTHOR"),
         ("Commit", "COMMIT"),
+        ("RollbackTo", "ROLLBACK TO"),
     ];
     let table = "{{.Deploy}}\t{{.Created}}\t{{.Services}}\t{{.Changed}}\t{{.State}}\t{{.ID}}\t{{.Author}}\t{{.Commit}}";
+    let has_rollback = deploys.iter().any(|deploy| deploy.restores.is_some());
+    let table = &format!("{table}{}", if has_rollback { "\t{{.RollbackTo}}" } else { "" });
     List { table, quiet: "{{.Deploy}}", columns, rows: rows(&deploys) }
         .show(matches.text_or_empty("format"), matches.on("quiet"))?;
     Ok(0)

@@ -133,7 +133,11 @@ impl<'a> ManagedDeploy<'a> {
 
     /// Lets the managers bring the stack to a goal. They refuse if `plan` lacks a question that they have by now.
     pub(crate) async fn apply(&self, body: StackBody, plan: &PlanView, waits: bool, is_quiet: bool) -> Result<(), Failure> {
-        let body = StackBody { key: new_key(), author: user(), accepted: Some(plan.questions.clone()), ..body };
+        let mut body = StackBody { key: new_key(), author: user(), accepted: Some(plan.questions.clone()), ..body };
+        // Both lists have the same order.
+        for (service, planned) in body.services.iter_mut().zip(&plan.services) {
+            service.tie.clone_from(&planned.tie);
+        }
         let applied: AppliedView = self.parse(self.request("POST", "apply", Some(&json!(body))).await?)?;
         print(&applied.objects.iter().filter_map(object_line).collect::<String>())?;
         match applied.deploy {
@@ -143,6 +147,12 @@ impl<'a> ManagedDeploy<'a> {
             }
             None => Ok(()),
         }
+    }
+
+    /// Lets the managers remove the stack. They refuse a question that is not among the `accepted` ones.
+    pub(crate) async fn remove(&self, accepted: Option<Vec<String>>) -> Result<AppliedView, Failure> {
+        let body = StackBody { remove: true, accepted, ..StackBody::default() };
+        self.parse(self.request("POST", "apply", Some(&json!(body))).await?)
     }
 
     /// Starts a deploy of single services, and waits for its end.

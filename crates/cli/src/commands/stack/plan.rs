@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use skep_compose::{FILE_LABELS, Object, Stack};
+use skep_compose::{Object, Stack, file_labels};
 use skep_types::NetworkId;
 use skep_types::stack::{DIGEST_LABEL as DIGEST, KEY_LABEL as KEY};
 
@@ -50,7 +50,7 @@ impl ContentKind {
 
     /// Returns the labels of a service that name an object of this type, each with that name.
     fn in_labels(self, spec: &Value) -> Vec<(&'static str, &str)> {
-        let labels = FILE_LABELS.into_iter().filter(|(_, section)| self.path().ends_with(section));
+        let labels = file_labels().into_iter().filter(|(_, section)| self.path().ends_with(section));
         labels.filter_map(|(label, _)| Some((label, spec["Labels"][label].as_str()?.trim()))).collect()
     }
 

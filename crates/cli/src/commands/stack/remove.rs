@@ -46,43 +46,17 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// The objects that end with a stack.
-pub(crate) struct StackObjects {
-    services: Vec<Value>,
-    secrets: Vec<Value>,
-    configs: Vec<Value>,
-    networks: Vec<Value>,
-}
-
-impl StackObjects {
-    /// Fetches the objects of a stack.
-    pub(crate) async fn read(client: &Client, stack: &str) -> Result<Self, Failure> {
-        let filter = of_stack(stack);
-        let (mut services, secrets, configs, networks) = tokio::try_join!(
-            fetch::all(client, "/services", &filter),
-            fetch::all(client, "/secrets", &filter),
-            fetch::all(client, "/configs", &filter),
-            fetch::all(client, "/networks", &filter),
-        )?;
-        // They use the networks, secrets and configs of the stack.
-        services.extend(fetch::all(client, "/services", &jobs_of_stack(stack)).await?);
-        services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
-        Ok(Self { services, secrets, configs, networks })
-    }
-
-    /// Returns kind and name of each object, such as `service shop_web`, in the order of their removal.
-    pub(crate) fn names(&self) -> Vec<String> {
-        let mut names = Vec::new();
-        for (kind, list) in [("service", &self.services), ("secret", &self.secrets), ("config", &self.configs)] {
-            names.extend(list.iter().map(|object| format!("{kind} {}", text(&object["Spec"]["Name"]))));
-        }
-        names.extend(self.networks.iter().map(|network| format!("network {}", text(&network["Name"]))));
-        names
-    }
-}
-
 async fn remove_stack(client: &Client, stack: &str, detach: bool) -> Result<(), Failure> {
-    let StackObjects { services, secrets, configs, networks } = StackObjects::read(client, stack).await?;
+    let filter = of_stack(stack);
+    let (mut services, secrets, configs, networks) = tokio::try_join!(
+        fetch::all(client, "/services", &filter),
+        fetch::all(client, "/secrets", &filter),
+        fetch::all(client, "/configs", &filter),
+        fetch::all(client, "/networks", &filter),
+    )?;
+    // They use the networks, secrets and configs of the stack.
+    services.extend(fetch::all(client, "/services", &jobs_of_stack(stack)).await?);
+    services.sort_by(|a, b| text(&a["Spec"]["Name"]).cmp(text(&b["Spec"]["Name"])));
     if services.is_empty() && secrets.is_empty() && configs.is_empty() && networks.is_empty() {
         warn(&format!("Nothing found in stack: {stack}"));
         return Ok(());

@@ -56,18 +56,19 @@ fn file_body(object: &Object) -> FileBody {
     FileBody { spec: plan::object_body(object, &object.name), version_name: object.version() }
 }
 
-fn service_body(service: &StackService, mut spec: Value) -> StackServiceBody {
+pub(crate) fn service_body(service: &StackService, mut spec: Value) -> StackServiceBody {
     spec["Name"] = json!(service.name);
     let names = |applies: fn(&skep_compose::Dependency) -> bool| {
         service.dependencies.iter().filter(|one| applies(one)).map(|one| one.service.clone()).collect()
     };
     StackServiceBody {
         spec,
-        registry_auth: None,
         after: names(|one| one.condition != Condition::Started),
         after_start: names(|one| one.condition == Condition::Started),
         restarts_with: names(|one| one.restarts),
         has_replicas: service.has_replicas,
+        key: service.key.clone(),
+        ..StackServiceBody::default()
     }
 }
 

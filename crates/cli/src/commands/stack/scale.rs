@@ -41,7 +41,7 @@ pub(super) fn number_by_group(existing: &Value, desired: &Value) -> Option<u64> 
 fn warning(service: &StackService, existing: &Value) -> Option<String> {
     let (name, requested) = (&service.name, number(&service.body)?);
     let replicas = number_by_load(existing, &service.body).filter(|replicas| service.has_replicas && *replicas != requested)?;
-    Some(skep_explain::stack::notice(name, Notice::Scaled { replicas, requested }))
+    Some(skep_explain::stack::notice(name, &Notice::Scaled { replicas, requested }))
 }
 
 /// Returns warnings for the services that keep their number of tasks.

@@ -2,23 +2,19 @@
 
 use serde_json::Value;
 use skep_options::{SCALE_MAX, VOLUME_SHARED};
+use skep_types::spec::Placement;
 
 /// True if a replicated service can have more than one task.
-pub(crate) fn has_many_tasks(spec: &Value) -> bool {
+fn has_many_tasks(spec: &Value) -> bool {
     let max = spec["Labels"][SCALE_MAX].as_str().and_then(|max| max.trim().parse().ok());
     max.max(spec["Mode"]["Replicated"]["Replicas"].as_u64()) > Some(1)
-}
-
-/// True if a constraint permits a single node.
-pub(crate) fn names_node(constraint: &str) -> bool {
-    let constraint = constraint.replace(' ', "").to_ascii_lowercase();
-    constraint.starts_with("node.id==") || constraint.starts_with("node.hostname==")
 }
 
 /// Returns the warning for a service, unless its file has made a choice.
 pub(super) fn warning(spec: &Value) -> Option<String> {
     let (name, task) = (spec["Name"].as_str()?, &spec["TaskTemplate"]);
-    let is_pinned = task["Placement"]["Constraints"].as_array().into_iter().flatten().filter_map(Value::as_str).any(names_node);
+    let is_pinned =
+        task["Placement"]["Constraints"].as_array().into_iter().flatten().filter_map(Value::as_str).any(Placement::names_node);
     if !has_many_tasks(spec) || is_pinned || spec["Labels"][VOLUME_SHARED].is_string() {
         return None;
     }

@@ -1,12 +1,17 @@
 //! `down` and `up --down`: removes a stack, or with `--dry-run` lists what would be removed.
 
+use std::io::IsTerminal;
+
+use serde_json::json;
+use skep_own_api::plan::{ObjectChange, PlanView, StackBody};
+
 use super::preview::PreviewRequest;
-use super::{HAS_CHANGES, address, check_manager, files, preview, run};
+use super::{HAS_CHANGES, address, ask, check_manager, files, preview};
 use crate::app::{App, Failure};
 use crate::commands::stack::managed::ManagedDeploy;
-use crate::commands::stack::remove::StackObjects;
+use crate::commands::stack::remove::wait_until_stopped;
 use crate::grammar::{Arity, Command, Matches};
-use crate::output::print;
+use crate::output::{print, warn};
 
 /// Options that only affect a deploy.
 const DEPLOY_FLAGS: [&str; 10] =
@@ -14,7 +19,8 @@ const DEPLOY_FLAGS: [&str; 10] =
 
 const FLAGS: &str = "
     --dry-run bool Only show what would be removed. Exit code 2 if there is something
-    --preview string Remove the preview with this name, with its volumes";
+    --preview string Remove the preview with this name, with its volumes
+    -y --yes bool Do not ask before a running migration is stopped";
 
 /// `down`.
 pub(in crate::commands) const DOWN: Command = Command::new(
@@ -33,7 +39,7 @@ pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
         return Err(Failure::new("--down removes a whole stack: for single services, use skep service rm"));
     }
     let preview = PreviewRequest::read(matches)?;
-    let files = files::load(matches, matches.args().first().map(String::as_str))
+    let files = files::load(matches, matches.args().first().map(String::as_str), &[])
         .map_err(|e| Failure::new(format!("{}\nWithout its files, use: skep stack rm STACK", e.message)))?;
     let name = preview.as_ref().map_or_else(|| files.name.clone(), |preview| preview.stack(&files.name));
     check_manager(app).await?;
@@ -43,11 +49,20 @@ pub(super) async fn down(app: &App, matches: &Matches) -> Result<u8, Failure> {
         None if existing.is_empty() => super::check_new_name(app, matches, &files).await?,
         None => {}
     }
+    let plan = plan(app, &name).await?;
     if matches.on("dry-run") {
-        dry_run(app, &name, preview.is_some()).await
-    } else {
-        remove(app, &name, preview.is_some()).await
+        return dry_run(app, &name, &plan, preview.is_some()).await;
     }
+    if plan.is_empty() && plan.warnings.is_empty() {
+        warn(&format!("Nothing found in stack: {name}"));
+    }
+    // Scripts rely on a removal without questions, and the data of a preview end with it.
+    if preview.is_some() || matches.on("yes") || !std::io::stdin().is_terminal() {
+        plan.questions.iter().for_each(|question| warn(&format!("WARNING: {question}")));
+        return carry_out(app, &name, None, preview.is_some()).await;
+    }
+    ask(matches, &plan.questions)?;
+    carry_out(app, &name, Some(plan.questions), false).await
 }
 
 /// Rejects options that would have no effect together with `--down`.
@@ -60,21 +75,43 @@ pub(super) fn check_options(matches: &Matches) -> Result<(), Failure> {
     }
 }
 
-/// Removes the stack, and the volumes of a preview.
-pub(in crate::commands) async fn remove(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
-    // Its later steps would create services again.
-    ManagedDeploy::of(app, stack).await?.cancel().await?;
-    let result = run(app, &["stack", "rm", "--detach=false", stack]).await?;
+/// Returns the managers' plan for the removal, after printing its warnings.
+async fn plan(app: &App, stack: &str) -> Result<PlanView, Failure> {
+    skep_compose::check_name(stack)?;
+    let plan = ManagedDeploy::of(app, stack).await?.plan(&StackBody { remove: true, ..StackBody::default() }).await?;
+    plan.warnings.iter().for_each(|warning| warn(warning));
+    Ok(plan)
+}
+
+/// Removes a preview with its volumes.
+pub(in crate::commands) async fn remove_preview(app: &App, stack: &str) -> Result<u8, Failure> {
+    plan(app, stack).await?;
+    carry_out(app, stack, None, true).await
+}
+
+/// Returns kind and name of each object, such as `service shop_web`.
+fn names<'a>(services: impl IntoIterator<Item = &'a String>, others: &[ObjectChange]) -> Vec<String> {
+    let services = services.into_iter().map(|name| format!("service {name}"));
+    services.chain(others.iter().map(|object| format!("{} {}", object.kind, object.name))).collect()
+}
+
+async fn carry_out(app: &App, stack: &str, accepted: Option<Vec<String>>, is_preview: bool) -> Result<u8, Failure> {
+    let applied = ManagedDeploy::of(app, stack).await?.remove(accepted).await?;
+    for object in names(applied.removed.keys(), &applied.objects) {
+        print(&format!("Removing {object}\n"))?;
+    }
+    let services: Vec<_> = applied.removed.values().map(|id| json!({"ID": id})).collect();
+    wait_until_stopped(app.client().await?, &services).await?;
     if is_preview {
         preview::remove_volumes(app, stack).await?;
     }
-    Ok(result)
+    Ok(0)
 }
 
-/// Prints the objects that [`remove`] would remove. Returns the exit code of `--dry-run`.
-async fn dry_run(app: &App, stack: &str, is_preview: bool) -> Result<u8, Failure> {
-    skep_compose::check_name(stack)?;
-    let mut objects = StackObjects::read(app.client().await?, stack).await?.names();
+/// Prints the objects that would be removed. Returns the exit code of `--dry-run`.
+async fn dry_run(app: &App, stack: &str, plan: &PlanView, is_preview: bool) -> Result<u8, Failure> {
+    plan.questions.iter().for_each(|question| warn(&format!("WARNING: {question}")));
+    let mut objects = names(&plan.remove, &plan.objects);
     if is_preview {
         objects.extend(preview::volumes(app, stack).await?);
     }

@@ -23,6 +23,7 @@ const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "
 const OVERRIDES: [&str; 4] =
     ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
 const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
+const PROFILES: &str = "COMPOSE_PROFILES";
 
 type Variables = BTreeMap<String, String>;
 
@@ -37,8 +38,9 @@ pub(super) struct ProjectFiles {
     pub(super) former_name: Option<String>,
 }
 
-/// Loads the files that the options and the variables name. `argument` names the stack.
-pub(super) fn load(matches: &Matches, argument: Option<&str>) -> Result<ProjectFiles, Failure> {
+/// Loads the files that the options and the variables name. `argument` names the stack. As in Compose, naming a service
+/// in `selected` activates its profiles.
+pub(super) fn load(matches: &Matches, argument: Option<&str>, selected: &[String]) -> Result<ProjectFiles, Failure> {
     let given = match (argument, matches.text("project-name")) {
         (Some(one), Some(other)) if one != other => {
             return Err(Failure::new(format!("conflicting names of the stack: {one} and --project-name {other}")));
@@ -58,7 +60,7 @@ pub(super) fn load(matches: &Matches, argument: Option<&str>) -> Result<ProjectF
     let (mut variables, warnings) = with_variables(source::environment(), &variable_files(matches, &here, &directory)?)?;
     warnings.iter().for_each(|warning| warn(&warning.to_string()));
     if matches.given("profile") {
-        variables.insert("COMPOSE_PROFILES".to_owned(), matches.list("profile").join(","));
+        variables.insert(PROFILES.to_owned(), matches.list("profile").join(","));
     }
     let from_variable = variables.get(PROJECT_NAME).filter(|name| !name.is_empty()).cloned();
     let chosen = given.or(from_variable.as_deref());
@@ -70,6 +72,12 @@ pub(super) fn load(matches: &Matches, argument: Option<&str>) -> Result<ProjectF
     let name = stack_name(chosen, project.name(), &directory)?;
     if name != assumed && options.files.iter().all(|file| file != "-") {
         options.environment.insert(PROJECT_NAME.to_owned(), name.clone());
+        project = load_as_compose(&options, &Disk)?;
+    }
+    let profiles: Vec<&String> = selected.iter().filter_map(|key| project.inactive_services().get(key)).flatten().collect();
+    if !profiles.is_empty() && options.files.iter().all(|file| file != "-") {
+        let active = options.environment.entry(PROFILES.to_owned()).or_default();
+        active.extend(profiles.into_iter().map(|profile| format!(",{profile}")));
         project = load_as_compose(&options, &Disk)?;
     }
     let former_name = stack_name(given, project.name(), &directory).ok().filter(|former| *former != name);

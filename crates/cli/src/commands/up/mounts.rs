@@ -5,16 +5,12 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use skep_compose::{Stack, StackService, path_name};
+use skep_types::path::{is_runtime, is_socket, is_system};
+use skep_types::stack::SHARED_PATHS_LABEL;
 
 use super::pack::LocalPath;
 use super::text;
 use crate::commands::stack::plan::NAMESPACE;
-
-/// Label of a service with paths that all nodes share, separated by commas.
-pub(super) const SHARED: &str = "com.skep.shared-paths";
-/// Directories that describe or control a node. Each task gets those of its own node.
-const SYSTEM: [&str; 9] =
-    ["/dev", "/etc/localtime", "/etc/machine-id", "/etc/timezone", "/lib/modules", "/proc", "/run", "/sys", "/var/run"];
 
 /// Facts that the decisions depend on.
 pub(super) struct Surroundings<'a> {
@@ -62,21 +58,6 @@ pub(super) fn is_global(spec: &Value) -> bool {
     ["Global", "GlobalJob"].iter().any(|global| spec["Mode"].get(global).is_some())
 }
 
-pub(super) fn is_socket(path: &Path) -> bool {
-    path.extension().is_some_and(|end| end == "sock")
-}
-
-/// True for a path through which the programs of one host communicate. It is gone after a reboot.
-pub(super) fn is_runtime(path: &Path) -> bool {
-    is_system(path) && path.parent().is_some_and(|parent| parent.starts_with("/run") || parent.starts_with("/var/run"))
-}
-
-fn is_system(path: &Path) -> bool {
-    path.parent().is_none()
-        || is_socket(path)
-        || SYSTEM.iter().any(|system| path.starts_with(system)) && !path.starts_with("/run/media")
-}
-
 impl Surroundings<'_> {
     /// True if a source names files of the user's computer.
     fn is_local(&self, service: &StackService, source: &str) -> bool {
@@ -115,7 +96,8 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
         .map(PathBuf::from)
         .collect();
     for service in &mut stack.services {
-        let shared = text(&service.body["Labels"][SHARED]).split(',').map(str::trim).filter(|path| !path.is_empty());
+        let shared =
+            text(&service.body["Labels"][SHARED_PATHS_LABEL]).split(',').map(str::trim).filter(|path| !path.is_empty());
         let shared: Vec<PathBuf> = shared.map(PathBuf::from).collect();
         let (name, is_global) = (service.name.clone(), is_global(&service.body));
         for mount in mounts_mut(&mut service.body).filter(|mount| mount["Type"] == "bind") {

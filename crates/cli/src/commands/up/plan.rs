@@ -24,7 +24,7 @@ pub(super) struct StackChange<'a> {
     pub(super) is_exact: bool,
     /// Images that a build would replace. Only known for `--dry-run`.
     pub(super) outdated: &'a [String],
-    /// Decisions about files and nodes, by service.
+    /// Decisions about files, by service.
     pub(super) notes: &'a BTreeMap<String, Vec<String>>,
 }
 
@@ -83,12 +83,14 @@ impl StackChange<'_> {
         let line = format!("  {sign} service {:<width$}   {}", service.name, parts.join(", "));
         let mut out = format!("{}\n", line.trim_end());
         if service.replaced == 1 {
-            let cause = super::defaults::interruption(spec);
-            out.extend(cause.map(|cause| format!("      is interrupted: it stops first, because {cause}\n")));
+            out.extend(
+                service.interruption.iter().map(|cause| format!("      is interrupted: it stops first, because {cause}\n")),
+            );
         }
         let is_placed = |change: &SpecDifference| change.path.ends_with("Mounts") || change.path.ends_with("Constraints");
         if sign == '+' || differences.iter().any(is_placed) {
-            out.extend(self.notes.get(&service.name).into_iter().flatten().map(|note| format!("      {note}\n")));
+            let notes = self.notes.get(&service.name).into_iter().flatten().chain(&service.placement);
+            out.extend(notes.map(|note| format!("      {note}\n")));
         }
         out
     }

@@ -303,7 +303,7 @@ mod tests {
                     volumes: {data: {}, other: {external: true}}\nconfigs: {c: {content: x}}\n";
         std::fs::write(&file, text).unwrap();
         let matches = crate::commands::tests::read(&format!("up -f {} shop", file.display()));
-        let project = super::super::files::load(&matches, Some("shop")).unwrap().project;
+        let project = super::super::files::load(&matches, Some("shop"), &[]).unwrap().project;
         let mut stack = crate::commands::stack::source::convert("skep", &project, "shop-pr-1").unwrap();
         add_labels(&mut stack, 1_000_000_000);
         let service = &stack.services[0].body;

@@ -15,7 +15,7 @@ pub(super) async fn load<'a>(app: &App, matches: &'a Matches) -> Result<(Project
     if let [word] = matches.args()
         && option.is_none_or(|name| name == word)
     {
-        let files = files::load(matches, Some(word))?;
+        let files = files::load(matches, Some(word), &[])?;
         if option.is_some()
             || !files.project.has_service(word)
             || !address::services(app.client().await?, word).await?.is_empty()
@@ -23,7 +23,7 @@ pub(super) async fn load<'a>(app: &App, matches: &'a Matches) -> Result<(Project
             return Ok((files, &[]));
         }
     }
-    Ok((files::load(matches, None)?, matches.args()))
+    Ok((files::load(matches, None, matches.args())?, matches.args()))
 }
 
 /// Returns the names of the services with these keys, and of those that they depend on.

@@ -12,7 +12,7 @@ use skep_compose::{Stack, StackService};
 use super::mounts::{MountNeeds, ProjectVolume, mounts, mounts_mut};
 use super::pack::{PackedFiles, Packer};
 use super::start::DeployedServices;
-use super::{text, ties};
+use super::{paths, text};
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape, query};
 use crate::commands::image::pull;
@@ -39,7 +39,7 @@ pub(super) struct Uploads {
 /// True if the daemon has the same directory as this computer.
 pub(super) async fn is_on_node(app: &App, directory: &Path) -> Result<bool, Failure> {
     let Ok(meta) = std::fs::metadata(directory) else { return Ok(false) };
-    let found = ties::describe_path(app, &directory.to_string_lossy()).await?;
+    let found = paths::describe(app, &directory.to_string_lossy()).await?;
     Ok(found.inode == Some(meta.ino()) && found.changed == Some((meta.ctime(), meta.ctime_nsec())))
 }
 
@@ -74,7 +74,7 @@ impl Uploads {
             }
         }
         for (name, volume) in &needs.volumes {
-            if !ties::volume_nodes(app, name).await?.is_empty() && !is_unfinished(app.client().await?, name).await? {
+            if !paths::volume_nodes(app, name).await?.is_empty() && !is_unfinished(app.client().await?, name).await? {
                 continue;
             }
             let packed = pack_volume(volume).map_err(|e| {
@@ -201,7 +201,7 @@ async fn fill(app: &App, name: &str, labels: Option<&Value>, packed: &PackedFile
     client.call("DELETE", &format!("/containers/{helper}"), None).await?;
     client.call("DELETE", &format!("/images/{}", escape(&tag)), None).await?;
     let reported = async {
-        while ties::volume_nodes(app, name).await?.is_empty() {
+        while paths::volume_nodes(app, name).await?.is_empty() {
             tokio::time::sleep(POLL).await;
         }
         Ok(())

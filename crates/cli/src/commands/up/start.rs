@@ -98,12 +98,6 @@ impl DeployedServices {
         self.find(name)?.tasks.iter().find(|task| state_of(task) == "running").map(|task| text(&task["ID"]).to_owned())
     }
 
-    /// Returns the nodes on which a service runs.
-    pub(super) fn nodes(&self, name: &str) -> BTreeSet<String> {
-        let tasks = self.find(name).into_iter().flat_map(|one| &one.tasks);
-        tasks.filter(|task| state_of(task) == "running").map(|task| text(&task["NodeID"]).to_owned()).collect()
-    }
-
     /// Returns the sources of bind mounts, except for those of services that their nodes have only rejected. The value is true if
     /// the nodes create the path.
     pub(super) fn binds_in_use(&self) -> BTreeMap<String, bool> {

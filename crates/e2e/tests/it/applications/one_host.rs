@@ -160,3 +160,15 @@ services:
     let _ = shop.inside("shop_db", "test -e /data/row").ok();
     assert!(shop.skep("up db agent").ok().contains("is up to date"));
 }
+
+#[test]
+fn naming_a_service_activates_its_profile() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {web: *idle, tools: {<<: *idle, profiles: [debug]}, other: {<<: *idle, profiles: [debug]}}";
+    let _ = shop.up(file, "tools").ok();
+    assert_eq!(shop.skep("service ls --format {{.Name}}").ok(), "shop_tools");
+    let _ = shop.skep("stack stop shop").ok();
+    let started = shop.skep("up");
+    assert!(started.code == 0 && started.err.contains("service shop_tools stays stopped"), "{started:?}");
+}

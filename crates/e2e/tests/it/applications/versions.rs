@@ -46,6 +46,7 @@ fn each_listed_version_keeps_its_number_and_can_be_deployed() {
     assert!(!shown("{{.Spec.Labels}}", "shop_db").contains("hand"));
     assert_eq!(shop.up(&file(4, "old"), "").ok(), "Stack shop is up to date");
     assert_eq!(history(&shop, "{{.Deploy}}"), Vec::from_iter((6..=15).rev().map(|number| number.to_string())));
+    assert_eq!(history(&shop, "{{.Deploy}}={{.RollbackTo}}")[..2], ["15=4", "14="]);
 
     let _ = shop.skep("down").ok();
     let _ = shop.up(&file(1, "new"), "").ok();

@@ -1,0 +1,191 @@
+//! The nodes and defaults that the services of Compose files get.
+
+use proptest::prelude::*;
+use skep_types::NodeId;
+use skep_types::health::HealthConfig;
+use skep_types::history::COMPOSE_LABEL;
+use skep_types::object::{Node, NodeState};
+use skep_types::spec::{Availability, FailureAction, PortConfig, Protocol, PublishMode, Role, UpdateOrder};
+use skep_types::stack_plan::{FileFacts, GivenSetting, Interruption, NodeFiles, PathFact, PlacementCause};
+
+use super::*;
+
+const NODES: u128 = 3;
+
+fn swarm() -> Store {
+    let mut store = Store::default();
+    for id in 1..=NODES {
+        let mut node = Node::new(NodeId(id), Role::Manager, Availability::Active);
+        node.state = NodeState::Ready;
+        node.description.hostname = format!("node{id}");
+        write(&mut store, Op::PutNode(Box::new(node)));
+    }
+    store
+}
+
+fn service(name: &str, mounts: &[&str]) -> StackService {
+    let mut service = StackService { spec: spec(name, "1"), key: name.to_owned(), ..StackService::default() };
+    for source in mounts {
+        let is_path = source.starts_with('/');
+        let kind = if is_path { MountKind::Bind } else { MountKind::Volume };
+        service.spec.task.container.mounts.push(Mount { kind, ..volume(source, &format!("/{source}")) });
+        service.paths.extend(is_path.then(|| (*source).to_owned()));
+    }
+    service
+}
+
+/// Returns a goal in which each node has answered for each path. A node with the number 0 has no files there, and equal numbers stand for
+/// the same directory.
+fn goal(services: Vec<StackService>, paths: &[(&str, [u64; 3])]) -> StackSpec {
+    let fact = |inode| if inode == 0 { PathFact::Missing } else { PathFact::Filled { inode, changed: (1, 1) } };
+    let answers = |(path, inodes): &(&str, [u64; 3])| ((*path).to_owned(), (1..).map(NodeId).zip(inodes.map(fact)).collect());
+    let facts = FileFacts { manager: NodeId(1), paths: paths.iter().map(answers).collect(), ..FileFacts::default() };
+    StackSpec { services, facts: Some(facts), ..StackSpec::default() }
+}
+
+fn ties(plan: &StackPlan) -> Vec<Option<u128>> {
+    plan.services.iter().map(|service| service.spec.task.placement.tie().map(|node| node.0)).collect()
+}
+
+fn carry_out(store: &mut Store, plan: &StackPlan) {
+    for (id, service) in (1..).zip(&plan.services) {
+        write(store, Op::PutService(Box::new(Service::new(ServiceId(id), service.spec.clone(), Time(1)))));
+    }
+}
+
+fn port(mode: PublishMode, host_ip: Option<[u8; 4]>) -> PortConfig {
+    PortConfig {
+        name: String::new(),
+        protocol: Protocol::Tcp,
+        target: 80,
+        published: 0,
+        mode,
+        host_ip: host_ip.map(Into::into),
+    }
+}
+
+#[test]
+fn users_of_a_directory_and_of_their_volumes_are_tied_to_its_node() {
+    let services =
+        || vec![service("a", &["/srv", "media"]), service("b", &["/srv"]), service("c", &["media"]), service("d", &["pg"])];
+    let mut store = swarm();
+    let asking = deploy(&store, goal(services(), &[]));
+    assert_eq!((Vec::from_iter(asking.unknown_paths), asking.services.len()), (vec!["/srv".to_owned()], 0));
+    let plan = deploy(&store, goal(services(), &[("/srv", [0, 7, 0])]));
+    assert_eq!(ties(&plan), [Some(2), Some(2), Some(2), None]);
+    assert_eq!(plan.placements[0].1, PlacementCause::Files("node2".to_owned(), vec![NodeFiles::Path("/srv".to_owned())]));
+
+    // A node that is down keeps its services, and no node is asked again.
+    carry_out(&mut store, &plan);
+    write(&mut store, Op::NodeState { node: NodeId(2), state: NodeState::Down, message: String::new() });
+    let again = deploy(&store, goal(services(), &[]));
+    assert!(!again.has_services() && again.services.len() == 4, "{again:?}");
+}
+
+#[test]
+fn unclear_places_of_files_stop_the_deploy() {
+    let files = vec![NodeFiles::Path("/srv".to_owned())];
+    let obstacle = |store: &Store, constraint: &str, inodes| {
+        let mut service = service("a", &["/srv"]);
+        service.spec.task.placement.constraints.extend((!constraint.is_empty()).then(|| constraint.to_owned()));
+        deploy(store, goal(vec![service], &[("/srv", inodes)])).obstacles.pop().map(|(_, obstacle)| obstacle)
+    };
+    let mut store = swarm();
+    let both = vec!["node2".to_owned(), "node3".to_owned()];
+    assert_eq!(obstacle(&store, "", [0, 7, 8]), Some(Obstacle::AmbiguousFiles(both, files.clone())));
+    assert_eq!(
+        obstacle(&store, "node.hostname!=node2", [0, 7, 0]),
+        Some(Obstacle::ExcludesFiles(vec!["node2".to_owned()], files))
+    );
+    assert_eq!((obstacle(&store, "", [0, 7, 7]), obstacle(&store, "node.hostname==node3", [0, 7, 8])), (None, None));
+    write(&mut store, Op::NodeState { node: NodeId(3), state: NodeState::Down, message: String::new() });
+    let unknown = Obstacle::PathUnknown { path: "/srv".to_owned(), node: "node3".to_owned(), cause: None };
+    assert_eq!(obstacle(&store, "", [0, 7, 0]), Some(unknown));
+}
+
+#[test]
+fn new_directory_is_on_the_node_that_the_plan_has_shown() {
+    let shown = StackService { shown_node: Some(NodeId(3)), ..service("a", &["/srv"]) };
+    assert_eq!(ties(&deploy(&swarm(), goal(vec![shown], &[("/srv", [0; 3])]))), [Some(3)]);
+}
+
+#[test]
+fn unselected_services_decide_nodes_and_are_not_deployed() {
+    let unselected = vec![service("db", &["/srv", "media"])];
+    let goal = StackSpec { unselected, ..goal(vec![service("web", &["media"])], &[("/srv", [0, 0, 7])]) };
+    assert_eq!(ties(&deploy(&swarm(), goal)), [Some(3)]);
+}
+
+#[test]
+fn only_services_without_files_or_ports_of_their_node_start_first() {
+    let mut services = [service("plain", &[]), service("files", &["pg"]), service("port", &[]), service("ordered", &[])];
+    services[2].spec.endpoint.ports.push(port(PublishMode::Host, None));
+    services[3].given.insert(GivenSetting::Order);
+    let plan = deploy(&swarm(), goal(services.into(), &[]));
+    let causes: Vec<_> = plan.services.iter().map(|service| service.interruption).collect();
+    assert_eq!(causes, [None, Some(Interruption::WritesFiles), Some(Interruption::HostPort), Some(Interruption::Order)]);
+    let update = plan.services[0].spec.update.clone().unwrap();
+    assert_eq!((update.order, update.failure_action), (UpdateOrder::StartFirst, FailureAction::Rollback));
+    assert_eq!(plan.services[1].spec.labels["skep.volume.wait"], "forever");
+}
+
+#[test]
+fn start_period_of_the_files_stays() {
+    let period = |given: &[GivenSetting]| {
+        let mut db = StackService { given: given.iter().copied().collect(), ..service("db", &["pg"]) };
+        db.spec.task.container.health =
+            Some(HealthConfig { test: vec!["CMD".into(), "true".into()], ..HealthConfig::default() });
+        deploy(&swarm(), goal(vec![db], &[])).services[0].spec.task.container.health.as_ref().unwrap().start_period.as_secs()
+    };
+    assert_eq!((period(&[]), period(&[GivenSetting::StartPeriod])), (300, 0));
+}
+
+#[test]
+fn service_of_another_client_gets_the_names_of_compose_with_its_next_container() {
+    let store = store_with(&[spec("web", "1")]);
+    let is_adopted = |image| {
+        let web = StackService { spec: spec("web", image), ..service("web", &[]) };
+        deploy(&store, goal(vec![web], &[])).services[0].spec.task.container.labels.contains_key(COMPOSE_LABEL)
+    };
+    assert_eq!(["1", "2"].map(is_adopted), [false, true]);
+}
+
+#[test]
+fn stopped_service_of_another_profile_is_named() {
+    let mut stopped = spec("tools", "1");
+    stopped.labels.insert(STOPPED_LABEL.to_owned(), "1".to_owned());
+    let goal = StackSpec { kept: ["tools".to_owned()].into(), ..goal(vec![service("web", &[])], &[]) };
+    assert_eq!(deploy(&store_with(&[stopped]), goal).notices, [("tools".to_owned(), Notice::Stopped)]);
+}
+
+const SOURCES: [&str; 4] = ["/a", "/b", "one", "two"];
+
+proptest! {
+    /// A second plan changes nothing and asks no node, and the users of a directory have one node.
+    #[test]
+    fn deployed_files_are_up_to_date(
+        shapes in prop::collection::vec((prop::sample::subsequence(&SOURCES[..], 0..3), 1..3_u64, any::<bool>()), 1..6),
+        places in [0..=3_usize, 0..=3_usize],
+    ) {
+        let service = |(number, (mounts, replicas, is_local)): (usize, &(Vec<&str>, u64, bool))| {
+            let mut service = service(&format!("s{number}"), mounts);
+            service.spec.mode = ServiceMode::Replicated { replicas: *replicas };
+            service.spec.endpoint.ports.extend(is_local.then(|| port(PublishMode::Host, Some([127, 0, 0, 1]))));
+            service
+        };
+        let services: Vec<StackService> = shapes.iter().enumerate().map(service).collect();
+        let inodes = |place: usize| [1, 2, 3].map(|node| u64::from(node == place));
+        let mut store = swarm();
+        let plan = deploy(&store, goal(services.clone(), &[("/a", inodes(places[0])), ("/b", inodes(places[1]))]));
+        if plan.obstacles.is_empty() {
+            for (path, place) in ["/a", "/b"].into_iter().zip(places) {
+                let users = services.iter().zip(ties(&plan)).filter(|(service, _)| service.paths.contains(path));
+                let nodes: BTreeSet<Option<u128>> = users.map(|(_, node)| node).collect();
+                prop_assert!(nodes.len() <= 1 && nodes.iter().all(|node| node.is_some_and(|node| place == 0 || node == place as u128)));
+            }
+            carry_out(&mut store, &plan);
+            let again = deploy(&store, goal(services, &[]));
+            prop_assert!(!again.has_services() && again.services.len() == shapes.len(), "{again:?}");
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Keeps the services on one node that communicate through their host: its loopback addresses, its network or its sockets.
+
+use std::path::Path;
+
+use skep_options::standby::COPIES;
+use skep_options::volume::has_many_tasks;
+use skep_types::NodeId;
+use skep_types::path::{is_runtime, is_socket};
+use skep_types::spec::{MountKind, ServiceSpec};
+use skep_types::stack_plan::{Notice, PlacementCause, StackService};
+
+use super::users::local_volumes;
+use super::{NodeFinder, add_tie, keys};
+use crate::stack::defaults::uses_host_network;
+
+/// True if a service communicates through its host, and the files have not prepared it for several.
+fn needs_host(spec: &ServiceSpec) -> bool {
+    let binds = spec.task.container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind);
+    let uses_host = uses_host_network(spec)
+        || spec.endpoint.ports.iter().any(|port| port.host_ip.is_some_and(|address| address.is_loopback()))
+        || binds.map(|mount| Path::new(&mount.source)).any(|path| is_runtime(path) || is_socket(path));
+    let is_for_swarm = spec.mode.is_global()
+        || has_many_tasks(spec)
+        || spec.labels.contains_key(COPIES)
+        || spec.task.resources.reserve_nano_cpus > 0;
+    uses_host && !is_for_swarm
+}
+
+fn has_constraints(service: &&StackService) -> bool {
+    !service.spec.task.placement.constraints.is_empty()
+}
+
+impl NodeFinder<'_> {
+    pub(super) fn share_host(&mut self, services: &mut [StackService]) {
+        let members: Vec<&StackService> = services.iter().filter(|service| needs_host(&service.spec)).collect();
+        let runs_untied = |service: &&StackService| {
+            let old = self.store.service_by_name(&service.spec.name);
+            old.is_some_and(|old| needs_host(&old.spec) && old.spec.task.placement.tie().is_none())
+        };
+        if members.iter().all(has_constraints) || members.iter().all(runs_untied) {
+            return;
+        }
+        let Some(node) = self.host_of(&members) else {
+            return self.plan.notices.push((members[0].spec.name.clone(), Notice::NoCommonHost(keys(&members))));
+        };
+        for spec in services.iter_mut().map(|service| &mut service.spec).filter(|spec| needs_host(spec)) {
+            if add_tie(spec, node) {
+                let cause = PlacementCause::Host(self.hostname(node));
+                self.plan.placements.push((spec.name.clone(), cause));
+            }
+        }
+    }
+
+    /// Prefers the node that the services have, then that of their volumes, then the manager.
+    fn host_of(&self, members: &[&StackService]) -> Option<NodeId> {
+        let tie = members.iter().find_map(|one| self.store.service_by_name(&one.spec.name)?.spec.task.placement.tie());
+        let is_away = tie.and_then(|node| self.store.node(node)).is_some_and(|node| !node.accepts_tasks());
+        if is_away && !members.iter().any(has_constraints) {
+            return tie;
+        }
+        let volumes = members.iter().flat_map(|service| local_volumes(&service.spec));
+        let mut candidates =
+            tie.into_iter().chain(volumes.flat_map(|name| self.volume_nodes(name))).chain([self.facts.manager]);
+        candidates.find(|node| self.fits(members, *node)).or_else(|| self.choose(members))
+    }
+}

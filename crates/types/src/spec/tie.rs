@@ -1,0 +1,29 @@
+//! Ties: the constraints with which Skep keeps tasks on the node that has their files or their host.
+
+use std::fmt::Display;
+
+use super::Placement;
+use crate::NodeId;
+
+const TIE: &str = "node.id==";
+
+impl Placement {
+    /// Returns the constraint that permits only the node with this ID.
+    #[must_use]
+    pub fn tie_to(node: impl Display) -> String {
+        format!("{TIE}{node}")
+    }
+
+    /// Returns the node of the first constraint of [`Self::tie_to`].
+    #[must_use]
+    pub fn tie(&self) -> Option<NodeId> {
+        self.constraints.iter().find_map(|constraint| constraint.strip_prefix(TIE)?.parse().ok())
+    }
+
+    /// True if a constraint permits a single node, in any spelling.
+    #[must_use]
+    pub fn names_node(constraint: &str) -> bool {
+        let constraint = constraint.replace(' ', "").to_ascii_lowercase();
+        constraint.starts_with(TIE) || constraint.starts_with("node.hostname==")
+    }
+}

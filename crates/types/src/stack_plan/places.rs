@@ -1,0 +1,94 @@
+//! The nodes of a stack's services: the facts that a plan needs for choosing them, and its results. Results name nodes by their host names.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::NodeId;
+
+/// The places of files that the tables do not have.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct FileFacts {
+    /// The manager that the client is connected to.
+    pub manager: NodeId,
+    /// Directory of the project, if that manager has it.
+    pub project: Option<String>,
+    /// Volumes that get their first files on that manager.
+    pub filled: BTreeSet<String>,
+    /// The answers of the nodes about paths.
+    pub paths: BTreeMap<String, BTreeMap<NodeId, PathFact>>,
+}
+
+/// The answer of a node about a path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PathFact {
+    /// It does not exist.
+    Missing,
+    /// It is a directory without entries.
+    Empty,
+    /// It is a file, or a directory with entries. Both values are equal on nodes that mount it from the same server.
+    Filled {
+        /// Number of its inode.
+        inode: u64,
+        /// Last change of the inode: seconds since 1970, and nanoseconds.
+        changed: (i64, i64),
+    },
+    /// The request has failed for this reason.
+    Failed(String),
+}
+
+/// Files that exist on one node only.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NodeFiles {
+    /// A path of the node.
+    Path(String),
+    /// The volume with this name.
+    Volume(String),
+}
+
+/// The reason why a service runs on a certain node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PlacementCause {
+    /// It is a member of the group of the service with this name.
+    Group(String),
+    /// Its replicas share a volume.
+    SharedVolume,
+    /// This node has its files.
+    Files(String, Vec<NodeFiles>),
+    /// It uses the network or sockets of this node.
+    Host(String),
+}
+
+/// The reason why a service cannot be deployed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// No node meets the constraints of its group.
+    NoNodeForGroup {
+        /// Keys of the members.
+        members: Vec<String>,
+        /// The constraints of all of them.
+        constraints: Vec<String>,
+    },
+    /// Its constraints exclude the node on which a volume would get its first files.
+    ExcludesNewVolume {
+        /// The manager.
+        node: String,
+        /// Name of the volume.
+        volume: String,
+    },
+    /// The constraints exclude these nodes, which have the files.
+    ExcludesFiles(Vec<String>, Vec<NodeFiles>),
+    /// Each of these nodes has other files under the same names.
+    AmbiguousFiles(Vec<String>, Vec<NodeFiles>),
+    /// No node meets the constraints of the services with these keys, which use the same files.
+    NoCommonNode(Vec<String>, Vec<NodeFiles>),
+    /// A node may have a path, but cannot describe it.
+    PathUnknown {
+        /// The path.
+        path: String,
+        /// The node.
+        node: String,
+        /// The failure of the request. `None` if the node is not ready.
+        cause: Option<String>,
+    },
+    /// Managers of the previous release would ignore its fixed address.
+    AddressIgnored,
+}
