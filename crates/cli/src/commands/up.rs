@@ -116,12 +116,18 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
         ManagedDeploy::of(app, &name).await?.await_turn().await?;
     }
     let manager = text(&info["Swarm"]["NodeID"]);
-    let (mut uploads, mut notes, mut context) = provide_files(app, &mut stack, directory, manager, preview.is_some()).await?;
+    let mut before = DeployedServices::read(app.client().await?, &name).await?;
+    let (mut uploads, mut notes, mut context) =
+        provide_files(app, &mut stack, &before, directory, manager, preview.is_some()).await?;
     // The mounts and nodes of a service also depend on the others.
     context.unselected = stack.services.extract_if(.., |service| !selected.contains(&service.name)).collect();
     uploads.keep_for(&stack);
     let outdated = build_images(app, matches, &builds, &mut stack).await?;
-    image_volumes::add(app, &mut stack, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
+    if !builds.is_empty() {
+        // A build can take long.
+        before = DeployedServices::read(app.client().await?, &name).await?;
+    }
+    image_volumes::add(app, &mut stack, &before, &outdated, matches.on("with-registry-auth"), &mut notes).await?;
     add_host_ports(app, &mut stack).await?;
     let mut end = None;
     if let Some(preview) = &preview {
@@ -133,9 +139,10 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     context.kept = if keys.is_empty() {
         project.inactive_services().keys().map(|key| swarm_name(&name, key)).collect()
     } else {
-        existing.iter().map(|service| text(&service["Spec"]["Name"]).to_owned()).collect()
+        before.names().map(str::to_owned).collect()
     };
-    if let Some(result) = deploy(app, matches, directory, PreparedDeploy { stack, uploads, notes, outdated, context }).await? {
+    let prepared = PreparedDeploy { stack, before, uploads, notes, outdated, context };
+    if let Some(result) = deploy(app, matches, directory, prepared).await? {
         return Ok(result);
     }
     show_addresses(app, &name, preview.as_ref(), text(&info["Swarm"]["NodeAddr"])).await?;
@@ -200,18 +207,18 @@ async fn check_new_name(app: &App, matches: &Matches, files: &ProjectFiles) -> R
 async fn provide_files(
     app: &App,
     stack: &mut Stack,
+    deployed: &DeployedServices,
     directory: &Path,
     manager: &str,
     is_preview: bool,
 ) -> Result<(Uploads, BTreeMap<String, Vec<String>>, GoalContext), Failure> {
-    let deployed = DeployedServices::read(app.client().await?, &stack.name).await?;
     let in_use = deployed.binds_in_use();
     let has_binds =
         stack.services.iter().flat_map(|service| mounts::mounts(&service.body)).any(|mount| mount["Type"] == "bind");
     // A preview must not write to the directories of its stack.
     let is_on_node = has_binds && !is_preview && send::is_on_node(app, directory).await?;
     let needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, examine: &pack::examine });
-    let uploads = Uploads::pack(app, stack, &needs, &deployed).await?;
+    let uploads = Uploads::pack(app, stack, &needs, deployed).await?;
     let project = is_on_node.then(|| directory.display().to_string());
     let files = FilesBody { manager: manager.to_owned(), project, filled: uploads.new_volumes(), ..FilesBody::default() };
     Ok((uploads, needs.notes, GoalContext { paths: needs.paths, files, ..GoalContext::default() }))
@@ -220,6 +227,7 @@ async fn provide_files(
 /// A stack with all that its deploy needs.
 struct PreparedDeploy {
     stack: Stack,
+    before: DeployedServices,
     uploads: Uploads,
     /// Lines of the plan, by service.
     notes: BTreeMap<String, Vec<String>>,
@@ -230,8 +238,7 @@ struct PreparedDeploy {
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
 async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
-    let PreparedDeploy { stack, uploads, notes, outdated, context } = prepared;
-    let before = DeployedServices::read(app.client().await?, &stack.name).await?;
+    let PreparedDeploy { stack, before, uploads, notes, outdated, context } = prepared;
     let PlannedStack { mut request, plan, is_exact, unpinned } = checks::plan(app, matches, &stack, &before, context).await?;
     let change = StackChange { stack: &stack, plan: &plan, is_exact, outdated: &outdated, notes: &notes };
     print(&change.text())?;

@@ -28,7 +28,8 @@ pub async fn diff(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let resolve = Resolve::read(matches.text("resolve-image"))?;
     let mut stack = source::stack(&app.program, matches, name)?;
     host_port::add_host_ports(app, &mut stack).await?;
-    let lookups = Lookups::read(app, &stack, resolve, matches.on("with-registry-auth")).await?;
+    let current = super::fetch::current(app.client().await?, &stack).await?;
+    let lookups = Lookups::read(app, &stack, current, resolve, matches.on("with-registry-auth")).await?;
     let leftover = plan::leftover(&stack.services.iter().map(|s| s.name.as_str()).collect(), &lookups.current);
     let (removed, kept): (Vec<_>, Vec<_>) = leftover.into_iter().map(|(name, _)| name).partition(|_| matches.on("prune"));
     let mut out: String = removed.iter().map(|name| format!("- service {name}\n")).collect();

@@ -72,6 +72,16 @@ pub async fn services(client: &Client, stack: &str) -> Result<Vec<Value>, Failur
 /// # Errors
 /// Fails if the daemon cannot be reached or is not a manager.
 pub async fn current(client: &Client, stack: &Stack) -> Result<Current, Failure> {
+    let (info, services, others) =
+        tokio::join!(client.call("GET", "/info", None), services(client, &stack.name), without_services(client, stack));
+    if info?["Swarm"]["ControlAvailable"] != true {
+        return Err(Failure::new(client.own_commands(NO_MANAGER)));
+    }
+    Ok(Current { services: services?, ..others? })
+}
+
+/// Returns the networks, secrets and configs that a deploy of the stack needs.
+pub(crate) async fn without_services(client: &Client, stack: &Stack) -> Result<Current, Failure> {
     let refers = |list: &str| {
         let named = |s: &skep_compose::StackService| s.body["TaskTemplate"]["ContainerSpec"][list].is_array();
         stack.services.iter().any(named)
@@ -79,17 +89,9 @@ pub async fn current(client: &Client, stack: &Stack) -> Result<Current, Failure>
     let secrets = !stack.secrets.is_empty() || refers("Secrets");
     let configs = !stack.configs.is_empty() || refers("Configs");
     let when = async |desired: bool, path: &str| if desired { all(client, path, "").await } else { Ok(Vec::new()) };
-    let (info, services, networks, secrets, configs) = tokio::join!(
-        client.call("GET", "/info", None),
-        services(client, &stack.name),
-        all(client, "/networks", ""),
-        when(secrets, "/secrets"),
-        when(configs, "/configs"),
-    );
-    if info?["Swarm"]["ControlAvailable"] != true {
-        return Err(Failure::new(client.own_commands(NO_MANAGER)));
-    }
-    Ok(Current { services: services?, networks: networks?, secrets: secrets?, configs: configs? })
+    let (networks, secrets, configs) =
+        tokio::try_join!(all(client, "/networks", ""), when(secrets, "/secrets"), when(configs, "/configs"))?;
+    Ok(Current { services: Vec::new(), networks, secrets, configs })
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 use skep_compose::{Condition, Object, Stack, StackService};
 use skep_own_api::plan::{FileBody, FixedView, StackBody, StackServiceBody};
 
-use super::fetch;
 use super::image::{self, Resolve, ResolvedImages};
 use super::plan::{self, Current};
 use crate::app::{App, Failure};
@@ -20,9 +19,14 @@ pub(crate) struct Lookups {
 
 impl Lookups {
     /// Fails with the line of the file if an external network, secret or config does not exist.
-    pub(crate) async fn read(app: &App, stack: &Stack, resolve: Resolve, sends_credentials: bool) -> Result<Self, Failure> {
+    pub(crate) async fn read(
+        app: &App,
+        stack: &Stack,
+        current: Current,
+        resolve: Resolve,
+        sends_credentials: bool,
+    ) -> Result<Self, Failure> {
         let client = app.client().await?;
-        let current = fetch::current(client, stack).await?;
         plan::networks(stack, &current)?;
         plan::references(stack, &current)?;
         let images = image::look_up(app, client, stack, &current, resolve, sends_credentials).await;

@@ -11,8 +11,10 @@ use super::start::DeployedServices;
 use super::{paths, text};
 use crate::app::{App, Failure};
 use crate::client::{ClientError, escape};
+use crate::commands::stack::fetch;
 use crate::commands::stack::image::Resolve;
 use crate::commands::stack::managed::ManagedDeploy;
+use crate::commands::stack::plan::Current;
 use crate::commands::stack::request::{Lookups, fixed_text, service_body};
 use crate::grammar::Matches;
 use crate::output::warn;
@@ -51,7 +53,8 @@ pub(super) async fn plan(
     context: GoalContext,
 ) -> Result<PlannedStack, Failure> {
     let sends_credentials = matches.on("with-registry-auth");
-    let lookups = Lookups::read(app, stack, Resolve::Always, sends_credentials).await?;
+    let current = Current { services: before.services(), ..fetch::without_services(app.client().await?, stack).await? };
+    let lookups = Lookups::read(app, stack, current, Resolve::Always, sends_credentials).await?;
     let (mut request, unpinned) = lookups.request(app, stack);
     request.keep = context.kept.into_iter().collect();
     request.unselected = context.unselected.iter().map(|service| service_body(service, service.body.clone())).collect();

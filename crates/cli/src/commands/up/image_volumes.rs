@@ -10,7 +10,8 @@ use skep_explain::is_job;
 use skep_types::stack::IMAGE_VOLUME_LABEL as DECLARED;
 
 use super::mounts::{is_global, mounts};
-use super::{address, text};
+use super::start::DeployedServices;
+use super::text;
 use crate::app::{App, Failure};
 use crate::client::escape;
 use crate::commands::stack::plan::NAMESPACE;
@@ -50,11 +51,11 @@ async fn look_up(app: &App, service: &StackService, sends_credentials: bool) -> 
 pub(super) async fn add(
     app: &App,
     stack: &mut Stack,
+    deployed: &DeployedServices,
     unbuilt: &[String],
     sends_credentials: bool,
     notes: &mut BTreeMap<String, Vec<String>>,
 ) -> Result<(), Failure> {
-    let deployed = address::services(app.client().await?, &stack.name).await?;
     // Each run of a job begins with empty files.
     let lasting = stack.services.iter().filter(|service| !is_job(&service.body) && !unbuilt.contains(&service.image));
     let by_image: BTreeMap<&String, &StackService> = lasting.map(|service| (&service.image, service)).collect();
@@ -63,7 +64,7 @@ pub(super) async fn add(
     for service in stack.services.iter_mut().filter(|service| !is_job(&service.body)) {
         let mut note = |line: String| notes.entry(service.name.clone()).or_default().push(line);
         // A registry that does not answer must not take files away.
-        let old = deployed.iter().map(|one| &one["Spec"]).find(|spec| spec["Name"] == service.name.as_str());
+        let old = deployed.spec(&service.name);
         let mut paths: BTreeSet<&str> = old.into_iter().flat_map(declared_paths).collect();
         match found.get(&service.image) {
             Some(Ok(declared)) => paths.extend(declared.iter().map(|path| path.trim_end_matches('/'))),

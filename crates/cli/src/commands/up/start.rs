@@ -70,6 +70,15 @@ impl DeployedServices {
         fetch(client, stack).await.map(Self)
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(ServiceTasks::name)
+    }
+
+    /// Returns the services as the API shows them.
+    pub(super) fn services(&self) -> Vec<Value> {
+        self.0.iter().map(|one| one.service.clone()).collect()
+    }
+
     fn find(&self, name: &str) -> Option<&ServiceTasks> {
         self.0.iter().find(|one| one.name() == name)
     }
