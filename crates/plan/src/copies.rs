@@ -38,7 +38,7 @@ pub fn managers(store: &Store, image: &str) -> Vec<NodeId> {
 
 /// Returns the images that services need and that no registry has, with the services' names for them. Services need the image of their current
 /// spec, and that of the previous one for a rollback. Deploys need those of their later steps, and stacks those of their versions.
-pub fn pins(store: &Store) -> impl Iterator<Item = (ImagePin, &str)> {
+fn pins(store: &Store) -> impl Iterator<Item = (ImagePin, &str)> {
     let listed = store.stacks().flat_map(|stack| &stack.images).map(|(pin, name)| (pin.clone(), name.as_str()));
     let coming = store.deploys().flat_map(|deploy| deploy.specs()).flat_map(|spec| spec.task.pins());
     store.visible_services().flat_map(|service| service.pins()).chain(coming).chain(listed)

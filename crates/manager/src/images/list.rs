@@ -7,7 +7,7 @@ use skep_plan::copies;
 use skep_state::Store;
 use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
-use skep_types::image::{HeldImage, ImagePin, ImageSource, SwarmImage};
+use skep_types::image::{HeldImage, ImageSource, SwarmImage};
 use skep_types::object::NodeState;
 use skep_types::reference::{Reference, familiar};
 use skep_wire::{ControlAnswer, ControlCall};
@@ -33,13 +33,7 @@ fn hosts(store: &Store, nodes: impl IntoIterator<Item = NodeId>) -> Vec<(String,
 type Reports<'a> = BTreeMap<&'a str, Vec<(NodeId, &'a HeldImage)>>;
 
 /// Describes an image that no registry has. `needed` contains the names that services use for it, or is `None` if no service needs it.
-fn describe(
-    store: &Store,
-    id: &str,
-    reports: &[(NodeId, &HeldImage)],
-    needed: Option<&BTreeSet<String>>,
-    pin: Option<&ImagePin>,
-) -> SwarmImage {
+fn describe(store: &Store, id: &str, reports: &[(NodeId, &HeldImage)], needed: Option<&BTreeSet<String>>) -> SwarmImage {
     let trusted: Vec<_> = reports.iter().filter(|(node, _)| is_manager(store, *node)).collect();
     let full = || trusted.iter().flat_map(|(_, image)| &image.names);
     let tags = full().filter(|name| !name.contains('@')).map(|name| familiar(name).to_owned());
@@ -47,9 +41,7 @@ fn describe(
     let digest = full().find_map(|name| name.split_once('@')).map(|(_, digest)| digest.to_owned());
     // Nodes that have fetched the image have no tag for it.
     let tagged = trusted.iter().filter(|(_, image)| image.names.iter().any(|name| !name.contains('@')));
-    let builder = tagged.min_by_key(|(_, image)| image.named).map(|(node, image)| (*node, image.named));
-    // The tag of an earlier version has moved on.
-    let builder = builder.or(pin.map(|pin| (pin.node, pin.named)));
+    let builder = tagged.min_by_key(|(_, image)| image.named);
     let keepers = if needed.is_some() { copies::managers(store, id) } else { Vec::new() };
     let kept = keepers.iter().filter(|keeper| reports.iter().any(|(node, _)| node == *keeper)).count();
     SwarmImage {
@@ -59,8 +51,8 @@ fn describe(
         size: trusted.iter().copied().chain(reports).map(|(_, image)| image.size).find(|size| *size > 0),
         nodes: hosts(store, reports.iter().map(|(node, _)| *node)),
         source: ImageSource::Swarm {
-            builder: builder.and_then(|(node, _)| Some(store.node(node)?.description.hostname.clone())).unwrap_or_default(),
-            named: builder.map(|(_, named)| named).unwrap_or_default(),
+            builder: builder.and_then(|(node, _)| Some(store.node(*node)?.description.hostname.clone())).unwrap_or_default(),
+            named: builder.map(|(_, image)| image.named).unwrap_or_default(),
             copies: (kept, keepers.len()),
         },
     }
@@ -97,7 +89,6 @@ impl Images {
             reports.entry(&image.id).or_default().push((node, image));
         }
         let needed = copies::needed(store);
-        let pins: BTreeMap<String, ImagePin> = copies::pins(store).map(|(pin, _)| (pin.id.clone(), pin)).collect();
         // `None` if only workers have the image.
         let latest = |reports: &[(NodeId, &HeldImage)]| {
             reports.iter().filter(|(node, _)| is_manager(store, *node)).map(|(_, image)| image.named).max()
@@ -106,7 +97,7 @@ impl Images {
             reports.into_iter().filter(|(id, reports)| latest(reports).is_some() || needed.contains_key(*id)).collect();
         reports.sort_by_cached_key(|(_, reports)| std::cmp::Reverse(latest(reports)));
         reports.truncate(MAX_LISTED);
-        reports.iter().map(|(id, reports)| describe(store, id, reports, needed.get(*id), pins.get(*id))).collect()
+        reports.iter().map(|(id, reports)| describe(store, id, reports, needed.get(*id))).collect()
     }
 }
 
@@ -129,6 +120,7 @@ impl Manager {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use skep_state::{Op, Transaction};
+    use skep_types::image::ImagePin;
     use skep_types::object::{Node, Service, Task, TaskState};
     use skep_types::spec::{Availability, Role, ServiceSpec};
     use skep_types::{ServiceId, TaskId, Time};
