@@ -130,7 +130,8 @@ impl OldTasks {
                     let possible = !t.pinned || node().is_some_and(|n| n.accepts_tasks()) || replaced();
                     let fits = |all: &Vec<Constraint>| node().is_some_and(|n| all.iter().all(|c| c.fits(n)));
                     // A start-first update may have started its replacement before the constraints changed again.
-                    possible && (!same.as_ref().is_some_and(fits) || replaced())
+                    let stays = || store.service(self.service).is_some_and(|service| has_ports(store, service, t));
+                    possible && (!(same.as_ref().is_some_and(fits) && stays()) || replaced())
                 })
             })
         })
@@ -191,7 +192,14 @@ pub fn needs_no_update(store: &Store, task: &Task) -> bool {
         return false;
     };
     let Some(node) = task.node.and_then(|n| store.node(n)) else { return false };
-    differ_in_constraints_only(old, new) && fits_all(&new.placement.constraints, node)
+    differ_in_constraints_only(old, new) && fits_all(&new.placement.constraints, node) && has_ports(store, service, task)
+}
+
+/// True if a task can serve the current ports of its service. They are no part of its revision, and may have changed with the constraints.
+fn has_ports(store: &Store, service: &Service, task: &Task) -> bool {
+    let has_ingress = || store.ingress().is_none_or(|ingress| task.networks.iter().any(|one| one.network == ingress.id));
+    task.host_ports.iter().eq(service.ports.iter().filter(|port| port.mode == PublishMode::Host))
+        && (!skep_options::hosts::joins_ingress(&service.spec, &service.ports) || has_ingress())
 }
 
 /// Returns the slots that contain only ended tasks of old revisions.

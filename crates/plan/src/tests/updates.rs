@@ -453,3 +453,23 @@ fn start_first_update_keeps_one_task_if_its_constraint_is_removed_again() {
     w.pass(60);
     assert_eq!(w.running().len(), 1);
 }
+
+#[test]
+fn ports_that_change_together_with_a_constraint_reach_the_task() {
+    let host = |published| vec![PortConfig { mode: PublishMode::Host, ..port(published) }];
+    for (before, after, is_replaced) in [
+        (host(81), host(82), true),
+        (host(81), vec![port(81)], true),
+        (vec![port(81)], host(81), true),
+        (host(81), host(81), false),
+    ] {
+        let mut w = Testbed::new(1);
+        w.service(1, |s| s.endpoint.ports = before);
+        w.settle();
+        let old = w.running()[0].id;
+        w.update(|s| (s.endpoint.ports, s.task.placement.constraints) = (after, vec!["node.hostname==host1".into()]));
+        w.settle();
+        w.pass(60);
+        assert_eq!(w.running()[0].id != old, is_replaced);
+    }
+}
