@@ -140,7 +140,10 @@ pub(crate) fn try_out(
     // Later steps use the images of this moment, also if their names get another meaning.
     for spec in order.services.iter_mut().filter_map(|service| service.spec.as_mut()) {
         let old = store.service_by_name(&spec.name).map(|old| &**old);
-        shared.images.pin(store, old, &mut spec.task);
+        // An earlier version has its own build.
+        if !order.replaces || spec.task.image_pin.is_none() {
+            shared.images.pin(store, old, &mut spec.task);
+        }
         spec.task.registry_auth = spec.task.registry_auth.take().or_else(|| old?.spec.task.registry_auth.clone());
     }
     let invalid = |cause| ControlError::new(Code::InvalidArgument, format!("deploy stack {stack}: {cause}"));

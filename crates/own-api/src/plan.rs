@@ -184,7 +184,7 @@ pub struct PlannedService {
     /// For an update: the new spec.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub spec: Value,
-    /// For a restart: the reason.
+    /// The reason for new tasks that the specs do not show.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cause: String,
     /// Host names of the nodes of new tasks. Empty if the managers have a choice.

@@ -138,6 +138,9 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
             plan.questions.extend(questions::of(&old.spec, &spec).into_iter().map(|question| (spec.name.clone(), question)));
             action = if old.spec.mode.as_str() != spec.mode.as_str() {
                 ServiceAction::Replace
+            } else if compare::has_other_build(&old.spec, &spec, plan.version.is_some()) {
+                spec.task.force_update = spec.task.force_update.wrapping_add(1);
+                ServiceAction::Update
             } else if compare::is_equivalent(&old.spec, &spec) {
                 // Another spelling of the same settings would replace the tasks.
                 let credentials = spec.task.registry_auth.take();

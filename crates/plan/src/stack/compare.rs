@@ -10,6 +10,14 @@ pub(super) fn is_equivalent(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     one == other || normal(one) == normal(other)
 }
 
+/// True if the name of an image stays, and stands for a newer build. A rollback also returns to an older one.
+pub(super) fn has_other_build(old: &ServiceSpec, new: &ServiceSpec, is_rollback: bool) -> bool {
+    let Some((running, requested)) = old.task.image_pin.as_ref().zip(new.task.image_pin.as_ref()) else { return false };
+    old.task.container.image == new.task.container.image
+        && running.id != requested.id
+        && (is_rollback || running.named < requested.named)
+}
+
 /// True if two specs give their tasks the same container.
 pub(super) fn has_same_container(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     normal(one).task.container == normal(other).task.container

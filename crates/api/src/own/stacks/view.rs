@@ -92,7 +92,11 @@ fn service(service: &ServicePlan) -> PlannedService {
     };
     if let (ServiceAction::Update, Some(old)) = (&service.action, &service.old) {
         view.old_spec = spec_write::service(&old.spec, false);
-        view.spec = spec_write::service(&service.spec, false);
+        let mut spec = service.spec.clone();
+        if std::mem::replace(&mut spec.task.force_update, old.spec.task.force_update) != old.spec.task.force_update {
+            "another image with the same name".clone_into(&mut view.cause);
+        }
+        view.spec = spec_write::service(&spec, false);
     }
     view
 }

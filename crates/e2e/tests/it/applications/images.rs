@@ -118,3 +118,19 @@ fn earlier_version_returns_without_its_registry_and_its_node() {
     let _ = shop.skep("stack rollback --wait shop").ok();
     assert_eq!(shop.inside("shop_web", "cat /version").ok(), "1");
 }
+
+#[test]
+fn image_that_was_built_again_under_its_name_is_deployed_and_can_be_taken_back() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {web: {<<: *idle, image: 'mine:1'}}";
+    for version in ["one", "two"] {
+        write_version(&shop, version);
+        let _ = shop.skep("build -t mine:1 app").ok();
+        let _ = shop.up(file, "").ok();
+        assert_eq!(shop.inside("shop_web", "cat /version").ok(), version);
+    }
+    assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
+    let _ = shop.skep("stack rollback --wait shop").ok();
+    assert_eq!(shop.inside("shop_web", "cat /version").ok(), "one");
+}
