@@ -13,6 +13,8 @@ use crate::{Names, local_volumes, standby, text};
 const SAFE_MANAGERS: usize = 3;
 /// Max nodes that a reason names. The others usually lack the same.
 const MAX_REASONS: usize = 3;
+/// Max volumes that a problem names.
+const MAX_VOLUMES: usize = 5;
 /// Directories that belong to the running system of a node. A bind mount of them, such as the daemon's socket, holds no data.
 const SYSTEM_PATHS: [&str; 7] = ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
 
@@ -29,6 +31,8 @@ pub struct SoleNodes {
     pub images: BTreeMap<String, String>,
     /// ID of the only node that accepts requests for host names.
     pub entry: Option<String>,
+    /// Volumes that have neither a task nor a standby, by the ID of their node.
+    pub volumes: BTreeMap<String, Vec<String>>,
 }
 
 /// Returns the consequences for each node in `forecasts`, which contains the response of `POST /skep/v1/forecast` to the failure of a
@@ -56,6 +60,7 @@ pub fn failures(
             problems.push(LossProblem { advice: "skep entry ls".to_owned(), ..without_advice("entry", "", text) });
         }
         problems.extend(lost_data(forecast, hostname, &names));
+        problems.extend(sole.volumes.get(id).map(|volumes| lost_idle_volumes(volumes, hostname)));
         problems.extend(lost_bind_mounts(forecast, hostname, &by_id));
         problems.extend(lost_images(forecast, hostname, sole, &names));
         problems.extend(waiting(forecast, (id, hostname), &by_id, &names));
@@ -164,6 +169,13 @@ fn lost_data(forecast: &Forecast, hostname: &str, names: &Names) -> Vec<LossProb
         without_advice("data", service, text)
     };
     volumes.keys().map(problem).collect()
+}
+
+/// Describes the volumes of services that are stopped or removed.
+fn lost_idle_volumes(volumes: &[String], hostname: &str) -> LossProblem {
+    let named = volumes[..volumes.len().min(MAX_VOLUMES)].join(", ");
+    let more = if volumes.len() > MAX_VOLUMES { format!(" and {} more", volumes.len() - MAX_VOLUMES) } else { String::new() };
+    without_advice("data", "", format!("only {hostname} has volumes that no task uses now: {named}{more}"))
 }
 
 /// Returns the services whose tasks would move to nodes that cannot get the image.
@@ -362,7 +374,8 @@ mod tests {
         let moves = ["web", "web", "api", "copied"].map(|name| json!({"Service": name, "From": "a", "To": "b"}));
         let forecasts = serde_json::from_value(json!({"a": {"Moves": moves}, "b": {}})).unwrap();
         let images = [("web", "a"), ("api", "b")].map(|(service, node)| (service.to_owned(), node.to_owned())).into();
-        let losses = failures(&nodes, &services, &forecasts, &SoleNodes { images, entry: Some("b".to_owned()) });
+        let losses =
+            failures(&nodes, &services, &forecasts, &SoleNodes { images, entry: Some("b".to_owned()), ..SoleNodes::default() });
         let texts = |loss: &NodeLoss| loss.problems.iter().map(|problem| problem.text.clone()).collect::<Vec<_>>();
         assert_eq!(texts(&losses[0]), ["web cannot start elsewhere: its image is only on a"]);
         assert_eq!(texts(&losses[1]), ["no host name answers: no other node accepts their requests"]);

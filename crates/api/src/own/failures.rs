@@ -1,6 +1,8 @@
 //! `GET /skep/v1/swarm/failures`: what the swarm would lose if one of its nodes failed. Nothing is written.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use serde_json::Value;
@@ -9,10 +11,11 @@ use skep_own_api::swarm::Failures;
 use skep_types::ServiceId;
 use skep_types::control::{ControlRequest, NodeView};
 use skep_types::forecast::ForecastRequest;
-use skep_types::object::NodeState;
+use skep_types::object::{Node, NodeState, Service};
 use skep_types::site::EntryRequest;
+use skep_types::spec::Availability;
 
-use super::{entry, forecast};
+use super::{entry, forecast, swarm_volumes};
 use crate::error::Handled;
 use crate::swarm::{nodes, services};
 use crate::{ApiState, body};
@@ -30,7 +33,8 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let effects = app.cluster.forecast(requests).await?;
     let found = services::fetch(&app, ControlRequest::ListServices).await?;
     let pins = found.iter().filter_map(|service| Some((service.id, service.spec.task.image_pin.as_ref()?.id.as_str())));
-    let sole = SoleNodes { images: sole_images(&app, &pins.collect::<Vec<_>>()).await, entry: sole_entry(&app).await };
+    let images = sole_images(&app, &pins.collect::<Vec<_>>()).await;
+    let sole = SoleNodes { images, entry: sole_entry(&app).await, volumes: idle_volumes(&ready, &found) };
     let describe = move || {
         let found: Vec<Value> = found.iter().map(|service| services::shown(service, &[], false)).collect();
         let templates = forecast::templates(&found);
@@ -58,6 +62,24 @@ async fn sole_images(app: &ApiState, pins: &[(ServiceId, &str)]) -> BTreeMap<Str
         }
     }
     sole
+}
+
+/// Returns the volumes that the forecast of a failure does not see, because no task would be affected.
+fn idle_volumes(nodes: &[NodeView], services: &[Arc<Service>]) -> BTreeMap<String, Vec<String>> {
+    let users = swarm_volumes::users(services);
+    let is_idle = |node: &Node, name: &String| {
+        let is_covered = |user: &&Service| {
+            let has_task = user.spec.mode.replicas() > 0 && node.spec.availability != Availability::Drain;
+            let is_dispensable = skep_options::volume_wait(&user.spec.labels) == Some(Duration::ZERO);
+            has_task || is_dispensable || user.standbys.iter().any(|standby| standby.volumes.contains(name))
+        };
+        !users.get(name).into_iter().flatten().any(is_covered)
+    };
+    let of_node = |NodeView { node, .. }: &NodeView| {
+        let idle: Vec<String> = node.volumes.keys().filter(|name| is_idle(node, name)).cloned().collect();
+        (!idle.is_empty()).then(|| (node.id.to_string(), idle))
+    };
+    nodes.iter().filter_map(of_node).collect()
 }
 
 /// Returns the ID of the only node that accepts requests for host names.

@@ -67,7 +67,7 @@ pub(crate) async fn nodes_with_files(State(app): State<ApiState>, Path(name): Pa
 }
 
 /// Returns the services that mount each volume with a record.
-fn users(services: &[Arc<Service>]) -> BTreeMap<String, Vec<&Service>> {
+pub(super) fn users(services: &[Arc<Service>]) -> BTreeMap<String, Vec<&Service>> {
     let mut users: BTreeMap<String, Vec<&Service>> = BTreeMap::new();
     for service in services {
         let slots =

@@ -48,6 +48,7 @@ secrets: {{key: {{file: key}}}}",
     let shown = || shop.skep("volume ls --swarm --format {{.Backup}}").ok();
     let _ = shop.skep("down").ok();
     assert!(shown().ends_with(" ago, ended"), "{}", shown());
+    assert!(shop.skep("swarm status").ok().contains("only manager has volumes that no task uses now: shop_data"));
     let _ = shop.up(&file, "").ok();
     assert!(shown().ends_with(" ago"), "{}", shown());
 }
