@@ -229,6 +229,10 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     out.push(match all {
         0 if replicas == Some(0) => match service["Spec"]["Labels"][skep_options::GROUP].as_str() {
             Some(main) => format!("{service_name} is scaled to 0 replicas, together with {main}."),
+            None if service["Spec"]["Labels"][skep_types::stack::STOPPED_LABEL].is_string() => {
+                let stack = service["Spec"]["Labels"][skep_types::history::STACK_LABEL].as_str().unwrap_or_default();
+                format!("{service_name} is stopped. To start it: skep stack start {stack}")
+            }
             None => format!("{service_name} is scaled to 0 replicas."),
         },
         0 | 1

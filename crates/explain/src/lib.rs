@@ -32,7 +32,7 @@ pub use problems::{problems, troubled};
 pub use scale::scale_changes;
 pub use schedule::{is_idle, is_paused, next_run, requested_run};
 pub use volume_warnings::volume_warnings;
-pub use volumes::{awaited_volumes, has_own_volume, left_volumes, local_volumes};
+pub use volumes::{awaited_volumes, has_own_volume, left_volumes, local_volumes, tied_volumes};
 
 /// Start of the warning in `/info` about a full disk.
 pub const FULL_DISK: &str = "WARNING: The disk of ";

@@ -158,6 +158,14 @@ pub fn awaited_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: 
     volumes_of(node, tasks, names, |task| forecast.waits.iter().any(|row| concerns(row, task) && row.move_to.is_some()))
 }
 
+/// Returns the services that would stop and wait for a drained node because no other one suits them, like [`left_volumes`].
+#[must_use]
+pub fn tied_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
+    // Only a row with a move names its node.
+    let waits = |task: &Value| forecast.waits.iter().any(|row| task["ServiceID"] == row.service_id() && row.move_to.is_none());
+    volumes_of(node, tasks, names, waits)
+}
+
 /// True if a row of a forecast has the service and the node of a task.
 fn concerns(row: &TaskEffect, task: &Value) -> bool {
     task["ServiceID"] == row.service_id() && row.from.as_deref() == task["NodeID"].as_str()

@@ -159,7 +159,7 @@ fn volumes(store: &Store, service: &Service, slot: u64, primary: NodeId) -> (Vec
 }
 
 /// True if a node keeps the backups of these volumes. After a failover to it, they would fail.
-fn keeps_backups(ties: &Ties, node: &Node) -> bool {
+pub(crate) fn keeps_backups(ties: &Ties, node: &Node) -> bool {
     let mut targets = ties
         .users
         .iter()

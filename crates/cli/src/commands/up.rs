@@ -27,6 +27,7 @@ use std::path::Path;
 use serde_json::Value;
 use skep_compose::{PullPolicy, ServiceBuild, Stack, swarm_name};
 use skep_own_api::plan::FilesBody;
+use skep_types::stack::STOPPED_LABEL;
 
 use self::address::CheckedAddress;
 use self::checks::{GoalContext, PlannedStack};
@@ -95,7 +96,10 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let existing = address::services(app.client().await?, &name).await?;
     match preview {
         Some(_) => preview::check_stack(&name, &existing)?,
-        None if existing.is_empty() => check_new_name(app, matches, &files).await?,
+        None if existing.is_empty() => {
+            check_new_name(app, matches, &files).await?;
+            warn_about_second_stack(app, matches, &files).await?;
+        }
         None => preview::check_ordinary(&name, &existing)?,
     }
     let ProjectFiles { project, directory, name: main, .. } = &mut files;
@@ -141,7 +145,8 @@ async fn up(app: &App, matches: &Matches) -> Result<u8, Failure> {
     } else {
         before.names().map(str::to_owned).collect()
     };
-    let prepared = PreparedDeploy { stack, before, uploads, notes, outdated, context };
+    let is_built = builds.is_empty() || matches.on("no-build") || !matches.on("dry-run");
+    let prepared = PreparedDeploy { stack, before, uploads, notes, outdated, is_built, context };
     if let Some(result) = deploy(app, matches, directory, prepared).await? {
         return Ok(result);
     }
@@ -202,6 +207,19 @@ async fn check_new_name(app: &App, matches: &Matches, files: &ProjectFiles) -> R
     }
 }
 
+/// Warns if the argument creates a stack beside that of the project. It may be a mistyped service.
+async fn warn_about_second_stack(app: &App, matches: &Matches, files: &ProjectFiles) -> Result<(), Failure> {
+    let name = &files.name;
+    if let Some(usual) = files.usual_name.as_ref().filter(|usual| *usual != name && !matches.given("project-name"))
+        && !address::services(app.client().await?, usual).await?.is_empty()
+    {
+        warn(&format!(
+            "WARNING: the file has no service {name}, so {name} is a second stack beside {usual}. skep down {name} removes it"
+        ));
+    }
+    Ok(())
+}
+
 /// Decides how the services get the files of their bind mounts. Returns the files to send, the lines of the plan by service, and
 /// the files that stay on their nodes.
 async fn provide_files(
@@ -233,16 +251,21 @@ struct PreparedDeploy {
     notes: BTreeMap<String, Vec<String>>,
     /// Images that a build would replace. Only known for `--dry-run`.
     outdated: Vec<String>,
+    /// False if a dry run has left out the builds.
+    is_built: bool,
     context: GoalContext,
 }
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
 async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
-    let PreparedDeploy { stack, before, uploads, notes, outdated, context } = prepared;
+    let PreparedDeploy { stack, before, uploads, notes, outdated, is_built, context } = prepared;
     let PlannedStack { mut request, plan, is_exact, unpinned } = checks::plan(app, matches, &stack, &before, context).await?;
-    let change = StackChange { stack: &stack, plan: &plan, is_exact, outdated: &outdated, notes: &notes };
+    let change = StackChange { stack: &stack, plan: &plan, is_exact: is_exact && is_built, outdated: &outdated, notes: &notes };
     print(&change.text())?;
     plan.warnings.iter().for_each(|warning| warn(warning));
+    if !is_built && change.is_empty() {
+        warn("Nothing was built: other build arguments or base images only show without --dry-run");
+    }
     if matches.on("dry-run") {
         return Ok(Some(if change.is_empty() { 0 } else { HAS_CHANGES }));
     }
@@ -307,6 +330,7 @@ pub(super) fn ask(matches: &Matches, risks: &[String]) -> Result<(), Failure> {
 /// Requests the addresses of the stack once, and shows the results. A service that does not answer is no error of the deploy.
 async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>, node: &str) -> Result<(), Failure> {
     let mut services = address::services(app.client().await?, stack).await?;
+    services.retain(|service| service["Spec"]["Labels"][STOPPED_LABEL].is_null());
     address::add_traefik_hosts(app, &mut services).await;
     let checked = address::check_all(app, address::addresses(&services, node)).await;
     print(&address::report(&checked, node, preview.map(|preview| preview.name.as_str())))?;

@@ -69,7 +69,7 @@ impl Waiting<'_> {
         let mut nodes: Vec<&Arc<Node>> = ranked.filter(|node| self.can_run(node)).collect();
         // A choice applies to all tied volumes, so another node would also give up those that are intact.
         let holds_any = |node: &Node| self.ties.held_by(self.store, node.id).iter().any(|name| has_intact(self.store, name));
-        nodes.sort_by_cached_key(|node| (!self.ties.fit(node), !holds_any(node)));
+        nodes.sort_by_cached_key(|node| (!self.ties.fit(node), !holds_any(node), standby::keeps_backups(&self.ties, node)));
         nodes
     }
 

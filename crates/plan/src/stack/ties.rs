@@ -27,6 +27,7 @@ pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackServic
     for users in users::find(services) {
         finder.tie(&users, services);
     }
+    finder.follow_addresses(services);
     finder.share_host(services);
     follow_volumes(services);
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
 
 use serde_json::Value;
-use skep_explain::{Names, awaited_volumes, left_volumes};
+use skep_explain::{Names, awaited_volumes, left_volumes, tied_volumes};
 use skep_own_api::forecast::{Forecast, ForecastBody};
 use skep_own_api::volumes::SwarmVolume;
 
@@ -75,8 +75,12 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
         let host = text(&node["Description"]["Hostname"]);
         left.insert(host.clone(), left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
-        waiting
-            .extend(forecast.filter(|_| !will_return).map(|forecast| (host, awaited_volumes(id, &tasks, &forecast, &names))));
+        let Some(forecast) = forecast.filter(|_| !will_return) else { continue };
+        let tied = tied_volumes(id, &tasks, &forecast, &names);
+        if !tied.is_empty() {
+            warn(list(&Left::from([(host.clone(), tied)]), "stop and wait, because they can only run on").trim_end());
+        }
+        waiting.insert(host, awaited_volumes(id, &tasks, &forecast, &names));
     }
     for found in [&mut left, &mut waiting] {
         found.retain(|_, services| !services.is_empty());

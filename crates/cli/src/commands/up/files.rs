@@ -36,6 +36,8 @@ pub(super) struct ProjectFiles {
     pub(super) name: String,
     /// Name that the stack would have without `COMPOSE_PROJECT_NAME`, if that variable has chosen another one.
     pub(super) former_name: Option<String>,
+    /// Name that the stack would have without the argument and `--project-name`.
+    pub(super) usual_name: Option<String>,
 }
 
 /// Loads the files that the options and the variables name. `argument` names the stack. As in Compose, naming a service
@@ -81,7 +83,8 @@ pub(super) fn load(matches: &Matches, argument: Option<&str>, selected: &[String
         project = load_as_compose(&options, &Disk)?;
     }
     let former_name = stack_name(given, project.name(), &directory).ok().filter(|former| *former != name);
-    Ok(ProjectFiles { project, directory, name, former_name })
+    let usual_name = stack_name(from_variable.as_deref(), project.name(), &directory).ok();
+    Ok(ProjectFiles { project, directory, name, former_name, usual_name })
 }
 
 fn split<'a>(lists: impl IntoIterator<Item = &'a str>, separator: &str) -> Vec<String> {

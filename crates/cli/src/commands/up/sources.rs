@@ -1,5 +1,6 @@
 //! `--dry-run`: finds images that a build would replace, without building them.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -44,24 +45,27 @@ pub(super) async fn outdated(app: &App, builds: &[ServiceBuild]) -> Result<Vec<S
     Ok(outdated)
 }
 
-/// True if a directory contains a file that was changed after this time, or if it cannot be read.
+/// True if a file was written, renamed, removed or given another mode after this time, or if a directory cannot be read.
 fn has_newer_file(directory: &Path, time: SystemTime) -> bool {
+    let is_newer = |meta: &std::fs::Metadata| {
+        let changed = Duration::new(meta.ctime().try_into().unwrap_or(0), meta.ctime_nsec().try_into().unwrap_or(0));
+        SystemTime::UNIX_EPOCH + changed > time
+    };
+    if std::fs::metadata(directory).map_or(true, |meta| is_newer(&meta)) {
+        return true;
+    }
     let mut directories: Vec<PathBuf> = vec![directory.to_owned()];
     let mut count = 0_usize;
     while let Some(directory) = directories.pop() {
         let Ok(entries) = std::fs::read_dir(&directory) else { return true };
-        for entry in entries.flatten() {
+        // The history of a repository changes without the files.
+        for entry in entries.flatten().filter(|entry| entry.file_name() != ".git") {
             count += 1;
             let Ok(meta) = entry.metadata() else { return true };
-            if count > MAX_FILES {
+            if count > MAX_FILES || is_newer(&meta) {
                 return true;
             }
-            if meta.is_dir() {
-                // The history of a repository changes without the files.
-                directories.extend(Some(entry.path()).filter(|path| !path.ends_with(".git")));
-            } else if meta.modified().map_or(true, |changed| changed > time) {
-                return true;
-            }
+            directories.extend(meta.is_dir().then(|| entry.path()));
         }
     }
     false
@@ -72,16 +76,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_count_as_sources() {
+    fn each_change_of_the_sources_counts_and_none_of_the_repository() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::create_dir_all(dir.path().join("src")).unwrap();
-        std::fs::create_dir_all(dir.path().join(".git")).unwrap();
-        std::fs::write(dir.path().join(".git/index"), "").unwrap();
-        let long_ago = SystemTime::UNIX_EPOCH;
-        assert!(!has_newer_file(dir.path(), long_ago));
-        std::fs::write(dir.path().join("src/a"), "").unwrap();
-        assert!(has_newer_file(dir.path(), long_ago));
-        assert!(!has_newer_file(dir.path(), SystemTime::now() + Duration::from_secs(60)));
-        assert!(has_newer_file(&dir.path().join("missing"), long_ago));
+        let path = |name: &str| dir.path().join(name);
+        ["src", ".git"].into_iter().for_each(|name| std::fs::create_dir(path(name)).unwrap());
+        let counts = |change: &dyn Fn() -> std::io::Result<()>| {
+            let built = SystemTime::now();
+            // The clock of the file system is coarse.
+            while std::fs::write(path(".git/clock"), "x").and_then(|()| path(".git/clock").metadata()?.modified()).unwrap()
+                <= built
+            {}
+            change().unwrap();
+            has_newer_file(dir.path(), built)
+        };
+        assert!(!counts(&|| std::fs::write(path(".git/index"), "")));
+        assert!(counts(&|| std::fs::write(path("src/a"), "")));
+        assert!(counts(&|| std::fs::set_permissions(path("src/a"), std::os::unix::fs::PermissionsExt::from_mode(0o755))));
+        assert!(counts(&|| std::fs::rename(path("src/a"), path("b"))));
+        assert!(counts(&|| std::fs::remove_file(path("b"))));
+        assert!(has_newer_file(&path("missing"), SystemTime::now()));
     }
 }

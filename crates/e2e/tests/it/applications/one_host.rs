@@ -162,6 +162,15 @@ services:
 }
 
 #[test]
+fn drain_names_a_database_that_its_loopback_port_ties() {
+    needs!();
+    let shop = Project::on(2);
+    let _ = shop.up("services: {db: {<<: *idle, ports: ['127.0.0.1:5432:5432'], volumes: [/data]}}", "").ok();
+    let drained = shop.skep("node update --availability drain manager");
+    assert!(drained.code == 0 && drained.err.contains("stop and wait, because they can only run on manager"), "{drained:?}");
+}
+
+#[test]
 fn naming_a_service_activates_its_profile() {
     needs!();
     let shop = Project::on(1);

@@ -77,9 +77,9 @@ fn up_builds_and_deploys_and_status_names_the_host_that_must_not_fail() {
 
     // A second run finds nothing to do. A changed file replaces only its service.
     let (web, database) = (bed.running("manager", "shop_web"), bed.running("manager", "shop_db"));
-    for options in [&["--dry-run"][..], &[]] {
+    for (options, verdict) in [(&["--dry-run"][..], "Stack shop is unchanged"), (&[], "Stack shop is up to date")] {
         let again = up(&bed, &shop, options).ok();
-        assert!(again.contains("Stack shop is up to date"), "{again}");
+        assert!(again.contains(verdict), "{again}");
     }
     assert_eq!(bed.running("manager", "shop_web"), web);
     write("web/index.html", "goodbye ");

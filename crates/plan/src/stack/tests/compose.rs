@@ -18,6 +18,7 @@ fn swarm() -> Store {
         let mut node = Node::new(NodeId(id), Role::Manager, Availability::Active);
         node.state = NodeState::Ready;
         node.description.hostname = format!("node{id}");
+        node.addr = format!("10.1.1.{id}").parse().ok();
         write(&mut store, Op::PutNode(Box::new(node)));
     }
     store
@@ -107,6 +108,14 @@ fn unclear_places_of_files_stop_the_deploy() {
 fn new_directory_is_on_the_node_that_the_plan_has_shown() {
     let shown = StackService { shown_node: Some(NodeId(3)), ..service("a", &["/srv"]) };
     assert_eq!(ties(&deploy(&swarm(), goal(vec![shown], &[("/srv", [0; 3])]))), [Some(3)]);
+}
+
+#[test]
+fn port_on_the_address_of_a_node_ties_its_service() {
+    let mut services = [service("own", &[]), service("floating", &[])];
+    services[0].spec.endpoint.ports.push(port(PublishMode::Host, Some([10, 1, 1, 2])));
+    services[1].spec.endpoint.ports.push(port(PublishMode::Host, Some([10, 1, 1, 9])));
+    assert_eq!(ties(&deploy(&swarm(), goal(services.into(), &[]))), [Some(2), None]);
 }
 
 #[test]

@@ -1,16 +1,19 @@
 //! Keeps the services on one node that communicate through their host: its loopback addresses, its network or its sockets.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use skep_options::standby::COPIES;
 use skep_options::volume::has_many_tasks;
+use skep_state::NodeTag;
 use skep_types::NodeId;
 use skep_types::path::{is_runtime, is_socket};
-use skep_types::spec::{MountKind, ServiceSpec};
+use skep_types::spec::{MountKind, PortConfig, ServiceSpec};
 use skep_types::stack_plan::{Notice, PlacementCause, StackService};
 
 use super::users::local_volumes;
 use super::{NodeFinder, add_tie, keys};
+use crate::constraint::admits;
 use crate::stack::defaults::uses_host_network;
 
 /// True if a service communicates through its host, and the files have not prepared it for several.
@@ -31,6 +34,22 @@ fn has_constraints(service: &&StackService) -> bool {
 }
 
 impl NodeFinder<'_> {
+    /// Ties a service to the node on whose address it publishes a port. On another one, the port would not answer.
+    pub(super) fn follow_addresses(&mut self, services: &mut [StackService]) {
+        for service in services.iter_mut().filter(|service| !service.spec.mode.is_global() && !has_many_tasks(&service.spec)) {
+            let owner = |port: &PortConfig| match port.host_ip? {
+                IpAddr::V4(address) if !address.is_loopback() => self.store.nodes_with(NodeTag::Address(address)).next(),
+                _ => None,
+            };
+            if let Some(node) = service.spec.endpoint.ports.iter().find_map(owner)
+                && admits(&service.spec.task, node)
+                && add_tie(&mut service.spec, node.id)
+            {
+                self.plan.placements.push((service.spec.name.clone(), PlacementCause::Host(node.description.hostname.clone())));
+            }
+        }
+    }
+
     pub(super) fn share_host(&mut self, services: &mut [StackService]) {
         let members: Vec<&StackService> = services.iter().filter(|service| needs_host(&service.spec)).collect();
         let runs_untied = |service: &&StackService| {
