@@ -160,6 +160,9 @@ impl Testbed {
             s.revision += 1;
             ops.push(Op::PutRevision { service: S, revision: s.revision, spec: Arc::new(s.spec.task.clone()) });
         }
+        if s.spec.endpoint != old.endpoint {
+            allocate::service(&self.store, &mut s).unwrap();
+        }
         s.previous_spec = Some(Box::new(old));
         s.update_status = None;
         ops.push(Op::PutService(Box::new(s)));
