@@ -88,7 +88,7 @@ pub fn revise(
         return;
     };
     let known = old.and_then(|old| Some((store.options(old.id).backup()?, old.backup.as_deref()?.clone())));
-    // Attempts for another target end.
+    // The state for another target is dropped, which also ends its attempts.
     let known = known.filter(|(known, _)| (&known.to, &known.dump) == (&settings.to, &settings.dump));
     let is_new = known.is_none();
     let mut state = known.map(|(_, state)| state).unwrap_or_default();

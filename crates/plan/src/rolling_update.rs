@@ -195,7 +195,7 @@ pub fn needs_no_update(store: &Store, task: &Task) -> bool {
     differ_in_constraints_only(old, new) && fits_all(&new.placement.constraints, node) && has_ports(store, service, task)
 }
 
-/// True if a task can serve the current ports of its service. They are no part of its revision, and may have changed with the constraints.
+/// True if a task can serve the current ports of its service. Revisions do not contain ports, which can change with the constraints.
 fn has_ports(store: &Store, service: &Service, task: &Task) -> bool {
     let has_ingress = || store.ingress().is_none_or(|ingress| task.networks.iter().any(|one| one.network == ingress.id));
     task.host_ports.iter().eq(service.ports.iter().filter(|port| port.mode == PublishMode::Host))
