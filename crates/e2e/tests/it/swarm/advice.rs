@@ -26,9 +26,11 @@ fn skep_names_services_at_risk_and_completes_errors() {
     let availability = || skep(&format!("node inspect --format {{{{.Spec.Availability}}}} {node}")).ok();
 
     let refused = drain("--volumes refuse");
-    assert!(refused.code == 1 && refused.err.contains("sql: pg") && !refused.err.contains("pinned: own"), "{refused:?}");
+    assert!(refused.code == 1 && refused.err.contains(&format!("stay on {node}:\n  sql: pg\nTo take")), "{refused:?}");
+    // The managers have chosen the node of `sql`.
+    assert_eq!(refused.err.contains("can only run on manager:\n  pinned: own\n"), node == "manager", "{refused:?}");
     assert_eq!(availability(), "active");
-    // Without a terminal, the command warns and continues. Only the service that would start elsewhere is named.
+    // Without a terminal, the command warns and continues. Only the service that would start elsewhere is at risk.
     let drained = drain("");
     assert!(drained.code == 0 && drained.err.contains(&format!("stay on {node}:\n  sql: pg\n")), "{drained:?}");
     assert_eq!(availability(), "drain");
