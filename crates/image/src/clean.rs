@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use rustix::fs::statvfs;
 use skep_types::Time;
+use skep_types::host::low_space;
 
 use crate::error::Result;
 use crate::index::Index;
@@ -14,8 +15,6 @@ use crate::store::ImageStore;
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
 /// The same if the disk is almost full.
 const HURRY: Duration = Duration::from_secs(60);
-/// The disk is almost full if a smaller part of it is free: one of this number.
-const MIN_FREE: u64 = 10;
 /// Precision of the time at which an image was last in use. A higher one would cost more writes.
 const PRECISION: Duration = Duration::from_secs(3600);
 /// Precision of the time at which a task last requested an image. Its container must exist before the image can be removed.
@@ -38,7 +37,11 @@ impl Index {
 
 impl ImageStore {
     pub(crate) fn is_almost_full(&self) -> bool {
-        statvfs(&self.root).is_ok_and(|disk| disk.f_bavail < disk.f_blocks / MIN_FREE)
+        statvfs(&self.root).is_ok_and(|disk| {
+            let [used, free] =
+                [disk.f_blocks.saturating_sub(disk.f_bfree), disk.f_bavail].map(|n| n.saturating_mul(disk.f_frsize));
+            free < low_space(used, free)
+        })
     }
 
     /// Removes the images that were fetched from other nodes and are no longer needed. Returns their IDs.

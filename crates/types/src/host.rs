@@ -217,3 +217,10 @@ impl LogRecord {
         !self.line.ends_with('\n') && self.line.len() + 3 >= MAX_LOG_RECORD
     }
 }
+
+/// Returns the free bytes below which a disk is almost full: a tenth of its space, as `df` counts it. A large disk with 20 GiB has room,
+/// whatever their share is.
+#[must_use]
+pub fn low_space(used: u64, free: u64) -> u64 {
+    (used.saturating_add(free) / 10).min(20 << 30)
+}

@@ -8,15 +8,13 @@ use rustix::fs::statvfs;
 use skep_cli::output::human::unsigned_size;
 use skep_engine::Engine;
 use skep_runner::{DiskState, TaskRunner};
-use skep_types::host::MIN_FREE_SPACE;
+use skep_types::host::{MIN_FREE_SPACE, low_space};
 use tokio::time::Instant;
 
 /// Interval for reading the free space.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Interval for measuring the data on a disk that stays almost full. This reads all directories.
 const MEASURING: Duration = Duration::from_secs(3600);
-/// A large disk with this many free bytes has room, whatever their share is.
-const PLENTY: u64 = 20 << 30;
 /// Number of the largest parts that fit into the line of an alert.
 const NAMED: usize = 3;
 
@@ -36,7 +34,7 @@ impl Space {
 
     /// True from 90 % on. An existing warning ends only with a fifth more room, so that it does not come and go.
     fn is_low(self, has_warning: bool) -> bool {
-        let limit = (self.used.saturating_add(self.free) / 10).min(PLENTY);
+        let limit = low_space(self.used, self.free);
         self.free < if has_warning { limit + limit / 5 } else { limit }
     }
 }
