@@ -15,8 +15,6 @@ const SAFE_MANAGERS: usize = 3;
 const MAX_REASONS: usize = 3;
 /// Max volumes that a problem names.
 const MAX_VOLUMES: usize = 5;
-/// Directories that belong to the running system of a node. A bind mount of them, such as the daemon's socket, holds no data.
-const SYSTEM_PATHS: [&str; 7] = ["/dev", "/proc", "/sys", "/run", "/var/run", "/etc/localtime", "/etc/timezone"];
 
 type ById<'a> = BTreeMap<&'a str, &'a Value>;
 
@@ -137,7 +135,7 @@ fn written_paths(service: &Value) -> impl Iterator<Item = &str> {
     let mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
     let written =
         mounts.filter(|mount| mount["Type"] == "bind" && mount["ReadOnly"] != true).map(|mount| text(mount, "/Source"));
-    written.filter(|source| !SYSTEM_PATHS.iter().any(|system| std::path::Path::new(source).starts_with(system)))
+    written.filter(|source| !skep_types::path::is_system(std::path::Path::new(source)))
 }
 
 /// Returns the services that start on other nodes without the directories of this node to which they write.

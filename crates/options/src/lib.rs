@@ -19,7 +19,7 @@ pub mod volume;
 
 use std::borrow::Cow;
 
-use skep_types::file::FileKind;
+use skep_types::file::{FileKind, StoredFile};
 use skep_types::hosts::HostOptions;
 use skep_types::spec::ServiceSpec;
 
@@ -131,6 +131,15 @@ impl ServiceOptions {
     pub fn standby(&self) -> Option<&StandbySettings> {
         self.standby.as_ref().ok()?.as_ref()
     }
+}
+
+/// True if the tasks, the host names or the backups of a service need a secret or config.
+#[must_use]
+pub fn uses_file(spec: &ServiceSpec, file: &StoredFile) -> bool {
+    let (kind, name) = (file.spec.kind, &file.spec.name);
+    spec.task.container.files.iter().any(|used| used.id == file.id)
+        || hosts::uses_file(spec, kind, name)
+        || backup::uses_file(&spec.labels, kind, name)
 }
 
 #[cfg(test)]

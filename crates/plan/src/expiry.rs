@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use skep_options::hosts::uses_file;
+use skep_options::uses_file;
 use skep_options::{EXPIRES, expires};
 use skep_state::{ObjectKey, ServiceTag, Store};
 use skep_types::file::{FileKind, StoredFile};
@@ -130,10 +130,7 @@ fn is_network_used(store: &Store, id: NetworkId) -> bool {
 }
 
 fn is_file_used(store: &Store, file: &StoredFile) -> bool {
-    store.services_naming(file).any(|service| {
-        uses_file(&service.spec, file.spec.kind, &file.spec.name)
-            || service.spec.task.container.files.iter().any(|used| used.id == file.id)
-    })
+    store.services_naming(file).any(|service| uses_file(&service.spec, file))
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use skep_options::hosts;
 use skep_plan::stack::named_by;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -133,11 +132,7 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = lookup::file(store, kind, target)?;
-            let is_of_label = |x: &Service| {
-                let name = &old.spec.name;
-                hosts::uses_file(&x.spec, kind, name) || skep_options::backup::uses_file(&x.spec.labels, kind, name)
-            };
-            let names = |x: &&Arc<Service>| is_of_label(x) || x.spec.task.container.files.iter().any(|f| f.id == old.id);
+            let names = |service: &&Arc<Service>| skep_options::uses_file(&service.spec, &old);
             let mut users: Vec<&str> = store.services_naming(&old).filter(names).map(|x| x.spec.name.as_str()).collect();
             if !users.is_empty() {
                 users.sort_unstable();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use skep_options::hosts;
+use skep_options::uses_file;
 use skep_state::{ServiceTag, Store};
 use skep_types::file::FileKind;
 use skep_types::history::STACK_LABEL;
@@ -12,7 +12,7 @@ use skep_types::spec::Labels;
 use skep_types::stack::RUN_STACK_LABEL;
 use skep_types::stack_plan::{Notice, Question, StackObject, StackPlan};
 
-use super::{is_migrating, named_by};
+use super::is_migrating;
 
 pub(super) fn plan(store: &Store, stack: &str, plan: &mut StackPlan) {
     let has = |labels: &Labels, label| labels.get(label).is_some_and(|name| name == stack);
@@ -35,9 +35,7 @@ pub(super) fn plan(store: &Store, stack: &str, plan: &mut StackPlan) {
     let files = [FileKind::Secret, FileKind::Config].into_iter().flat_map(|kind| store.files(kind));
     for file in files.filter(|file| has(&file.spec.labels, STACK_LABEL)) {
         let (kind, name) = (file.spec.kind, &file.spec.name);
-        let uses_it = |service: &&Arc<Service>| {
-            named_by(&service.spec).chain(hosts::used_files(&service.spec)).any(|used| used == (kind, name))
-        };
+        let uses_it = |service: &&Arc<Service>| uses_file(&service.spec, file);
         add(StackObject::File(kind, file.id), name, store.services_naming(file).filter(is_foreign).find(uses_it), false);
     }
     for network in store.networks().filter(|network| has(&network.spec.labels, STACK_LABEL)) {

@@ -238,16 +238,17 @@ impl skep_api::SwarmBackend for ClusterApi {
     }
 
     async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan> {
-        let mut goal = goal.clone();
-        if let (StackGoal::Files(files), Some(node)) = (&mut goal, self.node.id())
+        if let (StackGoal::Files(files), Some(node)) = (goal, self.node.id())
             && files.facts.is_some()
         {
+            let mut files = files.clone();
             // A name without a digest may stand for another image than at the last deploy.
             for task in files.services.iter_mut().map(|service| &mut service.spec.task) {
                 task.image_pin = self.images.pin(&task.container.image, node);
             }
+            return self.node.plan_stack(name, &StackGoal::Files(files), simulates).await;
         }
-        self.node.plan_stack(name, &goal, simulates).await
+        self.node.plan_stack(name, goal, simulates).await
     }
 
     async fn version_images(&self) -> Vec<String> {
