@@ -61,7 +61,7 @@ use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::SwarmCounts;
 use skep_types::page::PageRole;
 use skep_types::stack::Stack;
-use skep_types::stack_plan::{StackGoal, StackPlan};
+use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use tokio::sync::mpsc;
 
 pub use command::run_command;
@@ -113,8 +113,12 @@ pub trait SwarmBackend: ObjectSource {
     async fn stack_versions(&self, name: &str, older: Vec<StackChange>) -> ApiResult<Stack>;
     /// Plans the way to the goal of a stack. Nothing is written. With `simulates`, the plan has the effects on tasks.
     async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan>;
+    /// Lets a node use one of its directories for a volume, and makes it the holder.
+    async fn adopt_directory(&self, directory: &PlannedDirectory) -> ApiResult<()>;
     /// Returns the IDs and digests of the images that the versions of stacks name, from the tables of this host.
     async fn version_images(&self) -> Vec<String>;
+    /// Returns the volumes of this host for which a service would wait, each with the name of one.
+    async fn needed_volumes(&self) -> ApiResult<std::collections::BTreeMap<String, String>>;
     /// Creates a link to the web page that this host serves. The link ends with the session `creator`, unless that is empty.
     async fn page_link(&self, role: PageRole, lifetime: Duration, creator: &str) -> ApiResult<PageLink>;
     /// Returns the logs of tasks from all nodes. With `follow`, the stream continues until the receiver is dropped.

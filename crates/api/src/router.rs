@@ -141,6 +141,7 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/volumes/{name}/backup", post(volume_backups::back_up))
         .route("/skep/v1/backups", post(volume_backups::list))
         .route("/skep/v1/backups/check", post(volume_backups::check))
+        .route("/skep/v1/backups/prune", post(volume_backups::prune))
         .route("/skep/v1/swarm-backups/{name}/{work}", post(swarm_backups::handle))
         .route("/skep/v1/backups/restore", post(volume_backups::restore))
         .route("/skep/v1/ui/links", post(page_access::create_link))

@@ -242,6 +242,7 @@ implement!(Volumes {}
     fn back_up(&str, BackupTarget, &str) -> ApiResult<mpsc::Receiver<Progress>>;
     fn backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;
     fn check_backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;
+    fn prune_backups(RestoreOrder) -> ApiResult<Vec<BackupInfo>>;
     fn restore(RestoreOrder) -> ApiResult<mpsc::Receiver<Progress>>;
 );
 
@@ -302,7 +303,9 @@ implement!(SwarmBackend {
     fn forecast(Vec<ForecastRequest>) -> ApiResult<Vec<Vec<TaskForecast>>>;
     fn stack_versions(&str, Vec<StackChange>) -> ApiResult<Stack>;
     fn plan_stack(&str, &StackGoal, bool) -> ApiResult<StackPlan>;
+    fn adopt_directory(&skep_types::stack_plan::PlannedDirectory) -> ApiResult<()>;
     fn version_images() -> Vec<String>;
+    fn needed_volumes() -> ApiResult<std::collections::BTreeMap<String, String>>;
     fn page_link(PageRole, Duration, &str) -> ApiResult<PageLink>;
     fn logs(&LogTarget, LogOptions) -> ApiResult<mpsc::Receiver<LogItem>>;
     fn network_tunnel(&str) -> ApiResult<DuplexStream>;

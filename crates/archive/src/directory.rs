@@ -4,6 +4,8 @@
 //! A [`Directory`] is opened once, and everything below it is reached through its descriptor, without following any symlink.
 //! `cargo xtask house` refuses calls with paths in the modules for passes and backups.
 
+mod contents;
+
 use std::ffi::{OsStr, OsString};
 use std::fs::{DirBuilder, File};
 use std::io;

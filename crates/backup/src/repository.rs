@@ -201,23 +201,39 @@ impl Repository {
     /// # Errors
     /// Those of the storage, and `InvalidData` for a damaged backup. Nothing that another backup needs is deleted then.
     pub fn prune(&self, keep: &Keep, writer: &Writer) -> io::Result<usize> {
+        self.delete(writer, UNUSED, |backups| {
+            let kept = keep.among(backups);
+            backups.iter().map(|backup| !kept.contains(&(backup.origin.clone(), backup.time))).collect()
+        })
+    }
+
+    /// Deletes the backups that a user has selected, and at once all packs that the others do not need. Returns the number of these backups.
+    ///
+    /// # Errors
+    /// Those of [`prune`](Self::prune).
+    pub fn remove(&self, writer: &Writer, is_selected: impl Fn(&Backup) -> bool) -> io::Result<usize> {
+        self.delete(writer, 0, |backups| backups.iter().map(|backup| is_selected(backup)).collect())
+    }
+
+    /// `select` returns for each backup whether to delete it. Packs are deleted when none has needed them for `patience` seconds.
+    fn delete(&self, writer: &Writer, patience: i64, select: impl FnOnce(&[&Backup]) -> Vec<bool>) -> io::Result<usize> {
         let mut lock = Lock::take(&*self.storage, &self.volume, writer)?;
-        let mut backups = self.named()?;
+        let backups = self.named()?;
         if let Some((name, _)) = backups.iter().find(|(_, backup)| backup.is_damaged) {
             // Its packs are unknown, and the disk may only have failed to read it this time.
             return Err(damaged(&self.backup(name), "delete it if this does not change"));
         }
-        let kept = keep.among(&backups.iter().map(|(_, backup)| backup).collect::<Vec<_>>());
-        let is_old = |(_, backup): &mut (String, Backup)| !kept.contains(&(backup.origin.clone(), backup.time));
-        let old: Vec<String> = backups.extract_if(.., is_old).map(|(name, _)| name).collect();
-        for name in &old {
+        let selected = select(&backups.iter().map(|(_, backup)| backup).collect::<Vec<_>>());
+        let (old, kept): (Vec<_>, Vec<_>) = backups.iter().zip(selected).partition(|(_, is_old)| *is_old);
+        for ((name, _), _) in &old {
             self.storage.delete(&self.backup(name))?;
         }
-        self.delete_unused(&backups.iter().flat_map(|(_, backup)| backup.packs.keys()).collect(), &mut lock)?;
+        let needed = kept.iter().flat_map(|((_, backup), _)| backup.packs.keys()).collect();
+        self.delete_unused(&needed, patience, &mut lock)?;
         Ok(old.len())
     }
 
-    fn delete_unused(&self, needed: &BTreeSet<&String>, lock: &mut Lock<'_>) -> io::Result<()> {
+    fn delete_unused(&self, needed: &BTreeSet<&String>, patience: i64, lock: &mut Lock<'_>) -> io::Result<()> {
         let (record, now) = (format!("{}/unused", self.volume), now());
         let before: BTreeMap<String, i64> = match self.storage.read(&record, Part::All) {
             // Without the record, the week begins again.
@@ -226,9 +242,14 @@ impl Repository {
             Err(e) => return Err(e),
         };
         let mut unused = BTreeMap::new();
-        for name in self.packs()?.into_keys().filter(|name| !needed.contains(name)) {
+        let packs = self.packs()?;
+        if patience == 0 {
+            // The list must not contain the new packs of another writer.
+            lock.check()?;
+        }
+        for name in packs.into_keys().filter(|name| !needed.contains(name)) {
             let since = before.get(&name).copied().unwrap_or(now).min(now);
-            if now - since >= UNUSED {
+            if now - since >= patience {
                 lock.renew()?;
                 self.storage.delete(&self.pack(&name))?;
             } else {

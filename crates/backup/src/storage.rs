@@ -169,7 +169,10 @@ impl Storage for DirectoryStorage {
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.write_file(name, bytes).map_err(|e| match e.kind() {
             io::ErrorKind::StorageFull => {
-                let text = format!("the target is full: free space in {}, or use another target", self.root.path().display());
+                let text = format!(
+                    "the target is full: free space in {}, for example with skep volume backups --prune, or use another target",
+                    self.root.path().display()
+                );
                 io::Error::new(e.kind(), text)
             }
             _ => e,

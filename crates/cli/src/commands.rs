@@ -15,6 +15,7 @@ mod login;
 pub mod network;
 pub mod node;
 mod preview;
+mod protect;
 mod prune;
 pub mod service;
 mod shell;
@@ -87,6 +88,7 @@ pub static TREE: &[Command] = &[
     stack::GROUP,
     up::UP,
     up::down::DOWN,
+    protect::PROTECT,
     preview::GROUP,
     entry::GROUP,
     files::SECRET,

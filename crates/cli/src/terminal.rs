@@ -5,6 +5,8 @@ use std::os::fd::AsFd;
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 
+use crate::app::Failure;
+
 /// Maximum length of an answer to a prompt; keys have about 60 characters.
 const MAX_ANSWER: u64 = 4096;
 
@@ -88,7 +90,7 @@ pub fn prompt_hidden(question: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// Fails if the terminal cannot be read or written.
-pub fn confirm(force: bool, warning: &str) -> Result<bool, crate::app::Failure> {
+pub fn confirm(force: bool, warning: &str) -> Result<bool, Failure> {
     use crate::app::Failure;
     if force {
         return Ok(true);
@@ -98,4 +100,15 @@ pub fn confirm(force: bool, warning: &str) -> Result<bool, crate::app::Failure> 
     let mut line = String::new();
     std::io::Read::take(std::io::stdin().lock(), MAX_ANSWER).read_line(&mut line).map_err(fail)?;
     Ok(line.trim().eq_ignore_ascii_case("y"))
+}
+
+/// Fails unless the user agrees to a loss, on a terminal or with `--yes`.
+pub fn require_consent(has_yes: bool, question: &str) -> Result<(), Failure> {
+    if has_yes {
+        return Ok(());
+    }
+    if !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
+        return Err(Failure::new(format!("{question}\nNothing was changed. To continue, add --yes")));
+    }
+    if confirm(false, question)? { Ok(()) } else { Err(Failure::new("Nothing was changed")) }
 }

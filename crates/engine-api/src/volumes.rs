@@ -43,6 +43,9 @@ pub trait Volumes: Send + Sync + 'static {
     /// Like [`backups`](Self::backups), but reads all packs that the backups need, which takes as long as a restore. Later backups store
     /// damaged blocks again. Dropping the future cancels the check.
     async fn check_backups(&self, name: &str, target: BackupTarget) -> Result<Vec<BackupInfo>>;
+    /// Deletes the backups of a volume that `until` and `origin` of the order select, and all packs that the others do not need. Returns the
+    /// others.
+    async fn prune_backups(&self, order: RestoreOrder) -> Result<Vec<BackupInfo>>;
     /// Restores a backup. Dropping the receiver cancels that. The last progress is `done`, with the size of the files, or an error.
     async fn restore(&self, order: RestoreOrder) -> Result<mpsc::Receiver<Progress>>;
 }

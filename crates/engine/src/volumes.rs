@@ -5,6 +5,8 @@
 //! of its mounts. A mount is added to the list before the plugin is called, so that a crash cannot lose it
 //! (`crate::container::plugin_volumes`).
 
+mod directories;
+mod in_place;
 mod kept;
 mod previews;
 pub(crate) mod replaced;
@@ -59,6 +61,12 @@ pub struct VolumeStore {
     starting: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
     /// Files that a user has removed or replaced.
     discarded: Mutex<stamps::Discarded>,
+    /// The volumes whose files are in a directory of the user.
+    directories: Mutex<BTreeMap<String, directories::StoredDirectory>>,
+    /// Their states at the last check.
+    directory_states: Mutex<Vec<directories::DirectoryState>>,
+    /// Held while such a directory or its content changes.
+    replacing: Mutex<()>,
     changes: watch::Sender<()>,
     /// Volumes that had files and no readable record when the daemon started.
     unreadable: Vec<String>,
@@ -134,10 +142,14 @@ impl VolumeStore {
         let mut plugin_mounts = BTreeMap::new();
         let mut unreadable = Vec::new();
         let mut without_files = Vec::new();
+        let mut directories = BTreeMap::new();
         for entry in std::fs::read_dir(&root)?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             if let Ok(mut info) = read_with_copy::<VolumeInfo>(&entry.path().join(RECORD_FILE)) {
-                if info.driver() == "local" {
+                if let Some(stored) = directories::read(&entry.path()) {
+                    directories::describe(&mut info, &stored.directory.path);
+                    directories.insert(name, stored);
+                } else if info.driver() == "local" {
                     // The data root may have been moved.
                     info.mountpoint = entry.path().join("_data").display().to_string();
                     if !Path::new(&info.mountpoint).exists() {
@@ -160,6 +172,9 @@ impl VolumeStore {
             volumes: Mutex::new(volumes),
             plugin_mounts: Mutex::new(plugin_mounts),
             starting: Mutex::default(),
+            directories: Mutex::new(directories),
+            directory_states: Mutex::default(),
+            replacing: Mutex::default(),
             changes: watch::Sender::new(()),
         })
     }
@@ -192,7 +207,8 @@ impl VolumeStore {
     /// Fails for a volume without its directory, which the error of the runtime would not name.
     pub(crate) fn require_directories(&self, mounts: &[MountPoint]) -> Result<()> {
         let mut volumes = mounts.iter().filter(|mount| mount.kind == "volume");
-        volumes.find_map(|mount| self.lost_directory(&mount.name)).map_or(Ok(()), |text| Err(conflict(text)))
+        let problem = |mount: &MountPoint| self.directory_problem(&mount.name).or_else(|| self.lost_directory(&mount.name));
+        volumes.find_map(problem).map_or(Ok(()), |text| Err(conflict(text)))
     }
 
     /// Creates a volume, or returns the existing one with the same name.
@@ -321,12 +337,16 @@ impl VolumeStore {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(internal(&format!("remove volume {name}"), e)),
             _ => Ok(()),
         };
+        if self.directory(name).is_some_and(|stored| stored.replacement.is_some()) {
+            return Err(conflict(format!("remove {name}: the files in its directory are being replaced: try again")));
+        }
         let aside = self.root.join(REMOVED).join(crate::random_hex::<16>()?);
         self.discard_stamp(name, volumes.get(name))?;
         unless_missing(self.set_aside(name, &aside))?;
         volumes.remove(name).inspect(|info| self.note_change(info));
         crate::lock(&self.plugin_mounts).remove(name);
         crate::lock(&self.starting).remove(name);
+        crate::lock(&self.directories).remove(name);
         drop(volumes);
         unless_missing(remove_tree(&aside))
     }

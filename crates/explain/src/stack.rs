@@ -1,6 +1,7 @@
 //! The texts for the plan of a stack.
 
 use skep_options::{SCALE_MAX, SCALE_MIN};
+use skep_types::directory::Unfit;
 use skep_types::migrations::PREVIOUS;
 use skep_types::stack::SHARED_PATHS_LABEL;
 use skep_types::stack_plan::{Interruption, NodeFiles, Notice, Obstacle, PlacementCause, Protection, Question, ServiceAction};
@@ -39,6 +40,16 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::OtherFiles { target, old, new } => {
             format!("{name}: {target} will have the files of {new}, and no longer those of {old}")
         }
+        Question::OtherDirectory(path) => format!(
+            "{name}: {path} is not the directory that had its files. It continues with those that are there now, if any"
+        ),
+        Question::HasBackups { volume, to, time } => {
+            let (date, time, _) = skep_units::date::split(time.0.into());
+            format!(
+                "{name}: {volume} starts as a new volume, but {to} has a backup of it from {date} {time} UTC. To restore that first: \
+                 skep volume restore {volume} --from {to} --key FILE"
+            )
+        }
         Question::VolumeOptions(volume) => format!(
             "{name}: the volume {volume} keeps its driver_opts on nodes that have it: for the new ones, give it another name"
         ),
@@ -73,6 +84,23 @@ pub fn notice(name: &str, notice: &Notice) -> String {
             "WARNING: {} use the network or sockets of their host, but their constraints and files permit no common node",
             keys.join(", ")
         ),
+        Notice::OtherDirectory(path) => {
+            format!(
+                "WARNING: {name}: {path} is not the directory that it had before. It starts with the files that are there now, if any"
+            )
+        }
+        Notice::DirectoryUnused { path, node, used: Some(used), volume } => format!(
+            "WARNING: {name} does not use {path}: its files stay in {used} on {node}, so keep that directory. To start with the new one \
+             instead: skep down, then skep volume rm {volume}"
+        ),
+        Notice::DirectoryUnused { path, volume, node, used: None } => {
+            format!("WARNING: {name} does not use {path} at present: its files are in the volume {volume} on {node}")
+        }
+        Notice::BackupsUnknown(cause) => format!("WARNING: {name}: its new volumes may have backups: {cause}"),
+        Notice::BackupsOnHolder(node) => format!(
+            "WARNING: {name}: its backups fail while its volumes are on {node}, which is their target: choose another one, or use \
+             skep volume move"
+        ),
         Notice::InUse { object, service } => {
             let user = service.as_ref().map_or_else(|| "a container".to_owned(), |service| format!("the service {service}"));
             format!("WARNING: {} {name} stays, because {user} uses it. Remove that, and repeat the command", object.kind())
@@ -88,6 +116,32 @@ pub fn placement(cause: &PlacementCause) -> String {
         PlacementCause::SharedVolume => "its replicas share a volume, so they run on one node".to_owned(),
         PlacementCause::Files(node, files) => format!("stays on {node}, which has {}", files_text(files)),
         PlacementCause::Host(node) => format!("stays on {node}, whose network or sockets it uses"),
+        PlacementCause::Directory(node, directory) => {
+            format!("has {} of {node} as the volume {}", directory.path, directory.volume)
+        }
+        PlacementCause::Bind(path, cause) => format!("{path} can have neither a standby nor backups: {}", unfit(*cause)),
+        PlacementCause::NoStandby(None) => {
+            "gets no standby: a constraint, a path, a device or the network of its node keeps its volumes there".to_owned()
+        }
+        PlacementCause::NoStandby(Some(error)) => format!("gets no standby: {error}"),
+        PlacementCause::NoBackups(error) => format!("gets no backups: {error}"),
+    }
+}
+
+/// Returns the reason why a path cannot be a volume.
+fn unfit(cause: Unfit) -> &'static str {
+    match cause {
+        Unfit::NoDirectory => "it is not a directory",
+        Unfit::OfHost => "it belongs to the host, or contains the project or the files of Skep",
+        Unfit::FileSystem => "it is not on a local disk with ext4, XFS, Btrfs, ZFS or the like",
+        Unfit::HasMounts => "other file systems are mounted below it",
+        Unfit::Path => "its path is too long, or has a symlink that another user may have made",
+        Unfit::MountOptions => "it has options of bind mounts, or placeholders",
+        Unfit::OtherUser => "a global service, or one outside of this deploy, has a bind mount of it",
+        Unfit::HasVolume => "it contains the directory of another volume",
+        Unfit::Separated => "the volumes of its services are on another node. Deploy again when they have moved",
+        Unfit::Node => "its node does not answer, or has too many such directories",
+        Unfit::EarlierRelease => "its node or a manager has an earlier release: finish the upgrade",
     }
 }
 

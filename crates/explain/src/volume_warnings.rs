@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use skep_options::VOLUME_WAIT;
 use skep_options::standby::is_requested;
-use skep_options::volume::{is_protected, recorded_names};
+use skep_options::volume::{is_required, recorded_names};
 use skep_plan::constraint::fits_all;
 use skep_plan::moving::slot_volumes;
 use skep_types::object::{Node, Service};
@@ -32,9 +32,9 @@ pub fn volume_warnings(service: &Service, all: &[&Service], nodes: &[&Node]) -> 
         let volume = &record.claim.name;
         let is_shared = || {
             !service.spec.labels.contains_key(VOLUME_WAIT)
-                && others.iter().any(|(other, names)| names.contains(volume) && is_protected(other))
+                && others.iter().any(|(other, names)| names.contains(volume) && is_required(other))
         };
-        let effect = match is_protected(service) || is_shared() {
+        let effect = match is_required(service) || is_shared() {
             true => format!("{name} waits until the files have moved to another node"),
             false => format!("{name} starts elsewhere without these files. To return to them, change the constraints again"),
         };

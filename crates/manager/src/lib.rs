@@ -57,6 +57,7 @@ mod task_command;
 mod tokens;
 mod topics;
 mod tunnel;
+mod volumes;
 mod zones;
 
 pub use deploys::Prober;

@@ -1,5 +1,7 @@
 //! The table of stacks, and plans for them. Each manager plans on its own tables, so the leader only gets the resulting changes.
 
+mod backups;
+
 use std::sync::Arc;
 
 use skep_plan::deploy::ServiceWriter;
@@ -11,7 +13,7 @@ use skep_types::decode::Decode;
 use skep_types::deploy::Deploy;
 use skep_types::history::StackChange;
 use skep_types::stack::{Stack, StoredStack};
-use skep_types::stack_plan::{FileAction, Notice, ServiceAction, StackGoal, StackPlan};
+use skep_types::stack_plan::{FileAction, Notice, PlannedDirectory, ServiceAction, StackGoal, StackPlan};
 use skep_wire::FindImages;
 
 use crate::control::{add_file, add_network, recorded_changes};
@@ -107,6 +109,9 @@ impl Manager {
             self.name_missing_builds(&mut plan).await?;
         }
         let (tables, ops) = try_out(shared, &store, name, &plan)?;
+        if simulates {
+            backups::add_questions(shared, &store, &tables, &mut plan).await;
+        }
         let changed = plan.services.iter().filter(|service| service.action != ServiceAction::Keep);
         if simulates && forecast::check_size(&changed.map(|service| &service.spec.mode).collect::<Vec<_>>()).is_ok() {
             let _one_at_a_time = shared.forecasting.lock().await;
@@ -152,6 +157,10 @@ fn try_out(shared: &Shared, store: &Store, name: &str, plan: &StackPlan) -> Resu
         };
         let object = format!("{} {}", file.spec.kind.as_str(), file.spec.name);
         op.and_then(|op| batch.stage(vec![op])).map_err(|error| deploys::refusal(name, &object, &error))?;
+    }
+    for PlannedDirectory { volume, node, path, .. } in &plan.directories {
+        let staged = batch.stage(stack::simulate_adoption(batch.tables(), volume, *node, now));
+        staged.map_err(|error| deploys::refusal(name, &format!("directory {path}"), &error))?;
     }
     deploys::try_out(shared, &mut batch, name, plan.order())?;
     let (tables, transaction) = batch.into_parts();

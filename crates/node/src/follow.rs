@@ -8,7 +8,7 @@ use skep_types::control::ControlError;
 use skep_types::forecast::{ForecastRequest, TaskForecast};
 use skep_types::history::StackChange;
 use skep_types::stack::Stack;
-use skep_types::stack_plan::{StackGoal, StackPlan};
+use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 
 use crate::SwarmNode;
@@ -44,6 +44,15 @@ impl SwarmNode {
     #[boxed]
     pub async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> Result<StackPlan, ControlError> {
         self.manager()?.plan_stack(name, goal, simulates).await
+    }
+
+    /// Lets a node use one of its directories for a volume; see [`Manager::adopt_directory`].
+    ///
+    /// # Errors
+    /// Fails if the node cannot do that, or if this host is not a manager.
+    #[boxed]
+    pub async fn adopt_directory(&self, directory: &PlannedDirectory) -> Result<(), ControlError> {
+        self.manager()?.adopt_directory(directory).await
     }
 
     /// Returns the current state of the swarm as this host sees it.

@@ -6,17 +6,18 @@
 //!   volumes of this host ──► NodeVolumeLink ──► other node
 //! ```
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use skep_agent::MovingVolumes;
-use skep_types::NodeId;
 use skep_types::control::{Code, ControlError};
 use skep_types::gossip::PORT;
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
+use skep_types::{MoveId, NodeId, hostport};
 use skep_wire::{Identity, PassStream, VolumeClient, VolumeHandler, WireError};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -28,6 +29,8 @@ use crate::node::NodeContext;
 const WAITING: usize = 4;
 /// Interval for checking whether this host has its list of managers.
 const POLL: Duration = Duration::from_millis(100);
+/// Time for the answer of a manager. A user waits for it.
+const ANSWER: Duration = Duration::from_secs(10);
 
 fn unavailable(text: impl Into<String>) -> ControlError {
     ControlError::new(Code::Unavailable, text)
@@ -87,6 +90,11 @@ impl VolumeHandler for VolumeServer {
     }
 
     async fn call(&self, caller: Identity, call: VolumeCall) -> Result<VolumeAnswer, ControlError> {
+        if call.request == VolumeRequest::Needed {
+            let manager = self.0.upgrade().and_then(|shared| shared.view().manager);
+            let manager = manager.ok_or_else(|| unavailable("this node is not a manager"))?;
+            return manager.needed_volumes(caller.node).await.map(VolumeAnswer::Needed);
+        }
         self.volumes()?.call(caller.node, call).await
     }
 }
@@ -96,6 +104,30 @@ impl SwarmNode {
     #[must_use]
     pub fn volume_handler(&self) -> Arc<dyn VolumeHandler> {
         Arc::new(VolumeServer(Arc::downgrade(&self.shared)))
+    }
+
+    /// Returns the volumes of this host for which a service would wait, each with the name of one.
+    ///
+    /// # Errors
+    /// [`Code::Unavailable`] if this host is in a swarm, and no manager answers.
+    pub async fn needed_volumes(&self) -> Result<BTreeMap<String, String>, ControlError> {
+        let view = self.shared.view();
+        let Some(own) = view.node else { return Ok(BTreeMap::new()) };
+        if let Some(manager) = &view.manager {
+            return manager.needed_volumes(own).await;
+        }
+        let mut last = unavailable("no manager is known");
+        for (node, addr) in view.managers.iter().filter(|(node, _)| *node != NodeId::default()) {
+            let Ok(ip) = hostport::split(addr).0.parse::<Ipv4Addr>() else { continue };
+            let link = self.volume_link((*node, ip))?;
+            let call = link.call(VolumeCall { id: MoveId::default(), request: VolumeRequest::Needed });
+            last = match tokio::time::timeout(ANSWER, call).await {
+                Ok(Ok(VolumeAnswer::Needed(needed))) => return Ok(needed),
+                Ok(Err(error)) => error,
+                Ok(Ok(_)) | Err(_) => unavailable(format!("the manager at {ip} does not answer")),
+            };
+        }
+        Err(last)
     }
 
     /// Returns the connections to the volumes of another node. They are opened by their first call.

@@ -9,8 +9,8 @@ use skep_types::template::{TemplateContext, expand};
 use skep_types::volume::is_on_disk;
 use skep_units::retention;
 
-use crate::SCALE_MAX;
 use crate::calendar::{Calendar, offset_at};
+use crate::{SCALE_MAX, shares_volumes};
 
 /// Service option: times at which the volumes are backed up, such as `0 3 * * *`.
 pub const BACKUP: &str = "skep.backup";
@@ -32,6 +32,12 @@ pub const ZONE: &str = "skep.backup.zone";
 pub fn first_label(labels: &Labels) -> Option<&str> {
     let is_option = |key: &&String| key.strip_prefix(BACKUP).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
     labels.keys().find(is_option).map(String::as_str)
+}
+
+/// True if a service gets no backups, whatever its other labels and the settings of the swarm say.
+#[must_use]
+pub fn is_off(labels: &Labels) -> bool {
+    labels.get(BACKUP).is_some_and(|value| ["off", "no", "false"].iter().any(|off| value.trim().eq_ignore_ascii_case(off)))
 }
 
 /// True if the backups of a service need this secret.
@@ -82,7 +88,7 @@ fn shared_name(spec: &ServiceSpec) -> Option<&str> {
         let key = text.split_once("==").map(|(key, _)| key.trim().to_ascii_lowercase());
         key.is_some_and(|key| matches!(key.as_str(), "node.id" | "node.hostname"))
     };
-    if is_single || spec.task.placement.constraints.iter().any(binds) {
+    if is_single || shares_volumes(&spec.labels) || spec.task.placement.constraints.iter().any(binds) {
         return None;
     }
     // The values that differ between two tasks.
@@ -108,6 +114,9 @@ impl Backup {
     pub(crate) fn read(spec: &ServiceSpec) -> Result<Option<Self>, String> {
         let get = |key: &str| spec.labels.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
         let Some(first) = first_label(&spec.labels) else { return Ok(None) };
+        if is_off(&spec.labels) {
+            return Ok(None);
+        }
         if spec.mode.is_job() {
             return Err(format!("label {first}: jobs have no scheduled backups: use it for a service that keeps running"));
         }

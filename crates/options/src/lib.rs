@@ -10,6 +10,7 @@ pub mod backup;
 pub mod calendar;
 pub mod hosts;
 mod labels;
+pub mod protect;
 pub mod scale;
 pub mod schedule;
 mod spelling;
@@ -136,7 +137,8 @@ impl ServiceOptions {
 /// True if the tasks, the host names or the backups of a service need a secret or config.
 #[must_use]
 pub fn uses_file(spec: &ServiceSpec, file: &StoredFile) -> bool {
-    let (kind, name) = (file.spec.kind, &file.spec.name);
+    let kind = file.spec.kind;
+    let name = &file.spec.name;
     spec.task.container.files.iter().any(|used| used.id == file.id)
         || hosts::uses_file(spec, kind, name)
         || backup::uses_file(&spec.labels, kind, name)

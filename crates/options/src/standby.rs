@@ -9,7 +9,7 @@ use skep_types::volume_record::slot_name;
 use skep_units::duration;
 
 use crate::volume::max_tasks;
-use crate::{VOLUME_WAIT, volume_wait};
+use crate::{VOLUME_WAIT, shares_volumes, volume_wait};
 
 /// Max tasks of a service with standbys. Each step of a standby writes all of them to the managers' log.
 const MAX_TASKS: u64 = 16;
@@ -58,6 +58,9 @@ fn check_volumes(spec: &ServiceSpec) -> Result<(), String> {
     let (ServiceMode::Replicated { .. }, Some(tasks)) = (&spec.mode, max_tasks(spec)) else {
         return Err("only replicated services can have standbys".to_owned());
     };
+    // Tasks that share their volumes have one standby.
+    let tasks =
+        if shares_volumes(&spec.labels) && on_node(&spec.task.container).any(|name| !name.contains("{{")) { 1 } else { tasks };
     if tasks > MAX_TASKS {
         return Err(format!("a service with standbys can have {MAX_TASKS} tasks, not {tasks}"));
     }

@@ -41,7 +41,7 @@ const fn label(name: &'static str, form: Form, default: &'static str, help: &'st
 /// The labels, in the order in which errors list them.
 #[rustfmt::skip]
 pub const LABELS: &[Label] = &[
-    label("skep.backup", Form::Times, "", "[times](jobs.md#times) at which the volumes are [backed up](backups.md#scheduled-backups)"),
+    label("skep.backup", Form::Times, "", "[times](jobs.md#times) at which the volumes are [backed up](backups.md#scheduled-backups), or `off`"),
     label("skep.backup.dump", Form::Text, "", "command whose output is stored instead of the files"),
     label("skep.backup.keep", Form::Retention, "all", "backups to keep, such as `7d 4w 12m`"),
     label("skep.backup.lock", Form::Text, "", "command that locks a database during the last pass"),

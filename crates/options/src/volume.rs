@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use skep_types::history::COMPOSE_LABEL;
 use skep_types::object::Service;
 use skep_types::spec::{ContainerSpec, ServiceMode, ServiceSpec};
 use skep_types::volume::on_node;
 use skep_types::volume_record::{MAX_SLOT, slot_name};
 
-use crate::{SCALE_MAX, shares_volumes, volume_wait};
+use crate::{SCALE_MAX, VOLUME_SHARED, shares_volumes, volume_wait};
 
-/// True if the tasks of a service never start without their files.
+/// True if the volumes of a service are required: its tasks never start without their files.
 #[must_use]
-pub fn is_protected(service: &Service) -> bool {
+pub fn is_required(service: &Service) -> bool {
     volume_wait(&service.spec.labels).is_none()
 }
 
@@ -31,6 +32,24 @@ pub fn max_tasks(spec: &ServiceSpec) -> Option<u64> {
 #[must_use]
 pub fn has_many_tasks(spec: &ServiceSpec) -> bool {
     !spec.mode.is_job() && max_tasks(spec) > Some(1)
+}
+
+/// True if all tasks of a service use the same files under the name of a volume.
+#[must_use]
+pub fn has_one_copy(spec: &ServiceSpec) -> bool {
+    !spec.mode.is_global() && (!has_many_tasks(spec) || shares_volumes(&spec.labels))
+}
+
+/// Lets the further tasks of a service of `skep up` use the files of its only one, as they would with `replicas` in its Compose file.
+pub fn keep_one_copy(old: &ServiceSpec, new: &mut ServiceSpec) {
+    let is_kept = |name: &str| !name.contains("{{") && on_node(&old.task.container).any(|other| other == name);
+    if new.task.container.labels.contains_key(COMPOSE_LABEL)
+        && !has_many_tasks(old)
+        && has_many_tasks(new)
+        && on_node(&new.task.container).any(is_kept)
+    {
+        new.labels.entry(VOLUME_SHARED.to_owned()).or_insert_with(|| "true".to_owned());
+    }
 }
 
 /// Returns the names of the volumes with records for a task in a slot. Names under which several tasks have their own files on their own

@@ -9,7 +9,7 @@ use crate::deploy::DeployView;
 use crate::history::RollbackBody;
 use crate::volumes::HostPath;
 
-/// The goal of a stack: its files, or else `Rollback` or `Remove`.
+/// The goal of a stack: its files, or else `Rollback`, `Protect` or `Remove`.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct StackBody {
@@ -29,6 +29,8 @@ pub struct StackBody {
     pub files: Option<FilesBody>,
     /// The earlier version to return to.
     pub rollback: Option<RollbackBody>,
+    /// Gives the deployed services the standbys and backups of the swarm's settings.
+    pub protect: bool,
     /// Removes the stack. Its volumes stay.
     pub remove: bool,
     /// For `apply`: identifies the request when it is repeated.
@@ -53,6 +55,8 @@ pub struct FilesBody {
     pub filled: BTreeSet<String>,
     /// For each of [`PlanView::unknown_paths`]: the answers by the ID of their node.
     pub paths: BTreeMap<String, BTreeMap<String, PathAnswer>>,
+    /// The writable paths, each with the name of the volume that it becomes. Other paths stay bind mounts.
+    pub volumes: BTreeMap<String, String>,
 }
 
 /// The result of `GET /skep/v1/paths` on a node.
@@ -148,7 +152,7 @@ impl PlanView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ObjectChange {
-    /// `network`, `secret` or `config`.
+    /// `network`, `secret`, `config`, or `volume` for a directory.
     pub kind: String,
     /// Its name.
     pub name: String,
@@ -189,7 +193,7 @@ pub struct PlannedService {
     pub cause: String,
     /// Host names of the nodes of new tasks. Empty if the managers have a choice.
     pub nodes: Vec<String>,
-    /// ID of the node that it is tied to.
+    /// ID of the node that it is tied to, or that has its new directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tie: Option<String>,
     /// The reasons for its node.

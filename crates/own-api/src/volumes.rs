@@ -1,6 +1,7 @@
 //! `volumes…`, `kept-volumes`, `preview-volumes`, `swarm-volumes` and `paths`: where files are. Nodes are IDs in responses.
 
 use serde::{Deserialize, Serialize};
+use skep_types::directory::{DirectoryId, Unfit};
 
 /// Files on one host: a volume, the copy of a standby, or replaced files.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -169,4 +170,10 @@ pub struct HostPath {
     /// Last change of the inode: seconds since 1970, and nanoseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changed: Option<(i64, i64)>,
+    /// Identifies a directory that can be a volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<DirectoryId>,
+    /// The reason why the path cannot be a volume, also if it does not exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unfit: Option<Unfit>,
 }

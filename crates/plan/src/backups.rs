@@ -22,9 +22,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_options::backup::{BACKUP, Backup};
+use skep_options::protect;
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
-use skep_types::object::{NodeState, Service, Task};
+use skep_types::object::{NodeState, Service, Task, TaskState};
 use skep_types::schedule::OffsetChange;
 use skep_types::spec::{Labels, ServiceMode};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
@@ -178,6 +179,13 @@ pub fn has_container(source: &Source) -> bool {
     source.task.as_deref().is_some_and(|task: &Task| task.node.is_some() && task.node == source.node)
 }
 
+/// True if the first backup is due now: the settings of the swarm promise one from the start, as soon as there are files.
+fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> bool {
+    state.items.is_empty()
+        && protect::has_added(&service.spec.labels, BACKUP)
+        && (is_stopped(service) || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running))
+}
+
 /// Returns the services with a backup to decide about. Those that have waited longest come first.
 #[must_use]
 pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
@@ -188,7 +196,8 @@ pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
         let becomes_overdue = |item: &&BackupItem| !item.is_overdue && item.overdue_at.is_some_and(|at| at <= now);
         let overdue = state.items.values().filter(becomes_overdue).filter_map(|item| item.overdue_at);
         let has_woken = !is_stopped(service) && state.items.values().any(|item| item.unchanged.is_some());
-        waiting.chain(next).chain(overdue).chain(has_woken.then_some(now)).min().map(|since| (since, service.id))
+        let is_urgent = has_woken || awaits_first(store, service, state);
+        waiting.chain(next).chain(overdue).chain(is_urgent.then_some(now)).min().map(|since| (since, service.id))
     };
     let mut found: Vec<(Time, ServiceId)> = store.services_with(ServiceTag::Backups).filter_map(of).collect();
     found.sort_unstable();
@@ -214,6 +223,9 @@ pub fn advance(store: &Store, service: &Service, now: Time, ids: &mut dyn FnMut(
     for (name, item) in &mut state.items {
         let idle = sources.get(name).and_then(|source| idle_generation(store, service, name, source));
         item.unchanged = item.unchanged.filter(|generation| idle == Some(*generation));
+    }
+    if awaits_first(store, service, &state) {
+        state.items.extend(sources.keys().map(|name| (name.clone(), BackupItem { due: Some(now), ..BackupItem::default() })));
     }
     note_due(&mut state, settings, &sources, now);
     for item in state.items.values_mut().filter(|_| !rests(store, service)) {

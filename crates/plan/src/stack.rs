@@ -3,15 +3,17 @@
 //!
 //! ```text
 //! files ─► nodes ─► defaults ─┐
-//!                             ├─► networks ─► secrets and configs ─► services ─► questions
+//!                             ├─► protection ─► networks ─► secrets and configs ─► services ─► questions
 //! version ─► select ──────────┘
 //! ```
 
+mod backups;
 mod compare;
 mod defaults;
 mod effects;
 mod files;
 mod networks;
+mod protection;
 mod questions;
 mod removal;
 mod rollback;
@@ -19,6 +21,7 @@ mod ties;
 pub mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use skep_state::Store;
 use skep_types::migrations::PREVIOUS;
@@ -29,9 +32,11 @@ use skep_types::stack_plan::{
     Notice, Obstacle, Question, ServiceAction, ServicePlan, StackGoal, StackPlan, StackService, StackSpec, TaskEffects,
 };
 
+pub use self::backups::{NewVolumes, new_volumes};
 pub use self::effects::add_effects;
 pub use self::files::named_by;
 pub use self::questions::label_of;
+pub use self::ties::simulate_adoption;
 use crate::deploy::runs_at_each_update;
 
 /// Returns the changes that bring a stack to its goal. `history` reads the versions that must stay usable, which few plans need.
@@ -49,7 +54,8 @@ pub fn plan(
         StackGoal::Files(spec) => {
             let mut services = [&spec.services[..], &spec.unselected].concat();
             if let Some(facts) = &spec.facts {
-                ties::plan(store, facts, &mut services, &mut plan);
+                ties::plan(store, facts, &mut services, spec.services.len(), &mut plan);
+                protection::plan(store, &mut services, &|_| true, &mut plan);
                 plan.obstacles.extend(ignored_address(store, &spec.services));
             }
             services.truncate(spec.services.len());
@@ -66,12 +72,19 @@ pub fn plan(
             add_restarts(store, &services, &mut plan);
             protect_migrations(store, &mut plan);
         }
+        StackGoal::Protected => {
+            let deployed = |service: &Arc<Service>| StackService { spec: service.spec.clone(), ..StackService::default() };
+            let mut services: Vec<StackService> = store.services_of_stack(name).map(deployed).collect();
+            protection::plan(store, &mut services, &|spec| protection::is_of_up(store, spec), &mut plan);
+            plan_services(store, &services, &mut plan);
+        }
         StackGoal::Removed => removal::plan(store, name, &mut plan),
         StackGoal::Version { history, target, prunes } => {
             let mut services = rollback::select(store, name, history, target, *prunes, &mut plan)?;
             networks::plan(store, &rollback::lost_networks(store, name, history, &services), &mut services, &mut plan);
             // The user cannot change the settings of an earlier version.
             plan.fixed.clear();
+            protection::plan(store, &mut services, &|spec| protection::is_of_up(store, spec), &mut plan);
             plan_services(store, &services, &mut plan);
             if !rollback::is_managed(history) {
                 // Docker's clients have deployed the stack, and they ask nothing.
@@ -79,6 +92,7 @@ pub fn plan(
             }
         }
     }
+    backups::check_keepers(store, &mut plan);
     Ok(plan)
 }
 
@@ -135,7 +149,9 @@ fn plan_services(store: &Store, services: &[StackService], plan: &mut StackPlan)
             {
                 plan.notices.push((spec.name.clone(), Notice::Scaled { replicas, requested }));
             }
-            plan.questions.extend(questions::of(&old.spec, &spec).into_iter().map(|question| (spec.name.clone(), question)));
+            let mut questions = questions::of(&old.spec, &spec);
+            questions.retain(|question| !questions::is_same_directory(store, &plan.directories, question));
+            plan.questions.extend(questions.into_iter().map(|question| (spec.name.clone(), question)));
             action = if old.spec.mode.as_str() != spec.mode.as_str() {
                 ServiceAction::Replace
             } else if compare::has_other_build(&old.spec, &spec, plan.version.is_some()) {

@@ -3,16 +3,18 @@
 //! The leader sends [`orders`] to the nodes, and gives their reports to [`advance`]. Everything that a new leader needs is in the
 //! tables, and nodes can get each order several times.
 
+mod directory;
 mod step;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::standby::{MAX_AGE, is_requested, span};
+use skep_options::protect;
+use skep_options::standby::{COPIES, MAX_AGE, is_requested, span};
 use skep_state::{ObjectKey, Op, Store, Transaction, VolumeChanges};
 use skep_types::object::{Node, NodeState, Service, SlotKey, Task, TaskState, VolumeHome};
-use skep_types::spec::Availability;
+use skep_types::spec::{Availability, ServiceSpec};
 use skep_types::standby::{CopyAge, Failover, Standby, StandbyDuty, StandbyOrders, StandbyReport, StandbyStep};
 use skep_types::volume_record::VolumeRecord;
 use skep_types::{MoveId, NodeId, Time, backup};
@@ -106,6 +108,7 @@ pub fn primary_state(store: &Store, standby: &Standby, now: Time) -> PrimaryStat
         None => PrimaryState::Lost,
         Some(node) if node.state == NodeState::Ready && has_lost_files(store, standby) => PrimaryState::Lost,
         Some(node) if node.state == NodeState::Ready && is_leaving(store, standby, node) => PrimaryState::Leaving,
+        Some(node) if node.state == NodeState::Ready && directory::returns(store, standby, now) => PrimaryState::Leaving,
         Some(node) if node.state == NodeState::Ready => PrimaryState::Ready,
         Some(node) if node.state == NodeState::Unknown || is_returning(node) => PrimaryState::Away,
         Some(node)
@@ -160,12 +163,15 @@ fn volumes(store: &Store, service: &Service, slot: u64, primary: NodeId) -> (Vec
 
 /// True if a node keeps the backups of these volumes. After a failover to it, they would fail.
 pub(crate) fn keeps_backups(ties: &Ties, node: &Node) -> bool {
-    let mut targets = ties
-        .users
-        .iter()
-        .filter_map(|user| user.service.spec.labels.get(skep_options::backup::TO)?.trim().strip_prefix(backup::NODE));
-    targets
-        .any(|name| name == node.description.hostname || node.spec.name.as_deref() == Some(name) || name == node.id.to_string())
+    ties.users.iter().any(|user| is_keeper(&user.service.spec, node))
+}
+
+/// True if a node is the target of a service's backups.
+pub(crate) fn is_keeper(spec: &ServiceSpec, node: &Node) -> bool {
+    let name = spec.labels.get(skep_options::backup::TO).and_then(|to| to.trim().strip_prefix(backup::NODE));
+    name.is_some_and(|name| {
+        name == node.description.hostname || node.spec.name.as_deref() == Some(name) || name == node.id.to_string()
+    })
 }
 
 /// True if other services have their files on a node under one of these names. A failover to it would replace them.
@@ -173,13 +179,14 @@ fn holds_any(store: &Store, node: NodeId, volumes: &[String]) -> bool {
     volumes.iter().any(|name| volume::is_held(store, name, node))
 }
 
-/// Returns the best node for a new standby: one whose loss leaves a quorum, that suits all users of the volumes, that does not keep their
+/// Returns the best node for a new standby: the one to which the volumes return, or one whose loss leaves a quorum, that suits all users of the volumes, that does not keep their
 /// backups, and that has few other parts of the service, standbys and tasks.
 fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Option<NodeId> {
     let mut copies: BTreeMap<NodeId, usize> = BTreeMap::new();
     let others = store.with_standbys().filter(|other| other.id != service.id).flat_map(|other| &other.standbys);
     others.chain(&service.standbys).for_each(|standby| *copies.entry(standby.node).or_default() += 1);
     let (names, ties) = volumes(store, service, slot, primary);
+    let home = directory::home(store, &names, primary).map(|node| node.id);
     let is_suitable = |node: &&Arc<Node>| {
         node.id != primary
             && node.addr.is_some()
@@ -190,7 +197,16 @@ fn choose(store: &Store, service: &Service, slot: u64, primary: NodeId) -> Optio
     };
     let rank = |node: &&Arc<Node>| {
         let load = (store.live_on(service.id, node.id), copies.get(&node.id).copied().unwrap_or(0), store.load(node.id).tasks);
-        (ends_quorum(store, node), !ties.fit(node), keeps_backups(&ties, node), load, node.id)
+        let is_home = home == Some(node.id) && ties.fit(node);
+        (
+            !is_home,
+            ends_quorum(store, node),
+            !ties.fit(node),
+            directory::is_slow(node, &names),
+            keeps_backups(&ties, node),
+            load,
+            node.id,
+        )
     };
     store.nodes().filter(is_suitable).min_by_key(rank).map(|node| node.id)
 }
@@ -230,15 +246,21 @@ fn is_obsolete(store: &Store, service: &Service, standby: &Standby, now: Time) -
         || standby.volumes.iter().any(|name| volume::has_unrelated_files(store, node, name));
     let other = || choose(store, service, standby.slot, standby.primary).filter(|other| *other != standby.node);
     let keeps_quorum = |other: NodeId| store.node(other).is_some_and(|other| !ends_quorum(store, other));
-    (is_unsuitable && other().is_some()) || (ends_quorum(store, node) && other().is_some_and(keeps_quorum))
+    let home = directory::home(store, &standby.volumes, standby.primary);
+    let has_returned = home.is_some_and(|home| now.since(home.state_since) >= directory::SETTLING && other() == Some(home.id));
+    (is_unsuitable && other().is_some()) || (ends_quorum(store, node) && other().is_some_and(keeps_quorum)) || has_returned
 }
 
-/// Returns the standby that another service keeps for the volumes of a slot. Two of them would grant leases for the same files.
-fn shared<'a>(store: &'a Store, service: &Service, slot: u64) -> Option<&'a Standby> {
+/// Returns the standby that another service or slot keeps for the volumes of a slot. Two of them would grant leases for the same files.
+fn shared<'a>(store: &'a Store, service: &'a Service, slot: u64) -> Option<&'a Standby> {
     let ties = volume::tied(store, volume::names(store, service, slot));
     let others =
         ties.users.iter().filter(|user| user.service.id != service.id).filter_map(|user| store.service(user.service.id));
-    others.flat_map(|other| &other.standbys).find(|standby| standby.volumes.iter().any(|name| ties.volumes.contains(name)))
+    let own = service.standbys.iter().filter(|standby| standby.slot != slot);
+    others
+        .flat_map(|other| &other.standbys)
+        .chain(own)
+        .find(|standby| standby.volumes.iter().any(|name| ties.volumes.contains(name)))
 }
 
 /// Returns a new standby for a slot whose task runs.
@@ -293,7 +315,7 @@ fn switch(store: &Store, service: &mut Service, standby: &Standby, copy: CopyAge
     let to = standby.node;
     let now = transaction.time;
     service.failovers.retain(|failover| (failover.slot, failover.from) != (slot, from));
-    service.failovers.push(Failover { id: standby.id, slot, from, to, at: now, copy });
+    service.failovers.push(Failover { id: standby.id, slot, from, to, at: now, copy, stays: false });
     service.failovers.drain(..service.failovers.len().saturating_sub(MAX_FAILOVERS));
     service.volume_nodes.iter_mut().filter(|(other, _)| *other == slot).for_each(|(_, node)| *node = to);
     let mut changes = VolumeChanges::new(store);
@@ -357,7 +379,13 @@ pub fn advance(
                 max_age: settings.max_age,
             };
             let mut standby = Standby { error: reported_error(store, old, &facts), ..old.clone() };
-            match judge_standby(old, &facts) {
+            let verdict = judge_standby(old, &facts);
+            let is_given_up =
+                matches!(verdict, StandbyVerdict::End | StandbyVerdict::Enter(StandbyStep::Current | StandbyStep::Outdated));
+            if is_given_up && matches!(old.step, StandbyStep::TakingOver | StandbyStep::Installing) {
+                directory::note_failure(store, &mut next, old);
+            }
+            match verdict {
                 StandbyVerdict::Stay => {}
                 StandbyVerdict::TooOld => {
                     let limit = old.accepted_age.map_or_else(|| format!("{} ({MAX_AGE})", span(settings.max_age)), span);
@@ -397,7 +425,10 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
         let own = service.standbys.iter().find(|standby| standby.slot == slot);
         let Some(standby) = own.or_else(|| shared(store, service, slot)) else {
             let task = desired_task(store, service, slot).filter(|task| task.status.state == TaskState::Running)?;
-            return Some(format!("{} has no standby: no other node can run it", task.name()));
+            // The settings of the swarm also apply before it has a second node for the service.
+            let is_possible = || store.nodes().any(|node| Some(node.id) != task.node && admits(&service.spec.task, node));
+            let is_expected = !protect::has_added(&service.spec.labels, COPIES) || is_possible();
+            return is_expected.then(|| format!("{} has no standby: no other node can run it", task.name()));
         };
         let node = name(store, standby.node);
         match &standby.error {

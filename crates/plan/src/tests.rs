@@ -53,6 +53,33 @@ fn net(text: &str) -> Ipv4Net {
     text.parse().unwrap()
 }
 
+/// Returns a swarm with the default settings.
+pub(crate) fn cluster() -> Cluster {
+    Cluster {
+        id: ClusterId(1),
+        meta: Meta::default(),
+        spec: ClusterSpec::default(),
+        root_ca_cert: String::new(),
+        root_ca_key: skep_types::Secret::default(),
+        intermediate: String::new(),
+        root_rotation: None,
+        last_forced_rotation: 0,
+        unlock_key: skep_types::Secret::default(),
+        blacklist: Default::default(),
+        limited_tokens: Vec::new(),
+        page_access: Vec::new(),
+        trusted_proxies: Vec::new(),
+        entry_nodes: Vec::new(),
+        lost_volumes: Vec::new(),
+        tls: Default::default(),
+        worker_token: String::new(),
+        manager_token: String::new(),
+        address_pools: vec![net("10.0.0.0/8")],
+        subnet_size: 24,
+        data_path_port: 4789,
+    }
+}
+
 impl Testbed {
     fn new(nodes: u128) -> Self {
         let mut w = Self {
@@ -65,29 +92,7 @@ impl Testbed {
             due: BTreeSet::new(),
             readings: LoadReadings::default(),
         };
-        let cluster = Cluster {
-            id: ClusterId(1),
-            meta: Meta::default(),
-            spec: ClusterSpec::default(),
-            root_ca_cert: String::new(),
-            root_ca_key: skep_types::Secret::default(),
-            intermediate: String::new(),
-            root_rotation: None,
-            last_forced_rotation: 0,
-            unlock_key: skep_types::Secret::default(),
-            blacklist: Default::default(),
-            limited_tokens: Vec::new(),
-            page_access: Vec::new(),
-            trusted_proxies: Vec::new(),
-            entry_nodes: Vec::new(),
-            lost_volumes: Vec::new(),
-            tls: Default::default(),
-            worker_token: String::new(),
-            manager_token: String::new(),
-            address_pools: vec![net("10.0.0.0/8")],
-            subnet_size: 24,
-            data_path_port: 4789,
-        };
+        let cluster = cluster();
         let spec = NetworkSpec { name: "ingress".into(), ingress: true, ..NetworkSpec::default() };
         let ingress = Network {
             id: NetworkId(1),

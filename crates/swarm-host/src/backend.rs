@@ -18,7 +18,7 @@ use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::{EngineMeasurements, ResponseCounts, SwarmCounts};
 use skep_types::page::PageRole;
 use skep_types::stack::Stack;
-use skep_types::stack_plan::{StackGoal, StackPlan};
+use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
@@ -129,8 +129,17 @@ impl SwarmBackend for SwarmHost {
         not_offered()
     }
 
+    async fn adopt_directory(&self, _: &PlannedDirectory) -> Result<()> {
+        not_offered()
+    }
+
     async fn version_images(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    async fn needed_volumes(&self) -> Result<std::collections::BTreeMap<String, String>> {
+        // The socket has only its own volumes.
+        Ok(std::collections::BTreeMap::new())
     }
 
     async fn page_link(&self, _: PageRole, _: Duration, _: &str) -> Result<PageLink> {

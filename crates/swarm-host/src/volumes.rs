@@ -289,6 +289,10 @@ impl Volumes for SwarmHost {
         not_offered()
     }
 
+    async fn prune_backups(&self, _: RestoreOrder) -> Result<Vec<BackupInfo>> {
+        not_offered()
+    }
+
     async fn restore(&self, _: RestoreOrder) -> Result<mpsc::Receiver<Progress>> {
         not_offered()
     }

@@ -203,7 +203,7 @@ impl BackupAccess {
             }
         }
         let former_keys = file.former_keys(content).into_iter().map(Secret).collect();
-        let KeyFile { key, endpoint, region, id, secret, token, ca_bundle } = file;
+        let KeyFile { key, target: _, endpoint, region, id, secret, token, ca_bundle } = file;
         Ok(Self { key: key.into(), former_keys, endpoint, region, id, secret: secret.into(), token: token.into(), ca_bundle })
     }
 }

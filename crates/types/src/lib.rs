@@ -21,6 +21,7 @@ pub mod decode;
 pub mod deploy;
 pub mod devices;
 pub mod digest;
+pub mod directory;
 pub mod edits;
 pub mod entry;
 pub mod exec;

@@ -144,6 +144,8 @@ pub struct VolumeOrder {
 pub enum VolumeAction {
     /// Describe the volumes and the free space.
     Inspect,
+    /// Use the directory with this path, as it is, for the only volume. A missing one is created.
+    Adopt(String),
     /// For the target: accept the files from this node, and get the image of the task.
     Receive {
         /// The source.
@@ -248,7 +250,7 @@ pub struct VolumeReport {
     /// The backup of each volume, when [`VolumeAction::BackUp`] or [`VolumeAction::Fetch`] is complete. `size` and `sent` are their sums.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<StoredBackup>,
-    /// The newest backups in the target, oldest first. Only for [`Reading::List`] and [`Reading::Check`].
+    /// The newest backups in the target, oldest first. Only for a [`Reading`] that lists them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listed: Vec<BackupInfo>,
     /// Number of older ones.
@@ -257,6 +259,9 @@ pub struct VolumeReport {
     /// The standbys in which the node has a part. Only for [`VolumeAction::Standbys`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<StandbyReport>,
+    /// The directory of the volume. Only for [`VolumeAction::Adopt`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<crate::directory::DirectoryId>,
 }
 
 impl From<OrderState> for VolumeReport {

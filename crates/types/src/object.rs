@@ -366,6 +366,17 @@ impl Node {
         self.description.volumes.as_ref()?.get(name)
     }
 
+    /// Returns the volumes of the node whose files are in a directory of the user.
+    pub fn directories(&self) -> impl Iterator<Item = (&String, &crate::directory::HostDirectory)> {
+        self.description.volumes.iter().flat_map(|volumes| &volumes.directories)
+    }
+
+    /// Returns the user's directory for the files of a volume on this node.
+    #[must_use]
+    pub fn directory(&self, name: &str) -> Option<&crate::directory::HostDirectory> {
+        self.description.volumes.as_ref()?.directories.get(name)
+    }
+
     /// True if the node is a manager and not an observer.
     #[must_use]
     pub fn is_voter(&self) -> bool {

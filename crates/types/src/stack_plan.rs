@@ -5,13 +5,13 @@ mod places;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use self::places::{FileFacts, NodeFiles, Obstacle, PathFact, PlacementCause};
+pub use self::places::{FileFacts, NodeFiles, Obstacle, PathFact, PlacementCause, PlannedDirectory};
 use crate::deploy::{DeployOrder, OrderedService, StepDependency};
 use crate::file::{FileKind, FileSpec, StoredFile};
 use crate::object::Service;
 use crate::spec::ServiceSpec;
 use crate::stack::{Stack, StackNetwork};
-use crate::{FileId, NetworkId, NodeId};
+use crate::{FileId, NetworkId, NodeId, Time};
 
 /// The state that a stack should have.
 #[derive(Debug, Clone, PartialEq)]
@@ -27,6 +27,8 @@ pub enum StackGoal {
         /// Services that were added later are removed.
         prunes: bool,
     },
+    /// The present one, with the standbys and backups that the settings of the swarm give it.
+    Protected,
     /// No services, networks, secrets and configs. Volumes stay.
     Removed,
 }
@@ -100,6 +102,8 @@ pub struct StackPlan {
     pub networks: Vec<StackNetwork>,
     /// Secrets and configs to write. New ones have a provisional ID.
     pub files: Vec<(FileAction, StoredFile)>,
+    /// Directories that their nodes must adopt.
+    pub directories: Vec<PlannedDirectory>,
     /// Earlier contents of secrets and configs that no service and no version needs.
     pub unused: Vec<Arc<StoredFile>>,
     /// Names of the services to remove.
@@ -123,10 +127,10 @@ pub struct StackPlan {
 }
 
 impl StackPlan {
-    /// True if the plan writes networks, secrets or configs.
+    /// True if the plan writes networks, secrets, configs or the records of directories.
     #[must_use]
     pub fn has_objects(&self) -> bool {
-        !self.networks.is_empty() || !self.files.is_empty()
+        !self.networks.is_empty() || !self.files.is_empty() || !self.directories.is_empty()
     }
 
     /// True if the plan changes or removes a service.
@@ -297,6 +301,17 @@ pub enum Question {
     },
     /// The volume with this name exists with other options.
     VolumeOptions(String),
+    /// This path is another directory than the one that had its files, or is missing.
+    OtherDirectory(String),
+    /// A new volume has backups, and would start without their files.
+    HasBackups {
+        /// Name of the volume.
+        volume: String,
+        /// Their target.
+        to: String,
+        /// Time of the newest one.
+        time: Time,
+    },
 }
 
 /// A protection of a service or its data.
@@ -336,6 +351,23 @@ pub enum Notice {
     SplitFiles(Vec<String>, Vec<NodeFiles>),
     /// The services with these keys communicate through their host, but no node suits all of them.
     NoCommonHost(Vec<String>),
+    /// The directory at this path was replaced while no service used it.
+    OtherDirectory(String),
+    /// A directory of the files is not used, because its volume is elsewhere.
+    DirectoryUnused {
+        /// Its path.
+        path: String,
+        /// Name of the volume.
+        volume: String,
+        /// Name of the holder.
+        node: String,
+        /// The directory of the volume on the holder.
+        used: Option<String>,
+    },
+    /// The target of its backups could not be searched for those of its new volumes, for this reason.
+    BackupsUnknown(String),
+    /// Its volumes are on the node with this name, which is also the target of their backups.
+    BackupsOnHolder(String),
     /// It stays after the removal of its stack.
     InUse {
         /// The network, secret or config.

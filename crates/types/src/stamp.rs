@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::directory::{HostDirectory, MAX_DIRECTORIES, MAX_PATH};
 use crate::{MoveId, OriginId};
 
 /// Max volumes that a node reports, and max records of one node. Both lists are written to the managers' log with each change of the
@@ -16,7 +17,7 @@ const MAX_NAME: usize = 255;
 /// Identifies the files of a volume on a node. Volumes of earlier releases have the default value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Stamp {
-    /// Drawn when the empty directory is created. Moves, standbys, backups and restores keep it.
+    /// Drawn when the empty directory is created. Moves, standbys and backups keep it; for restores, see [`OriginId::restored`].
     pub origin: OriginId,
     /// Raised whenever the swarm continues with other files. 0 for files that no swarm has recorded.
     pub generation: u64,
@@ -84,6 +85,9 @@ pub struct NodeVolumes {
     /// The node has more volumes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_more: bool,
+    /// The volumes whose files are in a directory of the user, at most [`MAX_DIRECTORIES`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub directories: BTreeMap<String, HostDirectory>,
 }
 
 impl NodeVolumes {
@@ -95,6 +99,9 @@ impl NodeVolumes {
             name.len() <= MAX_NAME && count <= MAX_VOLUMES
         });
         self.has_more |= count > MAX_VOLUMES;
+        let all = std::mem::take(&mut self.directories).into_iter();
+        let valid = all.filter(|(name, directory)| self.by_name.contains_key(name) && directory.path.len() <= MAX_PATH);
+        self.directories = valid.take(MAX_DIRECTORIES).collect();
     }
 
     /// Returns what the node has under a name. `None` if that is not known.
@@ -147,6 +154,30 @@ impl ClaimedFiles {
     }
 }
 
+impl OriginId {
+    /// Returns the origin for restored files that do not continue those in use. Their backups then displace none of this origin, which
+    /// may belong to another swarm. The upper half stays, and shows that they have not started empty.
+    #[must_use]
+    pub fn branch(self, restore: MoveId) -> Self {
+        Self(self.0 ^ (restore.0 & u128::from(u64::MAX) | 1))
+    }
+
+    /// True if the files of both origins come from the same empty directory.
+    #[must_use]
+    pub fn is_related(self, other: Self) -> bool {
+        self.0 >> 64 == other.0 >> 64
+    }
+
+    /// Returns the origin that files get from a backup with this one. `present` is that of the files which they replace.
+    #[must_use]
+    pub fn restored(self, present: Option<Self>, restore: MoveId) -> Self {
+        match present {
+            Some(present) if present.is_related(self) => present,
+            _ => self.branch(restore),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -177,7 +208,8 @@ mod tests {
     #[test]
     fn report_above_the_limits_is_cut() {
         let names = (0..=MAX_VOLUMES).map(|number| format!("v{number:04}")).chain(["a".repeat(MAX_NAME + 1)]);
-        let mut report = NodeVolumes { by_name: names.map(|name| (name, NodeVolume::default())).collect(), has_more: false };
+        let mut report =
+            NodeVolumes { by_name: names.map(|name| (name, NodeVolume::default())).collect(), ..NodeVolumes::default() };
         report.limit();
         assert_eq!((report.by_name.len(), report.get("v0000").is_some(), report.get("v1000")), (MAX_VOLUMES, true, None));
     }
@@ -188,5 +220,17 @@ mod tests {
         let by = |id| files(9, 1).map(|files| VolumeFiles { installed: Some(MoveId(id)), ..files });
         assert_eq!(admit(moved, by(1), None), Admission::Granted(Some(OriginId(7))));
         assert_eq!([by(2), files(7, 3)].map(|other| admit(moved, other, None)), [Admission::Refused; 2]);
+    }
+
+    #[test]
+    fn restore_continues_only_the_backups_of_the_files_in_use() {
+        let production = OriginId(7 << 64 | 3);
+        let empty = OriginId(8 << 64);
+        assert_eq!(production.restored(Some(production), MoveId(4)), production);
+        for present in [None, Some(empty)] {
+            let rehearsal = production.restored(present, MoveId(4));
+            assert!(rehearsal != production && rehearsal.is_related(production) && !rehearsal.is_related(empty));
+            assert_eq!(production.restored(Some(rehearsal), MoveId(6)), rehearsal);
+        }
     }
 }

@@ -77,6 +77,9 @@ pub struct Failover {
     pub at: Time,
     /// The copy at this time.
     pub copy: CopyAge,
+    /// The files have failed to return to their directory since. Another attempt would interrupt the task again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stays: bool,
 }
 
 /// Age of a complete copy.

@@ -44,6 +44,10 @@ pub enum Reading {
     List,
     /// Read all of their packs, and list them.
     Check,
+    /// List the newest one of each volume that has any.
+    Find,
+    /// Delete those that `until` and `origins` of the order select, and all packs that the others do not need. List the others.
+    Prune,
     /// Report those that a [`FetchOrder`] would download.
     Choose,
     /// Restore a volume that no container uses.

@@ -11,6 +11,8 @@ use crate::stamp::Stamp;
 
 /// Label of the volumes of a preview, with the name of its stack.
 const PREVIEW: &str = "com.skep.preview";
+/// Label of a volume whose files are in a directory of the user, with its path.
+pub const DIRECTORY_LABEL: &str = "com.skep.directory";
 /// Supported options.
 const KNOWN: [&str; 4] = ["type", "o", "device", "size"];
 /// Network filesystems. The kernel accepts only numeric addresses for their servers.
@@ -66,7 +68,7 @@ pub struct VolumeInfo {
 }
 
 impl VolumeInfo {
-    /// True if the files are in a directory of Skep.
+    /// True if Skep manages the files: neither a driver nor options place them.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.driver() == "local" && self.options.is_empty()

@@ -1,5 +1,6 @@
 //! Calls between two nodes about volumes. A node answers only if a manager has ordered the work, and no call returns files of a volume.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,7 @@ pub struct VolumeCall {
     pub request: VolumeRequest,
 }
 
-/// A request of a primary to its standby, or of a node that makes a backup.
+/// A request of a primary to its standby, of a node that makes a backup, or of one that removes volumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeRequest {
     /// Renew the lease.
@@ -50,6 +51,8 @@ pub enum VolumeRequest {
     },
     /// Access the objects of a backup.
     Storage(StorageRequest),
+    /// For a manager: return the volumes of the caller without which services would not start.
+    Needed,
 }
 
 /// Response to a call.
@@ -63,6 +66,8 @@ pub enum VolumeAnswer {
     Piece(Bytes),
     /// Names of objects.
     Names(Vec<String>),
+    /// Names of volumes, each with that of a service.
+    Needed(BTreeMap<String, String>),
     /// The request was carried out.
     Done,
     /// The object does not exist.

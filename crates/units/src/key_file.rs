@@ -15,6 +15,8 @@ const KEY: &str = "SKEP_BACKUP_KEY";
 pub struct KeyFile {
     /// Text from which the key of the backups is derived.
     pub key: String,
+    /// The target of the backups, if the file names it.
+    pub target: String,
     /// URL of the object store.
     pub endpoint: String,
     /// Region of the object store.
@@ -33,6 +35,7 @@ impl KeyFile {
     fn field(&mut self, name: &str) -> Option<&mut String> {
         Some(match name {
             KEY => &mut self.key,
+            "SKEP_BACKUP_TARGET" => &mut self.target,
             "AWS_ACCESS_KEY_ID" => &mut self.id,
             "AWS_SECRET_ACCESS_KEY" => &mut self.secret,
             "AWS_SESSION_TOKEN" => &mut self.token,

@@ -53,7 +53,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("outbound", &["http", "types", "units", "node", "pki"]),
     ("swarm-host", &["api", "engine-api", "msgpack", "node", "options", "runner", "state", "types"]),
     ("compose", &["options", "types", "units"]),
-    ("api", &["own-api", "options", "types", "engine-api", "units", "explain", "http", "tls"]),
+    ("api", &["own-api", "options", "types", "archive", "engine-api", "units", "explain", "http", "tls"]),
     ("cli", &["own-api", "options", "types", "units", "archive", "compose", "dockerfile", "ui", "explain", "tls"]),
     ("http", &["tls", "types"]),
     ("logdriver", &["host-api", "http", "types", "units"]),

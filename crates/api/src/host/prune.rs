@@ -12,8 +12,9 @@ use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL};
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::host::{ImageInfo, Removed};
 use skep_types::spec::Labels;
+use skep_types::volume::DIRECTORY_LABEL;
 
-use super::volumes::users;
+use super::volumes::{is_of_swarm, users};
 use crate::error::{ApiError, Handled};
 use crate::filters::Filters;
 use crate::query::QueryFields;
@@ -187,12 +188,19 @@ pub(crate) async fn volumes(
     let containers = admission::containers(&app).await?;
     let (mut deleted, mut space) = (Vec::new(), 0u64);
     let mut failures = Failures::default();
-    for v in app.volumes.list().await.0 {
-        // Volumes of other drivers may be in use on other hosts. Docker also keeps them.
-        let is_candidate = v.driver() == "local" && (all || v.anonymous) && users(&containers, &v) == 0;
-        if !is_candidate || !filter.matches(v.created, &v.labels) {
-            continue;
-        }
+    let mut volumes = app.volumes.list().await.0;
+    // Volumes of other drivers may be in use on other hosts. Docker also keeps them.
+    volumes.retain(|v| v.driver() == "local" && (all || v.anonymous) && users(&containers, v) == 0);
+    // The files in a directory of the user would stay.
+    volumes.retain(|v| filter.matches(v.created, &v.labels) && !v.labels.contains_key(DIRECTORY_LABEL));
+    if volumes.iter().any(is_of_swarm) {
+        // A service that sleeps or is stopped has no container.
+        let needed = app.cluster.needed_volumes().await;
+        let needed = needed
+            .inspect_err(|error| tracing::warn!(%error, "prune: the volumes of services stay, because no manager answers"));
+        volumes.retain(|v| !is_of_swarm(v) || needed.as_ref().is_ok_and(|needed| !needed.contains_key(&v.name)));
+    }
+    for v in volumes {
         let size = app.volumes.size(&v.name).await.unwrap_or(0);
         // Fails if a container uses the volume by now.
         if failures.check(app.volumes.remove(&v.name, false).await).is_some() {

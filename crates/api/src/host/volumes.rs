@@ -111,8 +111,30 @@ pub(crate) async fn remove(
     Path(name): Path<String>,
     QueryFields(query): QueryFields<RemoveQuery>,
 ) -> Handled {
-    app.volumes.remove(&name, truth(query.force.as_ref())).await?;
+    let force = truth(query.force.as_ref());
+    if !force
+        && let Ok(volume) = app.volumes.get(&name).await
+        && is_of_swarm(&volume)
+        // Otherwise the engine refuses, with the text of Docker.
+        && users(&admission::containers(&app).await?, &volume) == 0
+    {
+        let refusal = match app.cluster.needed_volumes().await.map(|mut needed| needed.remove(&name)) {
+            Ok(service) => {
+                service.map(|service| format!("the service {service} has its files in it: remove the service first"))
+            }
+            Err(error) => Some(format!("a service may have its files in it: {}. Try again", error.plain())),
+        };
+        if let Some(refusal) = refusal {
+            return Err(ApiError::new(Code::Conflict, format!("remove {name}: {refusal}, or add --force")));
+        }
+    }
+    app.volumes.remove(&name, force).await?;
     Ok(no_content())
+}
+
+/// True if the managers of a swarm have recorded the files of a volume.
+pub(crate) fn is_of_swarm(volume: &VolumeInfo) -> bool {
+    volume.stamp.generation > 0
 }
 
 /// Returns the number of containers that use a volume.

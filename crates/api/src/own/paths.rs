@@ -2,16 +2,23 @@
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use axum::Json;
+use axum::extract::State;
 use axum::response::IntoResponse;
 use serde::Deserialize;
+use skep_archive::Directory;
 use skep_own_api::volumes::HostPath;
 use skep_types::control::Code;
+use skep_types::directory::{DirectoryId, MAX_PATH, Unfit, belongs_to_host};
 
+use crate::ApiState;
 use crate::error::{ApiError, Handled};
 use crate::query::QueryFields;
+
+/// File systems of one host whose inodes keep their numbers.
+const LOCAL: [&str; 7] = ["bcachefs", "btrfs", "ext3", "ext4", "f2fs", "xfs", "zfs"];
 
 /// Query of `GET /skep/v1/paths`.
 #[derive(Deserialize)]
@@ -19,7 +26,7 @@ pub(crate) struct PathQuery {
     path: String,
 }
 
-pub(crate) async fn describe(QueryFields(query): QueryFields<PathQuery>) -> Handled {
+pub(crate) async fn describe(State(app): State<ApiState>, QueryFields(query): QueryFields<PathQuery>) -> Handled {
     let path = query.path;
     if !path.starts_with('/') {
         return Err(ApiError::invalid(format!("invalid path {path:?}: it must be absolute")));
@@ -27,7 +34,12 @@ pub(crate) async fn describe(QueryFields(query): QueryFields<PathQuery>) -> Hand
     let failed = |cause: String| ApiError::new(Code::Internal, format!("look for {path}: {cause}"));
     // A file server can take long to answer.
     let copy = path.clone();
-    let found = tokio::task::spawn_blocking(move || read(Path::new(&copy))).await.map_err(|e| failed(e.to_string()))?;
+    let root = app.host.info().root;
+    let describe = move || {
+        let fit = fit(Path::new(&copy), Path::new(&root))?;
+        Ok::<_, std::io::Error>(HostPath { directory: fit.unwrap_or_default(), unfit: fit.err(), ..read(Path::new(&copy))? })
+    };
+    let found = tokio::task::spawn_blocking(describe).await.map_err(|e| failed(e.to_string()))?;
     Ok(Json(found.map_err(|e| failed(e.to_string()))?).into_response())
 }
 
@@ -42,7 +54,47 @@ fn read(path: &Path) -> std::io::Result<HostPath> {
         empty: Some(is_empty),
         inode: Some(meta.ino()),
         changed: Some((meta.ctime(), meta.ctime_nsec())),
+        ..HostPath::default()
     })
+}
+
+/// Returns the directory at a path if it exists, or the reason why the path cannot be a volume.
+fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<DirectoryId>, Unfit>> {
+    // A missing directory would be created on the file system of its parent.
+    let existing = path.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(path);
+    if !existing.is_dir() {
+        return Ok(Err(Unfit::NoDirectory));
+    }
+    let dir = match Directory::open(existing) {
+        Ok(dir) if path.as_os_str().len() <= MAX_PATH => dir,
+        _ => return Ok(Err(Unfit::Path)),
+    };
+    let real = dir.real_path()?.join(path.strip_prefix(existing).unwrap_or(path));
+    let data_root = data_root.canonicalize()?;
+    if belongs_to_host(&real) || real.starts_with(&data_root) || data_root.starts_with(&real) {
+        return Ok(Err(Unfit::OfHost));
+    }
+    let mounts = std::fs::read("/proc/self/mountinfo")?;
+    if let Some(unfit) = unfit_mounts(&String::from_utf8_lossy(&mounts), &real) {
+        return Ok(Err(unfit));
+    }
+    let (inode, born) = dir.identity()?;
+    Ok(Ok((existing == path).then_some(DirectoryId { inode, born })))
+}
+
+/// Checks the file system of a path, and those below it.
+fn unfit_mounts(mountinfo: &str, path: &Path) -> Option<Unfit> {
+    let mut own = None;
+    for line in mountinfo.lines() {
+        let point = PathBuf::from(line.split(' ').nth(4).unwrap_or_default().replace("\\040", " "));
+        if path.starts_with(&point) {
+            // A later mount covers an earlier one.
+            own = line.split(" - ").nth(1).and_then(|rest| rest.split(' ').next());
+        } else if point.starts_with(path) {
+            return Some(Unfit::HasMounts);
+        }
+    }
+    (!own.is_some_and(|kind| LOCAL.contains(&kind))).then_some(Unfit::FileSystem)
 }
 
 #[cfg(test)]
@@ -60,5 +112,23 @@ mod tests {
         std::fs::write(dir.path().join("a"), "").unwrap();
         assert_eq!(read(dir.path()).unwrap()["Empty"], false);
         assert_eq!(read(&dir.path().join("a/b")).unwrap(), json!({"Exists": false}));
+    }
+
+    #[test]
+    fn shared_file_systems_and_directories_with_mounts_are_unfit() {
+        let table = "1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 / /mnt/my\\040nas rw - nfs4 nas:/ rw\n3 1 8:2 / /srv/a/disk rw - xfs /dev/sdb rw";
+        let found = ["/data", "/mnt/my nas/db", "/srv/a", "/srv/a/disk"].map(|path| unfit_mounts(table, Path::new(path)));
+        assert_eq!(found, [None, Some(Unfit::FileSystem), Some(Unfit::HasMounts), None]);
+    }
+
+    #[test]
+    fn files_and_parts_of_the_host_are_unfit() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        std::fs::create_dir(at("root")).and_then(|()| std::fs::write(at("file"), "")).unwrap();
+        std::os::unix::fs::symlink("/etc", at("link")).unwrap();
+        let found =
+            ["file", "file/below", "link/new", "root/volumes", ""].map(|name| fit(&at(name), &at("root")).unwrap().err());
+        assert_eq!(found, [Unfit::NoDirectory, Unfit::NoDirectory, Unfit::OfHost, Unfit::OfHost, Unfit::OfHost].map(Some));
     }
 }

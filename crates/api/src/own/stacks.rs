@@ -15,7 +15,7 @@ use skep_own_api::plan::{AppliedView, FixedView, ObjectAction, ObstacleView, Sta
 use skep_types::control::{Code, ControlRequest};
 use skep_types::deploy::{DeployOrder, DeployOrigin, DeployRequest};
 use skep_types::reason::Reason;
-use skep_types::stack_plan::{FileAction, StackGoal, StackPlan};
+use skep_types::stack_plan::{FileAction, StackGoal, StackPlan, StackSpec};
 
 use super::deploys;
 use super::request::typed;
@@ -67,13 +67,13 @@ pub(crate) async fn apply(State(app): State<ApiState>, Path(stack): Path<String>
         Ok(_) | Err(_) => {}
     }
     let goal = goal::read(&app, &stack, body).await?;
-    let (applied, _) = carry_out(&app, &stack, &goal, order, accepted.as_deref()).await?;
+    let (applied, _) = carry_out(&app, &stack, goal, order, accepted.as_deref()).await?;
     Ok(Json(applied).into_response())
 }
 
 pub(crate) async fn roll_back(State(app): State<ApiState>, Path(stack): Path<String>, body: JsonBody) -> Handled {
     let goal = goal::of_version(&app, &stack, typed::<RollbackBody>(body)?).await?;
-    let (applied, plan) = carry_out(&app, &stack, &goal, DeployOrder::default(), None).await?;
+    let (applied, plan) = carry_out(&app, &stack, goal, DeployOrder::default(), None).await?;
     let view = view::plan(&plan);
     let nothing = || ApiError::invalid(format!("roll back stack {stack}: that deploy has no service that can return"));
     let deploy: DeployView = applied.deploy.ok_or_else(nothing)?;
@@ -81,25 +81,29 @@ pub(crate) async fn roll_back(State(app): State<ApiState>, Path(stack): Path<Str
     Ok(Json(StartedRollback { number, warnings: [view.questions, view.warnings].concat(), deploy }).into_response())
 }
 
-/// Writes the networks, secrets and configs of a goal, and starts the deploy of its services. Each step can be repeated.
+/// Writes the networks, secrets, configs and directories of a goal, and starts the deploy of its services. Each step can be repeated.
 async fn carry_out(
     app: &ApiState,
     stack: &str,
-    goal: &StackGoal,
+    mut goal: StackGoal,
     request: DeployOrder,
     accepted: Option<&[String]>,
 ) -> Handled<(AppliedView, StackPlan)> {
     let mut applied = AppliedView::default();
     for _ in 0..MAX_PLANS {
-        let plan = make_plan(app, stack, goal, false).await?;
+        let plan = make_plan(app, stack, &goal, false).await?;
         check(stack, &plan, accepted)?;
         if plan.has_objects() {
             write_objects(app, &plan).await?;
             applied.objects.extend(view::objects(&plan));
+            if let StackGoal::Files(StackSpec { facts: Some(facts), .. }) = &mut goal {
+                // The reports of the nodes are newer now.
+                facts.directories.retain(|(path, _), _| plan.directories.iter().all(|adopted| adopted.path != *path));
+            }
             continue;
         }
         let mut order = DeployOrder { key: request.key, origin: request.origin, ..plan.order() };
-        if let StackGoal::Version { history, .. } = goal {
+        if let StackGoal::Version { history, .. } = &goal {
             let restored = history.versions.iter().find(|version| Some(version.number) == plan.version);
             order.origin.commit = restored.map(|version| version.commit.clone()).unwrap_or_default();
             order.origin.restores = plan.version;
@@ -160,6 +164,9 @@ async fn write_objects(app: &ApiState, plan: &StackPlan) -> Handled<()> {
             Err(error) if error.code == Code::AlreadyExists => {}
             result => drop(result?),
         }
+    }
+    for directory in &plan.directories {
+        app.cluster.adopt_directory(directory).await?;
     }
     Ok(())
 }

@@ -67,6 +67,7 @@ pub(crate) async fn handle(
     let goal = match work.as_str() {
         "list" => read(Reading::List),
         "check" => read(Reading::Check),
+        "prune" => read(Reading::Prune),
         "choose" => read(Reading::Choose),
         "to-volume" => read(Reading::ToVolume),
         "to-directory" => read(Reading::ToDirectory(body.directory.clone())),

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use serde_json::{Value, json};
-use skep_options::volume::{is_protected, recorded_names};
+use skep_options::volume::{is_required, recorded_names};
 use skep_own_api::volumes::{SwarmVolume, VolumeCopy};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
@@ -35,7 +35,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
         let users = users.get(name).into_iter().flatten().filter(|service| !record.apart.contains(&service.id));
         let constraints: BTreeSet<&String> =
             users.clone().flat_map(|service| &service.spec.task.placement.constraints).collect();
-        let is_protected = users.clone().any(|service| is_protected(service));
+        let is_required = users.clone().any(|service| is_required(service));
         let copies = copies.get(name).into_iter().flatten().filter(|copy| copy.node_id != record.holder.to_string());
         SwarmVolume {
             name: name.clone(),
@@ -45,7 +45,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
             since: record.since.rfc3339(),
             services: users.map(|service| service.spec.name.clone()).collect(),
             constraints: constraints.into_iter().cloned().collect(),
-            protected: is_protected,
+            protected: is_required,
             copies: copies.cloned().collect(),
             backup: record.backup.as_ref().map(|backup| backup.last.at.rfc3339()),
         }

@@ -64,15 +64,23 @@ pub(crate) fn origin(body: &BackupBody) -> Handled<Option<OriginId>> {
     body.origin.as_deref().map(|text| text.parse().map_err(|_| wrong(text))).transpose()
 }
 
-pub(crate) async fn restore(State(app): State<ApiState>, body: JsonBody) -> Handled {
+fn order(body: JsonBody) -> Handled<RestoreOrder> {
     let body: BackupBody = typed(body)?;
-    let order = RestoreOrder {
+    Ok(RestoreOrder {
         target: target(&body),
         until: until(&body),
         origin: origin(&body)?,
         volume: body.volume,
         directory: body.directory,
         kept: body.kept,
-    };
-    Ok(progress(app.volumes.restore(order).await?))
+    })
+}
+
+pub(crate) async fn prune(State(app): State<ApiState>, body: JsonBody) -> Handled {
+    let left = app.volumes.prune_backups(order(body)?).await?;
+    Ok(Json(left.iter().map(shown).collect::<Vec<_>>()).into_response())
+}
+
+pub(crate) async fn restore(State(app): State<ApiState>, body: JsonBody) -> Handled {
+    Ok(progress(app.volumes.restore(order(body)?).await?))
 }

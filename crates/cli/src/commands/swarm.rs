@@ -231,7 +231,7 @@ pub(super) fn pem(path: &str) -> Result<String, String> {
 }
 
 /// Sends a changed spec of the swarm to the daemon.
-async fn send_spec(client: &Client, swarm: &Value, spec: &Value, query: &str) -> Result<(), Failure> {
+pub(super) async fn send_spec(client: &Client, swarm: &Value, spec: &Value, query: &str) -> Result<(), Failure> {
     let version = swarm["Version"]["Index"].as_u64().unwrap_or(0);
     client.call("POST", &format!("/swarm/update?version={version}{query}"), Some(spec)).await?;
     Ok(())

@@ -26,7 +26,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use skep_compose::{PullPolicy, ServiceBuild, Stack, swarm_name};
-use skep_own_api::plan::FilesBody;
+use skep_own_api::plan::{FilesBody, PathAnswer};
 use skep_types::stack::STOPPED_LABEL;
 
 use self::address::CheckedAddress;
@@ -238,7 +238,13 @@ async fn provide_files(
     let needs = mounts::decide(stack, &Surroundings { directory, is_on_node, in_use: &in_use, examine: &pack::examine });
     let uploads = Uploads::pack(app, stack, &needs, deployed).await?;
     let project = is_on_node.then(|| directory.display().to_string());
-    let files = FilesBody { manager: manager.to_owned(), project, filled: uploads.new_volumes(), ..FilesBody::default() };
+    let mut paths = BTreeMap::new();
+    // A pipeline may have replaced them a moment ago, which the managers do not know yet.
+    for path in needs.directories.keys().filter(|path| is_on_node && Path::new(path).starts_with(directory)) {
+        paths.insert(path.clone(), [(manager.to_owned(), PathAnswer::Found(paths::describe(app, path).await?))].into());
+    }
+    let files =
+        FilesBody { manager: manager.to_owned(), project, filled: uploads.new_volumes(), paths, volumes: needs.directories };
     Ok((uploads, needs.notes, GoalContext { paths: needs.paths, files, ..GoalContext::default() }))
 }
 
@@ -300,7 +306,7 @@ pub(super) fn program(app: &App) -> String {
 }
 
 /// Returns the description of the daemon. Fails if it cannot deploy a stack, before anything is built.
-async fn check_manager(app: &App) -> Result<Value, Failure> {
+pub(super) async fn check_manager(app: &App) -> Result<Value, Failure> {
     let info = app.client().await?.call("GET", "/info", None).await?;
     let host = info["Name"].as_str().unwrap_or_default();
     let program = program(app);

@@ -1,6 +1,6 @@
 //! The `volume` commands.
 
-mod backup;
+pub(in crate::commands) mod backup;
 pub(in crate::commands) mod moving;
 pub(in crate::commands) mod place;
 mod restore;
@@ -60,7 +60,12 @@ const BACKUP: &str = "
     --keep string Numbers of daily, weekly, monthly and yearly backups to keep, such as \"7d 4w 12m\"
     --to string Directory, or s3://BUCKET/PREFIX (default: the target of the scheduled backups)";
 const FROM: &str = "--from string Directory, or s3://BUCKET/PREFIX (default: the target of the scheduled backups)";
-const BACKUPS: &str = "--check bool Read all of the backups, and fail if any is damaged";
+const BACKUPS: &str = "
+    --check bool Read all of the backups, and fail if any is damaged
+    --origin string With --prune: delete the backups with this origin
+    --prune bool Free the space that no backup needs
+    --until string With --prune: delete the backups until this time
+    -y --yes bool Do not prompt for confirmation";
 const RESTORE: &str = "
     --alone bool Leave the other volumes of its services as they are
     --at string Restore the last backup until this time
@@ -133,7 +138,11 @@ pub const GROUP: Command = Command::group(
             &[BACKUPS, FORMAT, FROM, NODE, TARGET],
             |a, m| Box::pin(backup::ls(a, m)),
         )
-        .with_examples(&["volume backups shop_pgdata", "volume backups --from /mnt/nas/backups --key backup.key"]),
+        .with_examples(&[
+            "volume backups shop_pgdata",
+            "volume backups --from /mnt/nas/backups --key backup.key",
+            "volume backups --prune --until 2026-06-30 shop_pgdata",
+        ]),
         Command::new(
             "restore",
             "[OPTIONS] [VOLUME]",

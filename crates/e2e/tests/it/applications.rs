@@ -1,11 +1,13 @@
 //! Compose files as applications: what one host gave them, how their deploys are judged, and whether "up to date" is true.
 
 mod answers;
+mod backups;
 mod images;
 mod one_host;
 mod removal;
 mod second_deploy;
 mod versions;
+mod volumes;
 
 use std::path::PathBuf;
 

@@ -75,6 +75,10 @@ impl Volumes for LocalObjects {
         backups::check(name.to_owned(), target).await
     }
 
+    async fn prune_backups(&self, order: RestoreOrder) -> Result<Vec<BackupInfo>> {
+        backups::prune(&self.0, order).await
+    }
+
     async fn restore(&self, order: RestoreOrder) -> Result<mpsc::Receiver<Progress>> {
         backups::restore(&self.0, order)
     }

@@ -135,6 +135,9 @@ impl Engine {
                 Ok(MountPoint { non_recursive, shallow_readonly, ..point })
             }
             MountKind::Volume => {
+                if let Some(part) = self.volumes.missing_part(&mount.source, &subpath) {
+                    create_source(&part.to_string_lossy())?;
+                }
                 let anonymous = mount.source.is_empty();
                 let name = if anonymous { crate::random_hex::<32>()? } else { mount.source.clone() };
                 let mut labels = mount.volume_labels.clone();

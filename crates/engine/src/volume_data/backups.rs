@@ -8,6 +8,7 @@ mod locked;
 mod make;
 mod node;
 mod ordered;
+mod prune;
 mod reading;
 mod restore;
 mod s3;
@@ -32,6 +33,7 @@ use crate::error::{EngineError, Result, conflict, internal, invalid, not_found};
 use make::{Making, Tree};
 pub(crate) use node::HostedBackups;
 pub(crate) use ordered::OrderedBackups;
+pub(crate) use prune::prune;
 pub(crate) use restore::{install, restore};
 use s3::S3Storage;
 

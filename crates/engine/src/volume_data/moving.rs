@@ -163,6 +163,11 @@ impl VolumeMoves {
         let complete = VolumeReport::from(OrderState::Complete);
         match action {
             VolumeAction::Inspect => self.inspect(&volumes).await,
+            VolumeAction::Adopt(path) => {
+                let [name] = <[String; 1]>::try_from(volumes).map_err(|_| invalid("a directory is that of one volume"))?;
+                let store = Arc::clone(&self.engine.volumes);
+                Ok(VolumeReport { directory: Some(blocking(move || store.adopt_directory(&name, &path)).await?), ..complete })
+            }
             VolumeAction::Receive { from, max_bytes, image } => {
                 let (store, host) = (&self.engine.volumes, self.engine.facts().hostname);
                 let new = || {

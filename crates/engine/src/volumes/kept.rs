@@ -18,6 +18,7 @@ use skep_archive::remove_tree;
 use skep_types::stamp::Stamp;
 use skep_types::{MoveId, OriginId, Time};
 
+use super::directories::DirectoryState;
 use super::{REMOVED, VolumeParameters, VolumeStore};
 use crate::error::{Result, conflict, internal};
 use crate::files::{read_json, write_json};
@@ -29,21 +30,21 @@ const STANDBY: &str = ".standby";
 /// Directory of replaced files.
 pub(super) const KEPT: &str = ".kept";
 /// Name of the file with the id of the move that brought a volume's files.
-const MOVED: &str = "moved";
+pub(super) const MOVED: &str = "moved";
 /// Name of the file with the stamp of replaced files.
-const STAMP: &str = "stamp";
+pub(super) const STAMP: &str = "stamp";
 /// Time in seconds for which replaced files are kept.
 pub(super) const KEEP: i64 = 86_400;
 
 /// Ignores that a file does not exist.
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+pub(super) fn unless_missing(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
 }
 
-fn sync(dir: &Path) -> io::Result<()> {
+pub(super) fn sync(dir: &Path) -> io::Result<()> {
     fs::File::open(dir)?.sync_all()
 }
 
@@ -131,7 +132,8 @@ impl VolumeStore {
 
     /// True if a move has brought the current files of a volume.
     pub(crate) fn has_installed(&self, id: MoveId, name: &str) -> bool {
-        self.root.join(name).join("_data").exists() && self.installed_by(name) == Some(id)
+        let has_files = self.directory_state(name).map(|state| state == DirectoryState::Intact);
+        has_files.unwrap_or_else(|| self.root.join(name).join("_data").exists()) && self.installed_by(name) == Some(id)
     }
 
     /// Returns the latest move, standby or restore that has brought files of a volume.
@@ -140,13 +142,13 @@ impl VolumeStore {
     }
 
     /// Returns the directory of replaced files.
-    fn kept(&self, id: MoveId, name: &str) -> PathBuf {
+    pub(super) fn kept(&self, id: MoveId, name: &str) -> PathBuf {
         let until = crate::now().unix_seconds().saturating_add(KEEP);
         self.root.join(KEPT).join(format!("{name}@{until}@{id}"))
     }
 
     /// Finds the files that a move has replaced.
-    fn find_kept(&self, id: MoveId, name: &str) -> Option<PathBuf> {
+    pub(super) fn find_kept(&self, id: MoveId, name: &str) -> Option<PathBuf> {
         let entries = fs::read_dir(self.root.join(KEPT)).ok()?.flatten();
         let (start, end) = (format!("{name}@"), format!("@{id}"));
         let is_same = |path: &PathBuf| {
@@ -196,6 +198,9 @@ impl VolumeStore {
     }
 
     fn swap_in(&self, id: MoveId, name: &str, received: &Path) -> io::Result<()> {
+        if self.directory(name).is_some() {
+            return self.install_in_place(id, name, received);
+        }
         let volume = self.root.join(name);
         let (data, moved) = (volume.join("_data"), volume.join(MOVED));
         if self.has_installed(id, name) {
@@ -228,6 +233,9 @@ impl VolumeStore {
     }
 
     fn swap_out(&self, id: MoveId, name: &str) -> io::Result<()> {
+        if self.directory(name).is_some() {
+            return self.uninstall_in_place(id, name);
+        }
         let volume = self.root.join(name);
         let (data, moved) = (volume.join("_data"), volume.join(MOVED));
         if !volume.exists() {
@@ -255,8 +263,8 @@ impl VolumeStore {
     /// When the disk reports an error.
     pub(crate) fn retire(&self, id: MoveId, name: &str) -> Result<()> {
         let mut volumes = crate::lock(&self.volumes);
-        if self.find_kept(id, name).is_some() {
-            // There may be a new volume of this name.
+        if self.find_kept(id, name).is_some() || self.directory(name).is_some() {
+            // There may be a new volume of this name. The files in a directory stay the user's, and the volume may return to it.
             return Ok(());
         }
         let kept = self.kept(id, name);
@@ -268,6 +276,7 @@ impl VolumeStore {
 
     /// Deletes replaced files whose time is over.
     pub(crate) fn expire(&self) {
+        self.complete_replacements();
         let now = crate::now().unix_seconds();
         let Ok(entries) = fs::read_dir(self.root.join(KEPT)) else { return };
         for path in entries.flatten().map(|entry| entry.path()) {

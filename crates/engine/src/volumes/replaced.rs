@@ -93,13 +93,23 @@ impl VolumeStore {
 ///
 /// # Errors
 /// The disk reports an error, or `is_cancelled` returns true.
-pub(crate) fn copy_kept(kept: &KeptFiles, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
-    let size = skep_archive::size(&kept.path)?;
+pub(crate) fn copy_kept(kept: &KeptFiles, to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
+    let size = copy_tree(&kept.path, to, is_cancelled)?;
+    // Files that expire or are deleted meanwhile would give a copy with only a part of them.
+    match kept.path.is_dir() && kept.until > crate::now() {
+        true => Ok(size),
+        false => Err(io::Error::other("the replaced files were deleted meanwhile")),
+    }
+}
+
+/// Copies the files of a directory as a move does, and returns their size. Blocks.
+pub(super) fn copy_tree(from: &Path, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
+    let size = skep_archive::size(from)?;
     let (reader, writer) = io::pipe()?;
     std::thread::scope(|scope| {
         let sending = scope.spawn(move || {
             let mut out = BufWriter::new(writer);
-            TreeSender::new(block_size(size)).pass_until(&kept.path, is_cancelled, &mut out)?;
+            TreeSender::new(block_size(size)).pass_until(from, is_cancelled, &mut out)?;
             out.flush()
         });
         // Each side fails when the other one has dropped its end of the pipe.
@@ -109,11 +119,7 @@ pub(crate) fn copy_kept(kept: &KeptFiles, mut to: TreeReceiver, is_cancelled: &(
             _ => received.map(drop),
         }
     })?;
-    // Files that expire or are deleted meanwhile would give a copy with only a part of them.
-    match kept.path.is_dir() && kept.until > crate::now() {
-        true => Ok(size),
-        false => Err(io::Error::other("the replaced files were deleted meanwhile")),
-    }
+    Ok(size)
 }
 
 #[cfg(test)]

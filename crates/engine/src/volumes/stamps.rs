@@ -12,6 +12,7 @@ use skep_types::volume::is_on_disk;
 use skep_types::{MoveId, OriginId};
 use tokio::sync::watch;
 
+use super::directories::DirectoryState;
 use super::{RECORD_FILE, VolumeStore};
 use crate::error::{Code, EngineError, Result, internal, not_found};
 use crate::files::{read_json, write_json, write_with_copy};
@@ -49,15 +50,23 @@ impl VolumeStore {
 
     /// Returns the files of a volume. `None` if its directory was deleted on the host.
     fn files(&self, info: &VolumeInfo) -> Option<VolumeFiles> {
-        let exists = info.driver() != "local" || Path::new(&info.mountpoint).exists();
+        let exists = match self.directory_state(&info.name) {
+            Some(DirectoryState::Replaced(id)) => {
+                return Some(VolumeFiles { stamp: Stamp { origin: id.origin(), generation: 0 }, installed: None });
+            }
+            Some(state) => state == DirectoryState::Intact,
+            None => info.driver() != "local" || Path::new(&info.mountpoint).exists(),
+        };
         exists.then(|| VolumeFiles { stamp: info.stamp, installed: self.installed_by(&info.name) })
     }
 
     fn describe(&self, name: &str, info: Option<&VolumeInfo>) -> NodeVolume {
         let is_empty = |info: &VolumeInfo| std::fs::read_dir(&info.mountpoint).is_ok_and(|mut all| all.next().is_none());
+        let files = info.and_then(|info| self.files(info));
+        let is_unrecorded = files.is_some_and(|files| files.stamp.generation == 0);
         NodeVolume {
-            files: info.and_then(|info| self.files(info)),
-            is_empty: info.is_some_and(|info| info.stamp.generation == 0 && info.is_plain() && is_empty(info)),
+            files,
+            is_empty: info.is_some_and(|info| is_unrecorded && info.is_plain() && is_empty(info)),
             has_options: info.is_some_and(|info| !info.is_plain()),
             discarded: crate::lock(&self.discarded).iter().find(|(other, _)| other == name).map(|(_, files)| *files),
         }
@@ -76,7 +85,10 @@ impl VolumeStore {
         // The managers must not take a damaged record for lost files.
         let has_more = all.len() > MAX_VOLUMES || self.damaged().next().is_some();
         let described = all.into_iter().take(MAX_VOLUMES).map(|(name, info)| (self.describe(&name, info.as_ref()), name));
-        NodeVolumes { by_name: described.map(|(volume, name)| (name, volume)).collect(), has_more }
+        let by_name = described.map(|(volume, name)| (name, volume)).collect();
+        let directories =
+            crate::lock(&self.directories).iter().map(|(name, stored)| (name.clone(), stored.directory.clone())).collect();
+        NodeVolumes { by_name, has_more, directories }
     }
 
     /// Checks that a volume has the files that a task claims. Changes nothing.
@@ -90,6 +102,8 @@ impl VolumeStore {
         }
         let volume = self.describe(name, self.get(name).ok().as_ref());
         let cause = match claim.admit(&volume) {
+            // The entry of earlier files says nothing about a directory that is not mounted yet.
+            Admission::Discarded if self.directory_problem(name).is_some() => "its directory does not have its files",
             Admission::Refused if volume.files.is_some() => "this node has other files under its name",
             Admission::Refused => "its files are no longer on this node",
             admission => return Ok(admission),
@@ -105,6 +119,7 @@ impl VolumeStore {
     /// Those of [`admit`](Self::admit), 404 if the volume does not exist yet, 500 when the disk reports an error.
     pub fn claim(&self, claim: &VolumeClaim) -> Result<()> {
         let admission = self.admit(claim)?;
+        self.accept_directory(claim)?;
         let origin = if let Admission::Granted(origin) = admission { origin } else { None };
         self.stamp(&claim.name, |old| Stamp { origin: origin.unwrap_or(old.origin), generation: claim.generation })?;
         if admission == Admission::Discarded { Ok(()) } else { self.set_discarded(&claim.name, None) }
@@ -115,7 +130,9 @@ impl VolumeStore {
     /// # Errors
     /// Those of [`install`](Self::install).
     pub(crate) fn install_restored(&self, id: MoveId, name: &str, origin: OriginId) -> Result<()> {
-        self.discard_stamp(name, self.get(name).ok().as_ref())?;
+        let present = self.get(name).ok();
+        let origin = origin.restored(present.as_ref().map(|info| info.stamp.origin), id);
+        self.discard_stamp(name, present.as_ref())?;
         self.install(id, name)?;
         self.stamp(name, |old| Stamp { origin, ..old })
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use skep_options::protect;
 use skep_plan::stack::named_by;
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
@@ -140,6 +141,14 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
                 let services = if users.len() == 1 { "service" } else { "services" };
                 let (kind, name, users) = (kind.as_str(), &old.spec.name, users.join(", "));
                 return Err(invalid(format!("{kind} '{name}' is in use by the following {services}: {users}")).into());
+            }
+            let settings = protect::Settings::of(store.cluster().map(|cluster| &cluster.spec.labels));
+            if kind == FileKind::Secret && settings.is_some_and(|settings| settings.secret == old.spec.name) {
+                return Err(invalid(format!(
+                    "secret '{}' is in use for the backups of the swarm: see skep protect",
+                    old.spec.name
+                ))
+                .into());
             }
             if let Some(service) = awaiting(store, &old) {
                 let kind = kind.as_str();

@@ -376,7 +376,10 @@ fn check(
         if let Some(user) = other.users.first() {
             return Err(refused(format!("{to} has its own {name}, which {user} uses: choose another node")));
         }
-        if !replace {
+        // The directory of a volume keeps the files that have left it.
+        let returns = target.directory(name).is_some()
+            && target.volume(name).and_then(|old| old.files).is_some_and(|old| old.stamp.generation > 0);
+        if !replace && !returns {
             let size = other.size.map_or_else(|| "many files".to_owned(), size);
             return Err(refused(format!("{to} has its own {name} ({size}): --replace puts it aside for a day"))
                 .because(Reason::VolumeExists));

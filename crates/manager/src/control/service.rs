@@ -168,6 +168,7 @@ pub(crate) async fn update(
                 skep_options::keep_end(&old.spec.labels, &mut requested.labels);
             } else {
                 shared.images.pin(store, Some(&old), &mut requested.task);
+                skep_options::volume::keep_one_copy(&old.spec, &mut requested);
             }
             let all = replace_spec(store, &*shared.config.zones, &old, &requested, rollback, shared.clock.now())?;
             let mut reads = validate::reads_of_files(store, &requested.task.container);

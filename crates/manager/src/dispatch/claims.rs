@@ -183,7 +183,7 @@ mod tests {
     fn volumes(generation: u64) -> NodeVolumes {
         let files = Some(VolumeFiles { stamp: Stamp { generation, ..Stamp::default() }, installed: None });
         let volume = NodeVolume { files, discarded: files, ..NodeVolume::default() };
-        NodeVolumes { by_name: [("pg".to_owned(), volume)].into(), has_more: false }
+        NodeVolumes { by_name: [("pg".to_owned(), volume)].into(), ..NodeVolumes::default() }
     }
 
     fn corrected(store: &Store, is_known: bool, edit: impl Fn(&mut NodeDescription)) -> (NodeDescription, String) {

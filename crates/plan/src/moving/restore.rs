@@ -56,7 +56,8 @@ fn is_confirmed_download(state: &VolumeMove, report: Option<&VolumeReport>) -> b
 /// Returns the record that a volume gets from a restore.
 pub(super) fn record(state: &VolumeMove, old: &VolumeRecord, now: Time) -> Option<VolumeRecord> {
     let backup = state.restore.as_ref()?.backups.iter().find(|backup| backup.volume == old.claim.name)?;
-    Some(old.next(state.to, ClaimedFiles::Installed { id: state.id, origin: backup.origin }, now))
+    let origin = backup.origin.restored(old.claim.files.origin(), state.id);
+    Some(old.next(state.to, ClaimedFiles::Installed { id: state.id, origin }, now))
 }
 
 /// Returns the part of a move for its next step.

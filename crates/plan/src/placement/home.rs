@@ -1,7 +1,7 @@
 //! Assigns tasks to the nodes with the files of their volumes. If such a node cannot run its task now, the task waits for it, by
 //! default for two minutes (`skep.volume.wait`). Then it may start on any node, with empty volumes.
 //!
-//! A task with protected volumes waits without a limit, and names the [remedies](super::remedy). If its constraints exclude the node,
+//! A task with required volumes waits without a limit, and names the [remedies](super::remedy). If its constraints exclude the node,
 //! the files follow it. Other tasks start elsewhere at once in that case, as with Docker.
 
 use std::collections::BTreeSet;
@@ -214,8 +214,8 @@ pub(super) fn place(draft: &mut Draft<'_>, group: &Group, tasks: Vec<Arc<Task>>,
                 let reason = reason(&draft.tables, group, &names, node, &cause, until);
                 until.iter().for_each(|until| draft.wake_slot(*until, task.service, task.slot_key()));
                 // Other tasks need only another label.
-                let is_protected = |service: &Arc<Service>| volume::wait(&draft.tables, service, &names).is_none();
-                let must_stay = draft.tables.service(task.service).is_some_and(is_protected)
+                let is_required = |service: &Arc<Service>| volume::wait(&draft.tables, service, &names).is_none();
+                let must_stay = draft.tables.service(task.service).is_some_and(is_required)
                     || moving::binds(&draft.tables, &task)
                     || has_unrecorded_files(&draft.tables, node, &cause)
                     || (until.is_none() && serves(&draft.tables, &task, node));
@@ -259,7 +259,13 @@ fn reason(store: &Store, group: &Group, recorded: &BTreeSet<String>, id: NodeId,
             format!("{name}, which has{volumes} and does not meet its constraints")
         }
         Cause::Unavailable | Cause::Excluded => format!("{name}, which has{volumes} and {}", condition(node)),
-        Cause::Missing(volume) => format!("the files of its volume {volume}, which {name} no longer has"),
+        Cause::Missing(volume) => match node.and_then(|node| node.directory(volume)) {
+            Some(directory) => format!(
+                "the files of its volume {volume}, which are no longer in {} on {name}: its disk may not be mounted",
+                directory.path
+            ),
+            None => format!("the files of its volume {volume}, which {name} no longer has"),
+        },
         Cause::Moving => format!("the last changes of{volumes} on {name}"),
         Cause::Split([(first, here), (second, there)]) => {
             let (here, there) = (store.node_name(*here), store.node_name(*there));

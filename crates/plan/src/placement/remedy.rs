@@ -1,4 +1,4 @@
-//! Finds the commands that end the wait of a task for its protected volumes. Each must work in the present state of the swarm, because an
+//! Finds the commands that end the wait of a task for its required volumes. Each must work in the present state of the swarm, because an
 //! operator who is paged runs it as it is.
 
 use std::cmp::Reverse;

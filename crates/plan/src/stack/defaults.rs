@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use skep_options::volume::has_many_tasks;
-use skep_options::{GROUP, VOLUME_WAIT, hosts, shares_volumes};
+use skep_options::volume::has_one_copy;
+use skep_options::{GROUP, VOLUME_WAIT, hosts};
 use skep_state::Store;
 use skep_types::NetworkId;
 use skep_types::history::COMPOSE_LABEL;
@@ -116,11 +116,6 @@ fn permit_slow_start(StackService { spec, given, .. }: &mut StackService) {
     if check.start_interval.is_zero() {
         check.start_interval = check.probe_interval(false).min(START_INTERVAL);
     }
-}
-
-/// True if all tasks of a service use the same files under the name of a volume.
-pub(super) fn has_one_copy(spec: &ServiceSpec) -> bool {
-    !spec.mode.is_global() && (!has_many_tasks(spec) || shares_volumes(&spec.labels))
 }
 
 /// Lets a service wait for its volumes without a limit: on one host, a volume is always there. Tasks that have their own files on each

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use skep_options::{backup, hosts, standby};
+use skep_options::{backup, hosts, protect, standby};
+use skep_state::Store;
 use skep_types::spec::{Mount, MountKind, ServiceSpec};
 use skep_types::stack::IMAGE_VOLUME_LABEL;
-use skep_types::stack_plan::{Protection, Question};
+use skep_types::stack_plan::{PlannedDirectory, Protection, Question};
 
 /// Returns the label that gives a service a protection.
 #[must_use]
@@ -21,7 +22,9 @@ pub fn label_of(protection: Protection) -> &'static str {
 /// Returns the losses of a service that gets another spec.
 pub(super) fn of(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Question> {
     let protections = [Protection::Login, Protection::AllowedAddresses, Protection::Backups, Protection::Standby];
-    let is_lost = |one: &Protection| old.labels.contains_key(label_of(*one)) && !new.labels.contains_key(label_of(*one));
+    // The settings of the swarm decide again, and the plan names what they leave out.
+    let is_own = |label: &str| old.labels.contains_key(label) && !protect::has_added(&old.labels, label);
+    let is_lost = |one: &Protection| is_own(label_of(*one)) && !new.labels.contains_key(label_of(*one));
     let mut all: Vec<Question> = protections.into_iter().filter(is_lost).map(Question::Unprotected).collect();
     for mount in &new.task.container.mounts {
         match old.task.container.mounts.iter().find(|other| Path::new(&other.target) == Path::new(&mount.target)) {
@@ -33,6 +36,14 @@ pub(super) fn of(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Question> {
         all.push(Question::OtherMode);
     }
     all
+}
+
+/// True if a question is about a bind mount that gives way to a volume with the same files.
+pub(super) fn is_same_directory(store: &Store, planned: &[PlannedDirectory], question: &Question) -> bool {
+    let Question::OtherFiles { old, new, .. } = question else { return false };
+    let held = || Some(&store.node(store.volume(new)?.holder)?.directory(new)?.path);
+    let path = planned.iter().find(|directory| directory.volume == *new).map(|directory| &directory.path).or_else(held);
+    path.is_some_and(|path| Path::new(old).starts_with(path))
 }
 
 fn of_mount(old: &Mount, new: &Mount) -> Option<Question> {

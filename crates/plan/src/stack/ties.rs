@@ -1,12 +1,15 @@
-//! Ties services with a constraint to the node with their directories, of which the tables have no record. Placement itself keeps groups
-//! and the replicas that share a volume together: for these, only their constraints are checked.
+//! Finds the nodes with the paths of services. Writable directories become volumes, and the users of other paths are tied to their node
+//! with a constraint. Placement itself keeps groups and the replicas that share a volume together: for these, only their constraints are
+//! checked.
 
+mod directories;
 mod host;
 mod search;
 mod users;
 
 use std::collections::BTreeSet;
 
+use skep_options::volume::has_one_copy;
 use skep_options::{GROUP, VOLUME_SHARED};
 use skep_state::Store;
 use skep_types::NodeId;
@@ -14,14 +17,16 @@ use skep_types::object::{Service, TaskState};
 use skep_types::spec::{Placement, ServiceSpec};
 use skep_types::stack_plan::{FileFacts, NodeFiles, Notice, Obstacle, PlacementCause, StackPlan, StackService};
 
+pub use self::directories::simulate_adoption;
+pub(super) use self::host::needs_host;
 use self::search::FoundFiles;
 use self::users::{FileUsers, local_volumes, shares_volume};
-use super::defaults::has_one_copy;
 use crate::constraint::admits;
 
-/// Adds the constraints to the services, and their causes to the plan.
-pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackService], plan: &mut StackPlan) {
-    let mut finder = NodeFinder { store, facts, plan };
+/// Adds the volumes and constraints to the services, and their causes to the plan. The first `selected` services are deployed.
+pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackService], selected: usize, plan: &mut StackPlan) {
+    let mut finder = NodeFinder { store, facts, selected, plan };
+    finder.use_existing(services);
     finder.check_groups(services);
     finder.check_new_volumes(services);
     for users in users::find(services) {
@@ -32,7 +37,7 @@ pub(super) fn plan(store: &Store, facts: &FileFacts, services: &mut [StackServic
     follow_volumes(services);
 }
 
-fn names_node(spec: &ServiceSpec) -> bool {
+pub(super) fn names_node(spec: &ServiceSpec) -> bool {
     spec.task.placement.constraints.iter().any(|constraint| Placement::names_node(constraint))
 }
 
@@ -69,6 +74,8 @@ fn keys(services: &[&StackService]) -> Vec<String> {
 struct NodeFinder<'a> {
     store: &'a Store,
     facts: &'a FileFacts,
+    /// Number of the services that are deployed. The others follow them.
+    selected: usize,
     plan: &'a mut StackPlan,
 }
 
@@ -113,6 +120,9 @@ impl<'a> NodeFinder<'a> {
             Ok(node) => node,
             Err(obstacle) => return self.plan.obstacles.push((members[0].spec.name.clone(), obstacle)),
         };
+        let mut files = users.list();
+        files.retain(|files| !matches!((files, node), (NodeFiles::Path(path), Some(node)) if self.adopt(path, node, services)));
+        let has_paths = files.iter().any(|files| matches!(files, NodeFiles::Path(_)));
         for position in &users.services {
             let spec = &mut services[*position].spec;
             if shares_volume(spec) && (is_recorded || node.is_some()) {
@@ -121,7 +131,7 @@ impl<'a> NodeFinder<'a> {
             }
             if let Some(node) = node.filter(|_| has_paths) {
                 add_tie(spec, node);
-                let cause = PlacementCause::Files(self.hostname(node), users.list());
+                let cause = PlacementCause::Files(self.hostname(node), files.clone());
                 self.plan.placements.push((spec.name.clone(), cause));
             }
         }

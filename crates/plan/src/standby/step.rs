@@ -17,7 +17,7 @@ use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequ
 pub enum PrimaryState {
     /// It has a session with a manager.
     Ready,
-    /// It has a session, but is drained, or constraints exclude it. The standby takes over with all changes, or not at all.
+    /// It has a session, but is drained, constraints exclude it, or the volumes return to their directories. The standby takes over with all changes, or not at all.
     Leaving,
     /// It or its files are lost, so its task must run elsewhere.
     Lost,

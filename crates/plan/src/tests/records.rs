@@ -475,7 +475,7 @@ fn files_of_an_upgraded_node_are_recorded_while_their_task_runs() {
     swarm.0.service_of(S, spec("db", &["pg"], &[FOREVER]));
     swarm.0.settle();
     let by_name = [("pg".to_owned(), files(0, 0))].into();
-    swarm.0.node(1, |n| n.description.volumes = Some(NodeVolumes { by_name, has_more: false }));
+    swarm.0.node(1, |n| n.description.volumes = Some(NodeVolumes { by_name, ..NodeVolumes::default() }));
     swarm.0.settle();
     assert_eq!(swarm.0.store.volume("pg").unwrap().claim.admit(&NodeVolume::default()), Admission::Refused);
 }

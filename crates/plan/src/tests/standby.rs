@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use skep_options::ServiceOptions;
 use skep_options::standby::{COPIES, FREEZE, INTERVAL, MAX_AGE};
+use skep_types::directory::HostDirectory;
+use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
 use super::*;
@@ -186,4 +188,64 @@ fn wrong_labels_are_rejected_with_the_correct_setting() {
     ] {
         assert!(result.as_ref().is_err_and(|error| error.contains(text)), "{result:?}");
     }
+}
+
+#[test]
+fn replicas_that_share_a_volume_have_one_standby_and_follow_it() {
+    let mut w = Testbed::protected(3);
+    w.update(|spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 3 };
+        spec.labels.insert(skep_options::VOLUME_SHARED.into(), "true".into());
+    });
+    (0..2).for_each(|_| w.follow(&StandbyReports::new()));
+    assert_eq!((w.standbys().len(), problem(&w.store, w.store.service(S).unwrap())), (1, None));
+    let old = w.standby();
+    w.mark(old.primary, NodeState::Down);
+    w.request(old.node, StepRequest::TakeOver, 40);
+    w.request(old.node, StepRequest::Switch, 40);
+    assert_eq!(w.running().iter().map(|task| task.node).collect::<Vec<_>>(), [Some(old.node); 3]);
+}
+
+impl Testbed {
+    /// Lets the primary have `pg` in a directory, and fail. Returns it after its return, when the task runs on its standby.
+    fn fail_over_from_directory(&mut self) -> NodeId {
+        let old = self.standby();
+        self.mark(old.primary, NodeState::Down);
+        self.request(old.node, StepRequest::TakeOver, 40);
+        self.request(old.node, StepRequest::Switch, 40);
+        self.follow(&StandbyReports::new());
+        self.node(old.primary.0, |node| {
+            let files = Some(VolumeFiles { stamp: Stamp { generation: 1, ..Stamp::default() }, installed: None });
+            let report = node.description.volumes.get_or_insert_default();
+            report.by_name.insert("pg".into(), NodeVolume { files, ..NodeVolume::default() });
+            report.directories.insert("pg".into(), HostDirectory::default());
+        });
+        self.mark(old.primary, NodeState::Ready);
+        assert_ne!(self.standby().node, old.primary);
+        self.pass(61);
+        (0..2).for_each(|_| self.follow(&StandbyReports::new()));
+        self.request(old.node, StepRequest::MarkCurrent, 0);
+        self.follow(&StandbyReports::new());
+        assert_eq!((self.standby().node, self.standby().step), (old.primary, StandbyStep::TakingOver));
+        old.primary
+    }
+}
+
+#[test]
+fn volume_returns_to_its_directory_with_all_changes() {
+    let mut w = Testbed::protected(3);
+    let home = w.fail_over_from_directory();
+    w.request(home, StepRequest::TakeOver, 5);
+    assert_eq!(w.standby().step, StandbyStep::TakingOver);
+    w.request(home, StepRequest::TakeOver, 0);
+    assert_eq!(w.standby().step, StandbyStep::Installing);
+}
+
+#[test]
+fn failed_return_is_not_repeated() {
+    let mut w = Testbed::protected(3);
+    let home = w.fail_over_from_directory();
+    w.pass(31);
+    (0..3).for_each(|_| w.follow(&StandbyReports::new()));
+    assert_eq!((w.standby().node, w.standby().step, w.running().len()), (home, StandbyStep::Current, 1));
 }

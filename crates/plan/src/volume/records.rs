@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::volume::{is_protected, recorded_names};
+use skep_options::volume::{is_required, recorded_names};
 use skep_options::volume_wait;
 use skep_state::{Store, VolumeChanges};
 use skep_types::object::{Node, Service, SlotKey, Task, TaskState};
@@ -67,7 +67,7 @@ fn stays_for_others(store: &Store, record: &VolumeRecord, service: ServiceId, no
     record.holder != node.id
         && others.iter().any(|user| {
             let runs = user.tasks(store).any(|task| task.node == Some(record.holder));
-            is_usable || runs || is_protected(&user.service) || user.excludes(node).is_some()
+            is_usable || runs || is_required(&user.service) || user.excludes(node).is_some()
         })
 }
 

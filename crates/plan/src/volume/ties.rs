@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::volume::{is_protected, recorded_names};
+use skep_options::volume::{is_required, recorded_names};
 use skep_options::{VOLUME_WAIT, main_service, shares_volumes, volume_wait};
 use skep_state::Store;
 use skep_types::object::{Node, Service, SlotKey, Task};
@@ -151,6 +151,18 @@ pub(crate) fn is_held(store: &Store, volume: &str, node: NodeId) -> bool {
 /// shares the protection of the other users: a dump job must not run with an empty database.
 pub(crate) fn wait(store: &Store, service: &Service, volumes: &BTreeSet<String>) -> Option<Duration> {
     let own = volume_wait(&service.spec.labels)?;
-    let is_shared = |name: &String| other_users(store, name, Some(service.id)).iter().any(|user| is_protected(&user.service));
+    let is_shared = |name: &String| other_users(store, name, Some(service.id)).iter().any(|user| is_required(&user.service));
     (service.spec.labels.contains_key(VOLUME_WAIT) || !volumes.iter().any(is_shared)).then_some(own)
+}
+
+/// Returns the volumes of a node for which a service would wait, each with the name of one. It need not have a task at present.
+#[must_use]
+pub fn needed_on(store: &Store, node: NodeId) -> BTreeMap<String, String> {
+    let intact =
+        store.node(node).into_iter().flat_map(|node| node.volumes.keys()).filter(|name| super::has_intact(store, name));
+    let with_user = |name: &String| {
+        let user = users(store, name).into_iter().find(|user| is_required(&user.service) && !user.service.is_container())?;
+        Some((name.clone(), user.service.spec.name.clone()))
+    };
+    intact.filter_map(with_user).collect()
 }

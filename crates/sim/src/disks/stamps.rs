@@ -85,7 +85,7 @@ impl Disk {
     pub(crate) fn report(&self) -> Option<NodeVolumes> {
         let names = self.volumes.keys().chain(self.discarded.keys());
         let by_name = names.map(|name| (name.clone(), self.describe(name))).collect();
-        (!self.is_earlier_release).then_some(NodeVolumes { by_name, has_more: false })
+        (!self.is_earlier_release).then_some(NodeVolumes { by_name, ..NodeVolumes::default() })
     }
 
     /// Wakes the agent if the report has changed.

@@ -27,7 +27,7 @@ use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::{ResponseCounts, SwarmCounts};
 use skep_types::page::PageRole;
 use skep_types::stack::Stack;
-use skep_types::stack_plan::{StackGoal, StackPlan};
+use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
@@ -249,6 +249,14 @@ impl skep_api::SwarmBackend for ClusterApi {
             return self.node.plan_stack(name, &StackGoal::Files(files), simulates).await;
         }
         self.node.plan_stack(name, goal, simulates).await
+    }
+
+    async fn adopt_directory(&self, directory: &PlannedDirectory) -> ApiResult<()> {
+        self.node.adopt_directory(directory).await
+    }
+
+    async fn needed_volumes(&self) -> ApiResult<std::collections::BTreeMap<String, String>> {
+        self.node.needed_volumes().await
     }
 
     async fn version_images(&self) -> Vec<String> {

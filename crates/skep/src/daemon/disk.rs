@@ -41,7 +41,8 @@ impl Space {
 
 /// Returns the directories of the data root that can grow, by the names that users know.
 fn parts(engine: &Engine, root: &Path) -> Vec<(String, PathBuf)> {
-    let volumes = engine.volumes.list().into_iter().filter(|volume| volume.is_plain());
+    let volumes =
+        engine.volumes.list().into_iter().filter(|volume| volume.is_plain() && Path::new(&volume.mountpoint).starts_with(root));
     let volumes = volumes.map(|volume| (format!("volume {}", volume.name), volume.mountpoint.into()));
     let containers = engine.list().into_iter();
     let containers =

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use rustix::fs::statvfs;
 use skep_agent::MovingVolumes;
 use skep_engine::volume_data::moving::VolumeMoves;
+use skep_engine::volumes::VolumeStore;
 use skep_engine_api::{Result, SwarmVolumes, VolumeLink};
 use skep_node::{NodeVolumeLink, SwarmNode};
 use skep_types::NodeId;
@@ -18,6 +19,8 @@ use tokio::sync::{mpsc, watch};
 
 /// Min time between two reports of the volumes. The managers write each of them to their log.
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
+/// Interval for looking at the directories of volumes. Tasks wait for a disk that is mounted late.
+const DIRECTORIES: Duration = Duration::from_secs(2);
 
 /// The volumes of this host, for the managers and other nodes.
 pub(super) struct HostedVolumes(pub(super) Arc<VolumeMoves>);
@@ -79,6 +82,17 @@ pub(super) async fn report_changes(node: SwarmNode, mut changes: watch::Receiver
     while changes.changed().await.is_ok() {
         node.describe().await;
         tokio::time::sleep(REPORT_PAUSE).await;
+    }
+}
+
+/// Notices directories of volumes that are mounted, deleted or replaced on the host, as long as the daemon runs.
+pub(super) async fn watch_directories(volumes: Arc<VolumeStore>) {
+    loop {
+        tokio::time::sleep(DIRECTORIES).await;
+        let volumes = Arc::clone(&volumes);
+        if let Err(error) = tokio::task::spawn_blocking(move || volumes.check_directories()).await {
+            tracing::warn!(%error, "volumes: the directories were not checked; trying again");
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::NodeId;
+use crate::directory::{DirectoryId, Unfit};
 
 /// The places of files that the tables do not have.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -15,6 +16,23 @@ pub struct FileFacts {
     pub filled: BTreeSet<String>,
     /// The answers of the nodes about paths.
     pub paths: BTreeMap<String, BTreeMap<NodeId, PathFact>>,
+    /// The same answers, for a volume: the directory if it exists, or the reason why the path cannot be one.
+    pub directories: BTreeMap<(String, NodeId), Result<Option<DirectoryId>, Unfit>>,
+    /// The writable paths, each with the name of its volume.
+    pub volumes: BTreeMap<String, String>,
+}
+
+/// A directory that becomes a volume, or takes the place of its former directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedDirectory {
+    /// Name of the volume.
+    pub volume: String,
+    /// The node with the directory.
+    pub node: NodeId,
+    /// Its path.
+    pub path: String,
+    /// It is known to have entries.
+    pub has_files: bool,
 }
 
 /// The answer of a node about a path.
@@ -55,6 +73,14 @@ pub enum PlacementCause {
     Files(String, Vec<NodeFiles>),
     /// It uses the network or sockets of this node.
     Host(String),
+    /// This node has the directory with the files of a volume.
+    Directory(String, PlannedDirectory),
+    /// This path stays a bind mount.
+    Bind(String, Unfit),
+    /// It gets no standby from the settings of the swarm. The text is the error of the label. Without one, it needs its node.
+    NoStandby(Option<String>),
+    /// It gets no backups from the settings of the swarm. The text is the error of the label.
+    NoBackups(String),
 }
 
 /// The reason why a service cannot be deployed.

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use skep_own_api::history::RollbackBody;
 use skep_own_api::plan::{FileBody, FilesBody, PathAnswer, StackBody, StackServiceBody};
 use skep_own_api::volumes::HostPath;
+use skep_types::directory::Unfit;
 use skep_types::file::FileKind;
 use skep_types::stack::StackNetwork;
 use skep_types::stack_plan::{FileFacts, GivenSetting, PathFact, StackFile, StackGoal, StackService, StackSpec};
@@ -34,14 +35,17 @@ pub(super) async fn read(app: &ApiState, stack: &str, body: StackBody) -> Handle
     let refuse = |cause: &str| ApiError::invalid(format!("deploy stack {stack}: {cause}"));
     let objects = body.networks.len() + body.secrets.len() + body.configs.len();
     let services = body.services.len() + body.unselected.len();
-    match (body.rollback, body.remove) {
-        (None, false) => {}
-        (Some(_), true) => return Err(refuse("a request cannot have both Rollback and Remove")),
-        _ if objects + services + body.keep.len() > 0 => {
-            return Err(refuse("a request with Rollback or Remove cannot have networks, secrets, configs or services"));
-        }
-        (Some(rollback), false) => return of_version(app, stack, rollback).await,
-        (None, true) => return Ok(StackGoal::Removed),
+    let has_files = objects + services + body.keep.len() > 0;
+    if [body.rollback.is_some(), body.protect, body.remove, has_files].into_iter().filter(|is_given| *is_given).count() > 1 {
+        return Err(refuse(
+            "a request with Rollback, Protect or Remove cannot have another of them, or networks, secrets, configs or services",
+        ));
+    }
+    match body.rollback {
+        Some(rollback) => return of_version(app, stack, rollback).await,
+        None if body.protect => return Ok(StackGoal::Protected),
+        None if body.remove => return Ok(StackGoal::Removed),
+        None => {}
     }
     if services.max(objects) > MAX_SERVICES {
         return Err(refuse(&format!("it may have {MAX_SERVICES} services, and as many other objects: split the stack")));
@@ -95,8 +99,16 @@ fn facts(body: FilesBody) -> Handled<FileFacts> {
         PathAnswer::Found(_) => PathFact::Failed("its answer has no inode".to_owned()),
     };
     let manager = node_id(&body.manager)?;
-    let mut facts = FileFacts { manager, project: body.project, filled: body.filled, ..FileFacts::default() };
+    let mut facts =
+        FileFacts { manager, project: body.project, filled: body.filled, volumes: body.volumes, ..FileFacts::default() };
     for (path, answers) in body.paths {
+        for (node, answer) in &answers {
+            let directory = match answer {
+                PathAnswer::Found(found) => found.unfit.map_or(Ok(found.directory), Err),
+                PathAnswer::Failed(_) => Err(Unfit::Node),
+            };
+            facts.directories.insert((path.clone(), node_id(node)?), directory);
+        }
         let answers = answers.into_iter().map(|(node, answer)| Ok((node_id(&node)?, fact(answer))));
         facts.paths.insert(path, answers.collect::<Handled<_>>()?);
     }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use skep_explain::stack as texts;
 use skep_own_api::plan::{FixedView, ObjectAction, ObjectChange, ObstacleView, PlanView, PlannedChange, PlannedService};
 use skep_types::file::{FileKind, StoredFile};
-use skep_types::stack_plan::{FileAction, FixedSetting, ServiceAction, ServicePlan, StackObject, StackPlan};
+use skep_types::stack_plan::{FileAction, FixedSetting, PlannedDirectory, ServiceAction, ServicePlan, StackObject, StackPlan};
+use skep_types::volume::on_node;
 
 use crate::swarm::spec_write;
 
@@ -14,8 +15,12 @@ pub(super) fn plan(plan: &StackPlan) -> PlanView {
     for (name, cause) in &plan.placements {
         placements.entry(name).or_default().push(texts::placement(cause));
     }
-    let placed =
-        |one: &ServicePlan| PlannedService { placement: placements.remove(&one.spec.name).unwrap_or_default(), ..service(one) };
+    let placed = |one: &ServicePlan| {
+        let view = service(one);
+        let is_mounted = |directory: &&PlannedDirectory| on_node(&one.spec.task.container).any(|name| name == directory.volume);
+        let directory = plan.directories.iter().find(is_mounted).map(|directory| directory.node.to_string());
+        PlannedService { placement: placements.remove(&one.spec.name).unwrap_or_default(), tie: view.tie.or(directory), ..view }
+    };
     let bypasses = plan.services.iter().flat_map(|service| skep_options::hosts::bypasses(&service.spec));
     PlanView {
         number: plan.version,
@@ -43,7 +48,10 @@ pub(super) fn questions(plan: &StackPlan) -> Vec<String> {
 }
 
 pub(super) fn objects(plan: &StackPlan) -> Vec<ObjectChange> {
-    let network = |name: &String| ObjectChange { kind: "network".to_owned(), name: name.clone(), action: ObjectAction::Create };
+    let new =
+        |kind: &str, name: &String| ObjectChange { kind: kind.to_owned(), name: name.clone(), action: ObjectAction::Create };
+    let networks = plan.networks.iter().map(|one| new("network", &one.spec.name));
+    let directories = plan.directories.iter().map(|one| new("volume", &one.volume));
     let files = plan.files.iter().map(|(action, stored)| {
         let action = match action {
             FileAction::Create => ObjectAction::Create,
@@ -52,7 +60,7 @@ pub(super) fn objects(plan: &StackPlan) -> Vec<ObjectChange> {
         };
         file(stored, action)
     });
-    plan.networks.iter().map(|one| network(&one.spec.name)).chain(files).chain(plan.ending.iter().map(ending)).collect()
+    networks.chain(files).chain(directories).chain(plan.ending.iter().map(ending)).collect()
 }
 
 pub(super) fn file(file: &StoredFile, action: ObjectAction) -> ObjectChange {

@@ -19,8 +19,8 @@ use crate::commands::stack::request::{Lookups, fixed_text, service_body};
 use crate::grammar::Matches;
 use crate::output::warn;
 
-/// Max plans for a deploy. The second one has the answers of the nodes about paths. Only a node that joins meanwhile needs a third one.
-const MAX_PLANS: usize = 3;
+/// Max plans for a deploy. The next two have the answers of the nodes about paths. Only a node that joins meanwhile needs a fourth one.
+const MAX_PLANS: usize = 4;
 
 /// The parts of a goal besides the objects to deploy.
 #[derive(Default)]

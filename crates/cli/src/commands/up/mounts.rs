@@ -34,6 +34,8 @@ pub(super) struct MountNeeds {
     pub(super) volumes: BTreeMap<String, ProjectVolume>,
     /// Paths of a node that tie their users to it, by service. A path within another one counts as the outer one.
     pub(super) paths: BTreeMap<String, BTreeSet<String>>,
+    /// The writable ones of them, each with the name of the volume that the managers may make of it.
+    pub(super) directories: BTreeMap<String, String>,
     /// A line of the plan for each decision, by service.
     pub(super) notes: BTreeMap<String, Vec<String>>,
 }
@@ -95,6 +97,12 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
         })
         .map(PathBuf::from)
         .collect();
+    let sources = stack.services.iter().flat_map(|service| &service.relative_paths);
+    let of_project: BTreeSet<PathBuf> = sources.map(PathBuf::from).chain(local.iter().cloned()).collect();
+    let volume_name = |path: &Path| {
+        let name = if of_project.contains(path) { relative(path, surroundings.directory) } else { path.display().to_string() };
+        format!("{}_{}", stack.name, path_name(&name))
+    };
     for service in &mut stack.services {
         let shared =
             text(&service.body["Labels"][SHARED_PATHS_LABEL]).split(',').map(str::trim).filter(|path| !path.is_empty());
@@ -126,7 +134,7 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     sent.push(path);
                 }
                 Some(outer) if is_local && !surroundings.is_on_node => {
-                    let volume = format!("{}_{}", stack.name, path_name(&relative(outer, surroundings.directory)));
+                    let volume = volume_name(outer);
                     note(format!("{} is kept in the volume {volume}, which gets its files only once", shown(&path)));
                     let needed = needs.volumes.entry(volume.clone()).or_default();
                     outer.clone_into(&mut needed.directory);
@@ -148,6 +156,7 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     }
                     if !is_global && (is_local || !is_system(&path)) {
                         needs.paths.entry(name.clone()).or_default().insert(outer.unwrap_or(&path).display().to_string());
+                        needs.directories.extend(outer.map(|outer| (outer.display().to_string(), volume_name(outer))));
                     }
                 }
             }
@@ -200,6 +209,8 @@ mod tests {
         let (needs, mounts) = decided(true, &[]);
         assert_eq!(mounts, ["image ", "image ", "bind /x/data", "bind /x/data/logs"]);
         assert_eq!(needs.paths["app_db"], ["/x/data".to_owned()].into());
+        assert_eq!(needs.directories["/x/data"], format!("app_{}", path_name("data")));
+        assert_eq!(decided(true, &["/x/data"]).0.directories, needs.directories);
         let (needs, mounts) = decided(false, &["/x/a.conf", "/x/conf", "/x/data", "/x/data/logs"]);
         assert_eq!(mounts, ["bind /x/a.conf", "bind /x/conf", "bind /x/data", "bind /x/data/logs"]);
         assert!(needs.sent.is_empty() && needs.volumes.is_empty());

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_compose::Stack;
+use skep_options::protect;
 use skep_own_api::plan::{ObjectAction, ObjectChange, PlanView, PlannedChange, PlannedService};
 
 use super::{send, text};
@@ -87,7 +88,8 @@ impl StackChange<'_> {
                 service.interruption.iter().map(|cause| format!("      is interrupted: it stops first, because {cause}\n")),
             );
         }
-        let is_placed = |change: &SpecDifference| change.path.ends_with("Mounts") || change.path.ends_with("Constraints");
+        let is_placed =
+            |change: &SpecDifference| ["Mounts", "Constraints", protect::ADDED].iter().any(|end| change.path.ends_with(end));
         if sign == '+' || differences.iter().any(is_placed) {
             let notes = self.notes.get(&service.name).into_iter().flatten().chain(&service.placement);
             out.extend(notes.map(|note| format!("      {note}\n")));
@@ -135,6 +137,7 @@ fn fields(changes: &[SpecDifference]) -> BTreeSet<String> {
     let name = |change: &SpecDifference| match (change.path.split_once("Labels."), variable(change)) {
         // Clients note the image in a label, too.
         (Some((_, IMAGE)), _) => "image".to_owned(),
+        (Some((_, protect::ADDED)), _) => "protection".to_owned(),
         (Some((_, send::DIGEST)), _) => "files".to_owned(),
         (Some((_, skep_types::stack::STOPPED_LABEL)), _) => "starts again".to_owned(),
         (Some((_, label)), _) => format!("label {}{label}", if change.new.is_none() { "-" } else { "" }),

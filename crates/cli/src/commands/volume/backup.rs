@@ -45,7 +45,7 @@ pub(super) fn absolute(path: &str) -> Result<String, Failure> {
 }
 
 /// Reads a key file as the managers read the secret. Returns the other keys that version 0.1.0 took from it, too.
-fn key(file: &str, is_reading: bool) -> Result<(KeyFile, Vec<String>), Failure> {
+pub(in crate::commands) fn key(file: &str, is_reading: bool) -> Result<(KeyFile, Vec<String>), Failure> {
     let mut content = Vec::new();
     let read = std::fs::File::open(file).and_then(|file| file.take(MAX_KEY).read_to_end(&mut content));
     let advice = format!("create a key with 'openssl rand -hex 32 > {file}', and keep a copy of it on another host");
@@ -66,9 +66,24 @@ fn key(file: &str, is_reading: bool) -> Result<(KeyFile, Vec<String>), Failure> 
 /// Builds the part of the request body that describes a target. `flag` names the option with its location.
 fn target(matches: &Matches, flag: &str) -> Result<BackupBody, Failure> {
     let missing = |flag: &str, value: &str| Failure::new(format!("--{flag} is missing: for example --{flag} {value}"));
-    let location = matches.text(flag).filter(|at| !at.is_empty()).ok_or_else(|| missing(flag, "/mnt/nas/backups"))?;
-    let file = matches.text("key").filter(|file| !file.is_empty()).ok_or_else(|| missing("key", "backup.key"))?;
+    let given = matches.text(flag).filter(|at| !at.is_empty());
+    let Some(file) = matches.text("key").filter(|file| !file.is_empty()) else {
+        return Err(if given.is_some() { missing("key", "backup.key") } else { missing(flag, "/mnt/nas/backups") });
+    };
     let (file, former) = key(file, flag == "from")?;
+    let named = file.target.clone();
+    let location =
+        given.or(Some(named.as_str()).filter(|at| !at.is_empty())).ok_or_else(|| missing(flag, "/mnt/nas/backups"))?;
+    access(matches, location, file, former)
+}
+
+/// Completes the settings of a key file with the options and variables, for a target.
+pub(in crate::commands) fn access(
+    matches: &Matches,
+    location: &str,
+    file: KeyFile,
+    former: Vec<String>,
+) -> Result<BackupBody, Failure> {
     let mut body = BackupBody { key: file.key, former_keys: former, ..BackupBody::default() };
     if !location.starts_with("s3://") {
         if matches.given("endpoint") {
@@ -179,26 +194,46 @@ pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: 
     Ok(app.unversioned().post_as(&path, body).await?)
 }
 
+/// Adds the backups to delete to a request, and asks the user about them.
+fn select_for_prune(matches: &Matches, body: &mut BackupBody) -> Result<(), Failure> {
+    let volume = matches.arg(0);
+    if volume.is_empty() || matches.on("check") {
+        return Err(Failure::new("--prune needs the name of a volume, and cannot be combined with --check"));
+    }
+    body.until = matches.text("until").map(|text| super::restore::until("until", text)).transpose()?;
+    body.origin = matches.text("origin").map(str::to_owned);
+    let parts = [("origin", " with the origin "), ("until", " until ")];
+    let which: String = parts.iter().filter_map(|(flag, words)| Some(format!("{words}{}", matches.text(flag)?))).collect();
+    let question = format!("This deletes the backups of {volume}{which}. The newest one of the files in use stays.");
+    crate::terminal::require_consent(which.is_empty() || matches.on("yes"), &question)
+}
+
 /// Returns the backups that the options select.
 async fn backups(app: &App, matches: &Matches) -> Result<Vec<Backup>, Failure> {
     let volume = matches.arg(0);
-    let is_check = matches.on("check");
+    let work = ["prune", "check"].into_iter().find(|flag| matches.on(flag));
     let mut body = source(matches)?;
-    if volume.is_empty() && !matches.given("from") {
+    if work == Some("prune") {
+        select_for_prune(matches, &mut body)?;
+    } else if let Some(flag) = ["origin", "until", "yes"].iter().find(|flag| matches.given(flag)) {
+        return Err(Failure::new(format!("--{flag} has no effect without --prune")));
+    }
+    let is_scheduled = body.target.is_empty();
+    if volume.is_empty() && is_scheduled {
         return Err(Failure::new("name a volume with scheduled backups, or a target: for example --from /mnt/nas/backups"));
     }
     let swarm = Swarm::of(app).await?;
-    if !matches.given("from") {
+    if is_scheduled {
         swarm.require_manager("--from")?;
         body.node = matches.text_or_empty("node").into();
-        let answer = through_managers(app, volume, if is_check { "check" } else { "list" }, &body).await?;
+        let answer = through_managers(app, volume, work.unwrap_or("list"), &body).await?;
         if let omitted @ 1.. = answer.omitted {
             warn(&format!("{omitted} older backups are not shown. --from and --key list all of them."));
         }
         return Ok(answer.backups);
     }
     body.volume = volume.into();
-    let path = if is_check { "/skep/v1/backups/check" } else { "/skep/v1/backups" };
+    let path = &work.map_or_else(|| "/skep/v1/backups".to_owned(), |work| format!("/skep/v1/backups/{work}"));
     let place = swarm.chosen(matches).await?.unwrap_or_else(|| Place::here(app));
     let found = place.client.post_as(path, &body).await;
     // `volume backup` has written to the directory of the node with the volume.

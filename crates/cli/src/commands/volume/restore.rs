@@ -28,9 +28,9 @@ const POLL: Duration = Duration::from_millis(200);
 /// Time for which the managers may be unable to answer, for example during an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Reads the value of `--at` in seconds since 1970. A date without a time stands for the end of the day.
-fn until(text: &str) -> Result<u64, Failure> {
-    let at = parse_local(text).ok_or_else(|| Failure::invalid_flag("at", text, "use a time such as 2026-12-19T03:00:00"))?;
+/// Reads the value of a flag in seconds since 1970. A date without a time stands for the end of the day.
+pub(super) fn until(flag: &str, text: &str) -> Result<u64, Failure> {
+    let at = parse_local(text).ok_or_else(|| Failure::invalid_flag(flag, text, "use a time such as 2026-12-19T03:00:00"))?;
     Ok(u64::try_from(at / SECOND + if text.contains([':', 'T']) { 0 } else { 86_399 }).unwrap_or(0))
 }
 
@@ -46,14 +46,14 @@ fn selection(matches: &Matches) -> Result<BackupBody, Failure> {
         return Ok(BackupBody { kept: id.to_owned(), ..BackupBody::default() });
     }
     let mut body = source(matches)?;
-    body.until = matches.text("at").map(until).transpose()?;
+    body.until = matches.text("at").map(|text| until("at", text)).transpose()?;
     body.origin = matches.text("origin").map(str::to_owned);
     Ok(body)
 }
 
 pub(super) async fn run(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let (volume, to) = (matches.arg(0), matches.text_or_empty("to"));
-    let is_scheduled = !matches.given("from") && !matches.given("kept");
+    let is_scheduled = !["from", "key", "kept"].iter().any(|flag| matches.given(flag));
     if volume.is_empty() && (to.is_empty() || is_scheduled) {
         return Err(Failure::new(if is_scheduled { "name a volume" } else { "name a volume, or a directory with --to" }));
     }
@@ -217,7 +217,7 @@ async fn with_services(app: &App, matches: &Matches, mut body: BackupBody, is_sc
     if chosen.services.is_empty() {
         let first =
             chosen.backups.first().ok_or_else(|| Failure::new(format!("the daemon has chosen no backup of {volume}")))?;
-        (body.until, body.origin) = (Some(until(&first.time)?), Some(first.origin.clone()));
+        (body.until, body.origin) = (Some(until("at", &first.time)?), Some(first.origin.clone()));
         let done = through_managers(app, volume, "to-volume", &body).await?;
         print(&format!("{volume} is restored on {host}: {}.\n", unsigned_size(total(&done))))?;
         return Ok(0);
@@ -303,9 +303,9 @@ mod tests {
 
     #[test]
     fn date_stands_for_the_end_of_the_day() {
-        let day = |text: &str| until(text).unwrap();
+        let day = |text: &str| until("at", text).unwrap();
         assert_eq!(day("2026-12-19") - day("2026-12-19T00:00:00"), 86_399);
-        assert!(until("yesterday").is_err());
+        assert!(until("at", "yesterday").is_err());
     }
 
     #[test]

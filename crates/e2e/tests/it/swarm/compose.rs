@@ -171,7 +171,7 @@ volumes: {uploads: {}}
     laptop.skep("up").fails("no node meets the constraints of all services that use");
     laptop.compose(&file);
     let first = laptop.skep("up").ok();
-    assert!(first.contains(&format!("stays on {}, which has {}", laptop.host_of("two"), directory.display())), "{first}");
+    assert!(first.contains(&format!("has {} of {} as the volume", directory.display(), laptop.host_of("two"))), "{first}");
     assert_eq!(laptop.host_of("one"), laptop.host_of("two"));
     let _ = laptop.inside("web.1", "echo photo > /uploads/a").ok();
     assert!(laptop.skep("up").ok().contains("Stack shop is up to date"));

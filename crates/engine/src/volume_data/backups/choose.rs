@@ -1,6 +1,6 @@
 //! Chooses the backups to restore. Older files, or files of another origin, never appear without the user's choice. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use skep_backup::Backup;
@@ -39,9 +39,25 @@ impl Candidates<'_> {
         self.backups.iter().any(|backup| !backup.is_damaged && origin_of(backup) == origin)
     }
 
+    /// Returns the newest backup of each origin until a time.
+    fn newest(&self, until: Option<Time>) -> BTreeMap<OriginId, &Backup> {
+        let is_candidate =
+            |backup: &&Backup| !backup.is_damaged && until.is_none_or(|until| backup.time <= until.unix_seconds());
+        self.backups.iter().filter(is_candidate).map(|backup| (origin_of(backup), backup)).collect()
+    }
+
+    /// True if files have started empty in the place of others, and are still smaller than those.
+    fn has_replaced_more(&self, own: &Backup, newest: &BTreeMap<OriginId, &Backup>) -> bool {
+        let origin = origin_of(own);
+        let earlier = self.backups.iter().map(origin_of).take_while(|other| !other.is_related(origin));
+        earlier.filter_map(|other| newest.get(&other)).any(|other| other.size > own.size)
+    }
+
     /// Returns the origin to restore, or `None` if any will do.
     fn wanted_origin(&self, until: Option<Time>) -> io::Result<Option<OriginId>> {
-        let (volume, origins) = (self.volume, self.origins());
+        let volume = self.volume;
+        let origins = self.origins();
+        let newest = self.newest(until);
         match self.origin {
             Some(origin) if self.has(origin) || origins.is_empty() => return Ok(Some(origin)),
             Some(origin) => {
@@ -50,17 +66,22 @@ impl Candidates<'_> {
                     origins.join(", ")
                 )));
             }
-            None if until.is_some() || origins.len() < 2 => return Ok(None),
+            None if newest.len() < 2 => return Ok(None),
             None => {}
         }
         // After a downgrade, backups name no origin, so the newest one may be of the preferred files, too.
         let is_unknown = self.backups.last().is_some_and(|newest| !newest.is_damaged && newest.is_of_earlier_release());
-        if let Some(origin) = self.preferred.filter(|origin| self.has(*origin) && (!is_unknown || *origin == OriginId(0))) {
-            return Ok(Some(origin));
+        if let Some(preferred) = self.preferred.filter(|origin| !is_unknown || *origin == OriginId(0)) {
+            // Restored files have no backups of their own at first.
+            let related: Vec<_> = newest.values().filter(|backup| origin_of(backup).is_related(preferred)).collect();
+            let own = if let [only] = related[..] { Some(only) } else { newest.get(&preferred) };
+            if let Some(own) = own.filter(|own| !self.has_replaced_more(own, &newest)) {
+                return Ok(Some(origin_of(own)));
+            }
         }
         let text = format!(
-            "the backups of {volume} have several origins, for example because it once started empty: {}: choose one with \
-             --origin, or a time with --at",
+            "the backups of {volume} have several origins, for example because it once started empty, or was restored in another \
+             swarm: {}: choose one with --origin",
             origins.join(", ")
         );
         Err(io::Error::new(io::ErrorKind::InvalidInput, text))
@@ -110,9 +131,14 @@ mod tests {
     use super::super::origin_text;
     use super::*;
 
+    /// Returns an origin that is related to no other one of these.
+    fn unrelated(number: u128) -> OriginId {
+        OriginId(number << 64)
+    }
+
     fn backup(time: i64, origin: u128, group: &[&str]) -> Backup {
         let json = serde_json::json!({
-            "Time": time, "Origin": origin_text(OriginId(origin)), "Group": group, "Checked": time, "Host": "node1", "Size": time,
+            "Time": time, "Origin": origin_text(unrelated(origin)), "Group": group, "Checked": time, "Host": "node1", "Size": time,
         });
         serde_json::from_value(json).expect("a backup")
     }
@@ -131,35 +157,37 @@ mod tests {
         let backups = [backup(1, 7, &[]), backup(2, 7, &[]), backup(3, 8, &[])];
         let one = |origin: Option<u128>, preferred: Option<u128>, until| {
             times(
-                vec![Candidates { origin: origin.map(OriginId), preferred: preferred.map(OriginId), ..of("v", &backups) }],
+                vec![Candidates { origin: origin.map(unrelated), preferred: preferred.map(unrelated), ..of("v", &backups) }],
                 until,
             )
         };
         assert_eq!(one(None, Some(7), None), Ok(vec![2]));
         assert_eq!(one(Some(7), Some(8), None), Ok(vec![2]));
-        assert_eq!(one(None, None, Some(3)), Ok(vec![3]));
+        assert_eq!(one(None, Some(7), Some(3)), Ok(vec![2]));
+        assert_eq!(one(None, Some(8), Some(2)), Ok(vec![2]));
+        assert!(one(None, None, Some(3)).is_err_and(|e| e.contains("several origins")));
         assert_eq!(one(Some(7), None, Some(1)), Ok(vec![1]));
         for preferred in [None, Some(9)] {
             let error = one(None, preferred, None).expect_err("ambiguous");
-            let old = format!("{} (newest 1970-01-01T00:00:02Z, 2 bytes, from node1)", OriginId(7));
-            assert!(error.contains(&old) && error.contains("--origin") && error.contains("--at"), "{error}");
+            let old = format!("{} (newest 1970-01-01T00:00:02Z, 2 bytes, from node1)", unrelated(7));
+            assert!(error.contains(&old) && error.contains("--origin"), "{error}");
         }
         assert!(one(Some(9), None, None).is_err_and(|e| e.starts_with("there is no backup of v with origin")));
-        assert_eq!(times(vec![Candidates { preferred: Some(OriginId(9)), ..of("v", &backups[..2]) }], None), Ok(vec![2]));
+        assert_eq!(times(vec![Candidates { preferred: Some(unrelated(9)), ..of("v", &backups[..2]) }], None), Ok(vec![2]));
     }
 
     #[test]
     fn origins_of_one_second_are_listed_newest_first() {
         for (older, newer) in [(7, 8), (8, 7)] {
             let origins = of("v", &[backup(1, older, &[]), backup(1, newer, &[])]).origins();
-            assert!(origins[0].starts_with(&OriginId(newer).to_string()), "{origins:?}");
+            assert!(origins[0].starts_with(&unrelated(newer).to_string()), "{origins:?}");
         }
     }
 
     #[test]
     fn newer_backup_of_an_earlier_release_is_not_skipped_silently() {
         let earlier: Backup = serde_json::from_str(r#"{"Time": 5}"#).expect("a backup");
-        let candidates = Candidates { preferred: Some(OriginId(7)), ..of("v", &[backup(1, 7, &[]), earlier]) };
+        let candidates = Candidates { preferred: Some(unrelated(7)), ..of("v", &[backup(1, 7, &[]), earlier]) };
         assert!(times(vec![candidates], None).is_err_and(|e| e.contains("several origins")));
     }
 
@@ -173,5 +201,26 @@ mod tests {
         log[2].is_damaged = true;
         assert!(times(vec![of("data", &data), of("log", &log)], None).is_err_and(|e| e.contains("00:00:04Z is damaged")));
         assert_eq!(times(vec![of("data", &data), of("log", &log)], Some(3)), Ok(vec![2, 2]));
+    }
+
+    #[test]
+    fn small_backup_of_an_empty_start_does_not_hide_the_earlier_files() {
+        let chosen = |size| {
+            let mut backups = [backup(5, 7, &[]), backup(6, 8, &[])];
+            backups[1].size = size;
+            times(vec![Candidates { preferred: Some(unrelated(8)), ..of("v", &backups) }], None)
+        };
+        assert!(chosen(4).is_err_and(|e| e.contains("--origin")));
+        assert_eq!(chosen(5), Ok(vec![6]));
+    }
+
+    #[test]
+    fn each_swarm_restores_its_own_backups_and_else_those_from_which_it_has_begun() {
+        let rehearsal = unrelated(7).branch(skep_types::MoveId(2));
+        let mut backups = [backup(1, 6, &[]), backup(2, 7, &[]), backup(3, 7, &[]), backup(4, 7, &[])];
+        backups[2].origin = origin_text(rehearsal);
+        let chosen = |origin, until| times(vec![Candidates { preferred: Some(origin), ..of("v", &backups) }], until);
+        assert_eq!([chosen(unrelated(7), Some(3)), chosen(unrelated(7), None)], [Ok(vec![2]), Ok(vec![4])]);
+        assert_eq!([chosen(rehearsal, Some(2)), chosen(rehearsal, None)], [Ok(vec![2]), Ok(vec![3])]);
     }
 }

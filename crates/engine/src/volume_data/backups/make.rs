@@ -32,6 +32,7 @@ impl Tree {
     /// Returns the files of a volume.
     pub(super) fn of_volume(engine: &Engine, name: &str) -> Result<Self> {
         let info = find(engine, name)?;
+        engine.volumes.require_own_directory(name)?;
         Ok(Self { name: name.to_owned(), at: info.mountpoint.into(), origin: info.stamp.origin })
     }
 }
@@ -68,7 +69,7 @@ impl TreeCopy<'_> {
 }
 
 /// Identifies this daemon in the locks of targets.
-fn writer(engine: &Engine) -> Result<Writer> {
+pub(super) fn writer(engine: &Engine) -> Result<Writer> {
     static PROCESS: OnceLock<String> = OnceLock::new();
     let new = crate::random_hex::<16>()?;
     Ok(Writer { host: engine.facts().hostname, process: PROCESS.get_or_init(|| new).clone() })
@@ -109,6 +110,8 @@ impl Making {
         let mut copies = self.begin(&storage)?;
         self.early_passes(&mut copies)?;
         let time = self.last_pass(&mut copies)?.unix_seconds();
+        let is_own = self.trees.iter().try_for_each(|tree| self.engine.volumes.require_own_directory(&tree.name));
+        is_own.map_err(|error| io::Error::other(error.message))?;
         let (mut verified, mut damaged) = (Vec::new(), Vec::new());
         for TreeCopy { tree, sender, writer } in copies {
             let group = self.names().into_iter().filter(|name| *name != tree.name).collect();

@@ -159,7 +159,11 @@ impl OrderedBackups {
     ) -> Result<VolumeReport> {
         check_names(&names)?;
         self.follow(id, None, || {
-            let what = if matches!(reading, Reading::List | Reading::Check) { "read the backups of" } else { "restore" };
+            let what = match reading {
+                Reading::List | Reading::Check | Reading::Find => "read the backups of",
+                Reading::Prune => "delete backups of",
+                Reading::Choose | Reading::ToVolume | Reading::ToDirectory(_) => "restore",
+            };
             let operation = format!("{what} {} from {}", names.join(", "), source(&order.from, &order.kept));
             let counters = Arc::default();
             let download = download(engine, swarm, id, names, order, &counters)?;

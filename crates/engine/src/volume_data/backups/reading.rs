@@ -68,12 +68,30 @@ impl Download {
         Ok(found)
     }
 
+    /// Returns the newest backup of each volume that has any.
+    fn newest(&self) -> io::Result<Vec<BackupInfo>> {
+        let storage = self.storage()?;
+        let mut found = Vec::new();
+        for name in &self.names {
+            match repository(&storage, name, &self.target) {
+                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+                opened => found.extend(listed(name, &opened?)?.pop()),
+            }
+        }
+        Ok(found)
+    }
+
     /// Does the work that the managers have ordered. Blocks.
     pub(super) fn read(&self, reading: &Reading) -> io::Result<VolumeReport> {
         let mut report = VolumeReport::from(OrderState::Complete);
         match reading {
-            Reading::List | Reading::Check => {
-                let all = self.listed((*reading == Reading::Check).then_some(&self.counters))?;
+            Reading::List | Reading::Check | Reading::Find | Reading::Prune => {
+                let all = match reading {
+                    Reading::Check => self.listed(Some(&self.counters))?,
+                    Reading::Find => self.newest()?,
+                    Reading::Prune => self.prune()?,
+                    _ => self.listed(None)?,
+                };
                 let omitted = all.len().saturating_sub(MAX_LISTED);
                 (report.listed, report.omitted) = (all.into_iter().skip(omitted).map(shortened).collect(), omitted as u64);
             }

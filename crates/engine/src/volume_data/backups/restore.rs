@@ -126,6 +126,12 @@ impl Download {
         self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)
     }
 
+    /// Returns the origin that the managers have recorded for a volume, or else that of this host's files.
+    pub(super) fn origin_in_use(&self, volume: &str) -> Option<OriginId> {
+        let local = || self.engine.volumes.get(volume).ok().map(|info| info.stamp.origin);
+        self.preferred.get(volume).copied().or_else(local)
+    }
+
     /// Returns the backup of each volume.
     pub(super) fn chosen(&self) -> io::Result<Vec<(Repository, Backup)>> {
         let storage = self.storage()?;
@@ -133,8 +139,7 @@ impl Download {
         let mut all = Vec::new();
         for volume in &self.names {
             let repository = super::repository(&storage, volume, &self.target)?;
-            let local = || self.engine.volumes.get(volume).ok().map(|info| info.stamp.origin);
-            let preferred = self.preferred.get(volume).copied().or_else(local);
+            let preferred = self.origin_in_use(volume);
             all.push(Candidates {
                 volume,
                 backups: repository.backups()?,

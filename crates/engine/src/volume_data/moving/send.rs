@@ -124,6 +124,7 @@ impl Outgoing {
     /// Sends a pass over a volume. If the target has lost its copy, it gets all files again.
     async fn pass(&self, engine: &Arc<Engine>, swarm: &Arc<dyn SwarmVolumes>, index: usize, is_last: bool) -> Result<()> {
         let name = &self.volumes[index];
+        engine.volumes.require_own_directory(name)?;
         let at = PathBuf::from(engine.volumes.get(name)?.mountpoint);
         let known = crate::lock(&self.progress).senders[index].clone();
         let mut sender = match known {
@@ -140,7 +141,7 @@ impl Outgoing {
                 crate::lock(&self.progress).senders[index] = Some(Arc::new(next));
                 return match self.is_stopped.load(Ordering::Relaxed) {
                     true => Err(conflict("the move has ended")),
-                    false => Ok(()),
+                    false => engine.volumes.require_own_directory(name),
                 };
             }
             sender = begin(engine, at.clone(), name).await?;

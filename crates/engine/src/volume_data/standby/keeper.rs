@@ -140,7 +140,8 @@ impl Keeper {
                 )));
             }
             let has_files = || std::fs::read_dir(&volume.mountpoint).is_ok_and(|mut entries| entries.next().is_some());
-            if volume.stamp.generation == 0 && volume.stamp.origin.0 != 0 && has_files() {
+            let is_unrecorded = volume.stamp.generation == 0 && volume.stamp.origin.0 != 0;
+            if (is_unrecorded || engine.volumes.has_other_directory(name)) && has_files() {
                 return Err(conflict(format!(
                     "a takeover would replace its own volume {name}: remove that volume there, or exclude the node with a constraint"
                 )));
@@ -193,7 +194,7 @@ impl Keeper {
                 Ok(VolumeAnswer::Lease(state.lease.heartbeat(self.now())))
             }
             VolumeRequest::Release => Ok(VolumeAnswer::Released(crate::lock(&self.state).lease.release(self.now()))),
-            VolumeRequest::Storage(_) => Err(conflict("a standby has no backups")),
+            VolumeRequest::Storage(_) | VolumeRequest::Needed => Err(conflict("a standby has no backups")),
             VolumeRequest::List { volume, block, offset } => {
                 self.accept_changes()?;
                 let list = move |keeper: &Self, copies: &mut VolumeCopies| {

@@ -101,6 +101,7 @@ impl Rounds {
         if !last.is_none_or(has_stayed_frozen) {
             return Err(conflict("the containers have continued during the copy"));
         }
+        self.trees.iter().try_for_each(|tree| self.engine.volumes.require_own_directory(&tree.name))?;
         let mut digests = Vec::new();
         for (index, (sender, open, mut file)) in passes.into_iter().enumerate() {
             let forward = move |mut out: &mut dyn Write| {
@@ -135,6 +136,7 @@ impl Rounds {
                 "the driver or options of volume {name} place its files outside of Skep's directory"
             )));
         }
+        self.engine.volumes.require_own_directory(name)?;
         Ok(info.mountpoint.into())
     }
 

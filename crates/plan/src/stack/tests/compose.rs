@@ -12,7 +12,7 @@ use super::*;
 
 const NODES: u128 = 3;
 
-fn swarm() -> Store {
+pub(super) fn swarm() -> Store {
     let mut store = Store::default();
     for id in 1..=NODES {
         let mut node = Node::new(NodeId(id), Role::Manager, Availability::Active);
@@ -24,7 +24,7 @@ fn swarm() -> Store {
     store
 }
 
-fn service(name: &str, mounts: &[&str]) -> StackService {
+pub(super) fn service(name: &str, mounts: &[&str]) -> StackService {
     let mut service = StackService { spec: spec(name, "1"), key: name.to_owned(), ..StackService::default() };
     for source in mounts {
         let is_path = source.starts_with('/');
@@ -37,18 +37,18 @@ fn service(name: &str, mounts: &[&str]) -> StackService {
 
 /// Returns a goal in which each node has answered for each path. A node with the number 0 has no files there, and equal numbers stand for
 /// the same directory.
-fn goal(services: Vec<StackService>, paths: &[(&str, [u64; 3])]) -> StackSpec {
+pub(super) fn goal(services: Vec<StackService>, paths: &[(&str, [u64; 3])]) -> StackSpec {
     let fact = |inode| if inode == 0 { PathFact::Missing } else { PathFact::Filled { inode, changed: (1, 1) } };
     let answers = |(path, inodes): &(&str, [u64; 3])| ((*path).to_owned(), (1..).map(NodeId).zip(inodes.map(fact)).collect());
     let facts = FileFacts { manager: NodeId(1), paths: paths.iter().map(answers).collect(), ..FileFacts::default() };
     StackSpec { services, facts: Some(facts), ..StackSpec::default() }
 }
 
-fn ties(plan: &StackPlan) -> Vec<Option<u128>> {
+pub(super) fn ties(plan: &StackPlan) -> Vec<Option<u128>> {
     plan.services.iter().map(|service| service.spec.task.placement.tie().map(|node| node.0)).collect()
 }
 
-fn carry_out(store: &mut Store, plan: &StackPlan) {
+pub(super) fn carry_out(store: &mut Store, plan: &StackPlan) {
     for (id, service) in (1..).zip(&plan.services) {
         write(store, Op::PutService(Box::new(Service::new(ServiceId(id), service.spec.clone(), Time(1)))));
     }
@@ -102,6 +102,15 @@ fn unclear_places_of_files_stop_the_deploy() {
     write(&mut store, Op::NodeState { node: NodeId(3), state: NodeState::Down, message: String::new() });
     let unknown = Obstacle::PathUnknown { path: "/srv".to_owned(), node: "node3".to_owned(), cause: None };
     assert_eq!(obstacle(&store, "", [0, 7, 0]), Some(unknown));
+}
+
+#[test]
+fn reader_is_tied_to_the_only_node_whose_directory_has_files() {
+    let mut goal = goal(vec![service("a", &["/srv"])], &[("/srv", [0, 7, 0])]);
+    goal.services[0].spec.task.container.mounts[0].read_only = true;
+    let answers = goal.facts.as_mut().unwrap().paths.get_mut("/srv").unwrap();
+    answers.extend([1, 3].map(|node| (NodeId(node), PathFact::Empty)));
+    assert_eq!(ties(&deploy(&swarm(), goal)), [Some(2)]);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::constraint::admits;
 use crate::stack::defaults::uses_host_network;
 
 /// True if a service communicates through its host, and the files have not prepared it for several.
-fn needs_host(spec: &ServiceSpec) -> bool {
+pub(in crate::stack) fn needs_host(spec: &ServiceSpec) -> bool {
     let binds = spec.task.container.mounts.iter().filter(|mount| mount.kind == MountKind::Bind);
     let uses_host = uses_host_network(spec)
         || spec.endpoint.ports.iter().any(|port| port.host_ip.is_some_and(|address| address.is_loopback()))

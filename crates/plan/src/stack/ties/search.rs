@@ -15,7 +15,7 @@ use super::users::FileUsers;
 pub(super) struct FoundFiles {
     /// The nodes that have some of the files.
     pub(super) nodes: BTreeSet<NodeId>,
-    /// Each node has all paths.
+    /// Each node has files at all paths, or none has.
     pub(super) is_everywhere: bool,
 }
 
@@ -34,7 +34,10 @@ impl<'a> NodeFinder<'a> {
                 }
                 NodeFiles::Path(path) => {
                     if let Some(answers) = self.answers(path)? {
-                        found.is_everywhere &= answers.iter().all(|(_, fact)| **fact != PathFact::Missing);
+                        // An empty directory beside a filled one is probably a mount point.
+                        let is_filled = |(_, fact): &(NodeId, &PathFact)| matches!(fact, PathFact::Filled { .. });
+                        found.is_everywhere &=
+                            answers.iter().all(is_filled) || answers.iter().all(|(_, fact)| **fact == PathFact::Empty);
                         found.nodes.extend(self.path_nodes(path, &answers, members));
                     } else {
                         self.plan.unknown_paths.insert(path.clone());
@@ -51,6 +54,9 @@ impl<'a> NodeFinder<'a> {
 
     /// Returns the holder of a volume, or without a record all nodes that report files of it.
     pub(super) fn volume_nodes(&self, name: &str) -> Vec<NodeId> {
+        if let Some(directory) = self.plan.directories.iter().find(|directory| directory.volume == name) {
+            return vec![directory.node];
+        }
         if let Some(holder) = self.store.volume(name).and_then(|record| self.store.node(record.holder)) {
             return vec![holder.id];
         }

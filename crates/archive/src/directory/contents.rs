@@ -1,0 +1,68 @@
+//! Replaces the content of a directory without replacing the directory, which may be a mount point or the working directory of a user.
+
+use std::io;
+use std::path::PathBuf;
+
+use rustix::fs::{AtFlags, Gid, Mode, Statx, StatxFlags, Uid, fstat, renameat, statx};
+
+use super::{Directory, set_mode, set_owner};
+use crate::remove_entry;
+use crate::root::os;
+
+impl Directory {
+    fn describe(&self) -> io::Result<Statx> {
+        Ok(statx(&self.fd, "", AtFlags::EMPTY_PATH, StatxFlags::INO | StatxFlags::BTIME | StatxFlags::MNT_ID)?)
+    }
+
+    /// Returns the number of the inode, and the time of its creation in nanoseconds since 1970, or 0.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn identity(&self) -> io::Result<(u64, u64)> {
+        let found = self.describe()?;
+        let has_time = StatxFlags::from_bits_retain(found.stx_mask).contains(StatxFlags::BTIME);
+        let seconds = u64::try_from(found.stx_btime.tv_sec).unwrap_or(0);
+        let born = seconds.saturating_mul(1_000_000_000).saturating_add(found.stx_btime.tv_nsec.into());
+        Ok((found.stx_ino, if has_time { born } else { 0 }))
+    }
+
+    /// Returns the path without symlinks at which the directory is now.
+    ///
+    /// # Errors
+    /// `/proc` is not mounted.
+    pub fn real_path(&self) -> io::Result<PathBuf> {
+        std::fs::read_link(super::path_of(&self.fd))
+    }
+
+    /// True if entries can be renamed between two directories.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn has_mount_of(&self, other: &Self) -> io::Result<bool> {
+        let place = |found: Statx| (found.stx_mnt_id, found.stx_dev_major, found.stx_dev_minor);
+        Ok(place(self.describe()?) == place(other.describe()?))
+    }
+
+    /// Moves all entries to a directory on the same mount, and gives it the owner and mode of this one. Can be repeated.
+    ///
+    /// # Errors
+    /// Those of the disk. Some entries may have moved.
+    pub fn move_contents(&self, to: &Self) -> io::Result<()> {
+        let own = fstat(&self.fd)?;
+        set_owner(&to.fd, (Some(Uid::from_raw(own.st_uid)), Some(Gid::from_raw(own.st_gid))))?;
+        set_mode(&to.fd, Mode::from_raw_mode(own.st_mode))?;
+        for name in self.names()? {
+            renameat(&self.fd, os(&name), &to.fd, os(&name))?;
+        }
+        to.sync().and_then(|()| self.sync())
+    }
+
+    /// Deletes all entries.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn clear(&self) -> io::Result<()> {
+        self.names()?.iter().try_for_each(|name| remove_entry(&self.fd, os(name)))?;
+        self.sync()
+    }
+}

@@ -1,0 +1,96 @@
+//! The file that a person must keep: the key of the backups, their target, and the access to it.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use skep_own_api::backups::BackupBody;
+use skep_units::key_file::KeyFile;
+
+use crate::app::Failure;
+use crate::commands::volume::backup::{access, key};
+use crate::grammar::Matches;
+use crate::output::human::cause;
+use crate::output::print;
+
+const DEFAULT: &str = "skep-recovery.key";
+
+/// The content of the file.
+pub(super) struct RecoveryKey {
+    /// The path of a file that does not exist yet.
+    new: Option<String>,
+    /// The path of a file with further certificate authorities, on the nodes.
+    ca_bundle: String,
+    pub(super) access: BackupBody,
+}
+
+impl RecoveryKey {
+    /// Reads the file, or draws a key for a new one. `present` is the target that the swarm has.
+    pub(super) fn find(matches: &Matches, present: &str) -> Result<Self, Failure> {
+        let path = matches.text("key").unwrap_or(DEFAULT);
+        let exists = Path::new(path).exists();
+        let mut file = if exists { key(path, false)?.0 } else { KeyFile::default() };
+        let candidates = [matches.text_or_empty("to"), &file.target, present];
+        let to = candidates.into_iter().find(|to| !to.is_empty()).unwrap_or_default().trim_end_matches('/').to_owned();
+        if !to.starts_with("s3://") && !to.starts_with('/') {
+            return Err(Failure::invalid_flag(
+                "--to",
+                &to,
+                "use s3://BUCKET/PREFIX, or the absolute path of a directory on the nodes",
+            ));
+        }
+        if !file.target.is_empty() && file.target != to {
+            let old = &file.target;
+            return Err(Failure::new(format!(
+                "{path} belongs to the backups in {old}: keep it, and name a new file with --key"
+            )));
+        }
+        if !exists && to == present {
+            return Err(Failure::new(format!(
+                "the swarm has a key for {to}, and {path} does not exist: name its file with --key"
+            )));
+        }
+        if !exists {
+            let mut bytes = [0; 32];
+            getrandom::fill(&mut bytes).map_err(|e| Failure::new(format!("create a key: {e}")))?;
+            file.key = hex::encode(bytes);
+        }
+        let ca_bundle =
+            if file.ca_bundle.is_empty() { std::env::var("AWS_CA_BUNDLE").unwrap_or_default() } else { file.ca_bundle.clone() };
+        let access = access(matches, &to, file, Vec::new())?;
+        if access.s3.as_ref().is_some_and(|store| store.id.is_empty() || store.secret.is_empty()) {
+            return Err(Failure::new(format!("{to} needs access keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")));
+        }
+        if access.key.contains('\n') {
+            return Err(Failure::new(format!("the key in {path} has several lines: name a new file with --key")));
+        }
+        Ok(Self { new: (!exists).then(|| path.to_owned()), ca_bundle, access })
+    }
+
+    /// Returns the lines for the secret of the swarm.
+    pub(super) fn settings(&self) -> String {
+        let mut all = vec![("SKEP_BACKUP_KEY", &self.access.key)];
+        if let Some(store) = &self.access.s3 {
+            all.extend([
+                ("AWS_ACCESS_KEY_ID", &store.id),
+                ("AWS_SECRET_ACCESS_KEY", &store.secret),
+                ("AWS_SESSION_TOKEN", &store.token),
+                ("AWS_REGION", &store.region),
+                ("AWS_ENDPOINT_URL", &store.endpoint),
+                ("AWS_CA_BUNDLE", &self.ca_bundle),
+            ]);
+        }
+        all.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}='{value}'\n")).collect()
+    }
+
+    /// Writes a new file. It must be on the disk before the first backup needs its key.
+    pub(super) fn write(&self) -> Result<(), Failure> {
+        let Some(path) = &self.new else { return Ok(()) };
+        let content = format!("SKEP_BACKUP_TARGET='{}'\n{}", self.access.target, self.settings());
+        let created = File::options().write(true).create_new(true).mode(0o600).open(path);
+        let written = created.and_then(|mut file| file.write_all(content.as_bytes()).and_then(|()| file.sync_all()));
+        written.map_err(|e| Failure::new(format!("write the key to {path}: {}: name another file with --key", cause(&e))))?;
+        print(&format!("Wrote {path}. Keep it outside of these servers: nothing can be restored without it.\n"))
+    }
+}

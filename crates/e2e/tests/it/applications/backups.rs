@@ -1,0 +1,88 @@
+//! `skep protect`, and backups that outlive their swarm.
+
+use skep_e2e::testbed::Testbed;
+use skep_e2e::{Run, that, wait};
+
+use super::Project;
+use crate::swarm::needs;
+
+const DATABASE: &str = "services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: {}}";
+
+impl Project {
+    fn protect(&self) -> String {
+        let target = self.bed.scratch().join("target");
+        std::fs::create_dir_all(&target).expect("a directory");
+        std::fs::create_dir_all(&self.directory).expect("a directory");
+        self.skep(&format!("protect --to {}", target.display())).ok()
+    }
+
+    fn await_why(&self, text: &str) {
+        self.bed.await_text("manager", "skep why shop_db", text);
+    }
+}
+
+#[test]
+fn protected_directory_survives_its_node_and_returns() {
+    needs!();
+    let shop = Project::of(Testbed::swarm_with_defaults(3, 3));
+    let file = "services: {db: {<<: *idle, volumes: ['./data:/d']}}";
+    shop.write("data/rows", "1");
+    let _ = shop.up(file, "").ok();
+    let task = shop.skep("service ps -q shop_db").ok();
+    assert!(shop.protect().starts_with("Wrote skep-recovery.key"));
+    assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
+    assert_eq!(shop.skep("service ps -q shop_db").ok(), task);
+    shop.await_why("is up to date");
+    shop.await_why("the last one is from");
+
+    let away = |script: &str| shop.bed.skep("worker1", &["service", "exec", "shop_db", "sh", "-c", script]);
+    shop.bed.power_off("manager");
+    wait("the standby", || that(away("printf 2 >> /d/rows").code == 0, "no task"));
+    assert_eq!((away("cat /d/rows").ok(), shop.rows()), ("12".to_owned(), "1".to_owned()));
+    shop.bed.power_on("manager");
+    wait("the return", || that(shop.rows() == "12" && shop.node("shop_db") == "manager", shop.skep("why shop_db").out));
+
+    let _ = shop.skep(&format!("volume restore --yes {}", shop.volume())).ok();
+    assert_eq!(shop.rows(), "1");
+    let _ = shop.skep("protect --off --yes").ok();
+    assert!(!shop.skep("service inspect shop_db").ok().contains("\"skep.backup\""));
+}
+
+#[test]
+fn second_swarm_is_offered_the_backups_and_deletes_none() {
+    needs!();
+    let bed = Testbed::bare(2, &[]);
+    for host in ["manager", "worker1"] {
+        let _ = bed.d(host, &format!("swarm init --advertise-addr {}", bed.address(host))).ok();
+    }
+    let shop = Project::of(bed);
+    let trial = |line: &str| {
+        Run::of(shop.bed.skep_command("worker1", &line.split(' ').collect::<Vec<_>>()).current_dir(&shop.directory))
+    };
+    let times = || shop.skep("volume backups --format {{.Time}}{{.Origin}} shop_data").ok();
+    let _ = shop.protect();
+    let _ = shop.up(DATABASE, "").ok();
+    let _ = shop.inside("shop_db", "echo orders > /d/rows").ok();
+    let _ = shop.skep("volume backup shop_data").ok();
+    let own = times();
+
+    let _ = trial("protect --key skep-recovery.key").ok();
+    trial("up").fails("has a backup of it from");
+    let _ = trial("volume restore shop_data --key skep-recovery.key").ok();
+    let _ = trial("up").ok();
+    assert_eq!(trial("service exec shop_db cat /d/rows").ok(), "orders");
+    let _ = trial("service exec shop_db rm /d/rows").ok();
+    let _ = trial("volume backup shop_data").ok();
+    let all = times();
+    assert!(all.starts_with(&own) && all != own, "{all}");
+    let _ = shop.skep("volume restore --yes --at 2200-01-01 shop_data").ok();
+    assert_eq!(shop.inside("shop_db", "cat /d/rows").ok(), "orders");
+
+    let origins = shop.skep("volume backups --format {{.Origin}} shop_data").ok();
+    let prune = format!("volume backups --prune --origin {} shop_data", origins.lines().last().expect("an origin"));
+    shop.skep(&prune).fails("add --yes");
+    let _ = shop.skep(&format!("{prune} --yes")).ok();
+    assert_eq!(times(), own);
+    let _ = shop.skep("volume backups --prune --until 2200-01-01 --yes shop_data").ok();
+    assert!(shop.skep("volume backups --check shop_data").err.contains("No damage in 1 backups"));
+}

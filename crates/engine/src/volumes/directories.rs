@@ -1,0 +1,202 @@
+//! Volumes whose files are in a directory of the user.
+//!
+//! ```text
+//! volumes/NAME/directory.json   the path, and the directory that has the files
+//! volumes/NAME/_data            a symlink to the path, which earlier releases follow
+//! ```
+//!
+//! Nothing is stored in the directory. Another one at its path counts as other files, so no task starts with a mount point or a new clone.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use skep_archive::Directory;
+use skep_types::container::VolumeInfo;
+use skep_types::directory::{DirectoryId, HostDirectory};
+use skep_types::stamp::{Stamp, VolumeClaim};
+use skep_types::volume::DIRECTORY_LABEL;
+
+use super::in_place::Replacement;
+use super::kept::{MOVED, sync, unless_missing};
+use super::{VolumeParameters, VolumeStore};
+use crate::error::{Result, conflict, internal};
+use crate::files::{read_with_copy, write_with_copy};
+
+/// Name of the file with the directory of a volume.
+const FILE: &str = "directory.json";
+
+/// The directory of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredDirectory {
+    pub(super) directory: HostDirectory,
+    /// Set while its content is a mixture of two generations.
+    #[serde(default)]
+    pub(super) replacement: Option<Replacement>,
+}
+
+/// The result of looking at the path of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DirectoryState {
+    /// It has the files.
+    Intact,
+    /// It is this other directory.
+    Replaced(DirectoryId),
+    /// It does not exist, or its files are being replaced.
+    Missing,
+}
+
+pub(super) fn identify(dir: &Directory) -> io::Result<DirectoryId> {
+    dir.identity().map(|(inode, born)| DirectoryId { inode, born })
+}
+
+/// Opens a directory of the user. A missing one is created as for a bind mount.
+pub(super) fn open_or_create(path: &str) -> io::Result<Directory> {
+    match Directory::open(Path::new(path)) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            fs::create_dir_all(path).and_then(|()| Directory::open(Path::new(path)))
+        }
+        opened => opened,
+    }
+}
+
+/// Reads the directory of the volume in `dir`. An earlier release may have put files in the place of the symlink.
+pub(super) fn read(dir: &Path) -> Option<StoredDirectory> {
+    let has_own_files = fs::symlink_metadata(dir.join("_data")).is_ok_and(|found| found.is_dir());
+    if has_own_files { None } else { read_with_copy(&dir.join(FILE)).ok() }
+}
+
+/// Shows the directory of a volume in its description.
+pub(super) fn describe(info: &mut VolumeInfo, path: &str) {
+    path.clone_into(&mut info.mountpoint);
+    info.labels.insert(DIRECTORY_LABEL.to_owned(), path.to_owned());
+}
+
+impl VolumeStore {
+    pub(super) fn directory(&self, name: &str) -> Option<StoredDirectory> {
+        crate::lock(&self.directories).get(name).cloned()
+    }
+
+    /// Changes the directory of a volume, first on disk, then in memory.
+    pub(super) fn store_directory(&self, name: &str, stored: StoredDirectory) -> io::Result<()> {
+        write_with_copy(&self.root.join(name).join(FILE), &stored, true)?;
+        crate::lock(&self.directories).insert(name.to_owned(), stored);
+        self.changes.send_replace(());
+        Ok(())
+    }
+
+    /// Describes an open directory for the managers.
+    pub(super) fn locate(&self, path: &str, dir: &Directory) -> io::Result<HostDirectory> {
+        let is_on_other_disk = !dir.has_mount_of(&Directory::of_daemon(&self.root)?)?;
+        Ok(HostDirectory { path: path.to_owned(), id: identify(dir)?, is_on_other_disk })
+    }
+
+    /// Looks at the path of a volume. `None` if its files are in the data root.
+    pub(super) fn directory_state(&self, name: &str) -> Option<DirectoryState> {
+        let StoredDirectory { directory, replacement } = self.directory(name)?;
+        Some(match Directory::open(Path::new(&directory.path)).and_then(|dir| identify(&dir)) {
+            _ if replacement.is_some() => DirectoryState::Missing,
+            Ok(id) if id == directory.id => DirectoryState::Intact,
+            Ok(id) => DirectoryState::Replaced(id),
+            Err(_) => DirectoryState::Missing,
+        })
+    }
+
+    /// True if another directory has taken the place of the one with the files of a volume.
+    pub(crate) fn has_other_directory(&self, name: &str) -> bool {
+        matches!(self.directory_state(name), Some(DirectoryState::Replaced(_)))
+    }
+
+    /// Announces a change if a directory has appeared, vanished or been replaced since the last call. Blocks.
+    pub fn check_directories(&self) {
+        let names: Vec<String> = crate::lock(&self.directories).keys().cloned().collect();
+        let states: Vec<_> = names.iter().filter_map(|name| self.directory_state(name)).collect();
+        if std::mem::replace(&mut *crate::lock(&self.directory_states), states.clone()) != states {
+            self.changes.send_replace(());
+        }
+    }
+
+    /// Returns the reason why the path of a volume does not have its files. `None` if it does, or if they are in the data root.
+    pub(crate) fn directory_problem(&self, name: &str) -> Option<String> {
+        let cause = match self.directory_state(name)? {
+            DirectoryState::Intact => return None,
+            DirectoryState::Replaced(_) => "is another directory than the one that had its files",
+            DirectoryState::Missing => "is missing",
+        };
+        let path = self.directory(name)?.directory.path;
+        Some(format!("{path} of volume {name} {cause}: mount its disk, or see skep why"))
+    }
+
+    /// Fails if a copy of a volume would have the files of another directory. Copies call this before and after they read.
+    ///
+    /// # Errors
+    /// 409.
+    pub(crate) fn require_own_directory(&self, name: &str) -> Result<()> {
+        self.directory_problem(name).map_or(Ok(()), |text| Err(conflict(text)))
+    }
+
+    /// Returns a missing path below the directory of a volume. It is created, as for a bind mount.
+    pub(crate) fn missing_part(&self, name: &str, subpath: &str) -> Option<PathBuf> {
+        let is_intact = self.directory_state(name)? == DirectoryState::Intact;
+        let part = Path::new(&self.directory(name)?.directory.path).join(subpath);
+        (is_intact && !part.exists()).then_some(part)
+    }
+
+    /// Continues with the directory that is at the path of a volume now, if a claim is for its files, or for any.
+    pub(super) fn accept_directory(&self, claim: &VolumeClaim) -> Result<()> {
+        let name = &claim.name;
+        let is_chosen = match self.directory_state(name) {
+            None | Some(DirectoryState::Intact) => false,
+            Some(DirectoryState::Replaced(id)) => claim.files.origin().is_none_or(|origin| origin == id.origin()),
+            Some(DirectoryState::Missing) => claim.files.origin().is_none(),
+        };
+        match self.directory(name) {
+            Some(stored) if is_chosen => self.adopt_directory(name, &stored.directory.path).map(drop),
+            _ => self.require_own_directory(name),
+        }
+    }
+
+    /// Uses a directory, as it is, for the files of a volume. Can be repeated. Blocks.
+    ///
+    /// # Errors
+    /// 409 if the volume has files in the data root, 500 when the disk reports an error.
+    pub(crate) fn adopt_directory(&self, name: &str, path: &str) -> Result<DirectoryId> {
+        let failed = |e: io::Error| internal(&format!("use {path} for volume {name}"), e);
+        let _turn = crate::lock(&self.replacing);
+        let directory = open_or_create(path).and_then(|dir| self.locate(path, &dir)).map_err(failed)?;
+        let (info, _) = self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() })?;
+        let volume = self.root.join(name);
+        let id = directory.id;
+        let data = volume.join("_data");
+        match self.directory(name) {
+            Some(old) if old.replacement.is_some() => {
+                return Err(conflict(format!("use {path} for volume {name}: its files are being replaced: try again")));
+            }
+            Some(old) if old.directory.id == id => {}
+            Some(_) => {
+                // The report has this stamp already, so an interruption changes nothing.
+                unless_missing(fs::remove_file(volume.join(MOVED))).map_err(failed)?;
+                self.stamp(name, |_| Stamp { origin: id.origin(), generation: 0 })?;
+            }
+            None if info.is_plain() && unless_missing(fs::remove_dir(&data)).is_ok() => {}
+            None => {
+                let text =
+                    format!("use {path} for volume {name}: this node has other files under that name: remove the volume");
+                return Err(conflict(text));
+            }
+        }
+        self.store_directory(name, StoredDirectory { directory, replacement: None }).map_err(failed)?;
+        crate::lock(&self.volumes).entry(name.to_owned()).and_modify(|info| describe(info, path));
+        unless_missing(fs::remove_file(&data))
+            .and_then(|()| symlink(path, &data))
+            .and_then(|()| sync(&volume))
+            .map_err(failed)?;
+        self.changes.send_replace(());
+        Ok(id)
+    }
+}
+
+#[cfg(test)]
+mod tests;

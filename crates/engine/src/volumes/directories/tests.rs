@@ -1,0 +1,69 @@
+//! Directories that are adopted, lost and replaced.
+
+#![allow(clippy::unwrap_used)]
+
+use skep_types::stamp::ClaimedFiles;
+
+use super::*;
+
+/// Returns the claim for the files that a store reports.
+fn claim_of(volumes: &VolumeStore, generation: u64) -> VolumeClaim {
+    let stamp = volumes.report().by_name["v"].files.unwrap().stamp;
+    VolumeClaim { name: "v".to_owned(), generation, files: ClaimedFiles::Stamped(stamp) }
+}
+
+#[test]
+fn only_the_adopted_directory_has_the_files_of_its_volume() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("shop/data");
+    let away = root.path().join("away");
+    let volumes = VolumeStore::open(root.path()).unwrap();
+    volumes.adopt_directory("v", path.to_str().unwrap()).unwrap();
+    fs::write(path.join("rows"), "orders").unwrap();
+    let claim = claim_of(&volumes, 1);
+    volumes.claim(&claim).unwrap();
+    assert_eq!(fs::read_to_string(root.path().join("volumes/v/_data/rows")).unwrap(), "orders");
+
+    fs::rename(&path, &away).unwrap();
+    let volumes = VolumeStore::open(root.path()).unwrap();
+    assert_eq!((volumes.report().by_name["v"].files, Path::new(&volumes.get("v").unwrap().mountpoint)), (None, &*path));
+    assert!(volumes.claim(&claim).is_err() && !path.exists());
+    fs::create_dir(&path).unwrap();
+    assert!(
+        volumes.claim(&claim).is_err() && volumes.require_own_directory("v").is_err() && volumes.report().by_name["v"].is_empty
+    );
+    fs::rename(&away, &path).unwrap();
+    volumes.claim(&claim).unwrap();
+
+    // A user chooses a new directory.
+    fs::rename(&path, &away).and_then(|()| fs::create_dir(&path)).unwrap();
+    let next = claim_of(&volumes, 2);
+    volumes.claim(&next).unwrap();
+    assert!(volumes.require_own_directory("v").is_ok() && volumes.claim(&claim).is_err() && volumes.claim(&next).is_ok());
+}
+
+#[test]
+fn moved_directory_keeps_its_stamp_and_outlives_its_volume() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| root.path().join(name));
+    let volumes = VolumeStore::open(root.path()).unwrap();
+    volumes.adopt_directory("v", old.to_str().unwrap()).unwrap();
+    fs::write(old.join("rows"), "orders").unwrap();
+    let claim = claim_of(&volumes, 1);
+    fs::rename(&old, &new).unwrap();
+    volumes.adopt_directory("v", new.to_str().unwrap()).unwrap();
+    volumes.claim(&claim).unwrap();
+    volumes.retire(skep_types::MoveId(1), "v").unwrap();
+    volumes.remove("v", false, &[]).unwrap();
+    assert!(new.join("rows").exists() && volumes.report().directories.is_empty());
+}
+
+#[test]
+fn volume_with_files_in_the_data_root_gets_no_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = VolumeStore::open(root.path()).unwrap();
+    let (info, _) = volumes.create(VolumeParameters { name: "v".to_owned(), ..VolumeParameters::default() }).unwrap();
+    fs::write(Path::new(&info.mountpoint).join("rows"), "orders").unwrap();
+    let error = volumes.adopt_directory("v", root.path().join("data").to_str().unwrap()).unwrap_err();
+    assert!(error.message.contains("has other files") && volumes.get("v").unwrap() == info, "{error}");
+}

@@ -1,0 +1,107 @@
+//! Replacements that are completed, cancelled and interrupted, on the disk of the data root and on another one.
+
+#![allow(clippy::unwrap_used)]
+
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+use tempfile::TempDir;
+
+use super::*;
+
+const MOVE: MoveId = MoveId(7);
+
+/// A volume `v` whose directory has the file `old`, and received files with `new`.
+struct Host {
+    root: TempDir,
+    dir: TempDir,
+    volumes: VolumeStore,
+}
+
+impl Host {
+    fn both() -> [Self; 2] {
+        [std::env::temp_dir(), "/dev/shm".into()].map(|parent| {
+            let root = tempfile::tempdir().unwrap();
+            let dir = tempfile::tempdir_in(parent).unwrap();
+            let volumes = VolumeStore::open(root.path()).unwrap();
+            fs::write(dir.path().join("old"), "1").unwrap();
+            volumes.adopt_directory("v", dir.path().to_str().unwrap()).unwrap();
+            let received = volumes.received(MOVE, "v");
+            fs::create_dir_all(received.join("new")).and_then(|()| fs::write(received.join("new/rows"), "2")).unwrap();
+            fs::set_permissions(received, PermissionsExt::from_mode(0o750)).unwrap();
+            Self { root, dir, volumes }
+        })
+    }
+
+    fn names(&self) -> Vec<String> {
+        fs::read_dir(self.dir.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    }
+
+    fn has_files(&self) -> bool {
+        self.volumes.report().by_name["v"].files.is_some()
+    }
+
+    /// Leaves the state of a daemon that was killed after some steps.
+    fn interrupt(&mut self, steps: usize) {
+        let incoming = self.root.path().join("volumes/v").join(INCOMING);
+        let aside = self.volumes.kept(MOVE, "v").join("_data");
+        let replacement =
+            Replacement { id: MOVE, source: Some(incoming.clone()), aside: Some(aside.clone()), is_emptied: steps > 2 };
+        self.volumes.record_step("v", Some(replacement)).unwrap();
+        if steps > 0 {
+            fs::rename(self.volumes.received(MOVE, "v"), incoming).unwrap();
+        }
+        if steps > 1 {
+            fs::create_dir_all(&aside).and_then(|()| fs::write(aside.join("old"), "1")).unwrap();
+            if !self.volumes.directory("v").unwrap().directory.is_on_other_disk {
+                fs::remove_file(self.dir.path().join("old")).unwrap();
+            }
+        }
+        self.volumes = VolumeStore::open(self.root.path()).unwrap();
+        assert!(!self.has_files());
+    }
+}
+
+#[test]
+fn received_files_arrive_in_the_same_directory_until_the_move_is_cancelled() {
+    for host in Host::both() {
+        let before = fs::metadata(host.dir.path()).unwrap();
+        for _ in 0..2 {
+            host.volumes.install(MOVE, "v").unwrap();
+        }
+        let after = fs::metadata(host.dir.path()).unwrap();
+        assert_eq!((host.names(), after.ino(), after.mode() & 0o777), (vec!["new".to_owned()], before.ino(), 0o750));
+        assert!(host.volumes.all_kept()[0].path.join("old").exists());
+        assert_eq!(host.volumes.report().by_name["v"].files.unwrap().installed, Some(MOVE));
+        for _ in 0..2 {
+            host.volumes.uninstall(MOVE, "v").unwrap();
+        }
+        assert_eq!((host.names(), fs::metadata(host.dir.path()).unwrap().mode()), (vec!["old".to_owned()], before.mode()));
+        assert_eq!(host.volumes.report().by_name["v"].files.unwrap().installed, None);
+    }
+}
+
+#[test]
+fn interrupted_replacement_is_completed_or_taken_back() {
+    for (steps, is_cancelled) in (0..4).flat_map(|steps| [(steps, false), (steps, true)]) {
+        for mut host in Host::both() {
+            host.interrupt(steps);
+            if is_cancelled {
+                host.volumes.uninstall(MOVE, "v").unwrap();
+            }
+            host.volumes.complete_replacements();
+            let is_new = steps > 0 && !is_cancelled;
+            assert_eq!(host.names(), [if is_new { "new" } else { "old" }], "{steps} {is_cancelled}");
+            assert!(host.has_files() && host.volumes.has_installed(MOVE, "v") == is_new, "{steps} {is_cancelled}");
+            assert!(!is_new || host.volumes.all_kept()[0].path.join("old").exists());
+        }
+    }
+}
+
+#[test]
+fn deleted_directory_is_created_for_received_files() {
+    for host in Host::both() {
+        fs::remove_dir_all(host.dir.path()).unwrap();
+        host.volumes.install(MOVE, "v").unwrap();
+        assert!(host.names() == ["new"] && host.volumes.require_own_directory("v").is_ok());
+    }
+}

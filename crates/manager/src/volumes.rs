@@ -1,0 +1,75 @@
+//! The table of volumes for deploys, and for the commands of a node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use skep_plan::volume::is_missing;
+use skep_types::control::{Code, ControlError, ControlRequest};
+use skep_types::moving::{VolumeAction, VolumeOrder};
+use skep_types::stack_plan::PlannedDirectory;
+use skep_types::{MoveId, NodeId};
+use tokio::time::Instant;
+
+use crate::error::rpc;
+use crate::{Manager, moving, reads};
+
+/// Time for the report of a node after a change of its volumes. It includes an election.
+const REPORT: Duration = Duration::from_secs(30);
+/// Interval at which the tables are read meanwhile.
+const POLL: Duration = Duration::from_millis(10);
+
+impl Manager {
+    /// Lets a node use one of its directories for a volume, and makes it the holder. Can be repeated.
+    ///
+    /// # Errors
+    /// [`ControlError`] if the node fails, or there is no quorum.
+    pub async fn adopt_directory(
+        &self,
+        PlannedDirectory { volume, node, path, .. }: &PlannedDirectory,
+    ) -> Result<(), ControlError> {
+        let shared = &*self.shared;
+        let host = shared.store().node_name(*node);
+        let order =
+            VolumeOrder { id: MoveId::default(), volumes: vec![volume.clone()], action: VolumeAction::Adopt(path.clone()) };
+        let report = moving::order(shared, *node, order).await.map_err(|e| rpc(e.code, format!("{host}: {}", e.message)))?;
+        let deadline = Instant::now() + REPORT;
+        let store = loop {
+            let store = shared.store();
+            let is_reported = store.node(*node).is_some_and(|node| {
+                node.directory(volume).is_some_and(|found| found.path == *path && Some(found.id) == report.directory)
+                    && node.volume(volume).is_some_and(|found| found.files.is_some())
+            });
+            if is_reported {
+                break store;
+            }
+            if Instant::now() > deadline {
+                return Err(rpc(
+                    Code::FailedPrecondition,
+                    format!("{host} has not reported {path}: check skep node ls, and try again"),
+                ));
+            }
+            tokio::time::sleep(POLL).await;
+        };
+        if store.volume(volume).is_none_or(|record| record.holder != *node || is_missing(&store, record)) {
+            self.call(ControlRequest::UseVolume {
+                volume: volume.clone(),
+                node: node.to_string(),
+                accept_age: None,
+                empty: false,
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the volumes of a node for which a service would wait, each with the name of one.
+    ///
+    /// # Errors
+    /// [`ControlError`] if there is no quorum, and this manager has no tables either.
+    pub async fn needed_volumes(&self, node: NodeId) -> Result<BTreeMap<String, String>, ControlError> {
+        // A full disk can be the reason why there is no quorum, so the local tables must suffice then.
+        let local = |error| Some(self.shared.store()).filter(|store| store.applied() > 0).ok_or(error);
+        let store = reads::current_store(&self.shared).await.or_else(local)?;
+        Ok(skep_plan::volume::needed_on(&store, node))
+    }
+}

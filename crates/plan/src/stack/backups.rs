@@ -1,0 +1,58 @@
+//! Compares the volumes of a plan with the targets of their backups.
+
+use std::collections::BTreeSet;
+
+use skep_options::ServiceOptions;
+use skep_options::backup::{self, Backup};
+use skep_state::Store;
+use skep_types::backup::NODE;
+use skep_types::spec::ServiceSpec;
+use skep_types::stack_plan::{Notice, ServiceAction, StackPlan};
+use skep_types::volume_record::slot_name;
+
+use crate::standby::is_keeper;
+use crate::volume::has_files;
+
+/// The volumes of a service that no node has. Their backups may be all that is left of an earlier swarm.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewVolumes {
+    /// Name of the service.
+    pub service: String,
+    /// The settings of its backups.
+    pub settings: Backup,
+    /// Names of the volumes.
+    pub names: Vec<String>,
+}
+
+/// Returns the volumes in the backups of a service's first task.
+fn volumes(spec: &ServiceSpec) -> BTreeSet<String> {
+    backup::volumes(&spec.task.container).filter_map(|name| slot_name(spec, "", name, 1, "")).collect()
+}
+
+/// Returns the volumes with backups that a plan creates. A directory with files is not new.
+#[must_use]
+pub fn new_volumes(store: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
+    let is_new =
+        |name: &String| store.volume(name).is_none() && !store.nodes_with_volume(name).any(|(_, volume)| has_files(&volume));
+    let is_filled = |name: &String| plan.directories.iter().any(|directory| directory.volume == *name && directory.has_files);
+    let mut all = Vec::new();
+    for spec in plan.services.iter().filter(|service| service.action != ServiceAction::Keep).map(|service| &service.spec) {
+        let Some(settings) = ServiceOptions::parse(spec).backup().cloned() else { continue };
+        let names: Vec<String> = volumes(spec).into_iter().filter(|name| is_new(name) && !is_filled(name)).collect();
+        // The backups on a node end with its swarm.
+        if !names.is_empty() && settings.dump.is_none() && !settings.to.starts_with(NODE) {
+            all.push(NewVolumes { service: spec.name.clone(), settings, names });
+        }
+    }
+    all
+}
+
+/// Warns about the services whose volumes are on the node that should keep their backups.
+pub(super) fn check_keepers(store: &Store, plan: &mut StackPlan) {
+    for spec in plan.services.iter().map(|service| &service.spec).filter(|spec| spec.labels.contains_key(backup::TO)) {
+        let mut holders = volumes(spec).into_iter().filter_map(|name| store.node(store.volume(&name)?.holder));
+        if let Some(node) = holders.find(|node| is_keeper(spec, node)) {
+            plan.notices.push((spec.name.clone(), Notice::BackupsOnHolder(node.description.hostname.clone())));
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Gives services the standbys and backups of the swarm's settings. Their own labels have priority.
+
+use std::collections::BTreeSet;
+
+use skep_options::protect::{self, Settings};
+use skep_options::{EXPIRES, ServiceOptions, backup, standby};
+use skep_state::Store;
+use skep_types::history::COMPOSE_LABEL;
+use skep_types::spec::{MountKind, ServiceSpec};
+use skep_types::stack_plan::{PlacementCause, StackPlan, StackService};
+
+use super::ties::{names_node, needs_host};
+
+/// True if `skep up` has deployed a service.
+pub(super) fn is_of_up(store: &Store, spec: &ServiceSpec) -> bool {
+    let is_marked =
+        |spec: &ServiceSpec| spec.task.container.labels.contains_key(COMPOSE_LABEL) || spec.labels.contains_key(protect::ADDED);
+    is_marked(spec) || store.service_by_name(&spec.name).is_some_and(|current| is_marked(&current.spec))
+}
+
+fn volumes(spec: &ServiceSpec) -> BTreeSet<String> {
+    backup::volumes(&spec.task.container).map(str::to_owned).collect()
+}
+
+/// True if a service cannot continue on another node.
+fn needs_node(spec: &ServiceSpec) -> bool {
+    let host = spec.task.container.settings.as_ref().map(|settings| &settings.host);
+    names_node(spec)
+        || needs_host(spec)
+        || host.is_some_and(|host| !host.devices.is_empty() || !host.runtime.requests.is_empty())
+}
+
+/// Returns the positions of the services that share volumes, which are copied together.
+fn groups(services: &[StackService]) -> Vec<BTreeSet<usize>> {
+    let mut all: Vec<(BTreeSet<usize>, BTreeSet<String>)> = Vec::new();
+    for (position, service) in services.iter().enumerate() {
+        let mut members = BTreeSet::from([position]);
+        let mut names = volumes(&service.spec);
+        let related: Vec<_> = all.extract_if(.., |(_, other)| !other.is_disjoint(&names)).collect();
+        for (other_members, other_names) in related {
+            members.extend(other_members);
+            names.extend(other_names);
+        }
+        all.push((members, names));
+    }
+    all.into_iter().filter(|(_, names)| !names.is_empty()).map(|(members, _)| members).collect()
+}
+
+/// Adds labels to a service if they are valid there. Returns their error otherwise.
+fn try_labels(spec: &mut ServiceSpec, labels: &[(&str, &str)], error: fn(ServiceOptions) -> Option<String>) -> Option<String> {
+    let mut next = spec.clone();
+    labels.iter().for_each(|(label, value)| protect::add(&mut next.labels, label, value));
+    error(ServiceOptions::parse(&next)).or_else(|| {
+        *spec = next;
+        None
+    })
+}
+
+/// Replaces the labels that the settings of the swarm give the services to which they apply.
+pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn Fn(&ServiceSpec) -> bool, plan: &mut StackPlan) {
+    let is_candidate = |spec: &ServiceSpec| applies(spec) && !spec.mode.is_job() && !spec.labels.contains_key(EXPIRES);
+    let candidates: Vec<bool> = services.iter().map(|service| is_candidate(&service.spec)).collect();
+    services.iter_mut().for_each(|service| protect::remove_all(&mut service.spec.labels));
+    let Some(settings) = Settings::of(store.cluster().map(|cluster| &cluster.spec.labels)) else { return };
+    for group in groups(services) {
+        let specs = || group.iter().map(|position| &services[*position].spec);
+        let is_tied = specs().any(needs_node);
+        let has_standby_label = specs().any(|spec| spec.labels.contains_key(standby::COPIES));
+        let mut members: Vec<usize> = group.iter().copied().filter(|position| candidates[*position]).collect();
+        // One service makes the backups of all. The order of the files changes with their dependencies, so the names decide.
+        let writes = |spec: &ServiceSpec| {
+            spec.task.container.mounts.iter().any(|mount| mount.kind == MountKind::Volume && !mount.read_only)
+        };
+        members.sort_by_cached_key(|position| (!writes(&services[*position].spec), services[*position].spec.name.clone()));
+        let has_backup_label = |position: &usize| backup::first_label(&services[*position].spec.labels).is_some();
+        let mut with_backups: Vec<usize> = members.iter().copied().filter(has_backup_label).collect();
+        if with_backups.is_empty() {
+            with_backups.extend(members.first());
+        }
+        for position in members {
+            let spec = &mut services[position].spec;
+            let name = spec.name.clone();
+            if with_backups.contains(&position) && !backup::is_off(&spec.labels) {
+                let error = try_labels(spec, &backup_labels(spec, settings), |options| options.backup.err());
+                plan.placements.extend(error.map(|error| (name.clone(), PlacementCause::NoBackups(error))));
+            }
+            if has_standby_label {
+                continue;
+            }
+            let cause = if is_tied {
+                Some(None)
+            } else {
+                try_labels(spec, &[(standby::COPIES, "2")], |options| options.standby.err()).map(Some)
+            };
+            plan.placements.extend(cause.map(|cause| (name, PlacementCause::NoStandby(cause))));
+        }
+    }
+}
+
+/// Returns the labels for the backups of a service. The rules of the swarm delete nothing in a target of the service's own.
+fn backup_labels<'a>(spec: &ServiceSpec, settings: Settings<'a>) -> Vec<(&'static str, &'a str)> {
+    let mut labels = vec![(backup::BACKUP, protect::TIMES), (backup::TO, settings.to), (backup::SECRET, settings.secret)];
+    if !spec.labels.contains_key(backup::TO) {
+        labels.push((backup::KEEP, protect::KEEP));
+    }
+    labels
+}

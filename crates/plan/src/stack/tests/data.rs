@@ -1,0 +1,162 @@
+//! Directories that become volumes, and the standbys and backups that the settings of the swarm add.
+
+use skep_options::protect;
+use skep_types::directory::{DirectoryId, HostDirectory, Unfit};
+use skep_types::object::{Cluster, Node};
+use skep_types::spec::ClusterSpec;
+use skep_types::stack_plan::{PlacementCause, PlannedDirectory};
+use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
+use skep_types::{NodeId, OriginId};
+
+use super::compose::{carry_out, goal, service, swarm, ties};
+use super::*;
+
+const PATH: &str = "/shop/data";
+const MANAGER: NodeId = NodeId(1);
+
+fn id(inode: u64) -> DirectoryId {
+    DirectoryId { inode, born: 1 }
+}
+
+/// Returns a project on the manager with a database in the directory `data`, whose logs another service reads.
+fn project(root: &str, found: Result<Option<DirectoryId>, Unfit>) -> StackSpec {
+    let path = format!("{root}/data");
+    let mut services = vec![service("db", &[&path]), service("logs", &[&format!("{path}/log")])];
+    for service in &mut services {
+        service.paths = [path.clone()].into();
+        let mount = &mut service.spec.task.container.mounts[0];
+        (mount.target, mount.bind.create_source) = ("/d".to_owned(), true);
+    }
+    let mut goal = goal(services, &[]);
+    let facts = goal.facts.as_mut().unwrap();
+    facts.project = Some(root.to_owned());
+    facts.volumes.insert(path.clone(), "shop_data".to_owned());
+    facts.directories.insert((path, MANAGER), found);
+    goal
+}
+
+fn edit_manager(store: &mut Store, change: impl FnOnce(&mut Node)) {
+    let mut node = Node::clone(store.node(MANAGER).unwrap());
+    change(&mut node);
+    write(store, Op::PutNode(Box::new(node)));
+}
+
+/// Returns a swarm whose manager has adopted the directory, with or without its services.
+fn deployed(has_services: bool) -> Store {
+    let mut store = swarm();
+    let plan = deploy(&store, project("/shop", Ok(Some(id(7)))));
+    edit_manager(&mut store, |node| {
+        let files = Some(VolumeFiles { stamp: Stamp { origin: OriginId(1), generation: 1 }, installed: None });
+        let report = node.description.volumes.get_or_insert_default();
+        report.by_name.insert("shop_data".to_owned(), NodeVolume { files, ..NodeVolume::default() });
+        report
+            .directories
+            .insert("shop_data".to_owned(), HostDirectory { path: PATH.to_owned(), id: id(7), is_on_other_disk: false });
+    });
+    let record = crate::volume::record_at(&store, "shop_data", MANAGER, Time(1));
+    edit_manager(&mut store, |node| drop(node.volumes.insert("shop_data".to_owned(), record)));
+    if has_services {
+        carry_out(&mut store, &plan);
+    }
+    store
+}
+
+fn set_target(store: &mut Store, to: Option<&str>) {
+    let labels = to.into_iter().flat_map(|to| [(protect::TO, to), (protect::SECRET, "key")]);
+    let spec = ClusterSpec {
+        labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        ..ClusterSpec::default()
+    };
+    let cluster = Cluster { spec, ..crate::tests::cluster() };
+    write(store, Op::PutCluster(Box::new(cluster)));
+}
+
+fn sources(plan: &StackPlan) -> Vec<String> {
+    let mounts = plan.services.iter().flat_map(|service| &service.spec.task.container.mounts);
+    mounts.map(|mount| format!("{} {}", mount.source, mount.subpath).trim().to_owned()).collect()
+}
+
+fn added(plan: &StackPlan) -> Vec<&str> {
+    plan.services.iter().map(|service| service.spec.labels.get(protect::ADDED).map_or("", String::as_str)).collect()
+}
+
+#[test]
+fn writable_directory_becomes_a_volume_without_a_tie() {
+    let plan = deploy(&swarm(), project("/shop", Ok(None)));
+    assert_eq!((sources(&plan), ties(&plan)), (vec!["shop_data".to_owned(), "shop_data log".to_owned()], vec![None, None]));
+    let directory = PlannedDirectory { volume: "shop_data".to_owned(), node: MANAGER, path: PATH.to_owned(), has_files: false };
+    assert_eq!(plan.directories, [directory]);
+    let again = deploy(&deployed(true), project("/shop", Ok(Some(id(7)))));
+    assert!(!again.has_services() && !again.has_objects() && again.notices.is_empty(), "{again:?}");
+}
+
+#[test]
+fn unfit_directory_keeps_its_tie_and_is_named() {
+    let plan = deploy(&swarm(), project("/shop", Err(Unfit::FileSystem)));
+    assert_eq!((ties(&plan), plan.directories.len()), (vec![Some(1), Some(1)], 0));
+    assert_eq!(plan.placements[0].1, PlacementCause::Bind(PATH.to_owned(), Unfit::FileSystem));
+    let mut other = service("other", &["/shop/data/log"]).spec;
+    other.labels.clear();
+    let mut store = swarm();
+    write(&mut store, Op::PutService(Box::new(Service::new(ServiceId(9), other, Time(1)))));
+    let plan = deploy(&store, project("/shop", Ok(Some(id(7)))));
+    assert_eq!(plan.placements[0].1, PlacementCause::Bind(PATH.to_owned(), Unfit::OtherUser));
+}
+
+#[test]
+fn deployed_bind_mount_stays_until_the_swarm_is_protected() {
+    let mut store = swarm();
+    let bound = deploy(&store, project("/shop", Err(Unfit::EarlierRelease)));
+    carry_out(&mut store, &bound);
+    assert!(!deploy(&store, project("/shop", Ok(Some(id(7))))).has_services());
+    set_target(&mut store, Some("s3://b"));
+    let plan = deploy(&store, project("/shop", Ok(Some(id(7)))));
+    assert_eq!((ties(&plan), plan.directories.len(), plan.questions), (vec![None, None], 1, vec![]));
+}
+
+#[test]
+fn other_directory_is_used_only_with_consent() {
+    let store = deployed(true);
+    for found in [None, Some(id(8))] {
+        let plan = deploy(&store, project("/shop", Ok(found)));
+        assert_eq!(
+            (plan.directories.len(), plan.questions),
+            (1, vec![("db".to_owned(), Question::OtherDirectory(PATH.to_owned()))])
+        );
+        let plan = deploy(&deployed(false), project("/shop", Ok(found)));
+        assert_eq!((plan.questions, plan.notices), (vec![], vec![("db".to_owned(), Notice::OtherDirectory(PATH.to_owned()))]));
+    }
+    let release = deploy(&store, project("/next", Ok(None)));
+    assert!(!release.has_objects() && !release.has_services(), "{release:?}");
+    assert!(matches!(&release.notices[..], [(_, Notice::DirectoryUnused { used: Some(used), .. })] if used == PATH));
+    let moved = deploy(&store, project("/next", Ok(Some(id(7)))));
+    assert_eq!((&*moved.directories[0].path, moved.has_services(), moved.questions), ("/next/data", false, vec![]));
+}
+
+#[test]
+fn settings_of_the_swarm_add_what_labels_leave_open() {
+    const ALL: &str = "skep.backup,skep.backup.to,skep.backup.secret,skep.backup.keep,skep.volume.copies";
+    let mut services = ["db", "reader", "cache", "own", "bound", "plain"].map(|name| service(name, &[name]));
+    services[1].spec.task.container.mounts[0].source = "db".to_owned();
+    services[2]
+        .spec
+        .labels
+        .extend([("skep.backup", "off"), ("skep.volume.copies", "1")].map(|(key, value)| (key.into(), value.into())));
+    services[3].spec.labels.insert("skep.backup.to".to_owned(), "/mnt".to_owned());
+    services[4].spec.task.placement.constraints.push("node.hostname==node2".to_owned());
+    services[5].spec.task.container.mounts.clear();
+    let mut store = swarm();
+    set_target(&mut store, Some("s3://b"));
+    let plan = deploy(&store, goal(services.to_vec(), &[]));
+    let own = "skep.backup,skep.backup.secret,skep.volume.copies";
+    assert_eq!(added(&plan), [ALL, "skep.volume.copies", "", own, ALL.trim_end_matches(",skep.volume.copies"), ""]);
+    assert_eq!(plan.placements, [("bound".to_owned(), PlacementCause::NoStandby(None))]);
+    assert_eq!(new_volumes(&store, &plan).iter().flat_map(|new| &new.names).collect::<Vec<_>>(), ["db", "own", "bound"]);
+
+    carry_out(&mut store, &plan);
+    let protected = |store: &Store| super::plan(store, "shop", &|| Ok(Stack::default()), &StackGoal::Protected).unwrap();
+    assert!(!protected(&store).has_services() && !deploy(&store, goal(services.to_vec(), &[])).has_services());
+    set_target(&mut store, None);
+    let ended = protected(&store);
+    assert_eq!((added(&ended), &ended.questions), (vec![""; 6], &vec![]));
+}

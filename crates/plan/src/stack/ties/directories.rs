@@ -1,0 +1,252 @@
+//! Turns the writable directories of a node into volumes. Their services then need no tie, and everything else about volumes applies.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use skep_options::volume::has_many_tasks;
+use skep_options::{EXPIRES, VOLUME_SHARED, backup, protect, standby};
+use skep_state::{Op, Store, VolumeChanges};
+use skep_types::directory::{HostDirectory, MAX_DIRECTORIES, Unfit};
+use skep_types::history::STACK_LABEL;
+use skep_types::migrations::PREVIOUS;
+use skep_types::object::{Node, NodeState};
+use skep_types::spec::{BindOptions, Labels, Mount, MountKind, ServiceSpec};
+use skep_types::stack_plan::{Notice, PathFact, PlacementCause, PlannedDirectory, Question, StackService};
+use skep_types::stamp::{ClaimedFiles, NodeVolume};
+use skep_types::{NodeId, Time};
+
+use super::NodeFinder;
+use super::users::local_volumes;
+use crate::volume::{has_files, is_missing, record_at, users};
+
+/// Returns the operations after which the tables are as if a node had adopted a directory. For forecasts.
+#[must_use]
+pub fn simulate_adoption(store: &Store, volume: &str, node: NodeId, now: Time) -> Vec<Op> {
+    let mut record = record_at(store, volume, node, now);
+    record.claim.files = ClaimedFiles::Any;
+    let mut changes = VolumeChanges::new(store);
+    changes.put(record);
+    changes.into_writes().into_iter().map(|(_, _, op)| op).collect()
+}
+
+/// Returns the bind mounts of a path, and of those below it.
+fn binds<'a>(spec: &'a ServiceSpec, path: &'a str) -> impl Iterator<Item = &'a Mount> {
+    spec.task
+        .container
+        .mounts
+        .iter()
+        .filter(move |mount| mount.kind == MountKind::Bind && Path::new(&mount.source).starts_with(path))
+}
+
+/// Lets the users of a path mount a volume instead, as they do when another computer deploys them. `root` is the path of the whole volume.
+fn convert(services: &mut [StackService], path: &str, volume: &str, root: &str) {
+    for StackService { spec, paths, .. } in services.iter_mut().filter(|service| service.paths.contains(path)) {
+        paths.remove(path);
+        let volume_labels: Labels =
+            spec.labels.get_key_value(STACK_LABEL).map(|(key, stack)| (key.clone(), stack.clone())).into_iter().collect();
+        for mount in spec.task.container.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind) {
+            let source = Path::new(&mount.source);
+            if !source.starts_with(path) {
+                continue;
+            }
+            let Ok(part) = source.strip_prefix(root) else { continue };
+            *mount = Mount {
+                kind: MountKind::Volume,
+                source: volume.to_owned(),
+                subpath: part.to_string_lossy().into_owned(),
+                target: std::mem::take(&mut mount.target),
+                read_only: mount.read_only,
+                no_copy: true,
+                volume_labels: volume_labels.clone(),
+                ..Mount::default()
+            };
+        }
+        if has_many_tasks(spec) {
+            spec.labels.insert(VOLUME_SHARED.to_owned(), "true".to_owned());
+        }
+    }
+}
+
+impl<'a> NodeFinder<'a> {
+    fn planned(&self, volume: &str, node: NodeId, path: &str) -> PlannedDirectory {
+        let has_files =
+            matches!(self.facts.paths.get(path).and_then(|answers| answers.get(&node)), Some(PathFact::Filled { .. }));
+        PlannedDirectory { volume: volume.to_owned(), node, path: path.to_owned(), has_files }
+    }
+
+    /// Returns the nodes that have a directory for a volume.
+    fn directories_of(&self, volume: &'a str) -> impl Iterator<Item = (&'a Node, &'a HostDirectory)> + use<'a> {
+        self.store.nodes_with_volume(volume).filter_map(move |(node, _)| Some((&**node, node.directory(volume)?)))
+    }
+
+    /// Returns the volume that has the files of a path already, and the path of all of it.
+    fn existing(&self, path: &'a str, name: &'a str, services: &[StackService]) -> Option<(&'a str, &'a str)> {
+        let store = self.store;
+        let is_usable =
+            |(node, volume): (&std::sync::Arc<Node>, NodeVolume)| has_files(&volume) || node.directory(name).is_some();
+        if store.volume(name).is_some() || store.nodes_with_volume(name).any(is_usable) {
+            return Some((name, path));
+        }
+        // It may be that of another stack, or of an outer directory.
+        let deployed = services.iter().filter_map(|service| store.service_by_name(&service.spec.name));
+        deployed.flat_map(|service| local_volumes(&service.spec)).find_map(|volume| {
+            let (_, directory) =
+                self.directories_of(volume).find(|(_, directory)| Path::new(path).starts_with(&directory.path))?;
+            Some((volume, directory.path.as_str()))
+        })
+    }
+
+    /// Converts the paths that are volumes already.
+    pub(super) fn use_existing(&mut self, services: &mut [StackService]) {
+        for (path, name) in &self.facts.volumes {
+            let Some(user) = services.iter().find(|service| service.paths.contains(path)) else { continue };
+            let Some((volume, root)) = self.existing(path, name, services) else { continue };
+            self.compare(&user.spec.name, volume, root);
+            self.explain(services, path, volume);
+            convert(services, path, volume, root);
+        }
+    }
+
+    /// Compares the directory at a path with the files that the swarm uses for its volume.
+    fn compare(&mut self, service: &str, volume: &'a str, path: &str) {
+        let store = self.store;
+        let manager = self.facts.manager;
+        let Some(record) = store.volume(volume) else {
+            // An earlier deploy was interrupted.
+            let adopted = self.directories_of(volume).find(|(node, _)| node.state == NodeState::Ready);
+            let again = adopted.map(|(node, _)| self.planned(volume, node.id, path));
+            return self.plan.directories.extend(again);
+        };
+        let holder = store.node(record.holder);
+        let own = holder.and_then(|holder| holder.directory(volume));
+        // The answer of the manager is newer than its report.
+        let is_in_project = self.facts.project.as_ref().is_some_and(|project| Path::new(path).starts_with(project));
+        let answer = self.facts.directories.get(&(path.to_owned(), manager)).and_then(|seen| seen.ok());
+        let seen = if is_in_project && record.holder == manager { answer } else { None };
+        let is_replaced = match (own, seen) {
+            (Some(own), Some(seen)) if seen == Some(own.id) && own.path == path => return,
+            // The project has moved.
+            (Some(own), Some(seen)) if seen == Some(own.id) => false,
+            (Some(own), Some(_)) if own.path == path || is_missing(store, record) => true,
+            // A path without files may be a mount point, so its tasks wait.
+            (Some(own), None) if own.path == path => {
+                let has_others = holder.is_some_and(|holder| {
+                    holder.state == NodeState::Ready && holder.volume(volume).is_some_and(|found| has_files(&found))
+                });
+                if !is_missing(store, record) || !has_others {
+                    return;
+                }
+                true
+            }
+            _ => {
+                let path = path.to_owned();
+                let volume = volume.to_owned();
+                let node = self.hostname(record.holder);
+                let notice = Notice::DirectoryUnused { path, volume, node, used: own.map(|own| own.path.clone()) };
+                return self.plan.notices.push((service.to_owned(), notice));
+            }
+        };
+        if is_replaced && users(store, volume).is_empty() {
+            self.plan.notices.push((service.to_owned(), Notice::OtherDirectory(path.to_owned())));
+        } else if is_replaced {
+            self.plan.questions.push((service.to_owned(), Question::OtherDirectory(path.to_owned())));
+        }
+        self.plan.directories.push(self.planned(volume, record.holder, path));
+    }
+
+    /// Adds the place of a volume to the plan of its users, if that is its directory.
+    fn explain(&mut self, services: &[StackService], path: &str, volume: &str) {
+        let planned = self.plan.directories.iter().find(|directory| directory.volume == volume).cloned();
+        let held = || {
+            let holder = self.store.node(self.store.volume(volume)?.holder)?;
+            Some(self.planned(volume, holder.id, &holder.directory(volume)?.path))
+        };
+        let Some(directory) = planned.or_else(held) else { return };
+        let cause = PlacementCause::Directory(self.hostname(directory.node), directory);
+        let users = services.iter().filter(|service| service.paths.contains(path));
+        self.plan.placements.extend(users.map(|service| (service.spec.name.clone(), cause.clone())));
+    }
+
+    /// Converts a path of a node, if it can be a volume. Returns whether it did.
+    pub(super) fn adopt(&mut self, path: &str, node: NodeId, services: &mut [StackService]) -> bool {
+        let store = self.store;
+        let Some((name, node)) = self.facts.volumes.get(path).zip(store.node(node)) else { return false };
+        let members: Vec<&ServiceSpec> = services.iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec).collect();
+        let is_requested =
+            |spec: &&ServiceSpec| standby::is_requested(&spec.labels) || backup::first_label(&spec.labels).is_some();
+        let is_wanted = protect::Settings::of(store.cluster().map(|cluster| &cluster.spec.labels)).is_some()
+            || members.iter().any(is_requested);
+        let is_bound =
+            |spec: &&ServiceSpec| store.service_by_name(&spec.name).is_some_and(|old| binds(&old.spec, path).next().is_some());
+        // Another mount would replace the tasks. The volumes of a preview are deleted with it.
+        if !is_wanted && members.iter().any(is_bound) || members.iter().any(|spec| spec.labels.contains_key(EXPIRES)) {
+            return false;
+        }
+        let unfit = self.unfit(path, node, &members, services);
+        let outer = node.directories().find(|(_, directory)| Path::new(path).starts_with(&directory.path));
+        let (volume, root) = match (unfit, outer) {
+            (Some(Unfit::Separated) | None, Some((volume, directory))) => (volume.as_str(), directory.path.as_str()),
+            (None, None) => {
+                self.plan.directories.push(self.planned(name, node.id, path));
+                (name.as_str(), path)
+            }
+            (Some(unfit), _) => {
+                let cause = PlacementCause::Bind(path.to_owned(), unfit);
+                self.plan.placements.extend(members.iter().map(|spec| (spec.name.clone(), cause.clone())));
+                return false;
+            }
+        };
+        self.explain(services, path, volume);
+        convert(services, path, volume, root);
+        true
+    }
+
+    /// Returns the reason why a path cannot be a volume. Requests the answer of its node if that is missing.
+    fn unfit(&mut self, path: &str, node: &Node, members: &[&ServiceSpec], services: &[StackService]) -> Option<Unfit> {
+        let store = self.store;
+        if store
+            .managers()
+            .map(|node| &**node)
+            .chain([node])
+            .any(|node| (1..=PREVIOUS.objects).contains(&node.description.form))
+        {
+            return Some(Unfit::EarlierRelease);
+        }
+        if node.state != NodeState::Ready || node.directories().count() + self.plan.directories.len() >= MAX_DIRECTORIES {
+            return Some(Unfit::Node);
+        }
+        if self.facts.project.as_ref().is_some_and(|project| Path::new(project).starts_with(path)) {
+            return Some(Unfit::OfHost);
+        }
+        let found = match self.facts.directories.get(&(path.to_owned(), node.id)) {
+            Some(Ok(found)) => found,
+            Some(Err(unfit)) => return Some(*unfit),
+            None => {
+                self.plan.unknown_paths.insert(path.to_owned());
+                return Some(Unfit::Node);
+            }
+        };
+        let is_plain = |mount: &Mount| {
+            BindOptions { create_source: false, ..mount.bind.clone() } == BindOptions::default()
+                && (mount.bind.create_source || found.is_some())
+                && !mount.source.contains("{{")
+        };
+        let selected: BTreeSet<&String> =
+            services[..self.selected].iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec.name).collect();
+        let is_planned = |name: &String| services[..self.selected].iter().any(|one| one.spec.name == *name);
+        let deployed = store.services().map(|service| &service.spec).filter(|spec| !is_planned(&spec.name));
+        let mut others =
+            services[..self.selected].iter().map(|one| &one.spec).filter(|spec| !selected.contains(&spec.name)).chain(deployed);
+        let is_elsewhere = |volume: &str| self.volume_nodes(volume).first().is_some_and(|holder| *holder != node.id);
+        let reasons = [
+            (!members.iter().flat_map(|spec| binds(spec, path)).all(is_plain), Unfit::MountOptions),
+            (selected.is_empty() || others.any(|spec| binds(spec, path).next().is_some()), Unfit::OtherUser),
+            (
+                node.directories().any(|(_, inner)| inner.path != path && Path::new(&inner.path).starts_with(path)),
+                Unfit::HasVolume,
+            ),
+            (members.iter().flat_map(|spec| local_volumes(spec)).any(is_elsewhere), Unfit::Separated),
+        ];
+        reasons.into_iter().find_map(|(applies, unfit)| applies.then_some(unfit))
+    }
+}

@@ -1,0 +1,66 @@
+//! Brings volumes back to their directories after a failover: their node becomes the standby, and takes over with all changes.
+
+use std::time::Duration;
+
+use skep_state::Store;
+use skep_types::object::{Node, Service};
+use skep_types::standby::{Failover, Standby, StandbyStep};
+use skep_types::{NodeId, Time};
+
+use crate::volume::{self, has_unrelated_files};
+
+/// Time for which a node must be ready before it replaces another standby. One that has just booted may fail again.
+pub(super) const SETTLING: Duration = Duration::from_secs(60);
+/// Max time for the last copy, during which the task is frozen. It then continues where it is.
+const LAST_COPY: Duration = Duration::from_secs(30);
+
+/// True if a failover, and no user, has made a node the holder of a volume.
+fn has_failed_over(store: &Store, name: &str, primary: NodeId) -> bool {
+    let since = store.volume(name).filter(|record| record.holder == primary).map(|record| record.since);
+    let is_it = |failover: &Failover| failover.to == primary && Some(failover.at) == since && !failover.stays;
+    volume::users(store, name).iter().any(|user| user.service.failovers.iter().any(is_it))
+}
+
+/// Returns the node to whose directories some volumes return.
+pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId) -> Option<&'a Node> {
+    if volumes.iter().any(|name| store.node(primary).is_some_and(|node| node.directory(name).is_some())) {
+        return None;
+    }
+    let (name, node) = volumes.iter().find_map(|name| {
+        store.nodes_with_volume(name).find(|(node, _)| node.directory(name).is_some()).map(|(node, _)| (name, &**node))
+    })?;
+    let is_ready = |name: &String| {
+        let is_mounted = node.volume(name).is_some_and(|volume| volume.files.is_some_and(|files| files.stamp.generation > 0));
+        node.directory(name).is_none_or(|directory| is_mounted && !directory.is_on_other_disk)
+            && !has_unrelated_files(store, node, name)
+    };
+    (volumes.iter().all(is_ready) && has_failed_over(store, name, primary)).then_some(node)
+}
+
+/// True if a takeover by a node would have to copy files into a directory on another disk.
+pub(super) fn is_slow(node: &Node, volumes: &[String]) -> bool {
+    volumes.iter().any(|name| node.directory(name).is_some_and(|directory| directory.is_on_other_disk))
+}
+
+/// True if a standby takes over because it has the directories of its volumes.
+pub(super) fn returns(store: &Store, standby: &Standby, now: Time) -> bool {
+    let is_prepared = match standby.step {
+        StandbyStep::Outdated => false,
+        StandbyStep::Current => standby.error.is_none(),
+        StandbyStep::TakingOver => now.since(standby.since) < LAST_COPY,
+        StandbyStep::Installing => true,
+    };
+    let fits = |node: &Node| node.id == standby.node && volume::tied(store, standby.volumes.iter().cloned()).fit(node);
+    is_prepared && home(store, &standby.volumes, standby.primary).is_some_and(fits)
+}
+
+/// Notes that a takeover has not happened. If it was a return, there is no other one.
+pub(super) fn note_failure(store: &Store, service: &mut Service, standby: &Standby) {
+    if home(store, &standby.volumes, standby.primary).is_some_and(|node| node.id == standby.node) {
+        service
+            .failovers
+            .iter_mut()
+            .filter(|failover| failover.to == standby.primary)
+            .for_each(|failover| failover.stays = true);
+    }
+}
