@@ -123,7 +123,13 @@ impl Journal {
     /// Returns the options of `service create` for a task that uses the volumes `PREFIX_a` and `PREFIX_b`, and this journal.
     #[must_use]
     pub fn options(&self, prefix: &str) -> String {
-        let volumes = VOLUMES.map(|volume| format!("--mount src={prefix}_{volume},dst=/{volume}")).join(" ");
+        self.options_with(&VOLUMES.map(|volume| format!("{prefix}_{volume}")))
+    }
+
+    /// Like [`options`](Self::options), with the names of the volumes.
+    #[must_use]
+    pub fn options_with(&self, names: &[String; 2]) -> String {
+        let volumes = [0, 1].map(|number| format!("--mount src={},dst=/{}", names[number], VOLUMES[number])).join(" ");
         let journal = format!("--mount type=bind,src={},dst=/journal", self.dir.display());
         format!("{volumes} {journal} -e {} --network host --stop-grace-period 5s --restart-delay 0s", VARIABLES.join(" -e "))
     }

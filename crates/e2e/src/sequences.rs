@@ -24,7 +24,7 @@ use self::backups::Backups;
 use self::faults::Fault;
 use self::settle::Losses;
 use self::swarm::{HOSTS, Swarm};
-use crate::rows::Journal;
+use crate::rows::{Journal, VOLUMES};
 
 /// Name of the stack, and start of the names of its volumes.
 const STACK: &str = "shop";
@@ -65,6 +65,10 @@ struct Sequence {
     previous: Option<PathBuf>,
     /// The labels of the service, which each deploy writes to the Compose file.
     labels: BTreeMap<&'static str, String>,
+    /// The first volume is a directory of the project.
+    has_directory: bool,
+    /// Names of the volumes.
+    volumes: [String; 2],
     /// The host that has failed. There is at most one, so that the managers keep their quorum.
     fault: Option<(&'static str, Fault)>,
     /// The action in progress. `None` during the first deploy.
@@ -74,7 +78,8 @@ struct Sequence {
     counts: BTreeMap<String, usize>,
 }
 
-/// Runs actions on new hosts, until the first finding. The lowest two bits of `seed` select the first labels of the service.
+/// Runs actions on new hosts, until the first finding. The lowest two bits of `seed` select the first labels of the service,
+/// and the next one whether a volume is a directory.
 ///
 /// # Panics
 /// If the hosts cannot be created.
@@ -86,6 +91,8 @@ pub fn run(seed: u64, actions: &[Action], previous: Option<&Path>) -> Report {
         swarm,
         previous: previous.map(Path::to_owned),
         labels: user::first_labels(seed),
+        has_directory: seed & 4 == 4,
+        volumes: VOLUMES.map(|volume| format!("{STACK}_{volume}")),
         fault: None,
         action: None,
         losses: Losses::default(),
@@ -129,6 +136,14 @@ impl Sequence {
             self.swarm.must(&format!("node update --label-add db=1 {host}"))?;
         }
         self.deploy()?;
+        let service = swarm::until("the service", || self.swarm.service())?;
+        let mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array().into_iter().flatten();
+        let first =
+            mounts.filter(|mount| mount["Type"] == "volume").find(|mount| mount["Target"] == format!("/{}", VOLUMES[0]));
+        first
+            .and_then(|mount| mount["Source"].as_str())
+            .ok_or("the first mount is no volume")?
+            .clone_into(&mut self.volumes[0]);
         self.settle()?;
         self.await_standby()
     }
@@ -175,6 +190,7 @@ impl Sequence {
             Kind::KillDaemon => self.fail(action, Fault::KilledDaemon),
             Kind::LoseQuorum => self.lose_quorum(action),
             Kind::EmptyVolumes => self.empty_volumes(action),
+            Kind::LateMount => self.mount_late(),
             Kind::ReplaceHost => self.replace_host(action),
             Kind::Repair => self.repair(),
         }

@@ -37,12 +37,13 @@ pub(super) enum Kind {
     LoseLeader,
     LoseQuorum,
     EmptyVolumes,
+    LateMount,
     ReplaceHost,
     Repair,
 }
 
 /// Each kind with its name and its relative frequency. Slow actions are rare.
-const KINDS: [(Kind, &str, usize); 30] = [
+const KINDS: [(Kind, &str, usize); 31] = [
     (Kind::Update, "update", 3),
     (Kind::Rollback, "rollback", 2),
     (Kind::ScaleToZero, "scale-to-zero", 3),
@@ -71,6 +72,7 @@ const KINDS: [(Kind, &str, usize); 30] = [
     (Kind::LoseLeader, "lose-leader", 1),
     (Kind::LoseQuorum, "lose-quorum", 1),
     (Kind::EmptyVolumes, "empty-volumes", 1),
+    (Kind::LateMount, "late-mount", 3),
     (Kind::ReplaceHost, "replace-host", 1),
     (Kind::Repair, "repair", 3),
 ];
@@ -82,8 +84,8 @@ impl Kind {
 
     /// True for an unplanned action, so that a failover may lose the rows that Skep reports as missing.
     pub(super) fn is_fault(self) -> bool {
-        use Kind::{Cut, EmptyVolumes, KillDaemon, LoseLeader, LoseQuorum, PowerLoss, ReplaceHost};
-        matches!(self, PowerLoss | Cut | KillDaemon | LoseLeader | LoseQuorum | EmptyVolumes | ReplaceHost)
+        use Kind::{Cut, EmptyVolumes, KillDaemon, LateMount, LoseLeader, LoseQuorum, PowerLoss, ReplaceHost};
+        matches!(self, PowerLoss | Cut | KillDaemon | LoseLeader | LoseQuorum | EmptyVolumes | LateMount | ReplaceHost)
     }
 }
 

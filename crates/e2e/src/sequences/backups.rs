@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::swarm::until;
 use super::user::{JOB, READER};
-use super::{Action, Finding, Outcome, SERVICE, STACK, Sequence};
+use super::{Action, Finding, Outcome, SERVICE, Sequence};
 use crate::rows::{self, VOLUMES};
 use crate::that;
 
@@ -35,10 +35,6 @@ struct Backup {
 #[derive(Debug, Default)]
 pub(super) struct Backups(Vec<Backup>);
 
-fn name(volume: usize) -> String {
-    format!("{STACK}_{}", VOLUMES[volume])
-}
-
 /// Returns the files below a directory, sorted.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
@@ -56,8 +52,9 @@ impl Sequence {
 
     /// Returns the times of a volume's backups, oldest first.
     fn list_backups(&self, store: &str, volume: usize) -> Result<Vec<String>, String> {
-        let times =
-            self.swarm.query(&format!("volume backups --from {store} --key key --format {{{{.Time}}}} {}", name(volume)))?;
+        let times = self
+            .swarm
+            .query(&format!("volume backups --from {store} --key key --format {{{{.Time}}}} {}", self.volumes[volume]))?;
         let mut times: Vec<String> = times.lines().map(str::to_owned).collect();
         times.sort();
         Ok(times)
@@ -67,7 +64,8 @@ impl Sequence {
     fn record(&mut self, store: &'static str, volume: usize, rows: BTreeSet<String>) -> Result<(), Finding> {
         let is_known = |time: &String| self.backups.0.iter().any(|b| (b.store, b.volume, &b.time) == (store, volume, time));
         let time = self.list_backups(store, volume)?.pop().filter(|time| !is_known(time));
-        let time = time.ok_or_else(|| format!("the backup of {} was reported as good, but is not listed", name(volume)))?;
+        let time =
+            time.ok_or_else(|| format!("the backup of {} was reported as good, but is not listed", self.volumes[volume]))?;
         self.backups.0.push(Backup { store, volume, time, rows, is_damaged: false });
         Ok(())
     }
@@ -81,8 +79,9 @@ impl Sequence {
         for volume in 0..VOLUMES.len() {
             self.check_rows()?;
             let rows = self.journal.expected(volume);
-            let run =
-                self.swarm.run_on(self.holder(), &format!("volume backup {} --to {MANUAL} --key key {keep}", name(volume)));
+            let run = self
+                .swarm
+                .run_on(self.holder(), &format!("volume backup {} --to {MANUAL} --key key {keep}", self.volumes[volume]));
             if run.code != 0 {
                 let is_damaged = self.backups.0.iter().any(|backup| backup.volume == volume && backup.is_damaged);
                 that(is_damaged, format!("a backup to an intact store fails: {}", run.err))?;
@@ -114,7 +113,9 @@ impl Sequence {
     /// Lets the managers back up the service once. Its schedule then stays, with a time that does not come soon.
     pub(super) fn back_up_on_schedule(&mut self) -> Result<Outcome, Finding> {
         let target = self.swarm.dir().join(SCHEDULED).display().to_string();
-        let last = |service: &serde_json::Value, volume| service["Backup"]["Volumes"][name(volume)]["Last"]["Time"].clone();
+        let volumes = self.volumes.clone();
+        let last =
+            |service: &serde_json::Value, volume: usize| service["Backup"]["Volumes"][&volumes[volume]]["Last"]["Time"].clone();
         let (before, rows) =
             (until("the service", || self.swarm.service())?, [0, 1].map(|volume| self.journal.expected(volume)));
         if !self.add_labels(&[(SCHEDULE, "every 5s"), ("skep.backup.to", &target), ("skep.backup.secret", "backup-key")]) {
@@ -155,7 +156,7 @@ impl Sequence {
         self.losses.is_accepted = true;
         // The two backups are from different moments.
         for Backup { store, volume, time, rows, .. } in [first, second] {
-            let line = format!("volume restore --alone {} --from {store} --key key --at {time}", name(volume));
+            let line = format!("volume restore --alone {} --from {store} --key key --at {time}", self.volumes[volume]);
             // The container of a reader may still be stopping.
             until("the restore", || {
                 let run = self.swarm.run_on(self.holder(), &line);
@@ -169,7 +170,7 @@ impl Sequence {
 
     /// Deletes, shortens or changes an object of the first volume's backups: the largest one, or any.
     pub(super) fn damage_store(&mut self, action: Action) -> Result<Outcome, Finding> {
-        let mut objects = files(&self.swarm.dir().join(MANUAL).join(name(0)));
+        let mut objects = files(&self.swarm.dir().join(MANUAL).join(&self.volumes[0]));
         objects.sort_by_key(|path| std::cmp::Reverse(path.metadata().map_or(0, |metadata| metadata.len())));
         let index = if action.is_patient() { action.variant() % objects.len().max(1) } else { 0 };
         let Some(object) = objects.get(index) else { return Ok(Outcome::Skipped) };
@@ -192,7 +193,9 @@ impl Sequence {
         }
         if damage == "changed" {
             // A backup reads only a part of the older objects. The user learns about the damage from a check.
-            let _ = self.swarm.run_on(self.holder(), &format!("volume backups --check --from {MANUAL} --key key {}", name(0)));
+            let _ = self
+                .swarm
+                .run_on(self.holder(), &format!("volume backups --check --from {MANUAL} --key key {}", self.volumes[0]));
         }
         Ok(Outcome::Done)
     }
@@ -201,7 +204,7 @@ impl Sequence {
     pub(super) fn check_backups(&mut self) -> Result<(), Finding> {
         let mut first_volume = Vec::new();
         for (number, Backup { store, volume, time, rows, is_damaged }) in self.backups.0.clone().into_iter().enumerate() {
-            let what = format!("the backup of {} from {time} in {store}", name(volume));
+            let what = format!("the backup of {} from {time} in {store}", self.volumes[volume]);
             // If it is missing, `--at` would select an earlier one.
             if !self.list_backups(store, volume).is_ok_and(|listed| listed.contains(&time)) {
                 that(is_damaged, format!("{what} no longer exists"))?;
@@ -210,7 +213,7 @@ impl Sequence {
             let dir = self.swarm.dir().join(format!("restored-{number}"));
             let run = self.swarm.run(&format!(
                 "volume restore {} --to {} --from {store} --key key --at {time}",
-                name(volume),
+                self.volumes[volume],
                 dir.display()
             ));
             if run.code != 0 {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::action::Kind;
 use super::swarm::{HOSTS, until};
-use super::{Action, Finding, Outcome, Sequence};
+use super::{Action, Finding, Outcome, SERVICE, Sequence};
+use crate::rows::VOLUMES;
 use crate::that;
 
 /// Time after which the managers have noticed that a host is missing.
@@ -48,6 +49,26 @@ impl Sequence {
         }
         self.fault = Some((host, fault));
         self.swarm.absent.set(host);
+    }
+
+    /// Replaces the task while an empty directory is in the place of its own, as before its disk is mounted.
+    pub(super) fn mount_late(&mut self) -> Result<Outcome, Finding> {
+        let [path, away] = [VOLUMES[0], "away"].map(|name| self.swarm.dir().join(name));
+        let place = self
+            .swarm
+            .query_on(self.holder(), &format!("volume inspect --node self -f {{{{.Mountpoint}}}} {}", self.volumes[0]));
+        if self.fault.is_some() || !place.is_ok_and(|place| Path::new(place.trim()) == path) {
+            return Ok(Outcome::Skipped);
+        }
+        let task = self.journal.task().to_owned();
+        std::fs::rename(&path, &away)
+            .and_then(|()| std::fs::create_dir(&path))
+            .map_err(|e| format!("hide the directory: {e}"))?;
+        self.swarm.must(&format!("service update -d --force {SERVICE}"))?;
+        std::thread::sleep(2 * ABSENCE);
+        self.check_rows()?;
+        std::fs::rename(&away, &path).map_err(|e| format!("a task has written to the mount point: {e}"))?;
+        self.settle_without(Some(&task)).map(|()| Outcome::Done)
     }
 
     /// Lets a host fail.

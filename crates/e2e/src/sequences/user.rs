@@ -48,6 +48,9 @@ impl Sequence {
     /// Writes the Compose file, and deploys it.
     pub(super) fn deploy(&mut self) -> Result<(), Finding> {
         let mut mounts = VOLUMES.map(|volume| format!("{volume}:/{volume}")).to_vec();
+        if self.has_directory {
+            mounts[0].insert_str(0, "./");
+        }
         mounts.push(format!("{}:/journal", self.journal.dir().display()));
         let mut labels = self.labels.clone();
         // All hosts write to the same journal.
@@ -108,7 +111,14 @@ impl Sequence {
         self.swarm.must(&format!("service scale -d {SERVICE}=0"))?;
         self.await_unused()?;
         if action.choice(2) == 1 {
-            let _ = self.swarm.run_on(self.holder(), "system prune --force");
+            // The containers of ended tasks would keep the volumes.
+            until("the removal of the containers", || {
+                let left = self.swarm.query_on(self.holder(), &format!("ps -aq --filter name={SERVICE}"))?;
+                that(left.is_empty(), left)
+            })?;
+            for line in ["system prune --force", "volume prune --all --force"] {
+                let _ = self.swarm.run_on(self.holder(), line);
+            }
         }
         self.replace_task(&format!("service scale -d {SERVICE}=1"))
     }
@@ -175,10 +185,10 @@ impl Sequence {
 
     pub(super) fn move_volumes(&mut self, action: Action) -> Result<Outcome, Finding> {
         let target = self.other_host(action.choice(2));
-        let volume = VOLUMES[action.choice(4) / 2];
-        let mut run = self.swarm.run(&format!("volume move {STACK}_{volume} {target}"));
+        let volume = &self.volumes[action.choice(4) / 2];
+        let mut run = self.swarm.run(&format!("volume move {volume} {target}"));
         if run.code != 0 && run.err.contains("--replace") {
-            run = self.swarm.run(&format!("volume move --replace {STACK}_{volume} {target}"));
+            run = self.swarm.run(&format!("volume move --replace {volume} {target}"));
         }
         self.settle()?;
         let is_done = run.code == 0;
@@ -259,7 +269,7 @@ impl Sequence {
         if self.swarm.must("service ls --format {{.Name}}")?.lines().any(|service| service == name) {
             return self.swarm.must(&format!("service rm {name}")).map(|_| Outcome::Done);
         }
-        let options = self.journal.options(STACK);
+        let options = self.journal.options_with(&self.volumes);
         let line = format!("service create -d --no-resolve-image --name {name} {mode} {options} busybox {COMMAND} {arguments}");
         if self.swarm.run_within(self.swarm.present()[0], &line, LIMIT).code != 0 {
             return Ok(Outcome::Skipped);
