@@ -522,6 +522,12 @@ impl Testbed {
         &self.playground.place.run
     }
 
+    /// Returns a directory like [`scratch`](Self::scratch) for data. Skep does not take those below `/run` for volumes.
+    #[must_use]
+    pub fn disk(&self) -> &Path {
+        &self.playground.place.data
+    }
+
     /// Returns the directory of a host's swarm state.
     #[must_use]
     pub fn swarm_dir(&self, host: &str) -> PathBuf {

@@ -1,22 +1,47 @@
 //! The table of volumes for deploys, and for the commands of a node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use skep_plan::volume::is_missing;
+use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::moving::{VolumeAction, VolumeOrder};
+use skep_types::object::Node;
 use skep_types::stack_plan::PlannedDirectory;
 use skep_types::{MoveId, NodeId};
 use tokio::time::Instant;
 
 use crate::error::rpc;
+use crate::shared::Shared;
 use crate::{Manager, moving, reads};
 
 /// Time for the report of a node after a change of its volumes. It includes an election.
 const REPORT: Duration = Duration::from_secs(30);
 /// Interval at which the tables are read meanwhile.
 const POLL: Duration = Duration::from_millis(10);
+
+/// Returns tables in which a node has reported a change of its volumes, so that the next command knows of it.
+pub(crate) async fn await_report(
+    shared: &Shared,
+    node: NodeId,
+    object: &str,
+    is_reported: impl Fn(&Node) -> bool,
+) -> Result<Arc<Store>, ControlError> {
+    let deadline = Instant::now() + REPORT;
+    loop {
+        let store = shared.store();
+        if store.node(node).is_some_and(|node| is_reported(node)) {
+            return Ok(store);
+        }
+        if Instant::now() > deadline {
+            let text = format!("{} has not reported {object}: check skep node ls, and try again", store.node_name(node));
+            return Err(rpc(Code::FailedPrecondition, text));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
 
 impl Manager {
     /// Lets a node use one of its directories for a volume, and makes it the holder. Can be repeated.
@@ -32,24 +57,11 @@ impl Manager {
         let order =
             VolumeOrder { id: MoveId::default(), volumes: vec![volume.clone()], action: VolumeAction::Adopt(path.clone()) };
         let report = moving::order(shared, *node, order).await.map_err(|e| rpc(e.code, format!("{host}: {}", e.message)))?;
-        let deadline = Instant::now() + REPORT;
-        let store = loop {
-            let store = shared.store();
-            let is_reported = store.node(*node).is_some_and(|node| {
-                node.directory(volume).is_some_and(|found| found.path == *path && Some(found.id) == report.directory)
-                    && node.volume(volume).is_some_and(|found| found.files.is_some())
-            });
-            if is_reported {
-                break store;
-            }
-            if Instant::now() > deadline {
-                return Err(rpc(
-                    Code::FailedPrecondition,
-                    format!("{host} has not reported {path}: check skep node ls, and try again"),
-                ));
-            }
-            tokio::time::sleep(POLL).await;
+        let is_reported = |node: &Node| {
+            node.directory(volume).is_some_and(|found| found.path == *path && Some(found.id) == report.directory)
+                && node.volume(volume).is_some_and(|found| found.files.is_some())
         };
+        let store = await_report(shared, *node, path, is_reported).await?;
         if store.volume(volume).is_none_or(|record| record.holder != *node || is_missing(&store, record)) {
             self.call(ControlRequest::UseVolume {
                 volume: volume.clone(),

@@ -44,7 +44,7 @@ impl Swarm {
 
     /// Returns the working directory of all commands.
     pub(super) fn dir(&self) -> &Path {
-        self.bed.scratch()
+        self.bed.disk()
     }
 
     /// Returns the hosts that work.

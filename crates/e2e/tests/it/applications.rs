@@ -32,7 +32,7 @@ impl Project {
     fn of(bed: Testbed) -> Self {
         let image = skep_testkit::images::busybox().expect("busybox");
         bed.load(skep_testkit::images::archive(&image, "busybox:1.28"));
-        Self { directory: bed.scratch().join("shop"), bed }
+        Self { directory: bed.disk().join("shop"), bed }
     }
 
     fn write(&self, name: &str, text: &str) {

@@ -229,8 +229,9 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         let (volumes, claim) = used(root.path());
         std::fs::create_dir_all(volumes.received(MoveId(1), "pg")).expect("received");
-        volumes.install_restored(MoveId(1), "pg", OriginId(9)).expect("restored");
+        let foreign = OriginId(9 << 64);
+        volumes.install_restored(MoveId(1), "pg", foreign).expect("restored");
         volumes.claim(&claim).expect("replaced on purpose");
-        assert_eq!(volumes.get("pg").expect("exists").stamp, Stamp { origin: OriginId(9), generation: 3 });
+        assert_eq!(volumes.get("pg").expect("exists").stamp, Stamp { origin: foreign.branch(MoveId(1)), generation: 3 });
     }
 }

@@ -22,6 +22,7 @@ use super::service::DecisionError;
 use crate::error::{invalid, refused, rpc};
 use crate::restore::{Download, Orders};
 use crate::shared::Shared;
+use crate::volumes::await_report;
 
 /// The volumes of a request, and the node for its work.
 struct Job {
@@ -168,6 +169,14 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
             let report = read(shared, request, &job, id, Some(reading)).await?;
             if let (Reading::Check, RestoreSource::Scheduled(service)) = (reading, &job.source) {
                 note_check(shared, *service, &request.volume, job.node.id, &report).await;
+            }
+            if let (Reading::ToVolume, Some(backup)) = (reading, report.backups.first()) {
+                // Nodes with very many volumes report only a part of them.
+                let is_reported = |node: &Node| {
+                    node.volume(&backup.volume)
+                        .is_none_or(|found| found.files.is_some_and(|files| files.stamp.origin.is_related(backup.origin)))
+                };
+                await_report(shared, job.node.id, &backup.volume, is_reported).await?;
             }
             Ok(job.answer(&store, id, report))
         }

@@ -9,10 +9,11 @@ use skep_types::{MoveId, OriginId};
 use super::*;
 use crate::moving::{Reports, Verdict, change, judge, restore};
 
-const RESTORED: ClaimedFiles = ClaimedFiles::Installed { id: MoveId(1), origin: OriginId(7) };
+/// Origin of the backups. It is that of another swarm.
+const ORIGIN: OriginId = OriginId(7 << 64);
 
 fn backups(time: i64) -> Vec<StoredBackup> {
-    vec![StoredBackup { volume: "pg".into(), time: Time(time), origin: OriginId(7), ..StoredBackup::default() }]
+    vec![StoredBackup { volume: "pg".into(), time: Time(time), origin: ORIGIN, ..StoredBackup::default() }]
 }
 
 /// Reports of a node that has downloaded the backup of this time, and has completed its other order.
@@ -75,8 +76,9 @@ impl Restoring {
 
     /// Returns the node of each running task, and whether it has the restored files.
     fn running(&self) -> Vec<(u128, bool)> {
+        let restored = ClaimedFiles::Installed { id: MoveId(1), origin: ORIGIN.branch(MoveId(1)) };
         let runs = |task: &&Arc<Task>| task.is_desired() && task.status.state == TaskState::Running;
-        self.w.store.tasks().filter(runs).map(|task| (task.node.unwrap().0, task.claims()[0].files == RESTORED)).collect()
+        self.w.store.tasks().filter(runs).map(|task| (task.node.unwrap().0, task.claims()[0].files == restored)).collect()
     }
 }
 

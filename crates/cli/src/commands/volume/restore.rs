@@ -314,7 +314,9 @@ mod tests {
             |line: &str| selection(&read(&format!("volume restore v {line}"))).map(|body| json!(body)).map_err(|e| e.message);
         assert_eq!(of("--origin abc"), Ok(json!({"Origin": "abc"})));
         assert!(of("--kept abc --at 2026-12-19").unwrap_err().starts_with("--at is for backups"));
-        assert!(of("--key backup.key").unwrap_err().starts_with("--from is missing"));
+        let key = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&key, "0".repeat(64)).unwrap();
+        assert!(of(&format!("--key {}", key.path().display())).unwrap_err().starts_with("--from is missing"));
     }
 
     #[test]

@@ -40,12 +40,12 @@ fn protected_directory_survives_its_node_and_returns() {
     wait("the standby", || that(away("printf 2 >> /d/rows").code == 0, "no task"));
     assert_eq!((away("cat /d/rows").ok(), shop.rows()), ("12".to_owned(), "1".to_owned()));
     shop.bed.power_on("manager");
-    wait("the return", || that(shop.rows() == "12" && shop.node("shop_db") == "manager", shop.skep("why shop_db").out));
+    wait("the return", || that(shop.rows() == "12" && shop.host("shop_db") == "manager", shop.skep("why shop_db").out));
 
     let _ = shop.skep(&format!("volume restore --yes {}", shop.volume())).ok();
     assert_eq!(shop.rows(), "1");
     let _ = shop.skep("protect --off --yes").ok();
-    assert!(!shop.skep("service inspect shop_db").ok().contains("\"skep.backup\""));
+    assert!(!shop.skep("service inspect -f {{.Spec.Labels}} shop_db").ok().contains("skep.backup"));
 }
 
 #[test]

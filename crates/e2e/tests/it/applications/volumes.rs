@@ -15,6 +15,11 @@ impl Project {
         self.skep("volume ls --swarm -q").ok().lines().next().expect("a volume").to_owned()
     }
 
+    /// Returns the name of the host that runs a service.
+    pub(super) fn host(&self, service: &str) -> String {
+        self.skep(&format!("node inspect -f {{{{.Description.Hostname}}}} {}", self.node(service))).ok()
+    }
+
     pub(super) fn rows(&self) -> String {
         fs::read_to_string(self.directory.join("data/rows")).unwrap_or_default()
     }
@@ -30,14 +35,14 @@ fn directory_moves_away_and_returns_to_its_path() {
     assert_eq!(shop.up(file, "").ok(), "Stack shop is up to date");
     let volume = shop.volume();
     let _ = shop.skep(&format!("volume move {volume} worker1")).ok();
-    assert_eq!([shop.node("shop_db"), shop.node("shop_logs")], ["worker1"; 2]);
+    assert_eq!([shop.host("shop_db"), shop.host("shop_logs")], ["worker1"; 2]);
     let _ = shop.inside("shop_db", "printf 2 >> /d/rows").ok();
     shop.write("data/note", "written on the host");
     let away = shop.up(file, "");
     assert!(away.code == 0 && away.err.contains(&format!("its files are in the volume {volume} on worker1")), "{away:?}");
 
     let _ = shop.skep(&format!("volume move {volume} manager")).ok();
-    assert_eq!(shop.node("shop_db"), "manager");
+    assert_eq!(shop.host("shop_db"), "manager");
     let _ = shop.inside("shop_db", "printf 3 >> /d/rows").ok();
     assert_eq!(shop.rows(), "123");
     let kept =
