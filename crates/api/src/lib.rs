@@ -117,8 +117,8 @@ pub trait SwarmBackend: ObjectSource {
     async fn adopt_directory(&self, directory: &PlannedDirectory) -> ApiResult<()>;
     /// Returns the IDs and digests of the images that the versions of stacks name, from the tables of this host.
     async fn version_images(&self) -> Vec<String>;
-    /// Returns the volumes of this host for which a service would wait, each with the name of one.
-    async fn needed_volumes(&self) -> ApiResult<std::collections::BTreeMap<String, String>>;
+    /// Returns the volumes of this host that a prune must keep, each with a service that would wait for it, if there is one.
+    async fn needed_volumes(&self) -> ApiResult<std::collections::BTreeMap<String, Option<String>>>;
     /// Creates a link to the web page that this host serves. The link ends with the session `creator`, unless that is empty.
     async fn page_link(&self, role: PageRole, lifetime: Duration, creator: &str) -> ApiResult<PageLink>;
     /// Returns the logs of tasks from all nodes. With `follow`, the stream continues until the receiver is dropped.

@@ -305,7 +305,7 @@ implement!(SwarmBackend {
     fn plan_stack(&str, &StackGoal, bool) -> ApiResult<StackPlan>;
     fn adopt_directory(&skep_types::stack_plan::PlannedDirectory) -> ApiResult<()>;
     fn version_images() -> Vec<String>;
-    fn needed_volumes() -> ApiResult<std::collections::BTreeMap<String, String>>;
+    fn needed_volumes() -> ApiResult<std::collections::BTreeMap<String, Option<String>>>;
     fn page_link(PageRole, Duration, &str) -> ApiResult<PageLink>;
     fn logs(&LogTarget, LogOptions) -> ApiResult<mpsc::Receiver<LogItem>>;
     fn network_tunnel(&str) -> ApiResult<DuplexStream>;

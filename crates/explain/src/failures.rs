@@ -235,8 +235,8 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
         } else if let Some(service) = service.filter(|service| crate::has_own_volume(&service["Spec"]))
             && forecast.waits.iter().any(|row| row.service_id() == *id && row.needs_files)
         {
-            let remedy = match service["Spec"]["Labels"][skep_options::standby::COPIES] {
-                Value::Null => "For a standby, add the label skep.volume.copies: 2",
+            let remedy = match service["Spec"]["Labels"][skep_options::standby::COPIES].as_str().map(str::trim) {
+                None | Some("1") => "For a standby, add the label skep.volume.copies: 2, or run skep protect",
                 _ if standby::protected(service, node) > 0 => "The node of its standby could not run it",
                 _ => "Its standby is not up to date",
             };

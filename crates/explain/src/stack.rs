@@ -43,6 +43,7 @@ pub fn question(name: &str, question: &Question) -> String {
         Question::OtherDirectory(path) => format!(
             "{name}: {path} is not the directory that had its files. It continues with those that are there now, if any"
         ),
+        Question::BackupsUnknown(cause) => format!("{name}: its new volumes start empty, and may have backups: {cause}"),
         Question::HasBackups { volume, to, time } => {
             let (date, time, _) = skep_units::date::split(time.0.into());
             format!(
@@ -96,7 +97,6 @@ pub fn notice(name: &str, notice: &Notice) -> String {
         Notice::DirectoryUnused { path, volume, node, used: None } => {
             format!("WARNING: {name} does not use {path} at present: its files are in the volume {volume} on {node}")
         }
-        Notice::BackupsUnknown(cause) => format!("WARNING: {name}: its new volumes may have backups: {cause}"),
         Notice::BackupsOnHolder(node) => format!(
             "WARNING: {name}: its backups fail while its volumes are on {node}, which is their target: choose another one, or use \
              skep volume move"

@@ -31,7 +31,8 @@ pub fn local_volumes(template: &Value) -> Vec<&str> {
             && is_on_disk(text(driver, "/Name"), text(driver, "/Options/type"))
             && !text(mount, "/Source").is_empty()
     };
-    mounts.filter(is_local).map(|mount| text(mount, "/Source")).collect()
+    let mut seen = std::collections::BTreeSet::new();
+    mounts.filter(is_local).map(|mount| text(mount, "/Source")).filter(|name| seen.insert(*name)).collect()
 }
 
 /// True if each task of a service has a volume whose name stands for the same files on every node.
@@ -130,7 +131,7 @@ pub(crate) fn other_files(tasks: &[&Value], nodes: &[Value], names: &Names, now:
         let (task_name, own) = (name(task, names), names.node(text(task, "/NodeID")));
         Some([
             format!("  {task_name} runs on {own}. Other files of {} are on {node}, unused since {since}.", volumes.join(", ")),
-            format!("    To use those: skep volume use {} {node}", volumes.first()?),
+            format!("    To go back to those: skep volume use {} {node}", volumes.first()?),
         ])
     };
     tasks.iter().filter_map(of).take(MAX_TASKS).flatten().collect()
@@ -160,10 +161,20 @@ pub fn awaited_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: 
 
 /// Returns the services that would stop and wait for a drained node because no other one suits them, like [`left_volumes`].
 #[must_use]
-pub fn tied_volumes(node: &str, tasks: &[Value], forecast: &Forecast, names: &Names) -> BTreeMap<String, BTreeSet<String>> {
+pub fn tied_volumes(
+    node: &str,
+    tasks: &[Value],
+    services: &[Value],
+    forecast: &Forecast,
+    names: &Names,
+) -> BTreeMap<String, BTreeSet<String>> {
     // Only a row with a move names its node.
     let waits = |task: &Value| forecast.waits.iter().any(|row| task["ServiceID"] == row.service_id() && row.move_to.is_none());
-    volumes_of(node, tasks, names, waits)
+    // A standby takes over from a drained node, which the forecast does not simulate.
+    let copied: BTreeSet<&str> = services.iter().flat_map(|service| crate::standby::protected_volumes(service, node)).collect();
+    let mut tied = volumes_of(node, tasks, names, waits);
+    tied.retain(|_, volumes| volumes.iter().any(|name| !copied.contains(name.as_str())));
+    tied
 }
 
 /// True if a row of a forecast has the service and the node of a task.
@@ -241,7 +252,7 @@ mod tests {
         let lines = |nodes| other_files(&[&running], nodes, &names, 1_577_887_560_000_000_000);
         let expected = [
             "  db.1 runs on node1. Other files of pg are on node2, unused since 14:04 UTC.",
-            "    To use those: skep volume use pg node2",
+            "    To go back to those: skep volume use pg node2",
         ];
         assert_eq!(lines(&nodes), expected);
         assert_eq!(lines(&nodes[..1]), [""; 0], "the other node was removed");

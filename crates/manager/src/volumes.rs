@@ -74,11 +74,11 @@ impl Manager {
         Ok(())
     }
 
-    /// Returns the volumes of a node for which a service would wait, each with the name of one.
+    /// Returns the volumes of a node that a prune must keep, each with a service that would wait for it, if there is one.
     ///
     /// # Errors
     /// [`ControlError`] if there is no quorum, and this manager has no tables either.
-    pub async fn needed_volumes(&self, node: NodeId) -> Result<BTreeMap<String, String>, ControlError> {
+    pub async fn needed_volumes(&self, node: NodeId) -> Result<BTreeMap<String, Option<String>>, ControlError> {
         // A full disk can be the reason why there is no quorum, so the local tables must suffice then.
         let local = |error| Some(self.shared.store()).filter(|store| store.applied() > 0).ok_or(error);
         let store = reads::current_store(&self.shared).await.or_else(local)?;

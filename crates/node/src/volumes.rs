@@ -106,11 +106,11 @@ impl SwarmNode {
         Arc::new(VolumeServer(Arc::downgrade(&self.shared)))
     }
 
-    /// Returns the volumes of this host for which a service would wait, each with the name of one.
+    /// Returns the volumes of this host that a prune must keep, each with a service that would wait for it, if there is one.
     ///
     /// # Errors
     /// [`Code::Unavailable`] if this host is in a swarm, and no manager answers.
-    pub async fn needed_volumes(&self) -> Result<BTreeMap<String, String>, ControlError> {
+    pub async fn needed_volumes(&self) -> Result<BTreeMap<String, Option<String>>, ControlError> {
         let view = self.shared.view();
         let Some(own) = view.node else { return Ok(BTreeMap::new()) };
         if let Some(manager) = &view.manager {

@@ -168,6 +168,8 @@ pub enum ObjectAction {
     Create,
     /// It is created beside one with an earlier content.
     NewVersion,
+    /// A directory is used for a volume as it is.
+    Adopt,
     /// It gets other labels.
     Relabel,
     /// It is removed: with its stack, or because nothing needs its earlier content.

@@ -161,7 +161,7 @@ pub struct MoveStatus {
 pub struct HostPath {
     /// If it is false, the other fields are missing.
     pub exists: bool,
-    /// True for a directory without entries.
+    /// True for a directory without entries, other than placeholders such as `.gitkeep`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub empty: Option<bool>,
     /// Number of its inode.

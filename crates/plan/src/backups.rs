@@ -179,10 +179,11 @@ pub fn has_container(source: &Source) -> bool {
     source.task.as_deref().is_some_and(|task: &Task| task.node.is_some() && task.node == source.node)
 }
 
-/// True if the first backup is due now: the settings of the swarm promise one from the start, as soon as there are files.
+/// True if the first backup of a volume is due now: the settings of the swarm promise one from the start, as soon as there are files.
 fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> bool {
-    state.items.is_empty()
-        && protect::has_added(&service.spec.labels, BACKUP)
+    let has_new = |settings| sources(store, service, settings).keys().any(|name| !state.items.contains_key(name));
+    protect::has_added(&service.spec.labels, BACKUP)
+        && store.options(service.id).backup().is_some_and(has_new)
         && (is_stopped(service) || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running))
 }
 
@@ -225,7 +226,10 @@ pub fn advance(store: &Store, service: &Service, now: Time, ids: &mut dyn FnMut(
         item.unchanged = item.unchanged.filter(|generation| idle == Some(*generation));
     }
     if awaits_first(store, service, &state) {
-        state.items.extend(sources.keys().map(|name| (name.clone(), BackupItem { due: Some(now), ..BackupItem::default() })));
+        // Volumes are restored together, so the others get one too.
+        for name in sources.keys() {
+            state.items.entry(name.clone()).or_default().due.get_or_insert(now);
+        }
     }
     note_due(&mut state, settings, &sources, now);
     for item in state.items.values_mut().filter(|_| !rests(store, service)) {

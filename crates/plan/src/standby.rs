@@ -89,7 +89,7 @@ fn records<'a>(store: &'a Store, standby: &'a Standby) -> impl Iterator<Item = &
 
 /// True if the primary reports that it has lost files.
 fn has_lost_files(store: &Store, standby: &Standby) -> bool {
-    records(store, standby).any(|record| volume::is_missing(store, record))
+    records(store, standby).any(|record| volume::is_missing(store, record) && !directory::is_in_use(store, record))
 }
 
 /// True if the tasks must leave a primary that is ready. An outdated one would get no order to stop them.

@@ -137,7 +137,7 @@ impl SwarmBackend for SwarmHost {
         Vec::new()
     }
 
-    async fn needed_volumes(&self) -> Result<std::collections::BTreeMap<String, String>> {
+    async fn needed_volumes(&self) -> Result<std::collections::BTreeMap<String, Option<String>>> {
         // The socket has only its own volumes.
         Ok(std::collections::BTreeMap::new())
     }

@@ -303,6 +303,8 @@ pub enum Question {
     VolumeOptions(String),
     /// This path is another directory than the one that had its files, or is missing.
     OtherDirectory(String),
+    /// The target of its backups could not be searched for those of its new volumes, for this reason.
+    BackupsUnknown(String),
     /// A new volume has backups, and would start without their files.
     HasBackups {
         /// Name of the volume.
@@ -364,8 +366,6 @@ pub enum Notice {
         /// The directory of the volume on the holder.
         used: Option<String>,
     },
-    /// The target of its backups could not be searched for those of its new volumes, for this reason.
-    BackupsUnknown(String),
     /// Its volumes are on the node with this name, which is also the target of their backups.
     BackupsOnHolder(String),
     /// It stays after the removal of its stack.

@@ -67,7 +67,7 @@ pub enum VolumeAnswer {
     /// Names of objects.
     Names(Vec<String>),
     /// Names of volumes, each with that of a service.
-    Needed(BTreeMap<String, String>),
+    Needed(BTreeMap<String, Option<String>>),
     /// The request was carried out.
     Done,
     /// The object does not exist.

@@ -118,7 +118,7 @@ pub(crate) async fn remove(
         // Otherwise the engine refuses, with the text of Docker.
         && users(&admission::containers(&app).await?, &volume) == 0
     {
-        let refusal = match app.cluster.needed_volumes().await.map(|mut needed| needed.remove(&name)) {
+        let refusal = match app.cluster.needed_volumes().await.map(|mut needed| needed.remove(&name).flatten()) {
             Ok(service) => {
                 service.map(|service| format!("the service {service} has its files in it: remove the service first"))
             }

@@ -20,6 +20,9 @@ use crate::query::QueryFields;
 /// File systems of one host whose inodes keep their numbers.
 const LOCAL: [&str; 7] = ["bcachefs", "btrfs", "ext3", "ext4", "f2fs", "xfs", "zfs"];
 
+/// Entries that a fresh clone or a new file system has in a directory without data.
+const PLACEHOLDERS: [&str; 4] = [".gitignore", ".gitkeep", ".keep", "lost+found"];
+
 /// Query of `GET /skep/v1/paths`.
 #[derive(Deserialize)]
 pub(crate) struct PathQuery {
@@ -48,7 +51,8 @@ fn read(path: &Path) -> std::io::Result<HostPath> {
         Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(HostPath::default()),
         result => result?,
     };
-    let is_empty = meta.is_dir() && std::fs::read_dir(path)?.next().is_none();
+    let is_placeholder = |entry: std::fs::DirEntry| PLACEHOLDERS.iter().any(|name| entry.file_name() == *name);
+    let is_empty = meta.is_dir() && std::fs::read_dir(path)?.all(|entry| entry.is_ok_and(is_placeholder));
     Ok(HostPath {
         exists: true,
         empty: Some(is_empty),

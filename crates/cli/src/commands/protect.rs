@@ -79,6 +79,12 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     for stack in stacks {
         failures.extend(apply(app, stack).await.err());
     }
+    if !failures.is_empty() {
+        let again = if to.is_empty() { "skep protect --off" } else { "skep protect" };
+        failures.push(Failure::new(format!(
+            "The swarm has the new settings, but these stacks keep their earlier ones. When their services run, repeat {again}"
+        )));
+    }
     Failure::all(failures)?;
     if !old_secret.is_empty() && old_secret != secret {
         // A label of a service may name it.
@@ -98,10 +104,8 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
 async fn check_target(app: &App, key: &RecoveryKey) -> Result<(), Failure> {
     let listed = app.unversioned().post_as::<Vec<Backup>>("/skep/v1/backups", &key.access).await;
     listed.map(drop).map_err(|error| {
-        Failure::new(format!(
-            "{}\nNothing was changed. If the target has backups, name their key file with --key",
-            Failure::from(error).message
-        ))
+        let hint = if key.is_new() { " If the target has backups already, name their key file with --key" } else { "" };
+        Failure::new(format!("{}\nNothing was changed.{hint}", Failure::from(error).message))
     })
 }
 

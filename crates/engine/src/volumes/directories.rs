@@ -126,7 +126,7 @@ impl VolumeStore {
             DirectoryState::Missing => "is missing",
         };
         let path = self.directory(name)?.directory.path;
-        Some(format!("{path} of volume {name} {cause}: mount its disk, or see skep why"))
+        Some(format!("{path} of volume {name} {cause}: mount its disk, or run skep up in the project"))
     }
 
     /// Fails if a copy of a volume would have the files of another directory. Copies call this before and after they read.

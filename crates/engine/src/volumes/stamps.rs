@@ -101,16 +101,17 @@ impl VolumeStore {
             return Err(EngineError::new(Code::FailedPrecondition, text));
         }
         let volume = self.describe(name, self.get(name).ok().as_ref());
-        let cause = match claim.admit(&volume) {
+        let refusal = |cause: &str| format!("use volume {name}: {cause}: skep why names the next step");
+        let text = match (claim.admit(&volume), self.directory_problem(name)) {
             // The entry of earlier files says nothing about a directory that is not mounted yet.
-            Admission::Discarded if self.directory_problem(name).is_some() => "its directory does not have its files",
-            Admission::Refused if volume.files.is_some() => "this node has other files under its name",
-            Admission::Refused => "its files are no longer on this node",
-            admission => return Ok(admission),
+            (Admission::Discarded | Admission::Refused, Some(problem)) => problem,
+            (Admission::Refused, None) if volume.files.is_some() => refusal("this node has other files under its name"),
+            (Admission::Refused, None) => refusal("its files are no longer on this node"),
+            (admission, _) => return Ok(admission),
         };
         // The managers may not know it yet.
         self.changes.send_replace(());
-        Err(EngineError::new(Code::FailedPrecondition, format!("use volume {name}: {cause}: skep why names the next step")))
+        Err(EngineError::new(Code::FailedPrecondition, text))
     }
 
     /// Checks that a volume has the files that a task claims, and gives them the stamp of the claim.

@@ -6,7 +6,7 @@ use skep_plan::stack::{NewVolumes, new_volumes};
 use skep_state::Store;
 use skep_types::MoveId;
 use skep_types::moving::{OrderState, VolumeAction, VolumeOrder};
-use skep_types::stack_plan::{Notice, Question, StackPlan};
+use skep_types::stack_plan::{Question, StackPlan};
 use skep_types::stored_backup::{BackupInfo, FetchOrder, Reading};
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ pub(super) async fn add_questions(shared: &Shared, store: &Store, tables: &Store
             Ok(found) => plan.questions.extend(found.into_iter().map(|BackupInfo { volume, time, .. }| {
                 (new.service.clone(), Question::HasBackups { volume, to: new.settings.to.clone(), time })
             })),
-            Err(cause) => plan.notices.push((new.service, Notice::BackupsUnknown(cause))),
+            Err(cause) => plan.questions.push((new.service, Question::BackupsUnknown(cause))),
         }
     }
 }

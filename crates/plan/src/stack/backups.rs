@@ -7,7 +7,7 @@ use skep_options::backup::{self, Backup};
 use skep_state::Store;
 use skep_types::backup::NODE;
 use skep_types::spec::ServiceSpec;
-use skep_types::stack_plan::{Notice, ServiceAction, StackPlan};
+use skep_types::stack_plan::{Notice, ServiceAction, ServicePlan, StackPlan};
 use skep_types::volume_record::slot_name;
 
 use crate::standby::is_keeper;
@@ -29,16 +29,20 @@ fn volumes(spec: &ServiceSpec) -> BTreeSet<String> {
     backup::volumes(&spec.task.container).filter_map(|name| slot_name(spec, "", name, 1, "")).collect()
 }
 
-/// Returns the volumes with backups that a plan creates. A directory with files is not new.
+/// Returns the volumes with backups that a plan creates, or gives a directory without files.
 #[must_use]
 pub fn new_volumes(store: &Store, plan: &StackPlan) -> Vec<NewVolumes> {
     let is_new =
         |name: &String| store.volume(name).is_none() && !store.nodes_with_volume(name).any(|(_, volume)| has_files(&volume));
-    let is_filled = |name: &String| plan.directories.iter().any(|directory| directory.volume == *name && directory.has_files);
+    let starts_empty = |name: &String| {
+        let directory = plan.directories.iter().find(|directory| directory.volume == *name);
+        directory.map_or_else(|| is_new(name), |directory| !directory.has_files)
+    };
     let mut all = Vec::new();
-    for spec in plan.services.iter().filter(|service| service.action != ServiceAction::Keep).map(|service| &service.spec) {
+    let is_affected = |service: &&ServicePlan| service.action != ServiceAction::Keep || !plan.directories.is_empty();
+    for spec in plan.services.iter().filter(is_affected).map(|service| &service.spec) {
         let Some(settings) = ServiceOptions::parse(spec).backup().cloned() else { continue };
-        let names: Vec<String> = volumes(spec).into_iter().filter(|name| is_new(name) && !is_filled(name)).collect();
+        let names: Vec<String> = volumes(spec).into_iter().filter(starts_empty).collect();
         // The backups on a node end with its swarm.
         if !names.is_empty() && settings.dump.is_none() && !settings.to.starts_with(NODE) {
             all.push(NewVolumes { service: spec.name.clone(), settings, names });

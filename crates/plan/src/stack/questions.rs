@@ -54,6 +54,7 @@ fn of_mount(old: &Mount, new: &Mount) -> Option<Question> {
         }
         // The same file gives either of them, depending on the computer that deploys it.
         (MountKind::Bind, MountKind::Volume) | (MountKind::Volume, MountKind::Bind) => Some(other_files()),
+        (MountKind::Volume, MountKind::Image) => Some(other_files()),
         (MountKind::Volume, MountKind::Volume) if old.source != new.source => Some(other_files()),
         (MountKind::Volume, MountKind::Volume) if old.volume_options != new.volume_options => {
             Some(Question::VolumeOptions(old.source.clone()))

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use skep_options::protect;
 use skep_state::Store;
 use skep_types::deploy::DeployState;
 use skep_types::history::STACK_LABEL;
 use skep_types::spec::ServiceSpec;
-use skep_types::stack::{Stack, StackNetwork, StackVersion};
+use skep_types::stack::{Stack, StackNetwork, StackVersion, VersionChange};
 use skep_types::stack_plan::{Notice, StackPlan, StackService};
 
 use super::{compare, versions};
@@ -26,7 +27,7 @@ pub(super) fn select(
     prunes: bool,
     plan: &mut StackPlan,
 ) -> Result<Vec<StackService>, String> {
-    let number = find(store, stack, &history.versions, target)?.number;
+    let number = find(store, stack, history, target)?.number;
     plan.version = Some(number);
     let specs = versions::services(history, number);
     let current: BTreeSet<&String> = store.services_of_stack(stack).map(|service| &service.spec.name).collect();
@@ -71,10 +72,28 @@ fn check_files(store: &Store, spec: &ServiceSpec) -> Result<(), String> {
     Err(format!("{} needs the {} {}, which was removed. {remedy}", spec.name, file.kind.as_str(), file.name))
 }
 
-fn find<'a>(store: &Store, stack: &str, versions: &'a [StackVersion], target: &str) -> Result<&'a StackVersion, String> {
+/// True for a version that `skep protect` has made. A rollback keeps the settings of the swarm, so it would change nothing.
+fn only_protects(history: &Stack, version: &StackVersion) -> bool {
+    let before = versions::services(history, version.number.saturating_sub(1));
+    let own = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        protect::remove_all(&mut spec.labels);
+        spec
+    };
+    let protects = |change: &VersionChange| {
+        let old = before.get(change.spec.name.as_str()).copied().flatten();
+        old.is_some_and(|old| old.spec != change.spec && own(&old.spec) == own(&change.spec))
+    };
+    let mut changes = version.changes.iter().filter(|change| !change.is_inherited).peekable();
+    changes.peek().is_some() && changes.all(protects)
+}
+
+fn find<'a>(store: &Store, stack: &str, history: &'a Stack, target: &str) -> Result<&'a StackVersion, String> {
+    let versions = &history.versions;
     let has_not_failed = |version: &&StackVersion| version.state != Some(DeployState::Failed);
     let found = if target.is_empty() {
-        let previous = || versions.iter().rev().skip(1).find(has_not_failed);
+        let previous =
+            || versions.iter().rev().skip_while(|version| only_protects(history, version)).skip(1).find(has_not_failed);
         let none = || format!("stack {stack} has no deploy before the current one; see `stack history {stack}`");
         before_failure(store, versions).filter(has_not_failed).or_else(previous).ok_or_else(none)?
     } else {

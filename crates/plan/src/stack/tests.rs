@@ -285,6 +285,16 @@ fn rollback_defaults_to_previous_deploy() {
 }
 
 #[test]
+fn rollback_looks_past_protect() {
+    let mut protected = spec("web", "2");
+    skep_options::protect::add(&mut protected.labels, skep_options::standby::COPIES, "2");
+    let store = store_with(std::slice::from_ref(&protected));
+    let specs = (1..).zip([spec("web", "1"), spec("web", "2"), protected]);
+    let all = history(specs.map(|(number, spec)| version(number, None, &[(ChangeKind::Updated, spec)])));
+    assert_eq!(roll_back(&store, &all, "").unwrap().version, Some(1));
+}
+
+#[test]
 fn rollback_skips_a_deploy_that_was_taken_back() {
     let target = |later: &[&[&str]], rolled_back: &[&str]| {
         let mut store = store_with(&["web", "worker", "db"].map(|name| spec(name, "1")));

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use skep_state::Store;
-use skep_types::object::{Node, Service};
+use skep_types::object::{Node, Service, TaskState};
 use skep_types::standby::{Failover, Standby, StandbyStep};
+use skep_types::volume_record::VolumeRecord;
 use skep_types::{NodeId, Time};
 
-use crate::volume::{self, has_unrelated_files};
+use crate::volume::{self, User, has_unrelated_files};
 
 /// Time for which a node must be ready before it replaces another standby. One that has just booted may fail again.
 pub(super) const SETTLING: Duration = Duration::from_secs(60);
@@ -35,6 +36,13 @@ pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId)
             && !has_unrelated_files(store, node, name)
     };
     (volumes.iter().all(is_ready) && has_failed_over(store, name, primary)).then_some(node)
+}
+
+/// True if a task runs with the directory of a volume. It keeps writing to it after a user has renamed it, and no copy has those changes.
+pub(super) fn is_in_use(store: &Store, record: &VolumeRecord) -> bool {
+    let name = &record.claim.name;
+    let runs = |user: &User| user.tasks(store).any(|task| task.status.state == TaskState::Running);
+    store.node(record.holder).is_some_and(|node| node.directory(name).is_some()) && volume::users(store, name).iter().any(runs)
 }
 
 /// True if a takeover by a node would have to copy files into a directory on another disk.

@@ -242,6 +242,29 @@ fn volume_returns_to_its_directory_with_all_changes() {
 }
 
 #[test]
+fn task_keeps_a_renamed_directory() {
+    let mut w = Testbed::protected(3);
+    let standby = w.standby();
+    for (origin, generation) in [(76, 1), (77, 0)] {
+        w.node(standby.primary.0, |node| {
+            let files =
+                Some(VolumeFiles { stamp: Stamp { origin: skep_types::OriginId(origin), generation }, installed: None });
+            node.description
+                .volumes
+                .get_or_insert_default()
+                .by_name
+                .insert("pg".into(), NodeVolume { files, ..NodeVolume::default() });
+        });
+        w.settle();
+    }
+    assert_eq!(crate::standby::primary_state(&w.store, &standby, w.now), crate::standby::PrimaryState::Lost);
+    w.node(standby.primary.0, |node| {
+        node.description.volumes.get_or_insert_default().directories.insert("pg".into(), HostDirectory::default());
+    });
+    assert_eq!(crate::standby::primary_state(&w.store, &standby, w.now), crate::standby::PrimaryState::Ready);
+}
+
+#[test]
 fn failed_return_is_not_repeated() {
     let mut w = Testbed::protected(3);
     let home = w.fail_over_from_directory();

@@ -156,13 +156,15 @@ pub(crate) fn wait(store: &Store, service: &Service, volumes: &BTreeSet<String>)
 }
 
 /// Returns the volumes of a node for which a service would wait, each with the name of one. It need not have a task at present.
+/// Those without a service have the current files of a directory on another node.
 #[must_use]
-pub fn needed_on(store: &Store, node: NodeId) -> BTreeMap<String, String> {
+pub fn needed_on(store: &Store, node: NodeId) -> BTreeMap<String, Option<String>> {
     let intact =
         store.node(node).into_iter().flat_map(|node| node.volumes.keys()).filter(|name| super::has_intact(store, name));
     let with_user = |name: &String| {
-        let user = users(store, name).into_iter().find(|user| is_required(&user.service) && !user.service.is_container())?;
-        Some((name.clone(), user.service.spec.name.clone()))
+        let user = users(store, name).into_iter().find(|user| is_required(&user.service) && !user.service.is_container());
+        let is_directory = store.nodes_with_volume(name).any(|(node, _)| node.directory(name).is_some());
+        (user.is_some() || is_directory).then(|| (name.clone(), user.map(|user| user.service.spec.name.clone())))
     };
     intact.filter_map(with_user).collect()
 }

@@ -255,7 +255,7 @@ impl skep_api::SwarmBackend for ClusterApi {
         self.node.adopt_directory(directory).await
     }
 
-    async fn needed_volumes(&self) -> ApiResult<std::collections::BTreeMap<String, String>> {
+    async fn needed_volumes(&self) -> ApiResult<std::collections::BTreeMap<String, Option<String>>> {
         self.node.needed_volumes().await
     }
 

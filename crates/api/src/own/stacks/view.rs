@@ -51,7 +51,8 @@ pub(super) fn objects(plan: &StackPlan) -> Vec<ObjectChange> {
     let new =
         |kind: &str, name: &String| ObjectChange { kind: kind.to_owned(), name: name.clone(), action: ObjectAction::Create };
     let networks = plan.networks.iter().map(|one| new("network", &one.spec.name));
-    let directories = plan.directories.iter().map(|one| new("volume", &one.volume));
+    let directories =
+        plan.directories.iter().map(|one| ObjectChange { action: ObjectAction::Adopt, ..new("directory", &one.path) });
     let files = plan.files.iter().map(|(action, stored)| {
         let action = match action {
             FileAction::Create => ObjectAction::Create,

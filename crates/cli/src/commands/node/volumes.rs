@@ -67,8 +67,8 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
         }
         let services = client.call("GET", "/services", None).await?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let services = services.as_array().into_iter().flatten().map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"])));
-        let names = Names::new(services, &[]);
+        let services = services.as_array().map_or(&[][..], Vec::as_slice);
+        let names = Names::new(services.iter().map(|s| (text(&s["ID"]), text(&s["Spec"]["Name"]))), &[]);
         // Docker has no forecasts.
         let forecast =
             app.unversioned().post_as::<Forecast>("/skep/v1/forecast", &ForecastBody::drain(id, will_return)).await.ok();
@@ -76,7 +76,7 @@ async fn affected(app: &App, nodes: &[&Value], will_return: bool) -> Result<(Lef
         left.insert(host.clone(), left_volumes(id, &tasks, forecast.as_ref(), &names));
         // A user who announces the return of a node wants its services to wait.
         let Some(forecast) = forecast.filter(|_| !will_return) else { continue };
-        let tied = tied_volumes(id, &tasks, &forecast, &names);
+        let tied = tied_volumes(id, &tasks, services, &forecast, &names);
         if !tied.is_empty() {
             warn(list(&Left::from([(host.clone(), tied)]), "stop and wait, because they can only run on").trim_end());
         }

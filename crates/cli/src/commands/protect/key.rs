@@ -31,8 +31,14 @@ impl RecoveryKey {
         let path = matches.text("key").unwrap_or(DEFAULT);
         let exists = Path::new(path).exists();
         let mut file = if exists { key(path, false)?.0 } else { KeyFile::default() };
-        let candidates = [matches.text_or_empty("to"), &file.target, present];
+        // Not the present target: the endpoint that belongs to it is not known here.
+        let candidates = [matches.text_or_empty("to"), &file.target];
         let to = candidates.into_iter().find(|to| !to.is_empty()).unwrap_or_default().trim_end_matches('/').to_owned();
+        if to.is_empty() {
+            return Err(Failure::new(format!(
+                "--to is missing, and {path} names no target: for example --to s3://BUCKET/PREFIX"
+            )));
+        }
         if !to.starts_with("s3://") && !to.starts_with('/') {
             return Err(Failure::invalid_flag(
                 "--to",
@@ -62,10 +68,17 @@ impl RecoveryKey {
         if access.s3.as_ref().is_some_and(|store| store.id.is_empty() || store.secret.is_empty()) {
             return Err(Failure::new(format!("{to} needs access keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")));
         }
+        let has_tls = access.s3.as_ref().is_some_and(|store| !store.endpoint.starts_with("http://"));
+        let ca_bundle = if has_tls { ca_bundle } else { String::new() };
         if access.key.contains('\n') {
             return Err(Failure::new(format!("the key in {path} has several lines: name a new file with --key")));
         }
         Ok(Self { new: (!exists).then(|| path.to_owned()), ca_bundle, access })
+    }
+
+    /// True if the key was just drawn.
+    pub(super) fn is_new(&self) -> bool {
+        self.new.is_some()
     }
 
     /// Returns the lines for the secret of the swarm.
@@ -91,6 +104,6 @@ impl RecoveryKey {
         let created = File::options().write(true).create_new(true).mode(0o600).open(path);
         let written = created.and_then(|mut file| file.write_all(content.as_bytes()).and_then(|()| file.sync_all()));
         written.map_err(|e| Failure::new(format!("write the key to {path}: {}: name another file with --key", cause(&e))))?;
-        print(&format!("Wrote {path}. Keep it outside of these servers: nothing can be restored without it.\n"))
+        print(&format!("Wrote {path}. Keep it outside of these servers, and out of Git: nothing can be restored without it.\n"))
     }
 }

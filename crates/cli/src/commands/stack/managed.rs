@@ -228,6 +228,7 @@ fn object_line(ObjectChange { kind, name, action }: &ObjectChange) -> Option<Str
     match action {
         ObjectAction::Create => Some(format!("Creating {kind} {name}\n")),
         ObjectAction::NewVersion => Some(format!("Creating {kind} {name} (its content has changed)\n")),
+        ObjectAction::Adopt => Some(format!("Using {kind} {name}\n")),
         ObjectAction::Relabel => None,
         ObjectAction::Remove => Some(format!("Removing unused {kind} {name}\n")),
     }

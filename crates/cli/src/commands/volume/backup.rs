@@ -204,7 +204,8 @@ fn select_for_prune(matches: &Matches, body: &mut BackupBody) -> Result<(), Fail
     body.origin = matches.text("origin").map(str::to_owned);
     let parts = [("origin", " with the origin "), ("until", " until ")];
     let which: String = parts.iter().filter_map(|(flag, words)| Some(format!("{words}{}", matches.text(flag)?))).collect();
-    let question = format!("This deletes the backups of {volume}{which}. The newest one of the files in use stays.");
+    let rest = if body.origin.is_some() { "the files in use" } else { "each origin" };
+    let question = format!("This deletes the backups of {volume}{which}. The newest one of {rest} stays.");
     crate::terminal::require_consent(which.is_empty() || matches.on("yes"), &question)
 }
 

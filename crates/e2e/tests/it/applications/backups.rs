@@ -44,6 +44,18 @@ fn protected_directory_survives_its_node_and_returns() {
 
     let _ = shop.skep(&format!("volume restore --yes {}", shop.volume())).ok();
     assert_eq!(shop.rows(), "1");
+    let volume = shop.volume();
+    let _ = shop.skep("down").ok();
+    std::fs::remove_dir_all(shop.directory.join("data")).expect("deleted");
+    shop.write("data/.gitkeep", "");
+    shop.up(file, "").fails("has a backup of it from");
+    let _ = shop.skep(&format!("volume restore --yes --key skep-recovery.key {volume}")).ok();
+    let _ = shop.up(file, "").ok();
+    assert_eq!((shop.inside("shop_db", "cat /d/rows").ok(), shop.rows()), ("1".to_owned(), "1".to_owned()));
+
+    let _ = shop.up(&file.replace("/d']", "/d', './more:/m']"), "").ok();
+    shop.await_why("Backup of shop_more-");
+
     let _ = shop.skep("protect --off --yes").ok();
     assert!(!shop.skep("service inspect -f {{.Spec.Labels}} shop_db").ok().contains("skep.backup"));
 }
@@ -69,7 +81,8 @@ fn second_swarm_is_offered_the_backups_and_deletes_none() {
     let _ = trial("protect --key skep-recovery.key").ok();
     trial("up").fails("has a backup of it from");
     let _ = trial("volume restore shop_data --key skep-recovery.key").ok();
-    let _ = trial("up").ok();
+    // The node reports the volume a moment later, and the question stays until then.
+    wait("the deploy", || that(trial("up").code == 0, "refused"));
     assert_eq!(trial("service exec shop_db cat /d/rows").ok(), "orders");
     let _ = trial("service exec shop_db rm /d/rows").ok();
     let _ = trial("volume backup shop_data").ok();
@@ -77,6 +90,10 @@ fn second_swarm_is_offered_the_backups_and_deletes_none() {
     assert!(all.starts_with(&own) && all != own, "{all}");
     let _ = shop.skep("volume restore --yes --at 2200-01-01 shop_data").ok();
     assert_eq!(shop.inside("shop_db", "cat /d/rows").ok(), "orders");
+
+    let _ = trial("volume backups --prune --until 2200-01-01 --yes shop_data").ok();
+    let own = own.lines().last().expect("a backup").to_owned();
+    assert!(times().starts_with(&own));
 
     let origins = shop.skep("volume backups --format {{.Origin}} shop_data").ok();
     let prune = format!("volume backups --prune --origin {} shop_data", origins.lines().last().expect("an origin"));

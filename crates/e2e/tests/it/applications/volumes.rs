@@ -41,6 +41,12 @@ fn directory_moves_away_and_returns_to_its_path() {
     let away = shop.up(file, "");
     assert!(away.code == 0 && away.err.contains(&format!("its files are in the volume {volume} on worker1")), "{away:?}");
 
+    shop.up(&file.replace("data:/d", "data:/d:ro"), "").fails(&format!("no longer those of {volume}"));
+    let _ = shop.skep("down").ok();
+    wait("no containers", || that(shop.bed.d("worker1", "ps -aq").ok().is_empty(), "some"));
+    assert!(!shop.bed.d("worker1", "volume prune -af").ok().contains(&volume));
+    let _ = shop.up(file, "").ok();
+
     let _ = shop.skep(&format!("volume move {volume} manager")).ok();
     assert_eq!(shop.host("shop_db"), "manager");
     let _ = shop.inside("shop_db", "printf 3 >> /d/rows").ok();

@@ -143,7 +143,7 @@ fn standby_takes_over_after_a_loss_of_power_and_a_partition() {
     db.await_why(&format!("db.1 moved to its standby {second} at "));
     db.await_why("s before the failure are missing.");
     db.power_on(first);
-    db.await_why(&format!("To use those: skep volume use a {first}"));
+    db.await_why(&format!("To go back to those: skep volume use a {first}"));
     assert_eq!(db.await_standby("current"), [second, first]);
 
     // The daemon is killed as well, so only the shim can stop the container.

@@ -24,12 +24,16 @@ impl Download {
             let text = format!("there is no backup of {name} with origin {origin}: see skep volume backups {name}");
             return Err(io::Error::new(io::ErrorKind::NotFound, text));
         }
-        let last = all.iter().rfind(|backup| Some(origin_of(backup)) == in_use && backup.is_intact());
+        // Another origin may be that of another swarm, so only its name selects its last backup.
+        let is_last = |backup: &Backup| {
+            let last = all.iter().rfind(|other| other.origin == backup.origin && other.is_intact());
+            (origin.is_none() || Some(origin_of(backup)) == in_use) && last.is_some_and(|last| last.time <= backup.time)
+        };
         let is_selected = |backup: &Backup| {
             (origin.is_some() || self.until.is_some())
                 && origin.is_none_or(|origin| *origin == origin_of(backup))
                 && self.until.is_none_or(|until| time_of(backup) <= until)
-                && last.is_none_or(|last| last.origin != backup.origin || last.time > backup.time)
+                && !is_last(backup)
         };
         repository.remove(&writer(&self.engine).map_err(io::Error::other)?, is_selected)?;
         listed(name, &repository)

@@ -115,6 +115,12 @@ impl<'a> NodeFinder<'a> {
             // An earlier deploy was interrupted.
             let adopted = self.directories_of(volume).find(|(node, _)| node.state == NodeState::Ready);
             let again = adopted.map(|(node, _)| self.planned(volume, node.id, path));
+            let restored = store.nodes_with_volume(volume).find(|(_, found)| has_files(found));
+            if let (None, Some((node, _))) = (&again, restored) {
+                let node = self.hostname(node.id);
+                let notice = Notice::DirectoryUnused { path: path.to_owned(), volume: volume.to_owned(), node, used: None };
+                self.plan.notices.push((service.to_owned(), notice));
+            }
             return self.plan.directories.extend(again);
         };
         let holder = store.node(record.holder);
@@ -123,9 +129,10 @@ impl<'a> NodeFinder<'a> {
         let is_in_project = self.facts.project.as_ref().is_some_and(|project| Path::new(path).starts_with(project));
         let answer = self.facts.directories.get(&(path.to_owned(), manager)).and_then(|seen| seen.ok());
         let seen = if is_in_project && record.holder == manager { answer } else { None };
+        let is_outdated = is_missing(store, record) && users(store, volume).is_empty();
         let is_replaced = match (own, seen) {
-            (Some(own), Some(seen)) if seen == Some(own.id) && own.path == path => return,
-            // The project has moved.
+            (Some(own), Some(seen)) if seen == Some(own.id) && own.path == path && !is_outdated => return,
+            // The project has moved, or the directory was restored a moment ago.
             (Some(own), Some(seen)) if seen == Some(own.id) => false,
             (Some(own), Some(_)) if own.path == path || is_missing(store, record) => true,
             // A path without files may be a mount point, so its tasks wait.
