@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_plan::volume::is_missing;
+use skep_plan::volume::{is_displaced, is_missing, users};
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::moving::{VolumeAction, VolumeOrder};
@@ -27,12 +27,12 @@ pub(crate) async fn await_report(
     shared: &Shared,
     node: NodeId,
     object: &str,
-    is_reported: impl Fn(&Node) -> bool,
+    is_reported: impl Fn(&Store, &Node) -> bool,
 ) -> Result<Arc<Store>, ControlError> {
     let deadline = Instant::now() + REPORT;
     loop {
         let store = shared.store();
-        if store.node(node).is_some_and(|node| is_reported(node)) {
+        if store.node(node).is_some_and(|node| is_reported(&store, node)) {
             return Ok(store);
         }
         if Instant::now() > deadline {
@@ -57,12 +57,14 @@ impl Manager {
         let order =
             VolumeOrder { id: MoveId::default(), volumes: vec![volume.clone()], action: VolumeAction::Adopt(path.clone()) };
         let report = moving::order(shared, *node, order).await.map_err(|e| rpc(e.code, format!("{host}: {}", e.message)))?;
-        let is_reported = |node: &Node| {
+        let is_reported = |_: &Store, node: &Node| {
             node.directory(volume).is_some_and(|found| found.path == *path && Some(found.id) == report.directory)
                 && node.volume(volume).is_some_and(|found| found.files.is_some())
         };
         let store = await_report(shared, *node, path, is_reported).await?;
-        if store.volume(volume).is_none_or(|record| record.holder != *node || is_missing(&store, record)) {
+        let is_used =
+            |store: &Store| store.volume(volume).is_some_and(|record| record.holder == *node && !is_missing(store, record));
+        if !is_used(&store) {
             self.call(ControlRequest::UseVolume {
                 volume: volume.clone(),
                 node: node.to_string(),
@@ -71,7 +73,12 @@ impl Manager {
             })
             .await?;
         }
-        Ok(())
+        // The deploy would otherwise take a task with the former directory for a success.
+        let is_followed = |store: &Store, _: &Node| {
+            is_used(store)
+                && users(store, volume).iter().flat_map(|user| user.tasks(store)).all(|task| !is_displaced(store, task))
+        };
+        await_report(shared, *node, path, is_followed).await.map(drop)
     }
 
     /// Returns the volumes of a node that a prune must keep, each with a service that would wait for it, if there is one.

@@ -172,7 +172,7 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
             }
             if let (Reading::ToVolume, Some(backup)) = (reading, report.backups.first()) {
                 // Nodes with very many volumes report only a part of them.
-                let is_reported = |node: &Node| {
+                let is_reported = |_: &Store, node: &Node| {
                     node.volume(&backup.volume)
                         .is_none_or(|found| found.files.is_some_and(|files| files.stamp.origin.is_related(backup.origin)))
                 };

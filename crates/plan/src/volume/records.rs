@@ -276,7 +276,8 @@ fn has_user(store: &Store, node: &Node, name: &str) -> bool {
 }
 
 /// True if the swarm has decided to continue with other files than those of an assigned task.
-pub(crate) fn is_displaced(store: &Store, task: &Task) -> bool {
+#[must_use]
+pub fn is_displaced(store: &Store, task: &Task) -> bool {
     task.claims().iter().any(|claim| {
         expected(store, &claim.name)
             .is_some_and(|record| Some(record.holder) != task.node || record.claim.generation != claim.generation)
