@@ -35,7 +35,7 @@ case $action in
         echo "devices: $(ls /dev | grep -E '^(extra|kmsg)$' | xargs), links: $(grep -c -m 1 eth /proc/net/dev)"
         own=$(cat /dev/shm/index.html)
         echo "default routes: $(ip route | grep -c -m 1 ^default), own name: $(timeout 5 wget -qO- "http://$own:8000/" 2> /dev/null)"
-        grep example /etc/hosts | sed -E 's/^(10|172)[.0-9]*/own/'
+        grep example /etc/hosts | sed -E 's/^(10|172|192.168)[.0-9]*/own/'
         grep -rs . /run/secrets
         for path in / $(mounts); do
             [ ! -d "$path" ] || echo "$path: $(touch -c "$path" 2> /dev/null && echo writable)"
