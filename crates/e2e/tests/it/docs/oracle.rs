@@ -144,7 +144,7 @@ mod long {
         // Without changes, the exit code is 0.
         must(bed, LAPTOP, "each skep up --dry-run");
 
-        assert!(must(bed, LAPTOP, "skep swarm status").contains("/var/lib/media"));
+        let status = must(bed, LAPTOP, "skep swarm status");
         for host in SWARM {
             must(bed, LAPTOP, &format!("skep node update --availability drain --volumes move {host}"));
             wait("the drain", || {
@@ -156,5 +156,6 @@ mod long {
         }
         // The order of starts holds only for deploys.
         containers.iter().for_each(|container| container.compare(bed, &look(container), |line| !line.starts_with("at start")));
+        assert!(status.contains("nas_media-"), "the directory is at risk: {status}");
     }
 }
