@@ -104,11 +104,11 @@ pub(crate) fn readings(start: &str, path: &str) -> Vec<String> {
 /// True if a task of `site` may take the normalized path for one outside of its route, or for one that another route protects.
 pub(crate) fn is_ambiguous(routes: &RouteTable<Arc<Site>>, host: &str, path: &str, site: &Site) -> bool {
     // Two routes that differ only in letter case show that their services distinguish it.
-    let is_required = |other: &Site| !other.path.eq_ignore_ascii_case(&site.path) && protects_more(&other.rules, &site.rules);
-    let has_protected_case = |path: &str| routes.find_ignoring_case(host, path).is_some_and(|other| is_required(other));
+    let is_protected = |other: &Site| !other.path.eq_ignore_ascii_case(&site.path) && protects_more(&other.rules, &site.rules);
+    let has_protected_case = |path: &str| routes.find_ignoring_case(host, path).is_some_and(|other| is_protected(other));
     let is_below =
         |other: &Site| other.path.strip_prefix(site.path.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/'));
-    let is_within = |other: &Site| other.path == site.path || (is_below(other) && !is_required(other));
+    let is_within = |other: &Site| other.path == site.path || (is_below(other) && !is_protected(other));
     let leaves_route = |path: &str| !routes.find(host, path).is_some_and(|other| is_within(other));
     has_protected_case(path)
         || readings(&site.path, path).iter().any(|reading| leaves_route(reading) || has_protected_case(reading))
