@@ -152,7 +152,7 @@ impl PlanView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ObjectChange {
-    /// `network`, `secret`, `config`, or `volume` for a directory.
+    /// `network`, `secret`, `config` or `directory`.
     pub kind: String,
     /// Its name.
     pub name: String,
