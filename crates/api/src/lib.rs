@@ -60,6 +60,7 @@ use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::SwarmCounts;
 use skep_types::page::PageRole;
+use skep_types::recovery::{RecoveryPlan, RecoveryRequest, RecoveryStatus};
 use skep_types::stack::Stack;
 use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use tokio::sync::mpsc;
@@ -115,6 +116,10 @@ pub trait SwarmBackend: ObjectSource {
     async fn plan_stack(&self, name: &str, goal: &StackGoal, simulates: bool) -> ApiResult<StackPlan>;
     /// Lets a node use one of its directories for a volume, and makes it the holder.
     async fn adopt_directory(&self, directory: &PlannedDirectory) -> ApiResult<()>;
+    /// Makes a step of a recovery, and returns the work that was left before it.
+    async fn recover(&self, request: &RecoveryRequest) -> ApiResult<RecoveryPlan>;
+    /// Returns the state of the backup of the stacks.
+    async fn recovery_status(&self) -> ApiResult<RecoveryStatus>;
     /// Returns the IDs and digests of the images that the versions of stacks name, from the tables of this host.
     async fn version_images(&self) -> Vec<String>;
     /// Returns the volumes of this host that a prune must keep, each with a service that would wait for it, if there is one.

@@ -17,6 +17,7 @@ pub(crate) mod page_logs;
 pub(crate) mod paths;
 pub(crate) mod probe;
 pub(crate) mod reach;
+pub(crate) mod recovery;
 mod request;
 pub(crate) mod service_load;
 pub(crate) mod shell;

@@ -15,8 +15,8 @@ use crate::host::{
 };
 use crate::own::{
     alerts, deploys, entry, entry_logs, failures, forecast, history, load, netreport, node_volumes, page_access, page_logs,
-    paths, probe, reach, service_load, shell, skep, stacks, swarm_backups, swarm_images, swarm_volumes, timeline, url_check,
-    volume_backups, volume_moves, watch, why,
+    paths, probe, reach, recovery, service_load, shell, skep, stacks, swarm_backups, swarm_images, swarm_volumes, timeline,
+    url_check, volume_backups, volume_moves, watch, why,
 };
 use crate::server::admission;
 use crate::swarm::{cluster, membership, nodes, scale_json, service_logs, services, swarm_events, tasks};
@@ -104,6 +104,8 @@ pub fn router(app: ApiState) -> Router {
         .route("/skep/v1/events", get(swarm_events::events))
         .route("/skep/v1/timeline", get(timeline::timeline))
         .route("/skep/v1/alerts", get(alerts::get).post(alerts::configure))
+        .route("/skep/v1/recovery", get(recovery::status))
+        .route("/skep/v1/recovery/{step}", post(recovery::step))
         .route("/skep/v1/alerts/test", post(alerts::test))
         .route("/skep/v1/entry", get(entry::get).post(entry::configure))
         .route("/skep/v1/entry/check", post(url_check::check))

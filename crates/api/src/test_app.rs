@@ -304,6 +304,8 @@ implement!(SwarmBackend {
     fn stack_versions(&str, Vec<StackChange>) -> ApiResult<Stack>;
     fn plan_stack(&str, &StackGoal, bool) -> ApiResult<StackPlan>;
     fn adopt_directory(&skep_types::stack_plan::PlannedDirectory) -> ApiResult<()>;
+    fn recover(&skep_types::recovery::RecoveryRequest) -> ApiResult<skep_types::recovery::RecoveryPlan>;
+    fn recovery_status() -> ApiResult<skep_types::recovery::RecoveryStatus>;
     fn version_images() -> Vec<String>;
     fn needed_volumes() -> ApiResult<std::collections::BTreeMap<String, Option<String>>>;
     fn page_link(PageRole, Duration, &str) -> ApiResult<PageLink>;

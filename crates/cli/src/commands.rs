@@ -17,6 +17,7 @@ pub mod node;
 mod preview;
 mod protect;
 mod prune;
+mod recover;
 pub mod service;
 mod shell;
 pub mod stack;
@@ -89,6 +90,7 @@ pub static TREE: &[Command] = &[
     up::UP,
     up::down::DOWN,
     protect::PROTECT,
+    recover::RECOVER,
     preview::GROUP,
     entry::GROUP,
     files::SECRET,

@@ -49,6 +49,15 @@ fn object(node: &mut YamlNode, section: &str, path: &str, paths: Paths<'_>, repo
     {
         file.value = Value::Str(paths.absolute_text(text));
     }
+    if let Some(options) = field(node, "driver_opts")
+        && options.get("o").and_then(YamlNode::str).is_some_and(|flags| flags.split(',').any(|flag| flag.trim() == "bind"))
+        && let Some(device) = options.get_mut("device")
+        && let Value::Str(text) = &device.value
+        && section == "volumes"
+        && !(paths.raw && text.contains('$'))
+    {
+        device.value = Value::Str(paths.absolute_text(text));
+    }
     external(node, section, path, report);
 }
 

@@ -260,6 +260,7 @@ impl StackBuilder<'_> {
                 has_replicas,
                 dependencies,
                 stage: stages.get(key).copied().unwrap_or(0),
+                written_paths: sources.clone().filter(|source| source.was_writable).filter_map(YamlNode::scalar).collect(),
                 relative_paths: sources.filter(|source| source.was_relative).filter_map(YamlNode::scalar).collect(),
                 pull: if is_compose { adapt::pull_policy(&entry.node) } else { PullPolicy::Always },
                 body,

@@ -29,6 +29,8 @@ pub struct YamlNode {
     pub has_prefix: bool,
     /// The value is an absolute path that was written relative to the project or the home directory.
     pub was_relative: bool,
+    /// The value is the source of a mount that was written with `rw`.
+    pub was_writable: bool,
     /// The value is a mapping that was written as a list of `KEY=value`, or merged from several. Compose keeps these as lists.
     pub was_list: bool,
 }
@@ -66,7 +68,15 @@ pub enum Value {
 
 impl YamlNode {
     pub(crate) fn new(at: &SourcePosition, value: Value) -> Self {
-        Self { at: at.clone(), value, merge: Merge::Default, has_prefix: false, was_relative: false, was_list: false }
+        Self {
+            at: at.clone(),
+            value,
+            merge: Merge::Default,
+            has_prefix: false,
+            was_relative: false,
+            was_writable: false,
+            was_list: false,
+        }
     }
 
     pub(crate) fn text(at: &SourcePosition, text: impl Into<String>) -> Self {

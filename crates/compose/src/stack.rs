@@ -118,6 +118,8 @@ pub struct StackService {
     pub stage: usize,
     /// Sources of bind mounts that the file names by a path relative to the project or the home directory.
     pub relative_paths: BTreeSet<String>,
+    /// Sources of bind mounts that the files call writable, although that is the default.
+    pub written_paths: BTreeSet<String>,
     /// When the image is looked up in its registry.
     pub pull: PullPolicy,
     /// Body of `POST /services/create`. The caller must replace the network names in `TaskTemplate.Networks[].Target`

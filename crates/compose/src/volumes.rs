@@ -101,7 +101,10 @@ fn short(
     for option in options.split(',').filter(|o| !o.is_empty()) {
         match option {
             "ro" => fields.push(("read_only".to_owned(), truth(true))),
-            "rw" => fields.retain(|(key, _)| key != "read_only"),
+            "rw" => {
+                fields.retain(|(key, _)| key != "read_only");
+                fields.iter_mut().filter(|(key, _)| key == "source").for_each(|(_, source)| source.was_writable = bind);
+            }
             "cached" | "delegated" | "consistent" => {}
             "nocopy" if !bind => fields.push(("volume".to_owned(), mapping(at, [("nocopy".to_owned(), truth(true))]))),
             _ if bind && PROPAGATIONS.contains(&option) => {
@@ -139,7 +142,10 @@ fn long(item: &YamlNode, paths: Paths<'_>) -> Result<YamlNode, String> {
     absolute_target(target)?;
     match kind {
         "bind" if source.is_empty() => return Err("invalid bind source, source cannot be empty".to_owned()),
-        "bind" => made.set("source", bind_source(&item.at, source, paths)),
+        "bind" => {
+            let was_writable = item.get("read_only").is_some_and(|flag| matches!(flag.value, Value::Bool(false)));
+            made.set("source", YamlNode { was_writable, ..bind_source(&item.at, source, paths) });
+        }
         "tmpfs" if !source.is_empty() => return Err("invalid tmpfs source, source must be empty".to_owned()),
         "volume" if source.starts_with('/') => {
             return Err(format!("invalid volume mount source, must not be an absolute path: {source}"));

@@ -218,7 +218,11 @@ impl<'a> TreeBuilder<'a> {
                 let (merge, value) = scalar(&text, style, tag.as_deref(), &at)?;
                 let plain_key = style == ScalarStyle::Plain && text == "<<";
                 let has_prefix = matches!(value, Value::Int(_)) && text.trim_start_matches(['+', '-']).starts_with('0');
-                self.finish(YamlNode { at, value, merge, has_prefix, was_relative: false, was_list: false }, anchor, plain_key)
+                self.finish(
+                    YamlNode { at, value, merge, has_prefix, was_relative: false, was_writable: false, was_list: false },
+                    anchor,
+                    plain_key,
+                )
             }
             Event::SequenceStart(anchor, tag) => {
                 let merge = collection_tag(tag.as_deref(), "seq", &at)?;

@@ -11,6 +11,7 @@
 mod action;
 mod backups;
 mod faults;
+mod recovery;
 mod settle;
 mod swarm;
 mod user;
@@ -165,6 +166,7 @@ impl Sequence {
         match action.kind {
             Kind::Update => self.update(action),
             Kind::Rollback => self.roll_back(action),
+            Kind::StackRollback => self.roll_back_stack(),
             Kind::ScaleToZero => self.scale_to_zero(action),
             Kind::Recreate => self.recreate(action, &format!("service rm {SERVICE}")),
             Kind::DownAndUp => self.recreate(action, "up --down"),
@@ -192,6 +194,7 @@ impl Sequence {
             Kind::EmptyVolumes => self.empty_volumes(action),
             Kind::LateMount => self.mount_late(),
             Kind::ReplaceHost => self.replace_host(action),
+            Kind::Recover => self.recover(action),
             Kind::Repair => self.repair(),
         }
     }

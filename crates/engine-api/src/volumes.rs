@@ -94,6 +94,8 @@ pub struct RestoreOrder {
     pub origin: Option<OriginId>,
     /// If this is not empty, the volume gets its replaced files whose ID begins with it, and no backup.
     pub kept: String,
+    /// If this is not empty, the volume gets a copy of the volume with this name, and no backup.
+    pub source: String,
     /// Where the backup is stored.
     pub target: BackupTarget,
 }

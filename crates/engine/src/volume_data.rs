@@ -4,3 +4,5 @@ pub(crate) mod backups;
 pub mod moving;
 pub mod standby;
 mod writes;
+
+pub use backups::trees;

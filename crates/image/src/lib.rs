@@ -22,6 +22,7 @@ mod damage;
 mod digest;
 mod durable;
 mod error;
+mod exported;
 mod files;
 mod history;
 mod import;

@@ -110,12 +110,22 @@ struct Fetch<'a> {
 impl ImageStore {
     /// Gets an image from other nodes, unless this host has it, and names it.
     pub(crate) async fn obtain(self: &Arc<Self>, pin: &ImagePin, reference: &str) -> Result<()> {
+        self.obtain_from(self.nodes.get(), pin, reference).await
+    }
+
+    /// Like [`obtain`](Self::obtain), from any source.
+    pub(crate) async fn obtain_from(
+        self: &Arc<Self>,
+        nodes: Option<&Arc<dyn SwarmImages>>,
+        pin: &ImagePin,
+        reference: &str,
+    ) -> Result<()> {
         let mut name = Reference::parse(reference).map_err(ImageError::from)?.with_default_tag();
         let digest = name.digest.clone();
         if self.has_proven(&pin.id, digest.as_deref()) {
             return Ok(self.name_for_service(&pin.id, reference)?);
         }
-        let nodes = self.nodes.get().ok_or_else(|| passing("the daemon is not up yet".to_owned()))?;
+        let nodes = nodes.ok_or_else(|| passing("the daemon is not up yet".to_owned()))?;
         if name.tag.is_some() {
             name.digest = None;
         }

@@ -14,7 +14,7 @@ use crate::store::ImageStore;
 /// Bytes that are sent at once. Larger pieces are no faster.
 const PIECE: usize = 256 << 10;
 /// Max pieces that wait for a slow receiver.
-const WAITING: usize = 4;
+pub(crate) const WAITING: usize = 4;
 /// Time after which a receiver that accepts no data loses its transfer, so that others can begin.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -44,7 +44,7 @@ impl ImageStore {
 }
 
 /// Reads a blob in blocking threads and sends its pieces.
-async fn send(mut blob: Box<dyn Read + Send>, to: &mpsc::Sender<io::Result<Vec<u8>>>) -> io::Result<()> {
+pub(crate) async fn send(mut blob: Box<dyn Read + Send>, to: &mpsc::Sender<io::Result<Vec<u8>>>) -> io::Result<()> {
     loop {
         let read = move || {
             let mut piece = Vec::with_capacity(PIECE);

@@ -1,7 +1,7 @@
 //! Images for the containers and tasks of this host.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -85,6 +85,29 @@ impl HostImages {
         let turn = self.turn(&pin.id);
         let _turn = turn.lock().await;
         self.store.obtain(pin, reference).await
+    }
+
+    /// Puts an image that no registry has into a directory. This host gets it from another node first, if necessary.
+    ///
+    /// # Errors
+    /// No node has the image, or the disk reports an error.
+    pub async fn export(&self, pin: &ImagePin, reference: &str, directory: &Path) -> Result<()> {
+        self.keep(pin, reference).await?;
+        let store = Arc::clone(&self.store);
+        let [id, reference] = [&pin.id, reference].map(str::to_owned);
+        let directory = directory.to_owned();
+        let exported = tokio::task::spawn_blocking(move || store.export(&id, &reference, &directory)).await;
+        Ok(exported.unwrap_or_else(|e| Err(ImageError::io("export", &pin.id, std::io::Error::other(e))))?)
+    }
+
+    /// Loads an image if [`export`](Self::export) has put it into a directory.
+    ///
+    /// # Errors
+    /// Its files are damaged, or the disk reports an error.
+    pub async fn import(&self, pin: &ImagePin, reference: &str, directory: &Path) -> Result<()> {
+        let turn = self.turn(&pin.id);
+        let _turn = turn.lock().await;
+        self.store.import_exported(pin, reference, directory).await
     }
 
     /// Returns the ID of the image with this digest reference, if this host has it.

@@ -29,7 +29,7 @@ mod userns;
 mod validate;
 mod volume;
 
-pub(crate) use backup::{access as backup_access, keeper as backup_keeper};
+pub(crate) use backup::{access as backup_access, keeper as backup_keeper, secret_access};
 pub use cluster::shown;
 pub(crate) use file::add as add_file;
 pub(crate) use history::{changes as recorded_changes, needed_images, remove as record_removal};
@@ -150,6 +150,7 @@ pub(crate) async fn answer(shared: &Shared, r: ControlRequest) -> Result<Control
         }
         ControlRequest::MoveVolume(request) => moving::answer(shared, request).await,
         ControlRequest::Backups(request) => restore::answer(shared, &request).await,
+        ControlRequest::Recover(object) => crate::recovery::answer(shared, &object).await,
         ControlRequest::Alerts(request) => alerts::answer(shared, request).await,
         ControlRequest::Entry(request) => certificates::answer(shared, request).await,
     }
@@ -204,6 +205,7 @@ pub fn writes(r: &ControlRequest) -> bool {
         | ControlRequest::RemoveFile { .. }
         | ControlRequest::UseVolume { .. }
         | ControlRequest::MoveVolume(_)
+        | ControlRequest::Recover(_)
         | ControlRequest::Alerts(_)
         | ControlRequest::Entry(_) => true,
     }

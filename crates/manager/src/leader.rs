@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::shared::Shared;
 use crate::{
-    alerts, backups, certificates, deploys, expiry, ingress, liveness, moving, planner, records, roles, rotation,
+    alerts, backups, certificates, deploys, expiry, ingress, liveness, moving, planner, records, recovery, roles, rotation,
     scale_sources, standby, zones,
 };
 
@@ -83,6 +83,7 @@ async fn run_loops(shared: &Arc<Shared>) {
         ("records", records::run(shared).boxed()),
         ("moving", moving::run(shared).boxed()),
         ("backups", backups::run(shared).boxed()),
+        (recovery::NAME, recovery::run(shared).boxed()),
         ("standby", standby::run(shared).boxed()),
         ("deploys", deploys::run(shared).boxed()),
         ("deploy_answers", deploys::watch_addresses(shared).boxed()),

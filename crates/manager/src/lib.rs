@@ -42,6 +42,7 @@ mod quorum;
 mod reachability;
 mod reads;
 mod records;
+mod recovery;
 mod repair;
 mod restore;
 mod roles;
@@ -71,6 +72,7 @@ pub use error::ManagerError;
 pub use links::{Links, TlsLinks, VolumeClient, VolumeOrders, raft_error};
 pub use manager::{Bootstrap, Manager, ManagerConfig};
 pub use observer::Observer;
+pub use recovery::{SwarmBackups, SwarmTarget};
 pub use repair::{Restored, check_log, force_single};
 /// Storage of a manager's log, and the keys that encrypt it.
 pub use skep_raft::{DirStorage, KeyId, KeyRing, LogKey, Storage, Turns};

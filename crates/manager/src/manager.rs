@@ -75,6 +75,8 @@ pub struct ManagerConfig {
     pub alerts: Option<Arc<dyn AlertSender>>,
     /// Requests certificates for host names. `None` if this manager cannot do so.
     pub authority: Option<Arc<dyn CertificateAuthority>>,
+    /// Backs up the stacks, and reads the backups of other swarms.
+    pub backups: Option<Arc<dyn crate::SwarmBackups>>,
     /// Moments for periodic work.
     pub turns: Turns,
 }
@@ -241,6 +243,7 @@ impl Manager {
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),
             lost_volumes: Vec::new(),
+            recovery: None,
             tls: TlsInfo::default(),
         };
         // The first ingress network always supports IPv4 and IPv6, because there is no way to configure it at this

@@ -2,20 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use skep_plan::moving::{Reports, restore};
 use skep_state::Store;
+use skep_types::backoff::Backoff;
 use skep_types::control::{Code, ControlError};
 use skep_types::moving::{MoveStep, OrderState, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
 use skep_types::object::NodeState;
 use skep_types::restore::{Restore, RestoreSource};
-use skep_types::stored_backup::FetchOrder;
+use skep_types::stored_backup::{FetchOrder, Reading};
 use skep_types::{MoveId, NodeId};
+use tokio::time::Instant;
 
 use crate::control::{backup_access, backup_keeper};
 use crate::links::VolumeClient;
 use crate::moving::{client, send};
 use crate::shared::Shared;
+
+/// First and longest interval between two queries. A list takes milliseconds, a download can take hours.
+const POLL: Backoff = Backoff { first: Duration::from_millis(10), max: Duration::from_millis(500) };
 
 /// The orders that let a node read backups.
 pub(crate) struct Download {
@@ -134,4 +140,35 @@ async fn download(orders: &mut Orders<'_>, state: &VolumeMove, restore: &Restore
         orders.report(node, VolumeAction::Release).await;
     }
     Some(report)
+}
+
+/// Lets a node read backups, and waits for the result. Returns the text of an error.
+pub(crate) async fn read_on(
+    shared: &Shared,
+    node: NodeId,
+    id: MoveId,
+    volumes: Vec<String>,
+    (fetch, reading): (FetchOrder, Reading),
+    limit: Option<Duration>,
+) -> Result<VolumeReport, String> {
+    let begun = Instant::now();
+    let client = client(shared, node).map_err(|error| error.message)?;
+    let order = |action| send(&client, VolumeOrder { id, volumes: volumes.clone(), action });
+    let mut pause = POLL.first;
+    let result = loop {
+        let report =
+            order(VolumeAction::Read(Box::new(fetch.clone()), reading.clone())).await.map_err(|error| error.message)?;
+        match report.state {
+            OrderState::Complete => break Ok(report),
+            OrderState::Failed(text) | OrderState::Impossible(text) => break Err(text),
+            OrderState::Working if limit.is_some_and(|limit| begun.elapsed() > limit) => {
+                break Err(format!("{} does not answer", fetch.from));
+            }
+            OrderState::Working => tokio::time::sleep(pause).await,
+        }
+        pause = POLL.after(pause);
+    };
+    // Without this order, the node forgets the work after an hour.
+    let _ = order(VolumeAction::Release).await;
+    result
 }

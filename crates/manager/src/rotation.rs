@@ -222,6 +222,7 @@ pub(crate) mod tests {
             trusted_proxies: Vec::new(),
             entry_nodes: Vec::new(),
             lost_volumes: Vec::new(),
+            recovery: None,
             tls: TlsInfo::default(),
         }
     }

@@ -200,7 +200,7 @@ impl Shared {
         let (mut last, mut turn) = (None, None);
         for _ in 0..MAX_ATTEMPTS {
             let (t, out) = f(&self.store())?;
-            if t.ops.is_empty() && t.deploys.is_empty() {
+            if t.ops.is_empty() && t.deploys.is_empty() && t.stacks.is_empty() {
                 return Ok(out);
             }
             match self.write(t).await {

@@ -2,6 +2,7 @@
 
 mod backups;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skep_plan::deploy::ServiceWriter;
@@ -10,7 +11,7 @@ use skep_plan::{Baseline, copies};
 use skep_state::{Op, Store, Transaction};
 use skep_types::control::{Code, ControlError};
 use skep_types::decode::Decode;
-use skep_types::deploy::Deploy;
+use skep_types::deploy::{Deploy, StepDependency};
 use skep_types::history::StackChange;
 use skep_types::stack::{Stack, StoredStack};
 use skep_types::stack_plan::{FileAction, Notice, PlannedDirectory, ServiceAction, StackGoal, StackPlan};
@@ -26,6 +27,8 @@ use crate::{Manager, forecast, packing, reads};
 const MAX_BYTES: usize = 512 << 10;
 /// Bytes of an image in a stored stack, besides its name.
 const IMAGE_BYTES: usize = 150;
+/// The same for a dependency.
+const DEPENDENCY_BYTES: usize = 32;
 /// Max size of the uncompressed versions: each fits into an entry of the log.
 const MAX_UNPACKED: u64 = versions::MAX_VERSIONS as u64 * (4 << 20);
 
@@ -41,15 +44,24 @@ pub(crate) fn unpack(stored: &StoredStack) -> Result<Stack, ControlError> {
     Ok(Stack::from_msgpack(&bytes).map_err(|error| unreadable(&error))?.value)
 }
 
-fn pack(name: &str, stack: &Stack) -> StoredStack {
+fn pack(name: &str, stack: &Stack, after: &BTreeMap<String, Vec<StepDependency>>) -> StoredStack {
     let packed = packing::deflate(&skep_state::encode_stack(stack));
-    StoredStack { name: name.to_owned(), images: copies::pins_of(stack), pulled: copies::pulled_of(stack), packed }
+    StoredStack {
+        name: name.to_owned(),
+        images: copies::pins_of(stack),
+        pulled: copies::pulled_of(stack),
+        after: after.clone(),
+        packed,
+    }
 }
 
 /// Returns about the bytes of a row in the log.
 fn size(row: &StoredStack) -> usize {
     let names = row.images.iter().map(|(_, name)| name).chain(&row.pulled);
-    row.packed.0.len() + names.map(|name| name.len() + IMAGE_BYTES).sum::<usize>()
+    let after = row.after.iter().flat_map(|(name, after)| after.iter().map(move |other| name.len() + other.service.len()));
+    row.packed.0.len()
+        + names.map(|name| name.len() + IMAGE_BYTES).sum::<usize>()
+        + after.map(|names| names + DEPENDENCY_BYTES).sum::<usize>()
 }
 
 /// Returns all versions of a stack. `older` are changes from before the managers recorded any.
@@ -68,9 +80,10 @@ pub(crate) fn store_versions(tables: &Store, deploy: &Deploy, transaction: &mut 
     // If the versions stay as they are, the histories of the services keep the changes.
     let Ok(mut stack) = read(tables, name, Some(deploy), Vec::new()) else { return };
     versions::close(&mut stack, tables, transaction.time);
-    let mut row = pack(name, &stack);
+    let after = versions::dependencies(tables, deploy);
+    let mut row = pack(name, &stack, &after);
     while size(&row) > MAX_BYTES && versions::drop_one(&mut stack) {
-        row = pack(name, &stack);
+        row = pack(name, &stack, &after);
     }
     // An entry that the log refuses would keep the deploy from ending.
     if size(&row) > MAX_BYTES || skep_state::encoded_size(&transaction.ops) > MAX_BYTES {

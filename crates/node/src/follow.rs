@@ -7,6 +7,7 @@ use skep_manager::Manager;
 use skep_types::control::ControlError;
 use skep_types::forecast::{ForecastRequest, TaskForecast};
 use skep_types::history::StackChange;
+use skep_types::recovery::{RecoveryPlan, RecoveryRequest, RecoveryStatus};
 use skep_types::stack::Stack;
 use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
@@ -53,6 +54,24 @@ impl SwarmNode {
     #[boxed]
     pub async fn adopt_directory(&self, directory: &PlannedDirectory) -> Result<(), ControlError> {
         self.manager()?.adopt_directory(directory).await
+    }
+
+    /// Makes a step of a recovery; see [`Manager::recover`].
+    ///
+    /// # Errors
+    /// Fails if the step does, or if this host is not a manager.
+    #[boxed]
+    pub async fn recover(&self, request: &RecoveryRequest) -> Result<RecoveryPlan, ControlError> {
+        self.manager()?.recover(request).await
+    }
+
+    /// Returns the state of the backup of the stacks.
+    ///
+    /// # Errors
+    /// Fails if there is no quorum, or if this host is not a manager.
+    #[boxed]
+    pub async fn recovery_status(&self) -> Result<RecoveryStatus, ControlError> {
+        self.manager()?.recovery_status().await
     }
 
     /// Returns the current state of the swarm as this host sees it.

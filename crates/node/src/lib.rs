@@ -32,6 +32,6 @@ pub use node::{ManagerExtensions, SwarmNode};
 /// Functions of the daemon that managers use.
 pub use skep_manager::{
     AlertSender, AuthorityError, CertificateAuthority, Misdirected, PlacedOrder, Prober, RenewalAdvice, ScaleSources,
-    SecretDrivers,
+    SecretDrivers, SwarmBackups, SwarmTarget,
 };
 pub use volumes::NodeVolumeLink;

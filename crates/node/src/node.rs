@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex as StdMutex};
 
 use async_recursion::async_recursion as boxed;
 use skep_agent::Executor;
-use skep_manager::{AlertSender, CertificateAuthority, Manager, Prober, ScaleSources, SecretDrivers};
+use skep_manager::{AlertSender, CertificateAuthority, Manager, Prober, ScaleSources, SecretDrivers, SwarmBackups};
 use skep_types::container::Event;
 use skep_types::control::{
     ControlError, ControlRequest, ControlResponse, InitRequest, JoinRequest, LocalState, RestoreRequest, SwarmInfo, SwarmStatus,
@@ -68,6 +68,8 @@ pub(crate) struct NodeContext {
     pub(crate) alerts: Option<Arc<dyn AlertSender>>,
     /// Requests certificates for host names while this host is the leader.
     pub(crate) authority: Option<Arc<dyn CertificateAuthority>>,
+    /// Reaches the target of the swarm's backups.
+    pub(crate) backups: Option<Arc<dyn SwarmBackups>>,
     /// Reads the numbers that services follow.
     pub(crate) scale_sources: Option<Arc<dyn ScaleSources>>,
     /// Sends the requests by which deploys are judged.
@@ -151,6 +153,8 @@ pub struct ManagerExtensions {
     pub alerts: Option<Arc<dyn AlertSender>>,
     /// Requests certificates for host names.
     pub authority: Option<Arc<dyn CertificateAuthority>>,
+    /// Reaches the target of the swarm's backups.
+    pub backups: Option<Arc<dyn SwarmBackups>>,
 }
 
 /// This host's membership in a swarm. Dropping it stops all components. Files and tasks are kept.
@@ -194,6 +198,7 @@ impl SwarmNode {
             prober: extensions.prober,
             alerts: extensions.alerts,
             authority: extensions.authority,
+            backups: extensions.backups,
             local: Arc::default(),
             running: Mutex::default(),
             view: StdMutex::default(),

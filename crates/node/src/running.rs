@@ -126,6 +126,7 @@ impl ManagerPart {
             zones: Arc::new(HostTimeZones),
             alerts: shared.alerts.clone(),
             authority: shared.authority.clone(),
+            backups: shared.backups.clone(),
             turns: Turns::new(Instant::now()),
         })
     }

@@ -13,10 +13,20 @@ pub const TIMES: &str = "0 3 * * *";
 /// Backups that are kept.
 pub const KEEP: &str = "7d 4w 12m";
 
+/// Value of [`TO`] for standbys without backups.
+pub const NO_TARGET: &str = "none";
+
 /// The settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings<'a> {
-    /// The target of the backups.
+    /// `None` if the swarm gives only standbys.
+    pub target: Option<Target<'a>>,
+}
+
+/// The place of a swarm's backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Target<'a> {
+    /// A directory, or `s3://BUCKET/PREFIX`.
     pub to: &'a str,
     /// Name of their secret.
     pub secret: &'a str,
@@ -26,8 +36,16 @@ impl<'a> Settings<'a> {
     /// Reads the labels of a swarm.
     #[must_use]
     pub fn of(swarm: Option<&'a Labels>) -> Option<Self> {
-        Some(Self { to: swarm?.get(TO)?, secret: swarm?.get(SECRET)? })
+        let to = swarm?.get(TO)?;
+        let target = if to == NO_TARGET { None } else { Some(Target { to, secret: swarm?.get(SECRET)? }) };
+        Some(Self { target })
     }
+}
+
+/// Returns the name of the secret for the backups of the stacks, from that for the volumes. No node but the leader gets it.
+#[must_use]
+pub fn stacks_secret(secret: &str) -> String {
+    format!("{secret}-stacks")
 }
 
 /// True if a label of a service comes from the settings of the swarm.

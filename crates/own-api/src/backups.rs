@@ -36,6 +36,9 @@ pub struct BackupBody {
     /// Selects replaced files instead of a backup.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub kept: String,
+    /// For `backups/restore`: selects another volume of the host instead of a backup.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub source: String,
     /// For the managers: the node that does the work.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub node: String,

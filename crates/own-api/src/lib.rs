@@ -18,6 +18,7 @@ pub mod images;
 pub mod load;
 pub mod network;
 pub mod plan;
+pub mod recovery;
 pub mod scale;
 pub mod swarm;
 pub mod volumes;

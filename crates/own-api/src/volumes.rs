@@ -73,6 +73,9 @@ pub struct SwarmVolume {
     pub constraints: Vec<String>,
     /// True if they do not start without its files.
     pub protected: bool,
+    /// Path of its directory, on the holder or else on the node to which it can return.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
     /// Files with this name on other nodes.
     pub copies: Vec<VolumeCopy>,
     /// Time of its latest scheduled backup, also if no service makes further ones.

@@ -25,6 +25,7 @@ use skep_options::backup::{BACKUP, Backup};
 use skep_options::protect;
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
+use skep_types::history::STACK_LABEL;
 use skep_types::object::{NodeState, Service, Task, TaskState};
 use skep_types::schedule::OffsetChange;
 use skep_types::spec::{Labels, ServiceMode};
@@ -187,9 +188,13 @@ fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> boo
         && (is_stopped(service) || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running))
 }
 
-/// Returns the services with a backup to decide about. Those that have waited longest come first.
+/// Returns the services with a backup to decide about. Those that have waited longest come first, and those of a stack follow
+/// each other, so that their files are close in time.
 #[must_use]
 pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
+    if crate::recovery::is_rehearsal(store) {
+        return Vec::new();
+    }
     let of = |service: &Arc<Service>| {
         let state = service.backup.as_deref()?;
         let next = state.next.map(|next| next.at).filter(|at| *at <= now || state.planned_at > now.after(WRONG_CLOCK));
@@ -198,11 +203,12 @@ pub fn pending(store: &Store, now: Time) -> Vec<ServiceId> {
         let overdue = state.items.values().filter(becomes_overdue).filter_map(|item| item.overdue_at);
         let has_woken = !is_stopped(service) && state.items.values().any(|item| item.unchanged.is_some());
         let is_urgent = has_woken || awaits_first(store, service, state);
-        waiting.chain(next).chain(overdue).chain(is_urgent.then_some(now)).min().map(|since| (since, service.id))
+        let since = waiting.chain(next).chain(overdue).chain(is_urgent.then_some(now)).min()?;
+        Some((since, service.spec.labels.get(STACK_LABEL).cloned(), service.id))
     };
-    let mut found: Vec<(Time, ServiceId)> = store.services_with(ServiceTag::Backups).filter_map(of).collect();
+    let mut found: Vec<_> = store.services_with(ServiceTag::Backups).filter_map(of).collect();
     found.sort_unstable();
-    found.into_iter().map(|(_, id)| id).collect()
+    found.into_iter().map(|(.., id)| id).collect()
 }
 
 /// Returns the attempts of all services: the service, the name of the backup, and the attempt.
@@ -246,6 +252,12 @@ pub fn advance(store: &Store, service: &Service, now: Time, ids: &mut dyn FnMut(
     (state != *old).then(|| Service { backup: Some(Box::new(state)), ..service.clone() })
 }
 
+/// True if the task that creates a volume has not started yet.
+fn is_before_first_task(source: &Source) -> bool {
+    source.claim.as_ref().is_some_and(|claim| claim.files.origin().is_none())
+        && source.task.as_ref().is_some_and(|task| task.status.state < TaskState::Running)
+}
+
 /// Begins the attempt that has waited longest, if its node can make it.
 fn begin(
     store: &Store,
@@ -259,7 +271,7 @@ fn begin(
         let (name, source) = sources.get_key_value(name).filter(|_| waits(item, now))?;
         let node = store.node(source.node?).filter(|node| node.state == NodeState::Ready)?;
         // Retention could delete the backup that is being restored.
-        let is_free = !source.group.iter().any(|name| is_being_replaced(store, name));
+        let is_free = !source.group.iter().any(|name| is_being_replaced(store, name)) && !is_before_first_task(source);
         is_free.then_some(((item.failures, item.due), name, source, node))
     };
     let Some((_, name, source, node)) = state.items.iter().filter_map(can_begin).min_by_key(|ready| ready.0) else { return };
@@ -359,18 +371,21 @@ fn warning(backup: &StoredBackup) -> Option<String> {
     Some(brief(&text, 2 * MAX_ERROR))
 }
 
-/// Returns the service after a user's check has found its latest backup of a volume damaged. `None` if nothing changes.
+/// Returns the service after a user's check has read the backups of a volume. `None` if nothing changes.
 #[must_use]
 pub fn after_check(service: &Service, volume: &str, checked: &[BackupInfo]) -> Option<Service> {
     let latest = checked.iter().filter(|backup| backup.volume == volume).max_by_key(|backup| backup.time)?;
     let mut next = service.clone();
     let item = next.backup.as_mut()?.items.get_mut(volume)?;
-    // A backup may have been completed during the check.
-    let is_last = item.last?.at.unix_seconds() <= latest.time.unix_seconds();
-    if is_last && (latest.is_damaged || !latest.damage.is_empty()) {
-        item.warning = Some(format!("a check has found it damaged: skep volume backups {volume}"));
+    let is_found = item.last?.at.unix_seconds() <= latest.time.unix_seconds();
+    if !is_found || latest.is_damaged || !latest.damage.is_empty() {
+        let result = if is_found { "found it damaged" } else { "not found it" };
+        item.warning = Some(format!("a check has {result}: skep volume backups {volume}"));
+        item.has_failed_check = true;
         // Otherwise, a stopped service would get no further backup.
         item.unchanged = None;
+    } else if std::mem::take(&mut item.has_failed_check) {
+        item.warning = None;
     }
     (next != *service).then_some(next)
 }
@@ -383,6 +398,7 @@ pub fn with_check(service: &Service, volume: &str, checked: &[BackupInfo], now: 
     let damaged = own().filter(|backup| backup.is_damaged || !backup.damage.is_empty()).count() as u64;
     let mut next = after_check(service, volume, checked).unwrap_or_else(|| service.clone());
     let item = next.backup.as_mut()?.items.get_mut(volume)?;
+    // Release 0.2.0 has stored only the text.
     item.warning.take_if(|warning| warning.starts_with(UNREADABLE));
     item.check = Some(BackupCheck { at: now, backups: own().count() as u64, damaged });
     Some(next)
@@ -394,7 +410,7 @@ pub fn after_failed_check(service: &Service, volume: &str, cause: &str) -> Optio
     let mut next = service.clone();
     let item = next.backup.as_mut()?.items.get_mut(volume).filter(|item| item.last.is_some())?;
     item.warning = Some(brief(&format!("{UNREADABLE}: {cause}"), MAX_ERROR));
-    (item.unchanged, item.check) = (None, None);
+    (item.unchanged, item.check, item.has_failed_check) = (None, None, true);
     Some(next)
 }
 
@@ -405,7 +421,10 @@ pub(crate) fn problem(store: &Store, service: &Service) -> Option<(Option<Time>,
         let failure = item.failure.as_ref()?;
         Some((Some(failure.at), format!("the backup of {name} failed: {}", failure.text)))
     });
-    failed.or_else(|| {
+    let checked = items().filter(|(_, item)| item.has_failed_check).find_map(|(name, item)| {
+        Some((None, format!("the last backup of {name} cannot be restored: {}", item.warning.as_ref()?)))
+    });
+    failed.or(checked).or_else(|| {
         let (name, item) = items().find(|(_, item)| item.is_overdue)?;
         let text = match item.last {
             Some(last) => {

@@ -279,6 +279,9 @@ fn needs_inquiry(issuer: &Issuer, site: &Site, now: Time) -> bool {
 /// Returns the steps that can begin now, those of open orders first. `running` has the steps that have not ended yet.
 #[must_use]
 pub fn due(store: &Store, now: Time, running: &BTreeMap<String, Step>) -> Vec<(String, Step)> {
+    if crate::recovery::is_rehearsal(store) {
+        return Vec::new();
+    }
     let is_usable = |issuer: &Issuer| !issuer.account.is_empty() && !limits::is_held(issuer.not_before, now);
     let Some(issuer) = store.issuer().filter(|issuer| is_usable(issuer)) else { return Vec::new() };
     let mut used: BTreeMap<Lane, usize> = BTreeMap::new();
@@ -311,5 +314,7 @@ fn has_come(next: Time, now: Time) -> bool {
 pub fn needs_account(store: &Store, now: Time) -> bool {
     let may_ask = |issuer: &Issuer| has_come(issuer.next, now) && !limits::is_held(issuer.not_before, now);
     let needs = |issuer: &Issuer| !issuer.url.is_empty() && issuer.account.is_empty() && may_ask(issuer);
-    store.issuer().is_some_and(|issuer| needs(issuer)) && store.sites().any(|site| site.unused_since.is_none())
+    !crate::recovery::is_rehearsal(store)
+        && store.issuer().is_some_and(|issuer| needs(issuer))
+        && store.sites().any(|site| site.unused_since.is_none())
 }

@@ -41,6 +41,7 @@ mod node_down;
 mod placement;
 mod reaper;
 pub mod rebalance;
+pub mod recovery;
 mod replicated;
 mod restart;
 mod rolling_update;
@@ -118,7 +119,8 @@ pub fn plan(store: &Store, dirty: &Dirty, readings: &LoadReadings, now: Time, id
     let nodes: Vec<NodeId> = nodes.into_iter().collect();
     if !dirty.all {
         for n in &dirty.nodes {
-            slots.extend(store.tasks_of_node(*n).map(|t| (t.service, t.slot_key())));
+            let affected = volume::disputed_by(store, *n).into_iter().chain([*n]);
+            slots.extend(affected.flat_map(|node| store.tasks_of_node(node)).map(|t| (t.service, t.slot_key())));
             slots.extend(store.globals().map(|s| (s, SlotKey::node(*n))));
         }
     }

@@ -96,6 +96,11 @@ pub fn plan(
     Ok(plan)
 }
 
+/// Gives the services of a stack the labels of this swarm's settings, in the place of those of another swarm.
+pub(crate) fn protect_again(store: &Store, services: &mut [StackService]) {
+    protection::plan(store, services, &|spec| protection::is_of_up(store, spec), &mut StackPlan::default());
+}
+
 /// Returns the first service with a fixed address, if a manager would ignore that.
 fn ignored_address(store: &Store, services: &[StackService]) -> Option<(String, Obstacle)> {
     let has_address = |network: &NetworkAttachmentSpec| network.driver_opts.contains_key(NetworkAttachmentSpec::ADDRESS);

@@ -387,6 +387,10 @@ pub fn advance(
             }
             match verdict {
                 StandbyVerdict::Stay => {}
+                StandbyVerdict::AwaitsBoot => {
+                    let primary = name(store, old.primary);
+                    standby.error = Some(format!("it has just started, and waits {} for {primary}", span(step::COMMON_START)));
+                }
                 StandbyVerdict::TooOld => {
                     let limit = old.accepted_age.map_or_else(|| format!("{} ({MAX_AGE})", span(settings.max_age)), span);
                     standby.error = Some(format!("its copy is older than {limit}"));

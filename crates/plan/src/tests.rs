@@ -71,6 +71,7 @@ pub(crate) fn cluster() -> Cluster {
         trusted_proxies: Vec::new(),
         entry_nodes: Vec::new(),
         lost_volumes: Vec::new(),
+        recovery: None,
         tls: Default::default(),
         worker_token: String::new(),
         manager_token: String::new(),

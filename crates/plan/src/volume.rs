@@ -31,7 +31,7 @@ pub use locate::{has_files, is_disputed, is_missing};
 pub(crate) use migrations::adopt_stopped;
 pub use records::is_displaced;
 pub use records::record_at;
-pub(crate) use records::{adopt, claim, follow_reports, forget_left, record_found};
+pub(crate) use records::{adopt, claim, disputed_by, follow_reports, forget_left, record_found};
 pub use ties::{Ties, User, names, needed_on, tied, users};
 pub(crate) use ties::{is_held, names_of, wait};
 

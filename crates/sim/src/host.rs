@@ -256,6 +256,7 @@ impl Host {
             prober: None,
             zones: Arc::new(SimTimeZones),
             alerts: Some(Arc::new(SimAlerts { world: world.clone(), host: self.index, incarnation: outlet.incarnation })),
+            backups: None,
             authority: Some(Arc::new(SimAuthority { world: world.clone(), host: self.index, incarnation: outlet.incarnation })),
             observer: Some(check.observe(self.index)),
             // As on real hosts, managers do their periodic work at different times.

@@ -11,6 +11,7 @@ mod logging;
 mod notify;
 mod page;
 mod prober;
+mod recovery;
 mod reload;
 mod scale_sources;
 mod sockets;
@@ -332,9 +333,17 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
     let moves = VolumeMoves::new(Arc::clone(&engine), Arc::clone(&images) as _, volumes::free_space);
     runner.move_volumes(Arc::new(volumes::HostedVolumes(Arc::clone(&moves))));
     tokio::spawn(Arc::clone(&moves).expire());
-    let opened =
-        ClusterApi::open(Arc::clone(&live), Arc::clone(&runner), Arc::clone(&engine), Arc::clone(&store), Arc::clone(&entry))
-            .await;
+    let backups =
+        Arc::new(recovery::HostBackups::new(Arc::clone(&engine), Arc::clone(&images), &config.data_root, &config.exec_root));
+    let opened = ClusterApi::open(
+        Arc::clone(&live),
+        Arc::clone(&runner),
+        Arc::clone(&engine),
+        Arc::clone(&store),
+        Arc::clone(&entry),
+        backups,
+    )
+    .await;
     let cluster = Arc::new(opened?);
     images.connect(Arc::new(images::NodeImages(cluster.node.clone())));
     moves.connect(Arc::new(volumes::NodeVolumes(cluster.node.clone())));

@@ -171,6 +171,12 @@ pub fn encode_stack(stack: &Stack) -> Vec<u8> {
     encode(stack).unwrap_or_default()
 }
 
+/// Serializes the backup of a swarm, like [`encode_specs`].
+#[must_use]
+pub fn encode_backup(backup: &skep_types::recovery::SwarmBackup) -> Vec<u8> {
+    encode(backup).unwrap_or_default()
+}
+
 /// Returns the number of bytes that operations take in a transaction.
 #[must_use]
 pub fn encoded_size(ops: &[Op]) -> usize {

@@ -33,7 +33,7 @@ mod transaction;
 mod volume_events;
 mod volumes;
 
-pub use codec::{Unknown, Unreadable, encode_specs, encode_stack, encoded_size};
+pub use codec::{Unknown, Unreadable, encode_backup, encode_specs, encode_stack, encoded_size};
 pub use dump::{Dump, RestoreError};
 pub use events::{ROLLED_BACK, event_of};
 pub use index::{AddressOwner, NodeReservations};

@@ -59,8 +59,13 @@ mod tests {
         let spec =
             ServiceSpec { name: "web".into(), labels: [(STACK_LABEL.into(), "shop".into())].into(), ..Default::default() };
         let create = Op::PutService(Box::new(Service::new(ServiceId(1), spec, Time(1))));
-        let stack =
-            Arc::new(StoredStack { name: "shop".into(), images: Vec::new(), pulled: Vec::new(), packed: vec![1, 2].into() });
+        let stack = Arc::new(StoredStack {
+            name: "shop".into(),
+            images: Vec::new(),
+            pulled: Vec::new(),
+            after: [].into(),
+            packed: vec![1, 2].into(),
+        });
         let mut store = Store::default();
         store.apply(1, &Transaction { ops: vec![create], stacks: vec![stack], ..Default::default() }).expect("applied");
         let bytes = store.dump().to_vec().expect("written");

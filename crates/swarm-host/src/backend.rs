@@ -17,6 +17,7 @@ use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::{EngineMeasurements, ResponseCounts, SwarmCounts};
 use skep_types::page::PageRole;
+use skep_types::recovery::{RecoveryPlan, RecoveryRequest, RecoveryStatus};
 use skep_types::stack::Stack;
 use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
@@ -130,6 +131,14 @@ impl SwarmBackend for SwarmHost {
     }
 
     async fn adopt_directory(&self, _: &PlannedDirectory) -> Result<()> {
+        not_offered()
+    }
+
+    async fn recover(&self, _: &RecoveryRequest) -> Result<RecoveryPlan> {
+        not_offered()
+    }
+
+    async fn recovery_status(&self) -> Result<RecoveryStatus> {
         not_offered()
     }
 

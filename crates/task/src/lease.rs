@@ -245,6 +245,12 @@ impl StandbyLease {
         (self.step, self.version)
     }
 
+    /// Returns the time since the start of this daemon, unless it has heard from the primary.
+    #[must_use]
+    pub fn unheard(&self, now: Duration) -> Option<Duration> {
+        self.heard.is_none().then(|| now.saturating_sub(self.granted))
+    }
+
     /// Answers a heartbeat.
     pub fn heartbeat(&mut self, now: Duration) -> LeaseAnswer {
         self.heard = Some(now);

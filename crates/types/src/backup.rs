@@ -45,6 +45,9 @@ pub struct BackupItem {
     /// A problem that the latest backup has found, although it is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// A check has found the latest backup damaged, or has not found it. `warning` has the cause.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed_check: bool,
     /// Number of failed attempts since the due time.
     #[serde(default)]
     pub failures: u32,
@@ -203,7 +206,7 @@ impl BackupAccess {
             }
         }
         let former_keys = file.former_keys(content).into_iter().map(Secret).collect();
-        let KeyFile { key, target: _, endpoint, region, id, secret, token, ca_bundle } = file;
+        let KeyFile { key, stacks_key: _, target: _, endpoint, region, id, secret, token, ca_bundle } = file;
         Ok(Self { key: key.into(), former_keys, endpoint, region, id, secret: secret.into(), token: token.into(), ca_bundle })
     }
 }

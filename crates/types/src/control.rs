@@ -227,6 +227,8 @@ pub enum ControlRequest {
     MoveVolume(MoveRequest),
     /// Read or restore the backups of a volume.
     Backups(Box<BackupRequest>),
+    /// Write an object of another swarm's backup.
+    Recover(Box<crate::recovery::RecoveredObject>),
     /// Get or change the alerts, or send a test message.
     Alerts(AlertRequest),
     /// Get the host names of services, or change the settings for their certificates.

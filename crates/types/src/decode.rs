@@ -10,6 +10,7 @@ use crate::deploy::Deploy;
 use crate::file::StoredFile;
 use crate::history::ServiceHistory;
 use crate::object::{Cluster, Network, Node, Service, Task};
+use crate::recovery::SwarmBackup;
 use crate::site::{Issuer, Site};
 use crate::spec::TaskSpec;
 use crate::stack::{Stack, StoredStack};
@@ -47,6 +48,7 @@ decode!(
     Stack,
     StoredFile,
     StoredStack,
+    SwarmBackup,
     Task,
     TaskSpec
 );

@@ -14,6 +14,9 @@ pub const MAX_PATH: usize = 512;
 /// Max directories that a node reports, for the same reason.
 pub const MAX_DIRECTORIES: usize = 250;
 
+/// Entries that keep a directory in Git, or that its file system has made. With only these, it has no files.
+pub const PLACEHOLDERS: [&str; 4] = [".gitignore", ".gitkeep", ".keep", "lost+found"];
+
 /// Directories whose whole content belongs to the host.
 const OF_HOST: [&str; 11] =
     ["/bin", "/boot", "/etc", "/lib", "/lib64", "/sbin", "/snap", "/usr", "/var/lib/containerd", "/var/lib/docker", "/var/log"];

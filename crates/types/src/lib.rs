@@ -53,6 +53,7 @@ pub mod path;
 pub mod pem;
 pub mod program;
 pub mod reason;
+pub mod recovery;
 pub mod reference;
 pub mod resolv_conf;
 pub mod resources;

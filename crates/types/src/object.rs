@@ -94,6 +94,9 @@ pub struct Cluster {
     /// Records of volumes whose holders were removed from the swarm, oldest first. The number of entries is limited.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_volumes: Vec<VolumeRecord>,
+    /// The backup of the stacks, and whether this swarm is a rehearsal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<Box<crate::recovery::RecoveryState>>,
     /// Trusted root and issuer of certificates. Filled in for API responses, not stored.
     #[serde(default)]
     pub tls: TlsInfo,

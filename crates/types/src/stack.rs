@@ -1,8 +1,10 @@
 //! A stack with its versions, as the managers store it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::deploy::DeployState;
+use crate::deploy::{DeployState, StepDependency};
 use crate::file::Bytes;
 use crate::history::ChangeKind;
 use crate::image::ImagePin;
@@ -35,6 +37,9 @@ pub struct StoredStack {
     pub images: Vec<(ImagePin, String)>,
     /// The images from registries that `skep up` has deployed in its versions, each as `NAME@DIGEST`.
     pub pulled: Vec<String>,
+    /// The dependencies of its services, for a start on other hosts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub after: BTreeMap<String, Vec<StepDependency>>,
     /// The compressed [`Stack`].
     pub packed: Bytes,
 }

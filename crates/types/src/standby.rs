@@ -152,6 +152,9 @@ pub struct StandbyReport {
     pub request: Option<StepRequest>,
     /// The complete copy on this node.
     pub copy: Option<CopyAge>,
+    /// For the node with the copy: the time since the start of its daemon, as long as it has not heard from the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unheard: Option<Duration>,
     /// The reason why the node cannot do its work.
     pub error: Option<String>,
 }

@@ -35,6 +35,9 @@ pub struct FetchOrder {
     /// If this is not empty, the node copies its replaced files whose ID begins with it, and reads no backups.
     #[serde(default)]
     pub kept: String,
+    /// By volume, for [`Reading::ToVolume`]: the directory that a new volume gets, unless it has files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub directories: BTreeMap<String, String>,
 }
 
 /// Work on backups that a user has requested through the managers.

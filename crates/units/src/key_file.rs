@@ -15,6 +15,8 @@ const KEY: &str = "SKEP_BACKUP_KEY";
 pub struct KeyFile {
     /// Text from which the key of the backups is derived.
     pub key: String,
+    /// The same for the backups of the stacks, with their secrets. Workers get only the first key.
+    pub stacks_key: String,
     /// The target of the backups, if the file names it.
     pub target: String,
     /// URL of the object store.
@@ -35,6 +37,7 @@ impl KeyFile {
     fn field(&mut self, name: &str) -> Option<&mut String> {
         Some(match name {
             KEY => &mut self.key,
+            "SKEP_BACKUP_STACKS_KEY" => &mut self.stacks_key,
             "SKEP_BACKUP_TARGET" => &mut self.target,
             "AWS_ACCESS_KEY_ID" => &mut self.id,
             "AWS_SECRET_ACCESS_KEY" => &mut self.secret,

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use skep_archive::Directory;
 use skep_own_api::volumes::HostPath;
 use skep_types::control::Code;
-use skep_types::directory::{DirectoryId, MAX_PATH, Unfit, belongs_to_host};
+use skep_types::directory::{DirectoryId, MAX_PATH, PLACEHOLDERS, Unfit, belongs_to_host};
 
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
@@ -19,9 +19,6 @@ use crate::query::QueryFields;
 
 /// File systems of one host whose inodes keep their numbers.
 const LOCAL: [&str; 7] = ["bcachefs", "btrfs", "ext3", "ext4", "f2fs", "xfs", "zfs"];
-
-/// Entries that a fresh clone or a new file system has in a directory without data.
-const PLACEHOLDERS: [&str; 4] = [".gitignore", ".gitkeep", ".keep", "lost+found"];
 
 /// Query of `GET /skep/v1/paths`.
 #[derive(Deserialize)]

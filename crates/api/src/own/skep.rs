@@ -54,6 +54,8 @@
 //! | `POST /skep/v1/backups/check` | the same | the same, after all packs were read |
 //! | `POST /skep/v1/swarm-backups/{name}/{work}` | `BackupBody`. `work` is `list`, `check`, `choose`, `to-volume`, `to-directory` or `restore` | `BackupWork` when the node has done the work. `restore` answers at once |
 //! | `POST /skep/v1/swarm-backups/{name}/make` | `{}` | the same when the managers have made the scheduled backup out of turn. `Backups` has `{Volume, Time, Size, Sent}` for each volume of this moment |
+//! | `GET /skep/v1/recovery` | | `RecoveryReport` |
+//! | `POST /skep/v1/recovery/{step}` | `RecoveryBody` | `RecoveryView` when the step is done. `stack` only starts its deploy |
 //! | `POST /skep/v1/backups/restore` | `BackupBody` | progress as for a backup |
 //! | `GET /skep/v1/image-volumes/{image}` | header `X-Registry-Auth` | the paths that an image of a registry or of the swarm declares as volumes |
 //! | `GET /skep/v1/manifests/{image}` | header `X-Registry-Auth` | the manifest or index of an image in its registry, unchanged |

@@ -29,11 +29,27 @@ const POLL: Backoff = Backoff { first: Duration::from_millis(50), max: Duration:
 /// Time for which the managers or the node may be unable to answer, for example during an election.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+pub(super) fn access(body: &BackupBody) -> BackupAccess {
+    let BackupTarget { key, former_keys, s3, .. } = target(body);
+    let S3Access { endpoint, region, id, secret, token, ca_bundle } = s3;
+    BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle }
+}
+
+pub(super) fn stored(backup: &StoredBackup) -> Backup {
+    Backup {
+        volume: backup.volume.clone(),
+        time: backup.time.rfc3339(),
+        origin: backup.origin.to_string(),
+        size: Some(backup.size),
+        sent: backup.sent,
+        ..Backup::default()
+    }
+}
+
 fn source(body: &BackupBody) -> Handled<Option<RestoreSource>> {
     let kept = body.kept.clone();
-    let BackupTarget { location, key, former_keys, s3 } = target(body);
-    let S3Access { endpoint, region, id, secret, token, ca_bundle } = s3;
-    let access = Box::new(BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle });
+    let location = body.target.clone();
+    let access = Box::new(access(body));
     match (kept.is_empty(), location.is_empty()) {
         (true, true) => Ok(None),
         (true, false) => Ok(Some(RestoreSource::Target { location, access })),
@@ -86,14 +102,6 @@ pub(crate) async fn handle(
         goal,
     };
     let BackupAnswer { id, node, host, users, report, .. } = complete(&app, request).await?;
-    let stored = |backup: &StoredBackup| Backup {
-        volume: backup.volume.clone(),
-        time: backup.time.rfc3339(),
-        origin: backup.origin.to_string(),
-        size: Some(backup.size),
-        sent: backup.sent,
-        ..Backup::default()
-    };
     let out = BackupWork {
         id: id.to_string(),
         node_id: node.to_string(),

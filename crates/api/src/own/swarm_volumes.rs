@@ -30,6 +30,14 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
     let records = nodes.iter().flat_map(|view| view.node.volumes.values()).chain(&cluster.lost_volumes);
     let mut records: Vec<&VolumeRecord> = records.collect();
     records.sort_by_key(|record| &record.claim.name);
+    let mut directories = BTreeMap::new();
+    for node in nodes.iter().map(|view| &view.node) {
+        for (name, directory) in node.directories() {
+            if node.volumes.contains_key(name) || !directories.contains_key(name) {
+                directories.insert(name, &directory.path);
+            }
+        }
+    }
     let shown = |record: &VolumeRecord| {
         let name = &record.claim.name;
         let users = users.get(name).into_iter().flatten().filter(|service| !record.apart.contains(&service.id));
@@ -46,6 +54,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
             services: users.map(|service| service.spec.name.clone()).collect(),
             constraints: constraints.into_iter().cloned().collect(),
             protected: is_required,
+            directory: directories.get(name).map(|path| (*path).clone()),
             copies: copies.cloned().collect(),
             backup: record.backup.as_ref().map(|backup| backup.last.at.rfc3339()),
         }

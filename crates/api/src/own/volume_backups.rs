@@ -73,6 +73,7 @@ fn order(body: JsonBody) -> Handled<RestoreOrder> {
         volume: body.volume,
         directory: body.directory,
         kept: body.kept,
+        source: body.source,
     })
 }
 

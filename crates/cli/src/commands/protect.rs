@@ -1,15 +1,17 @@
 //! `protect`: one setting of the swarm gives the stacks of `skep up` standbys and backups.
 
-mod key;
+pub(super) mod key;
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use skep_options::protect::{KEEP, SECRET, TO};
+use skep_options::protect::{KEEP, NO_TARGET, SECRET, TO, stacks_secret};
 use skep_own_api::backups::Backup;
 use skep_own_api::plan::{PlannedChange, StackBody};
+use skep_own_api::recovery::RecoveryReport;
 use skep_types::history::{COMPOSE_LABEL, STACK_LABEL};
 use skep_types::path::is_system;
 
@@ -21,6 +23,11 @@ use crate::client::{ClientError, escape};
 use crate::grammar::{Arity, Command, Matches};
 use crate::output::{print, warn};
 use crate::terminal::require_consent;
+
+/// Interval at which the state of the backup is requested.
+const POLL: Duration = Duration::from_millis(200);
+/// Time after which a failure of the backup counts.
+const FAILING: Duration = Duration::from_secs(10);
 
 const FLAGS: &str = "
     --endpoint string URL of an S3 server other than that of AWS
@@ -54,25 +61,45 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let mut secret = old_secret.to_owned();
     if matches.on("off") {
         if !to.is_empty() {
-            let risk = format!(
-                "Services get no further standbys and backups, unless their labels request them. The backups in {to} stay"
-            );
-            require_consent(matches.on("yes"), &risk)?;
+            let risk =
+                "Services get no further standbys and backups, unless their labels request them. The existing backups stay";
+            require_consent(matches.on("yes"), risk)?;
         }
         (to, secret) = (String::new(), String::new());
     } else if setting.is_some() {
         let key = RecoveryKey::find(matches, &to)?;
         check_target(app, &key).await?;
         key.write()?;
-        (to, secret) = (key.access.target.clone(), store_secret(app, &key.settings()).await?);
+        (to, secret) = (key.access.target.clone(), store_secrets(app, key.secrets()).await?);
     } else if to.is_empty() {
-        return Err(Failure::new(
-            "this swarm is not protected: name a target for its backups, as in skep protect --to s3://BUCKET/PREFIX",
-        ));
+        NO_TARGET.clone_into(&mut to);
     }
     store_settings(app, &to, &secret).await?;
-    let services = app.client().await?.call("GET", "/services", None).await?;
-    let services = services.as_array().map_or(&[][..], Vec::as_slice);
+    let services = apply_all(app, if to.is_empty() { "skep protect --off" } else { "skep protect" }).await?;
+    if !old_secret.is_empty() && old_secret != secret {
+        for name in [old_secret, &stacks_secret(old_secret)] {
+            // A label of a service may name it.
+            let _ = app.client().await?.call("DELETE", &format!("/secrets/{}", escape(name)), None).await;
+        }
+    }
+    if to.is_empty() {
+        return print("This swarm is not protected\n").map(|()| 0);
+    }
+    services.iter().filter_map(|service| left_out(&service["Spec"])).for_each(|line| warn(&line));
+    if to == NO_TARGET {
+        print("The stacks of skep up have standbys, but no backups. For those, run skep protect --to s3://BUCKET/PREFIX\n")?;
+    } else {
+        await_backup(app).await?;
+        print(&format!(
+            "The stacks of skep up have standbys, and backups in {to}: one at once, then each night at 03:00 UTC, keeping {KEEP}.\n"
+        ))?;
+    }
+    run(app, &["volume", "ls", "--swarm"]).await
+}
+
+/// Brings all stacks in line with the settings. Returns the services as they were. `again` is the command for another attempt.
+pub(super) async fn apply_all(app: &App, again: &str) -> Result<Vec<Value>, Failure> {
+    let services: Vec<Value> = app.client().await?.get_as("/services").await?;
     let stacks: BTreeSet<&str> =
         services.iter().filter_map(|service| service["Spec"]["Labels"][STACK_LABEL].as_str()).collect();
     let mut failures = Vec::new();
@@ -80,44 +107,71 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         failures.extend(apply(app, stack).await.err());
     }
     if !failures.is_empty() {
-        let again = if to.is_empty() { "skep protect --off" } else { "skep protect" };
         failures.push(Failure::new(format!(
             "The swarm has the new settings, but these stacks keep their earlier ones. When their services run, repeat {again}"
         )));
     }
     Failure::all(failures)?;
-    if !old_secret.is_empty() && old_secret != secret {
-        // A label of a service may name it.
-        let _ = app.client().await?.call("DELETE", &format!("/secrets/{}", escape(old_secret)), None).await;
+    Ok(services)
+}
+
+/// Waits until the target has the stacks.
+pub(super) async fn await_backup(app: &App) -> Result<(), Failure> {
+    let begun = Instant::now();
+    let mut is_announced = false;
+    loop {
+        let report: RecoveryReport = app.unversioned().get_as("/skep/v1/recovery").await?;
+        if report.is_rehearsal {
+            return Err(Failure::new("this swarm is a rehearsal, and makes no backups. skep recover --replace ends that"));
+        }
+        if report.is_current {
+            return Ok(());
+        }
+        // A failure with earlier settings stays until the next attempt has ended.
+        if let Some(error) = report.error.filter(|_error| begun.elapsed() > FAILING) {
+            return Err(Failure::new(format!("The backup of the stacks has failed, and the managers try again: {error}")));
+        }
+        if begun.elapsed() > FAILING && !std::mem::replace(&mut is_announced, true) {
+            print("Waiting for the backup of the stacks and their images. After Ctrl-C, the managers continue it\n")?;
+        }
+        tokio::time::sleep(POLL).await;
     }
-    if to.is_empty() {
-        return print("This swarm is not protected\n").map(|()| 0);
-    }
-    services.iter().filter_map(|service| left_out(&service["Spec"])).for_each(|line| warn(&line));
-    print(&format!(
-        "The stacks of skep up have standbys, and backups in {to}: one at once, then each night at 03:00 UTC, keeping {KEEP}.\n"
-    ))?;
-    run(app, &["volume", "ls", "--swarm"]).await
+}
+
+/// Makes the target of a key file that of the swarm.
+pub(super) async fn use_key(app: &App, key: &RecoveryKey) -> Result<(), Failure> {
+    store_settings(app, &key.access.target, &store_secrets(app, key.secrets()).await?).await
 }
 
 /// Fails if the manager cannot read the target, or the key does not open the backups in it.
 async fn check_target(app: &App, key: &RecoveryKey) -> Result<(), Failure> {
-    let listed = app.unversioned().post_as::<Vec<Backup>>("/skep/v1/backups", &key.access).await;
+    let client = app.unversioned();
+    let mut listed = client.post_as::<Vec<Backup>>("/skep/v1/backups", &key.access).await;
+    if listed.is_ok() {
+        listed = client.post_as("/skep/v1/backups", &key.of_stacks()).await;
+        // The target exists, and has no stacks yet.
+        if matches!(listed, Err(ClientError::Refused { status: 404, .. })) {
+            return Ok(());
+        }
+    }
     listed.map(drop).map_err(|error| {
         let hint = if key.is_new() { " If the target has backups already, name their key file with --key" } else { "" };
         Failure::new(format!("{}\nNothing was changed.{hint}", Failure::from(error).message))
     })
 }
 
-/// Stores the settings for the target as a secret, and returns its name.
-async fn store_secret(app: &App, content: &str) -> Result<String, Failure> {
+/// Stores the settings for the target as secrets, and returns the name of the first one.
+async fn store_secrets(app: &App, contents: [String; 2]) -> Result<String, Failure> {
     // The same settings give the same name, so the services stay as they are.
-    let name = format!("skep-backups-{}", hex::encode(&Sha256::digest(content)[..6]));
-    let body = json!({"Name": name, "Data": base64::engine::general_purpose::STANDARD.encode(content)});
-    match app.client().await?.call("POST", "/secrets/create", Some(&body)).await {
-        Ok(_) | Err(ClientError::Refused { status: 409, .. }) => Ok(name),
-        Err(error) => Err(error.into()),
+    let name = format!("skep-backups-{}", hex::encode(&Sha256::digest(contents.concat())[..6]));
+    for (name, content) in [name.clone(), stacks_secret(&name)].into_iter().zip(contents) {
+        let body = json!({"Name": name, "Data": base64::engine::general_purpose::STANDARD.encode(content)});
+        match app.client().await?.call("POST", "/secrets/create", Some(&body)).await {
+            Ok(_) | Err(ClientError::Refused { status: 409, .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
+    Ok(name)
 }
 
 /// Sets the labels of the swarm. Empty values remove them.
@@ -126,8 +180,13 @@ async fn store_settings(app: &App, to: &str, secret: &str) -> Result<(), Failure
     let swarm = client.call("GET", "/swarm", None).await?;
     let mut spec = swarm["Spec"].clone();
     let mut labels = spec["Labels"].as_object().cloned().unwrap_or_default();
-    labels.extend([(TO.to_owned(), json!(to)), (SECRET.to_owned(), json!(secret))]);
-    labels.retain(|label, _| !to.is_empty() || ![TO, SECRET].contains(&label.as_str()));
+    for (label, value) in [(TO, to), (SECRET, secret)] {
+        if value.is_empty() {
+            labels.remove(label);
+        } else {
+            labels.insert(label.to_owned(), json!(value));
+        }
+    }
     spec["Labels"] = labels.into();
     if spec == swarm["Spec"] { Ok(()) } else { super::swarm::send_spec(client, &swarm, &spec, "").await }
 }

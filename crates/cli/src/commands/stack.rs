@@ -13,6 +13,7 @@ pub(crate) mod managed;
 pub mod plan;
 pub mod remove;
 pub(crate) mod request;
+pub(super) mod restore;
 mod scale;
 pub mod source;
 pub(crate) mod split;
@@ -67,6 +68,9 @@ const ROLLBACK: &str = "
     -q --quiet bool Suppress progress output
     --wait bool Wait until all services have converged (same as --detach=false)
     -y --yes bool Do not ask before protections are removed, or services get other volumes";
+const RESTORE: &str = "
+    --at string Restore the last backups until this time
+    -y --yes bool Do not prompt for confirmation";
 const CONFIG: &str = "--skip-interpolation bool Skip interpolation and output only merged config";
 
 /// The command group.
@@ -131,6 +135,15 @@ pub const GROUP: Command = Command::group(
             &[],
             |a, m| Box::pin(stop::stop(a, m)),
         ),
+        Command::new(
+            "restore",
+            "[OPTIONS] STACK",
+            "Return a stack to the backups of its volumes, and to the version of that time",
+            Arity::Exactly(1),
+            &[RESTORE],
+            |a, m| Box::pin(restore::restore(a, m)),
+        )
+        .with_examples(&["stack restore shop", "stack restore --at 2026-12-19 shop"]),
         Command::new("start", "STACK", "Start a stopped stack", Arity::Exactly(1), &[], |a, m| Box::pin(stop::start(a, m))),
         Command::new("ls", "[OPTIONS]", "List stacks", Arity::None, &[FORMAT], |a, m| Box::pin(ls(a, m))).alias(&["list"]),
         Command::new(

@@ -5,7 +5,7 @@ mod ca;
 mod failures;
 mod init;
 mod keep;
-mod status;
+pub(super) mod status;
 mod tokens;
 
 use serde_json::{Value, json};

@@ -245,7 +245,7 @@ async fn provide_files(
     }
     let files =
         FilesBody { manager: manager.to_owned(), project, filled: uploads.new_volumes(), paths, volumes: needs.directories };
-    Ok((uploads, needs.notes, GoalContext { paths: needs.paths, files, ..GoalContext::default() }))
+    Ok((uploads, needs.notes, GoalContext { paths: needs.paths, questions: needs.questions, files, ..GoalContext::default() }))
 }
 
 /// A stack with all that its deploy needs.
@@ -264,7 +264,11 @@ struct PreparedDeploy {
 
 /// Updates the swarm to match the stack. Returns the exit code of `--dry-run`.
 async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: PreparedDeploy) -> Result<Option<u8>, Failure> {
-    let PreparedDeploy { stack, before, uploads, notes, outdated, is_built, context } = prepared;
+    let PreparedDeploy { stack, before, uploads, notes, outdated, is_built, mut context } = prepared;
+    // A service that exists has run like this already.
+    let is_new =
+        |name: &String| stack.services.iter().any(|one| one.name == *name) && before.names().all(|other| other != name);
+    let questions: Vec<String> = context.questions.drain(..).filter(|(name, _)| is_new(name)).map(|(_, text)| text).collect();
     let PlannedStack { mut request, plan, is_exact, unpinned } = checks::plan(app, matches, &stack, &before, context).await?;
     let change = StackChange { stack: &stack, plan: &plan, is_exact: is_exact && is_built, outdated: &outdated, notes: &notes };
     print(&change.text())?;
@@ -275,7 +279,7 @@ async fn deploy(app: &App, matches: &Matches, directory: &Path, prepared: Prepar
     if matches.on("dry-run") {
         return Ok(Some(if change.is_empty() { 0 } else { HAS_CHANGES }));
     }
-    ask(matches, &change.risks())?;
+    ask(matches, &[change.risks(), questions].concat())?;
     let known_losses = if change.is_empty() { None } else { losses::read(app).await };
     uploads.send(app, &stack).await?;
     // An unchanged stack is only a success if it runs.
@@ -334,6 +338,10 @@ pub(super) fn ask(matches: &Matches, risks: &[String]) -> Result<(), Failure> {
 }
 
 /// Requests the addresses of the stack once, and shows the results. A service that does not answer is no error of the deploy.
+pub(super) async fn show_stack_addresses(app: &App, stack: &str, node: &str) -> Result<(), Failure> {
+    show_addresses(app, stack, None, node).await
+}
+
 async fn show_addresses(app: &App, stack: &str, preview: Option<&PreviewRequest>, node: &str) -> Result<(), Failure> {
     let mut services = address::services(app.client().await?, stack).await?;
     services.retain(|service| service["Spec"]["Labels"][STOPPED_LABEL].is_null());

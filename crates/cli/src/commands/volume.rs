@@ -1,9 +1,10 @@
 //! The `volume` commands.
 
 pub(in crate::commands) mod backup;
+mod copy;
 pub(in crate::commands) mod moving;
 pub(in crate::commands) mod place;
-mod restore;
+pub(in crate::commands) mod restore;
 mod swarm;
 
 use serde_json::{Value, json};
@@ -123,6 +124,15 @@ pub const GROUP: Command = Command::group(
             |a, m| Box::pin(moving::run(a, m)),
         )
         .with_examples(&["volume move shop_pgdata node3", "volume move --cancel shop_pgdata"]),
+        Command::new(
+            "copy",
+            "[OPTIONS] SOURCE VOLUME",
+            "Copy a volume, or the directory of a stack, into a new volume",
+            Arity::Exactly(2),
+            &[NODE],
+            |a, m| Box::pin(copy::run(a, m)),
+        )
+        .with_examples(&["volume copy ./data shop_data", "volume copy shop_data shop_pgdata"]),
         Command::new("backup", "[OPTIONS] VOLUME", "Back up a volume", Arity::Exactly(1), &[BACKUP, NODE, TARGET], |a, m| {
             Box::pin(backup::back_up(a, m))
         })

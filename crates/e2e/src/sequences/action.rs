@@ -11,6 +11,7 @@ const VARIANTS: u8 = 24;
 pub(super) enum Kind {
     Update,
     Rollback,
+    StackRollback,
     ScaleToZero,
     Recreate,
     DownAndUp,
@@ -39,13 +40,15 @@ pub(super) enum Kind {
     EmptyVolumes,
     LateMount,
     ReplaceHost,
+    Recover,
     Repair,
 }
 
 /// Each kind with its name and its relative frequency. Slow actions are rare.
-const KINDS: [(Kind, &str, usize); 31] = [
+const KINDS: [(Kind, &str, usize); 33] = [
     (Kind::Update, "update", 3),
     (Kind::Rollback, "rollback", 2),
+    (Kind::StackRollback, "stack-rollback", 2),
     (Kind::ScaleToZero, "scale-to-zero", 3),
     (Kind::Recreate, "recreate", 4),
     (Kind::DownAndUp, "down-and-up", 4),
@@ -74,6 +77,7 @@ const KINDS: [(Kind, &str, usize); 31] = [
     (Kind::EmptyVolumes, "empty-volumes", 1),
     (Kind::LateMount, "late-mount", 3),
     (Kind::ReplaceHost, "replace-host", 1),
+    (Kind::Recover, "recover", 2),
     (Kind::Repair, "repair", 3),
 ];
 

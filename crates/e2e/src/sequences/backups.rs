@@ -36,7 +36,7 @@ struct Backup {
 pub(super) struct Backups(Vec<Backup>);
 
 /// Returns the files below a directory, sorted.
-fn files(dir: &Path) -> Vec<PathBuf> {
+pub(super) fn files(dir: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths.into_iter().flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
@@ -58,6 +58,15 @@ impl Sequence {
         let mut times: Vec<String> = times.lines().map(str::to_owned).collect();
         times.sort();
         Ok(times)
+    }
+
+    /// Returns the option for the origin of a backup. Empty if it cannot be read.
+    fn origin_option(&self, store: &str, volume: usize, time: &str) -> String {
+        let line =
+            format!("volume backups --from {store} --key key --format {{{{.Time}}}}={{{{.Origin}}}} {}", self.volumes[volume]);
+        let listed = self.swarm.query(&line).unwrap_or_default();
+        let origin = listed.lines().filter_map(|line| line.split_once('=')).rfind(|(other, _)| *other == time);
+        origin.filter(|(_, origin)| !origin.is_empty()).map(|(_, origin)| format!("--origin {origin}")).unwrap_or_default()
     }
 
     /// Records the latest backup of a volume, which must be a new one.
@@ -156,7 +165,9 @@ impl Sequence {
         self.losses.is_accepted = true;
         // The two backups are from different moments.
         for Backup { store, volume, time, rows, .. } in [first, second] {
-            let line = format!("volume restore --alone {} --from {store} --key key --at {time}", self.volumes[volume]);
+            // After an empty start or a recovery, the time alone would select a backup of the files in use.
+            let origin = self.origin_option(store, volume, &time);
+            let line = format!("volume restore --alone {} --from {store} --key key --at {time} {origin}", self.volumes[volume]);
             // The container of a reader may still be stopping.
             until("the restore", || {
                 let run = self.swarm.run_on(self.holder(), &line);
@@ -211,8 +222,9 @@ impl Sequence {
                 continue;
             }
             let dir = self.swarm.dir().join(format!("restored-{number}"));
+            let origin = self.origin_option(store, volume, &time);
             let run = self.swarm.run(&format!(
-                "volume restore {} --to {} --from {store} --key key --at {time}",
+                "volume restore {} --to {} --from {store} --key key --at {time} {origin}",
                 self.volumes[volume],
                 dir.display()
             ));

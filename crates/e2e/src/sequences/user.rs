@@ -99,6 +99,17 @@ impl Sequence {
         self.replace_task(&rollback)
     }
 
+    /// Deploys another version of the stack, and returns to the present one.
+    pub(super) fn roll_back_stack(&mut self) -> Result<Outcome, Finding> {
+        self.deploy()?;
+        self.settle()?;
+        self.labels.insert("version", crate::rows::now().to_string());
+        self.deploy()?;
+        self.labels.remove("version");
+        self.settle()?;
+        Ok(outcome(self.swarm.run(&format!("stack rollback --yes {STACK}")).code == 0))
+    }
+
     /// Waits until no container runs with the volumes on their host.
     pub(super) fn await_unused(&self) -> Result<(), Finding> {
         until("the end of the task", || {

@@ -6,7 +6,7 @@ mod advice;
 mod alerts;
 mod api_walk;
 mod attachable;
-mod authority;
+pub(crate) mod authority;
 mod backups;
 mod both;
 mod busy;

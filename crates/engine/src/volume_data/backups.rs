@@ -2,6 +2,7 @@
 
 mod choose;
 mod command;
+mod copy;
 mod dump;
 mod frozen;
 mod locked;
@@ -12,6 +13,7 @@ mod prune;
 mod reading;
 mod restore;
 mod s3;
+pub mod trees;
 
 use std::io;
 use std::path::Path;
@@ -122,6 +124,11 @@ fn key<'a>(storage: &Arc<dyn Storage>, volume: &str, target: &'a BackupTarget) -
 /// Opens the backups of a volume for reading.
 fn repository(storage: &Arc<dyn Storage>, volume: &str, target: &BackupTarget) -> io::Result<Repository> {
     Repository::open(Arc::clone(storage), volume, key(storage, volume, target)?)
+}
+
+/// Returns the volumes with backups in a target. The backups of the stacks have another key.
+fn volumes(storage: &dyn Storage) -> io::Result<Vec<String>> {
+    Ok(Repository::volumes(storage)?.into_iter().filter(|name| !skep_types::recovery::is_of_swarm(name)).collect())
 }
 
 /// Returns a volume whose files are in its own directory.
@@ -269,7 +276,7 @@ async fn describe(
     let cancel = Arc::clone(&counters);
     let work = move || {
         let storage = open(&target, runtime)?;
-        let all = if volume.is_empty() { Repository::volumes(&*storage)? } else { vec![volume.clone()] };
+        let all = if volume.is_empty() { volumes(&*storage)? } else { vec![volume.clone()] };
         let mut found = Vec::new();
         for name in all {
             let repository = match repository(&storage, &name, &target) {

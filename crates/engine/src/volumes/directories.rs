@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use skep_archive::Directory;
 use skep_types::container::VolumeInfo;
-use skep_types::directory::{DirectoryId, HostDirectory};
+use skep_types::directory::{DirectoryId, HostDirectory, PLACEHOLDERS, belongs_to_host};
 use skep_types::stamp::{Stamp, VolumeClaim};
 use skep_types::volume::DIRECTORY_LABEL;
 
@@ -156,6 +156,20 @@ impl VolumeStore {
             Some(stored) if is_chosen => self.adopt_directory(name, &stored.directory.path).map(drop),
             _ => self.require_own_directory(name),
         }
+    }
+
+    /// Gives a new volume the directory at a path, unless that has files or cannot be used. The volume is then in the data root. Blocks.
+    ///
+    /// # Errors
+    /// Those of [`adopt_directory`](Self::adopt_directory).
+    pub(crate) fn adopt_if_free(&self, name: &str, path: &str) -> Result<()> {
+        let is_placeholder = |entry: &Vec<u8>| PLACEHOLDERS.iter().any(|placeholder| entry == placeholder.as_bytes());
+        let is_free = || open_or_create(path).and_then(|dir| dir.names()).is_ok_and(|names| names.iter().all(is_placeholder));
+        let is_taken = crate::lock(&self.directories).values().any(|other| Path::new(path).starts_with(&other.directory.path));
+        if self.directory(name).is_none() && !is_taken && !belongs_to_host(Path::new(path)) && is_free() {
+            self.adopt_directory(name, path)?;
+        }
+        Ok(())
     }
 
     /// Uses a directory, as it is, for the files of a volume. Can be repeated. Blocks.

@@ -103,7 +103,7 @@ pub(crate) fn copy_kept(kept: &KeptFiles, to: TreeReceiver, is_cancelled: &(dyn 
 }
 
 /// Copies the files of a directory as a move does, and returns their size. Blocks.
-pub(super) fn copy_tree(from: &Path, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
+pub(crate) fn copy_tree(from: &Path, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
     let size = skep_archive::size(from)?;
     let (reader, writer) = io::pipe()?;
     std::thread::scope(|scope| {

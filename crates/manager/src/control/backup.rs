@@ -20,7 +20,11 @@ use crate::zones::{TimeZones, changes_of};
 /// # Errors
 /// Returns a text that names the label and what is wrong with the secret.
 pub(crate) fn access(store: &Store, settings: &Backup) -> Result<BackupAccess, String> {
-    let name = &settings.secret;
+    secret_access(store, &settings.secret, &settings.to)
+}
+
+/// Like [`access`], for the secret with this name and its target.
+pub(crate) fn secret_access(store: &Store, name: &str, to: &str) -> Result<BackupAccess, String> {
     let secret = store.file_by_name(FileKind::Secret, name).filter(|secret| !secret.is_managed());
     let Some(secret) = secret else {
         return Err(format!(
@@ -30,7 +34,7 @@ pub(crate) fn access(store: &Store, settings: &Backup) -> Result<BackupAccess, S
     if secret.spec.driver.is_some() {
         return Err(format!("label {SECRET}={name}: the secret of a driver cannot be used for backups"));
     }
-    BackupAccess::read(&secret.spec.data.0, &settings.to).map_err(|e| format!("label {SECRET}={name}: {e}"))
+    BackupAccess::read(&secret.spec.data.0, to).map_err(|e| format!("label {SECRET}={name}: {e}"))
 }
 
 /// Returns the node that keeps the backups of a service. `None` if they have another target.

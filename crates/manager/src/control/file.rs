@@ -143,7 +143,11 @@ pub(crate) async fn remove(shared: &Shared, kind: FileKind, target: &str) -> Res
                 return Err(invalid(format!("{kind} '{name}' is in use by the following {services}: {users}")).into());
             }
             let settings = protect::Settings::of(store.cluster().map(|cluster| &cluster.spec.labels));
-            if kind == FileKind::Secret && settings.is_some_and(|settings| settings.secret == old.spec.name) {
+            if kind == FileKind::Secret
+                && settings
+                    .and_then(|settings| settings.target)
+                    .is_some_and(|target| [target.secret, &protect::stacks_secret(target.secret)].contains(&&*old.spec.name))
+            {
                 return Err(invalid(format!(
                     "secret '{}' is in use for the backups of the swarm: see skep protect",
                     old.spec.name

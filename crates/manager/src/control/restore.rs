@@ -160,6 +160,11 @@ pub(super) async fn answer(shared: &Shared, request: &BackupRequest) -> Result<C
             let job = Job::new(&store, request)?;
             match reading {
                 Reading::Choose if job.holder.is_some() => drop(job.check(&store, request)?),
+                Reading::Prune if skep_plan::recovery::is_rehearsal(&store) => {
+                    return Err(refused(
+                        "this swarm is a rehearsal, and deletes no backups: use the swarm that makes them".to_owned(),
+                    ));
+                }
                 Reading::ToVolume if job.holder.is_some() => {
                     return Err(refused("a service uses the volume: try again".to_owned()));
                 }

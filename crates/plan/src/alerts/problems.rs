@@ -50,7 +50,8 @@ pub struct Problem {
 /// Returns all present problems. `notices` are problems of nodes that are not in the tables.
 #[must_use]
 pub fn problems(store: &Store, notices: &BTreeMap<NodeId, String>, now: Time) -> Vec<Problem> {
-    let nodes = store.nodes().filter_map(|node| node_problem(node, notices.get(&node.id)));
+    let nodes =
+        store.nodes().filter_map(|node| node_problem(node, notices.get(&node.id)).or_else(|| backup_problem(store, node)));
     let disks = store.nodes().filter_map(|node| disk_problem(node));
     let certificates = super::certificates::problems(store, now);
     let failing = failing_services(store);
@@ -100,6 +101,13 @@ fn node_problem(node: &Node, notice: Option<&String>) -> Option<Problem> {
         text: format!("node {} {text}", name(node)),
         severity: Severity::Failure,
     })
+}
+
+/// Returns the failure of a manager to back up the stacks.
+fn backup_problem(store: &Store, node: &Node) -> Option<Problem> {
+    let (_, failure) = store.cluster()?.recovery.as_ref()?.failure.as_ref().filter(|(manager, _)| *manager == node.id)?;
+    let text = format!("node {}: the backup of the stacks failed: {}", name(node), failure.text);
+    Some(Problem { subject: AlertSubject::Node(node.id), since: Some(failure.at), text, severity: Severity::Backup })
 }
 
 fn disk_problem(node: &Node) -> Option<Problem> {

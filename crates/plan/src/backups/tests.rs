@@ -494,7 +494,10 @@ fn damage_that_a_check_finds_in_the_last_backup_is_stored() {
     };
     let check = |found: &[BackupInfo]| Some(after_check(&service, "db-data", found)?.backup?.items["db-data"].clone());
     assert_eq!(check(&[backup(HOUR, "a pack is missing"), backup(DAY, "")]), None);
-    assert_eq!(check(&[backup(HOUR, "a pack is missing")]), None, "a later backup is complete");
+    let lost = after_check(&service, "db-data", &[backup(HOUR, "")]).expect("changed");
+    let alert = problem(&Store::default(), &lost).expect("a problem").1;
+    assert!(alert.starts_with("the last backup of db-data cannot be restored: a check has not found it"), "{alert}");
+    assert_eq!(problem(&Store::default(), &after_check(&lost, "db-data", &[backup(DAY, "")]).expect("changed")), None);
     let item = check(&[backup(HOUR, ""), backup(DAY, "a pack is missing")]).expect("changed");
     assert!(item.unchanged.is_none() && item.warning.is_some_and(|text| text.contains("damaged")));
     let checked = with_check(&service, "db-data", &[backup(HOUR, "a pack is missing"), backup(DAY, "")], at(2 * DAY));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_options::protect::{self, Settings};
+use skep_options::protect::{self, Settings, Target};
 use skep_options::{EXPIRES, ServiceOptions, backup, standby};
 use skep_state::Store;
 use skep_types::history::COMPOSE_LABEL;
@@ -81,7 +81,11 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
             let spec = &mut services[position].spec;
             let name = spec.name.clone();
             if with_backups.contains(&position) && !backup::is_off(&spec.labels) {
-                let error = try_labels(spec, &backup_labels(spec, settings), |options| options.backup.err());
+                let error = match settings.target {
+                    Some(target) => try_labels(spec, &backup_labels(spec, target), |options| options.backup.err()),
+                    None if backup::first_label(&spec.labels).is_some() => None,
+                    None => Some("the swarm has no target: name one with skep protect --to".to_owned()),
+                };
                 plan.placements.extend(error.map(|error| (name.clone(), PlacementCause::NoBackups(error))));
             }
             if has_standby_label {
@@ -98,8 +102,8 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
 }
 
 /// Returns the labels for the backups of a service. The rules of the swarm delete nothing in a target of the service's own.
-fn backup_labels<'a>(spec: &ServiceSpec, settings: Settings<'a>) -> Vec<(&'static str, &'a str)> {
-    let mut labels = vec![(backup::BACKUP, protect::TIMES), (backup::TO, settings.to), (backup::SECRET, settings.secret)];
+fn backup_labels<'a>(spec: &ServiceSpec, target: Target<'a>) -> Vec<(&'static str, &'a str)> {
+    let mut labels = vec![(backup::BACKUP, protect::TIMES), (backup::TO, target.to), (backup::SECRET, target.secret)];
     if !spec.labels.contains_key(backup::TO) {
         labels.push((backup::KEEP, protect::KEEP));
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use skep_options::{EXPIRES, GROUP, SCALE_MAX};
 use skep_state::Store;
 use skep_types::Time;
-use skep_types::deploy::{Deploy, DeployState, StepChange};
+use skep_types::deploy::{Deploy, DeployState, StepChange, StepDependency};
 use skep_types::file::FileKind;
 use skep_types::history::{COMPOSE_LABEL, ChangeKind, STACK_LABEL, StackChange};
 use skep_types::spec::ServiceSpec;
@@ -194,6 +194,18 @@ pub fn should_store(store: &Store, deploy: &Deploy) -> bool {
     // A manager that is still joining has reported nothing.
     let lacks_table = store.managers().any(|node| (1..STACKS_FORMAT).contains(&node.description.form));
     (has_files || store.stack(stack).is_some()) && !is_of_first_release && !lacks_table
+}
+
+/// Returns the dependencies of a stack's services after a deploy. Rollbacks and unchanged services have none, and keep the known ones.
+#[must_use]
+pub fn dependencies(store: &Store, deploy: &Deploy) -> BTreeMap<String, Vec<StepDependency>> {
+    let mut all = store.stack(&deploy.stack).map(|row| row.after.clone()).unwrap_or_default();
+    // A recovery names only the services that were missing.
+    let steps = deploy.steps.iter().filter(|step| !step.after.is_empty() && !deploy.is_rollback);
+    all.extend(steps.map(|step| (step.service.clone(), step.after.clone())));
+    // It creates the others later.
+    all.retain(|name, _| deploy.is_rollback || store.service_by_name(name).is_some());
+    all
 }
 
 /// Prepares the versions of a stack for the tables: limits their number, and notes their networks.

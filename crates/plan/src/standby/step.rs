@@ -12,6 +12,9 @@ use std::time::Duration;
 
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
+/// Time for which a standby that was down together with its primary waits for it. After a power failure, hosts boot at different speeds.
+pub(super) const COMMON_START: Duration = Duration::from_secs(90);
+
 /// The state of a primary as the managers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PrimaryState {
@@ -45,6 +48,8 @@ pub struct StandbyFacts<'a> {
 pub enum StandbyVerdict {
     /// Nothing changes.
     Stay,
+    /// The standby could take over, but the primary is probably still booting, with all changes.
+    AwaitsBoot,
     /// The standby could take over, but its copy is too old.
     TooOld,
     /// A step begins, with a new version.
@@ -88,7 +93,9 @@ pub fn judge_standby(standby: &Standby, facts: &StandbyFacts<'_>) -> StandbyVerd
         StandbyStep::TakingOver if is_leaving && copy.is_none_or(|copy| !copy.missing.is_zero()) => StandbyVerdict::Stay,
         StandbyStep::TakingOver if of_standby == Some(StepRequest::TakeOver) => {
             let limit = standby.accepted_age.unwrap_or(facts.max_age);
+            let has_just_started = facts.of_standby.and_then(|report| report.unheard).is_some_and(|time| time < COMMON_START);
             match copy.is_some_and(|copy| copy.age <= limit) {
+                true if has_just_started && standby.accepted_age.is_none() => StandbyVerdict::AwaitsBoot,
                 true => StandbyVerdict::Enter(StandbyStep::Installing),
                 false => StandbyVerdict::TooOld,
             }

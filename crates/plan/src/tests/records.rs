@@ -167,7 +167,14 @@ impl Swarm {
             self.install(node.0, standby.id, &standby.volumes);
         }
         let copy = Some(CopyAge { age: Duration::from_secs(missing), missing: Duration::from_secs(missing) });
-        let report = StandbyReport { id: standby.id, version: standby.version, request: Some(request), copy, error: None };
+        let report = StandbyReport {
+            id: standby.id,
+            version: standby.version,
+            request: Some(request),
+            copy,
+            unheard: None,
+            error: None,
+        };
         self.follow_standbys(&[(node, vec![report])].into());
     }
 
@@ -558,4 +565,14 @@ fn forecast_of_a_drain_names_a_target_although_other_nodes_have_former_files() {
     assert_eq!(target(&swarm), Some(NodeId(third)));
     swarm.set(third, "pg", files(100 + home, 0));
     assert!(target(&swarm).is_some());
+}
+
+#[test]
+fn task_stops_when_another_node_reports_newer_files() {
+    let (mut swarm, home) = Swarm::database(FOREVER);
+    // The tables were restored from before a failover to this node.
+    swarm.set(home % 3 + 1, "pg", files(100 + home, 5));
+    swarm.pass(10);
+    assert_eq!(swarm.place(S), 0);
+    assert!(!swarm.task(S).remedies().is_empty());
 }

@@ -56,7 +56,14 @@ impl Testbed {
     fn request(&mut self, node: NodeId, request: StepRequest, age: u64) -> StandbyReport {
         let (standby, age) = (self.standby(), Duration::from_secs(age));
         let copy = Some(CopyAge { age, missing: age });
-        let report = StandbyReport { id: standby.id, version: standby.version, request: Some(request), copy, error: None };
+        let report = StandbyReport {
+            id: standby.id,
+            version: standby.version,
+            request: Some(request),
+            copy,
+            unheard: None,
+            error: None,
+        };
         self.follow(&[(node, vec![report.clone()])].into());
         report
     }
@@ -271,4 +278,23 @@ fn failed_return_is_not_repeated() {
     w.pass(31);
     (0..3).for_each(|_| w.follow(&StandbyReports::new()));
     assert_eq!((w.standby().node, w.standby().step, w.running().len()), (home, StandbyStep::Current, 1));
+}
+
+#[test]
+fn standby_that_was_down_too_waits_for_its_primary() {
+    for (unheard, step) in [(8, StandbyStep::TakingOver), (90, StandbyStep::Installing)] {
+        let mut w = Testbed::protected(3);
+        let old = w.standby();
+        w.mark(old.primary, NodeState::Down);
+        let report = StandbyReport {
+            id: old.id,
+            version: w.standby().version,
+            request: Some(StepRequest::TakeOver),
+            copy: Some(CopyAge::default()),
+            unheard: Some(Duration::from_secs(unheard)),
+            error: None,
+        };
+        w.follow(&[(old.node, vec![report])].into());
+        assert_eq!(w.standby().step, step);
+    }
 }

@@ -16,7 +16,7 @@ use skep_types::volume::on_node;
 use skep_types::volume_record::{FilesLeft, TaskVolumes, VolumeRecord};
 use skep_types::{NodeId, ServiceId, TaskId, Time};
 
-use super::locate::{Location, expected, generation, is_missing, locate};
+use super::locate::{Location, expected, generation, is_disputed, is_missing, locate};
 use super::migrations::adopt_choice;
 use super::ties::{names_of, other_users};
 use crate::draft::Draft;
@@ -275,11 +275,23 @@ fn has_user(store: &Store, node: &Node, name: &str) -> bool {
         || !other_users(store, name, None).is_empty()
 }
 
-/// True if the swarm has decided to continue with other files than those of an assigned task.
+/// True if the swarm has decided to continue with other files than those of an assigned task, or has done so before its tables were
+/// restored.
 #[must_use]
 pub fn is_displaced(store: &Store, task: &Task) -> bool {
+    let is_required = || store.service(task.service).is_some_and(|service| is_required(service));
     task.claims().iter().any(|claim| {
-        expected(store, &claim.name)
-            .is_some_and(|record| Some(record.holder) != task.node || record.claim.generation != claim.generation)
+        expected(store, &claim.name).is_some_and(|record| {
+            Some(record.holder) != task.node
+                || record.claim.generation != claim.generation
+                || (is_disputed(store, &record) && is_required())
+        })
     })
+}
+
+/// Returns the holders of the volumes of which a node reports newer files.
+pub(crate) fn disputed_by(store: &Store, node: NodeId) -> BTreeSet<NodeId> {
+    let reported = store.node(node).into_iter().flat_map(|node| &node.description.volumes).flat_map(|all| all.by_name.keys());
+    let records = reported.filter_map(|name| store.volume(name)).filter(|record| record.holder != node);
+    records.filter(|record| is_disputed(store, record)).map(|record| record.holder).collect()
 }

@@ -81,6 +81,10 @@ pub enum Action {
     RollBack,
     /// Scale to 0.
     ScaleDown,
+    /// Scale to 2 tasks with the same files, as the managers do for a service of `skep up`.
+    ScaleUp,
+    /// `volume prune --all`.
+    Prune(Target),
     /// `service rm`, or `skep up --down`.
     Remove,
     /// Deploy the stack file, which has all earlier changes of the user and one replica.
@@ -127,6 +131,8 @@ pub enum Action {
     Lose(Target, Outage, u64),
     /// The daemons of most managers are killed for a number of seconds.
     LoseQuorum(u64),
+    /// All hosts lose their power for a number of seconds, and one of them for 8 more.
+    Blackout(Target, u64),
 }
 
 /// The time between an action and the next one.
@@ -163,7 +169,7 @@ fn action(rng: &mut Rng) -> Action {
     let elsewhere = pick(rng, &[Standby, Former, other]);
     // Nodes are down after 3 s, leases end after 5 s, and tasks wait for 2 minutes by default.
     let seconds = pick(rng, &[1, 4, 4, 8, 8, 20, 20, 45, 200]);
-    match rng.below(44) {
+    match rng.below(48) {
         0 | 1 => Action::Update,
         2 => pick(rng, &[Action::SwitchOrder, Action::Crash]),
         3 => Action::RollBack,
@@ -193,6 +199,9 @@ fn action(rng: &mut Rng) -> Action {
             let all = [KillDaemon, PowerLoss, PowerLoss, PowerLoss, LoseVolumes, Cut, Cut, CutExceptStandby, CutFromStandby];
             Action::Lose(any, pick(rng, &all), seconds)
         }
+        43 => Action::ScaleUp,
+        44 | 45 => Action::Prune(any),
+        46 => Action::Blackout(any, seconds.min(45)),
         _ => Action::LoseQuorum(seconds.min(45)),
     }
 }

@@ -96,7 +96,7 @@ pub(super) struct Ledger {
 }
 
 /// True if the labels of a service promise that its tasks never start with other files.
-fn protects(labels: &Labels) -> bool {
+pub(super) fn protects(labels: &Labels) -> bool {
     match labels.get(VOLUME_WAIT) {
         Some(wait) => wait == "forever",
         None => standby::is_requested(labels) || backup::first_label(labels).is_some(),

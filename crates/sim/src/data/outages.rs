@@ -13,6 +13,8 @@ use crate::schedule::Event;
 
 /// Time after which a removed node joins again.
 const REJOIN: Duration = Duration::from_secs(10);
+/// Further time for the last host after a power failure. The managers take it for lost meanwhile.
+const SLOW_BOOT: Duration = Duration::from_secs(8);
 /// Max attempts to join, one each second. The swarm may have no leader for some minutes.
 const JOIN_ATTEMPTS: usize = 600;
 
@@ -87,6 +89,13 @@ impl Scene {
         managers.sort_by_key(|host| *host == holder);
         for host in &managers[..managers.len().div_ceil(2)] {
             self.lose(*host, Outage::KillDaemon, time).await;
+        }
+    }
+
+    /// Lets all hosts lose their power. One of them needs longer to boot.
+    pub(super) async fn black_out(&self, last: usize, time: Duration) {
+        for host in 0..self.world.hosts.len() {
+            self.lose(host, Outage::PowerLoss, if host == last { time + SLOW_BOOT } else { time }).await;
         }
     }
 

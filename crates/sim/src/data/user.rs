@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::{VOLUME_WAIT, backup, standby};
+use skep_options::{VOLUME_SHARED, VOLUME_WAIT, backup, standby};
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest, ControlResponse};
 use skep_types::file::{Bytes, FileKind, FileSpec};
@@ -12,6 +12,7 @@ use skep_types::restore::{BackupGoal, BackupRequest};
 use skep_types::spec::*;
 use skep_types::stored_backup::Reading;
 
+use super::ledger::protects;
 use super::{Action, DATABASE, Database, Scene, TICK, Target, VOLUMES};
 use crate::executor::SHORT_JOB;
 use crate::rng::Rng;
@@ -222,6 +223,27 @@ impl User {
         }
     }
 
+    /// Removes the volumes of a host that the managers do not name. That accepts no loss while a service protects them.
+    async fn prune(&self, host: usize) {
+        let world = &self.scene.world;
+        let (Some(leader), Some(node)) = (world.leader(), world.hosts[host].node()) else { return };
+        let Ok(Ok(needed)) = tokio::time::timeout(PATIENCE, leader.needed_volumes(node)).await else { return };
+        let store = leader.store();
+        let database = store.service_by_name(DATABASE).filter(|service| protects(&service.spec.labels));
+        for name in VOLUMES.into_iter().filter(|name| world.hosts[host].is_up() && !needed.contains_key(*name)) {
+            let removed = world.hosts[host].executor.with_disk(|disk| disk.remove(name));
+            let mut ledger = self.scene.ledger();
+            let is_newest =
+                removed.is_some_and(|removed| ledger.newest.get(name).is_some_and(|newest| newest.files == removed.files));
+            let is_protected = database
+                .zip(store.volume(name))
+                .is_some_and(|(service, record)| record.holder == node && !record.apart.contains(&service.id));
+            if is_newest && !is_protected {
+                ledger.accepted.insert(name);
+            }
+        }
+    }
+
     /// Restores the latest backups, as `volume restore` does. An empty `node` lets the managers choose.
     pub(super) async fn restore(&self, volume: String, node: String) -> Result<(), ControlError> {
         let goal = BackupGoal::Read(Reading::Choose, None);
@@ -276,6 +298,14 @@ impl User {
                 .await
             }
             Action::ScaleDown => self.update(DATABASE, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 }).await,
+            Action::ScaleUp => {
+                self.update(DATABASE, |spec| {
+                    spec.mode = ServiceMode::Replicated { replicas: 2 };
+                    spec.labels.insert(VOLUME_SHARED.into(), "true".into());
+                })
+                .await
+            }
+            Action::Prune(target) => return self.prune(scene.host(target)).await,
             Action::Remove => self.call(ControlRequest::RemoveService { target: DATABASE.into() }).await,
             Action::Deploy => self.deploy().await,
             Action::Pin(target) => self.constrain(format!("node.hostname==host{}", scene.host(target))).await,
@@ -321,6 +351,7 @@ impl User {
             Action::Lose(target, outage, seconds) => {
                 return scene.lose(scene.host(target), outage, Duration::from_secs(seconds)).await;
             }
+            Action::Blackout(last, seconds) => return scene.black_out(scene.host(last), Duration::from_secs(seconds)).await,
             Action::LoseQuorum(seconds) => return scene.lose_quorum(Duration::from_secs(seconds)).await,
         };
     }

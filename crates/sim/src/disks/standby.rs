@@ -137,6 +137,7 @@ impl Disk {
             version: primary.lease.version(),
             request: primary.lease.request(true, clock),
             copy: None,
+            unheard: None,
             error: primary.error.clone(),
         });
         let keepers = roles.keepers.iter().map(|(id, keeper)| {
@@ -144,7 +145,14 @@ impl Disk {
             let copy = age.map(|age| CopyAge { age, missing: keeper.lease.missing(age, clock) });
             let request =
                 if keeper.has_installed { Some(StepRequest::Switch) } else { keeper.lease.request(copy.is_some(), clock) };
-            StandbyReport { id: *id, version: keeper.lease.step().1, request, copy, error: keeper.error.clone() }
+            StandbyReport {
+                id: *id,
+                version: keeper.lease.step().1,
+                request,
+                copy,
+                unheard: keeper.lease.unheard(clock),
+                error: keeper.error.clone(),
+            }
         });
         primaries.chain(keepers).collect()
     }

@@ -231,6 +231,7 @@ impl Lies<'_> {
         let standbys = store.with_standbys().flat_map(|service| &service.standbys).map(|standby| (standby.id, standby.version));
         for (id, version) in standbys.chain([(MoveId(7), 0)]) {
             report.standbys.push(StandbyReport {
+                unheard: None,
                 id,
                 version: self.one(&[version, version, u64::MAX]),
                 request: Some(self.one(&[StepRequest::MarkOutdated, StepRequest::MarkCurrent, StepRequest::TakeOver])),

@@ -26,6 +26,7 @@ use skep_types::image::SwarmImage;
 use skep_types::logs::{LogItem, LogTarget};
 use skep_types::metrics::{ResponseCounts, SwarmCounts};
 use skep_types::page::PageRole;
+use skep_types::recovery::{RecoveryPlan, RecoveryRequest, RecoveryStatus};
 use skep_types::stack::Stack;
 use skep_types::stack_plan::{PlannedDirectory, StackGoal, StackPlan};
 use skep_types::watch::{SwarmMoment, SwarmObjects};
@@ -59,6 +60,7 @@ impl ClusterApi {
         engine: Arc<Engine>,
         images: Arc<ImageStore>,
         entry: Arc<NodeEntry>,
+        backups: Arc<dyn skep_node::SwarmBackups>,
     ) -> Result<Self, AnyError> {
         let interfaces = skep_linux::runtime::interface_addresses();
         let extensions = ManagerExtensions {
@@ -67,6 +69,7 @@ impl ClusterApi {
             prober: Some(Arc::new(HttpProber)),
             alerts: Some(Arc::new(HttpAlerts)),
             authority: Some(Arc::new(Acme)),
+            backups: Some(backups),
         };
         let node = SwarmNode::open_at(&live.get().swarm_dir(), runner, &interfaces, extensions).await?;
         tokio::spawn(forward_events(node.events(), Arc::clone(&engine)));
@@ -253,6 +256,14 @@ impl skep_api::SwarmBackend for ClusterApi {
 
     async fn adopt_directory(&self, directory: &PlannedDirectory) -> ApiResult<()> {
         self.node.adopt_directory(directory).await
+    }
+
+    async fn recover(&self, request: &RecoveryRequest) -> ApiResult<RecoveryPlan> {
+        self.node.recover(request).await
+    }
+
+    async fn recovery_status(&self) -> ApiResult<RecoveryStatus> {
+        self.node.recovery_status().await
     }
 
     async fn needed_volumes(&self) -> ApiResult<std::collections::BTreeMap<String, Option<String>>> {

@@ -6,28 +6,31 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use skep_own_api::backups::BackupBody;
+use skep_types::recovery::STACKS;
 use skep_units::key_file::KeyFile;
 
 use crate::app::Failure;
 use crate::commands::volume::backup::{access, key};
 use crate::grammar::Matches;
 use crate::output::human::cause;
-use crate::output::print;
+use crate::output::{print, warn};
 
 const DEFAULT: &str = "skep-recovery.key";
 
 /// The content of the file.
-pub(super) struct RecoveryKey {
+pub(in crate::commands) struct RecoveryKey {
     /// The path of a file that does not exist yet.
     new: Option<String>,
     /// The path of a file with further certificate authorities, on the nodes.
     ca_bundle: String,
-    pub(super) access: BackupBody,
+    pub(in crate::commands) access: BackupBody,
+    /// The key of the backups of the stacks. That of the volumes, unless the file has its own.
+    pub(in crate::commands) stacks_key: String,
 }
 
 impl RecoveryKey {
     /// Reads the file, or draws a key for a new one. `present` is the target that the swarm has.
-    pub(super) fn find(matches: &Matches, present: &str) -> Result<Self, Failure> {
+    pub(in crate::commands) fn find(matches: &Matches, present: &str) -> Result<Self, Failure> {
         let path = matches.text("key").unwrap_or(DEFAULT);
         let exists = Path::new(path).exists();
         let mut file = if exists { key(path, false)?.0 } else { KeyFile::default() };
@@ -58,13 +61,41 @@ impl RecoveryKey {
             )));
         }
         if !exists {
-            let mut bytes = [0; 32];
-            getrandom::fill(&mut bytes).map_err(|e| Failure::new(format!("create a key: {e}")))?;
-            file.key = hex::encode(bytes);
+            for key in [&mut file.key, &mut file.stacks_key] {
+                let mut bytes = [0; 32];
+                getrandom::fill(&mut bytes).map_err(|e| Failure::new(format!("create a key: {e}")))?;
+                *key = hex::encode(bytes);
+            }
+        } else if file.stacks_key.is_empty() {
+            warn(&format!(
+                "WARNING: {path} has one key, so each node that makes a backup can read those of the secrets. A new key file has a \
+                 second one for them"
+            ));
         }
+        Self::with_target(matches, path, file, &to, exists)
+    }
+
+    /// Reads a file that must exist, for the target in it or in `--from`.
+    pub(in crate::commands) fn read(matches: &Matches) -> Result<Self, Failure> {
+        let path = matches.text("key").unwrap_or(DEFAULT);
+        if !Path::new(path).exists() {
+            return Err(Failure::new(format!("{path} does not exist: use --key with the file that skep protect has written")));
+        }
+        let (file, _) = key(path, false)?;
+        let from = matches.text("from").unwrap_or(&file.target).trim_end_matches('/').to_owned();
+        if from.is_empty() {
+            return Err(Failure::new(format!(
+                "--from is missing, and {path} names no target: for example --from s3://BUCKET/PREFIX"
+            )));
+        }
+        Self::with_target(matches, path, file, &from, true)
+    }
+
+    fn with_target(matches: &Matches, path: &str, file: KeyFile, to: &str, exists: bool) -> Result<Self, Failure> {
         let ca_bundle =
             if file.ca_bundle.is_empty() { std::env::var("AWS_CA_BUNDLE").unwrap_or_default() } else { file.ca_bundle.clone() };
-        let access = access(matches, &to, file, Vec::new())?;
+        let stacks_key = if file.stacks_key.is_empty() { &file.key } else { &file.stacks_key }.clone();
+        let access = access(matches, to, file, Vec::new())?;
         if access.s3.as_ref().is_some_and(|store| store.id.is_empty() || store.secret.is_empty()) {
             return Err(Failure::new(format!("{to} needs access keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")));
         }
@@ -73,17 +104,26 @@ impl RecoveryKey {
         if access.key.contains('\n') {
             return Err(Failure::new(format!("the key in {path} has several lines: name a new file with --key")));
         }
-        Ok(Self { new: (!exists).then(|| path.to_owned()), ca_bundle, access })
+        Ok(Self { new: (!exists).then(|| path.to_owned()), ca_bundle, access, stacks_key })
     }
 
     /// True if the key was just drawn.
-    pub(super) fn is_new(&self) -> bool {
+    pub(in crate::commands) fn is_new(&self) -> bool {
         self.new.is_some()
     }
 
-    /// Returns the lines for the secret of the swarm.
-    pub(super) fn settings(&self) -> String {
-        let mut all = vec![("SKEP_BACKUP_KEY", &self.access.key)];
+    /// Returns the request for the backups of the stacks.
+    pub(in crate::commands) fn of_stacks(&self) -> BackupBody {
+        BackupBody { key: self.stacks_key.clone(), volume: STACKS.to_owned(), ..self.access.clone() }
+    }
+
+    /// Returns the contents of the secrets for the backups of the volumes, and for those of the stacks.
+    pub(in crate::commands) fn secrets(&self) -> [String; 2] {
+        [&self.access.key, &self.stacks_key].map(|key| self.settings(key))
+    }
+
+    fn settings(&self, key: &String) -> String {
+        let mut all = vec![("SKEP_BACKUP_KEY", key)];
         if let Some(store) = &self.access.s3 {
             all.extend([
                 ("AWS_ACCESS_KEY_ID", &store.id),
@@ -98,9 +138,14 @@ impl RecoveryKey {
     }
 
     /// Writes a new file. It must be on the disk before the first backup needs its key.
-    pub(super) fn write(&self) -> Result<(), Failure> {
+    pub(in crate::commands) fn write(&self) -> Result<(), Failure> {
         let Some(path) = &self.new else { return Ok(()) };
-        let content = format!("SKEP_BACKUP_TARGET='{}'\n{}", self.access.target, self.settings());
+        let content = format!(
+            "SKEP_BACKUP_TARGET='{}'\nSKEP_BACKUP_STACKS_KEY='{}'\n{}",
+            self.access.target,
+            self.stacks_key,
+            self.settings(&self.access.key)
+        );
         let created = File::options().write(true).create_new(true).mode(0o600).open(path);
         let written = created.and_then(|mut file| file.write_all(content.as_bytes()).and_then(|()| file.sync_all()));
         written.map_err(|e| Failure::new(format!("write the key to {path}: {}: name another file with --key", cause(&e))))?;

@@ -26,7 +26,7 @@ async fn changes(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, Clie
 }
 
 /// Returns the deploys of a stack, newest first.
-async fn known(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, Failure> {
+pub(super) async fn known(client: &Client, stack: &str) -> Result<Vec<HistoryEntry>, Failure> {
     skep_compose::check_name(stack)?;
     let deploys = changes(client, stack).await?;
     match deploys.is_empty() {

@@ -29,6 +29,13 @@ const MAX_USER: usize = 32;
 /// Lines of the log to show if a service fails.
 const LOG_LINES: &str = "20";
 
+impl Failure {
+    /// Returns a failure after which a command goes on, or else the error of Ctrl-C.
+    pub(crate) fn unless_interrupted(self) -> Result<Self, Self> {
+        if self.code == INTERRUPTED { Err(self) } else { Ok(self) }
+    }
+}
+
 /// The deploy of a stack.
 pub(crate) struct ManagedDeploy<'a> {
     app: &'a App,
@@ -160,6 +167,14 @@ impl<'a> ManagedDeploy<'a> {
         match self.call("POST", Some(&json!(DeployBody { key: new_key(), ..body }))).await? {
             DeployAnswer::Found(deploy) => self.report(deploy, true, false).await,
             _ => Err(Failure::new(format!("wait for stack {}: this daemon is Docker: see `stack ps {0}`", self.stack))),
+        }
+    }
+
+    /// Waits for the end of the latest deploy, and fails if that does.
+    pub(crate) async fn await_result(&self) -> Result<(), Failure> {
+        match self.latest().await? {
+            DeployAnswer::Found(deploy) => self.report(deploy, true, false).await,
+            _ => Err(Failure::new(format!("wait for stack {}: the managers report no deploy of it", self.stack))),
         }
     }
 

@@ -98,6 +98,7 @@ mod tests {
                 dependencies: Vec::new(),
                 stage: 0,
                 relative_paths: [].into(),
+                written_paths: [].into(),
                 pull: skep_compose::PullPolicy::Always,
                 body: spec(requested, labels),
             };

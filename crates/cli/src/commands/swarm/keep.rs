@@ -6,10 +6,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use skep_own_api::recovery::RecoveryReport;
 use skep_own_api::swarm::{Failures, RenewBody};
 
 use super::failures;
-use super::status::table;
+use super::status::{recovery, table};
 use crate::app::{App, Failure};
 use crate::client::escape;
 use crate::grammar::Matches;
@@ -26,11 +27,16 @@ pub(super) async fn status(app: &App, matches: &Matches) -> Result<u8, Failure> 
     let mut status = client.call("GET", "/skep/v1/swarm/status", None).await?;
     // Without a leader, the status is still useful.
     status["Failures"] = client.call("GET", "/skep/v1/swarm/failures", None).await.unwrap_or_default();
+    if !status["Failures"].is_null() {
+        status["Recovery"] = client.call("GET", "/skep/v1/recovery", None).await.unwrap_or_default();
+    }
     if format == "json" {
         print(&format!("{status}\n"))?;
     } else {
         let losses: Option<Failures> = typed("the effects of failures", status["Failures"].take())?;
-        print(&(table(&typed("the status", status)?) + &failures::table(&losses.unwrap_or_default())))?;
+        let report: Option<RecoveryReport> = typed("the backup of the stacks", status["Recovery"].take())?;
+        let text = table(&typed("the status", status)?) + &failures::table(&losses.unwrap_or_default());
+        print(&(text + &recovery(&report.unwrap_or_default())))?;
     }
     Ok(0)
 }

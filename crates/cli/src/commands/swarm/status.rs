@@ -1,6 +1,9 @@
 //! Output of `swarm status`: quorum, Raft log, managers and certificates.
 
+use skep_own_api::recovery::RecoveryReport;
 use skep_own_api::swarm::Status;
+
+use crate::output::human::ago_text;
 
 /// Max certificates in the table. More would push the managers off the screen.
 const MAX_CERTIFICATES: usize = 20;
@@ -16,7 +19,7 @@ fn short(seconds: u64) -> String {
 }
 
 /// Aligns rows in columns.
-pub(super) fn columns(rows: &[Vec<String>]) -> String {
+pub(in crate::commands) fn columns(rows: &[Vec<String>]) -> String {
     let width = |i: usize| rows.iter().filter_map(|r| r.get(i)).map(|c| c.chars().count()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..rows.first().map_or(0, Vec::len)).map(width).collect();
     let line = |r: &Vec<String>| {
@@ -24,6 +27,21 @@ pub(super) fn columns(rows: &[Vec<String>]) -> String {
         cells.collect::<Vec<_>>().join("   ").trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
+}
+
+/// Describes the backup of the stacks. Empty for a swarm without a target.
+pub(super) fn recovery(report: &RecoveryReport) -> String {
+    let last = report.time.as_ref().map(|time| ago_text(time).to_lowercase());
+    match (&report.target, &report.error, last) {
+        _ if report.is_rehearsal => {
+            "\nThis swarm is a rehearsal, without backups, new certificates and scheduled jobs. skep recover --replace ends that.\n".to_owned()
+        }
+        (None, ..) => String::new(),
+        (Some(_), Some(error), _) => format!("\nThe backup of the stacks has failed: {error}\n"),
+        (Some(to), None, Some(last)) if report.is_current => format!("\nThe backup of the stacks in {to} is up to date ({last}).\n"),
+        (Some(_), None, None) if report.is_current => String::new(),
+        (Some(to), None, _) => format!("\nThe backup of the stacks in {to} lacks the latest changes, which follow.\n"),
+    }
 }
 
 /// Formats the status.

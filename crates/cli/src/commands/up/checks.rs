@@ -32,6 +32,8 @@ pub(super) struct GoalContext {
     /// Paths of a node that each service needs.
     pub(super) paths: BTreeMap<String, BTreeSet<String>>,
     pub(super) files: FilesBody,
+    /// Questions about mounts, each with the name of its service.
+    pub(super) questions: Vec<(String, String)>,
 }
 
 /// A request with its plan.

@@ -38,6 +38,8 @@ pub(super) struct MountNeeds {
     pub(super) directories: BTreeMap<String, String>,
     /// A line of the plan for each decision, by service.
     pub(super) notes: BTreeMap<String, Vec<String>>,
+    /// Losses that the user must accept, each with the name of its service.
+    pub(super) questions: Vec<(String, String)>,
 }
 
 /// A volume in the place of a directory.
@@ -60,6 +62,12 @@ pub(super) fn is_global(spec: &Value) -> bool {
     ["Global", "GlobalJob"].iter().any(|global| spec["Mode"].get(global).is_some())
 }
 
+/// Returns the path of a node that the options of a volume make its content.
+pub(super) fn bound_path(mount: &Value) -> Option<&str> {
+    let options = &mount["VolumeOptions"]["DriverConfig"]["Options"];
+    if text(&options["o"]).split(',').any(|flag| flag.trim() == "bind") { options["device"].as_str() } else { None }
+}
+
 impl Surroundings<'_> {
     /// True if a source names files of the user's computer.
     fn is_local(&self, service: &StackService, source: &str) -> bool {
@@ -67,7 +75,7 @@ impl Surroundings<'_> {
         (service.relative_paths.contains(source) || is_inside) && !self.in_use.contains_key(source)
     }
 
-    /// Returns the paths that tasks can change. A single file of the project is sent, and is read-only then.
+    /// Returns the paths that tasks can change. A single file of the project is sent, and is read-only then, unless it has `rw`.
     fn writable(&self, stack: &Stack) -> BTreeSet<PathBuf> {
         let mut paths = BTreeSet::new();
         for service in &stack.services {
@@ -108,6 +116,12 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
             text(&service.body["Labels"][SHARED_PATHS_LABEL]).split(',').map(str::trim).filter(|path| !path.is_empty());
         let shared: Vec<PathBuf> = shared.map(PathBuf::from).collect();
         let (name, is_global) = (service.name.clone(), is_global(&service.body));
+        let is_on_one_node = |path: &&str| {
+            !is_global && !is_system(Path::new(path)) && !shared.iter().any(|all| Path::new(path).starts_with(all))
+        };
+        for path in mounts(&service.body).filter_map(bound_path).filter(is_on_one_node) {
+            needs.paths.entry(name.clone()).or_default().insert(path.to_owned());
+        }
         for mount in mounts_mut(&mut service.body).filter(|mount| mount["Type"] == "bind") {
             let path = PathBuf::from(text(&mount["Source"]));
             let is_local = local.contains(&path);
@@ -117,7 +131,18 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
             let outer = path.ancestors().filter(is_related).last();
             let mut note = |line: String| needs.notes.entry(name.clone()).or_default().push(line);
             let kind = (outer.is_none() && is_local).then(|| (surroundings.examine)(&path));
-            let stays = surroundings.is_on_node && matches!(kind, Some(LocalPath::Missing | LocalPath::Immovable));
+            let is_written_file = kind == Some(LocalPath::File)
+                && mount["ReadOnly"] != true
+                && service.written_paths.contains(text(&mount["Source"]));
+            let stays =
+                surroundings.is_on_node && (is_written_file || matches!(kind, Some(LocalPath::Missing | LocalPath::Immovable)));
+            if is_written_file && !stays {
+                needs.questions.push((name.clone(), format!(
+                    "{name}: {} has the option rw, but a single file of this computer is read-only in the swarm. Mount its directory, or \
+                     remove the option",
+                    shown(&path)
+                )));
+            }
             if kind == Some(LocalPath::Missing) {
                 note(format!("{} does not exist, so the tasks get an empty directory", shown(&path)));
             }
@@ -127,7 +152,10 @@ pub(super) fn decide(stack: &mut Stack, surroundings: &Surroundings<'_>) -> Moun
                     *mount = json!({"Type": "tmpfs", "Target": mount["Target"], "ReadOnly": true});
                 }
                 None if is_local && !stays => {
-                    note(format!("{} is sent with the deploy, and is read-only", shown(&path)));
+                    note(format!(
+                        "{} is sent with the deploy, and is read-only. Changes arrive with the next deploy",
+                        shown(&path)
+                    ));
                     let sent = needs.sent.entry(name.clone()).or_default();
                     let options = json!({"Subpath": sent.len().to_string()});
                     *mount = json!({"Type": "image", "Target": mount["Target"], "ReadOnly": true, "ImageOptions": options});
@@ -214,6 +242,21 @@ mod tests {
         let (needs, mounts) = decided(false, &["/x/a.conf", "/x/conf", "/x/data", "/x/data/logs"]);
         assert_eq!(mounts, ["bind /x/a.conf", "bind /x/conf", "bind /x/data", "bind /x/data/logs"]);
         assert!(needs.sent.is_empty() && needs.volumes.is_empty());
+    }
+
+    #[test]
+    fn file_with_rw_stays_on_its_node_and_a_bound_volume_ties_its_service() {
+        let file = "services: {db: {image: i, volumes: ['./a.json:/a:rw', 'data:/d']}}
+volumes: {data: {driver_opts: {type: none, o: bind, device: ./data}}}";
+        for (is_on_node, paths, questions) in [(true, vec!["/x/a.json", "/x/data"], 0), (false, vec!["/x/data"], 1)] {
+            let directory = Path::new("/x");
+            let in_use = &BTreeMap::new();
+            let needs =
+                decide(&mut stack(file), &Surroundings { directory, is_on_node, in_use, examine: &|_| LocalPath::File });
+            assert_eq!(Vec::from_iter(&needs.paths["app_db"]), paths);
+            assert_eq!(needs.questions.len(), questions);
+            assert!(needs.directories.is_empty());
+        }
     }
 
     #[test]

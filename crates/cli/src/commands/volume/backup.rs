@@ -70,7 +70,10 @@ fn target(matches: &Matches, flag: &str) -> Result<BackupBody, Failure> {
     let Some(file) = matches.text("key").filter(|file| !file.is_empty()) else {
         return Err(if given.is_some() { missing("key", "backup.key") } else { missing(flag, "/mnt/nas/backups") });
     };
-    let (file, former) = key(file, flag == "from")?;
+    let (mut file, former) = key(file, flag == "from")?;
+    if skep_types::recovery::is_of_swarm(matches.arg(0)) && !file.stacks_key.is_empty() {
+        file.key.clone_from(&file.stacks_key);
+    }
     let named = file.target.clone();
     let location =
         given.or(Some(named.as_str()).filter(|at| !at.is_empty())).ok_or_else(|| missing(flag, "/mnt/nas/backups"))?;
@@ -189,7 +192,12 @@ pub(super) fn source(matches: &Matches) -> Result<BackupBody, Failure> {
 }
 
 /// Lets the managers order a node to work on the backups of a volume.
-pub(super) async fn through_managers(app: &App, volume: &str, work: &str, body: &BackupBody) -> Result<BackupWork, Failure> {
+pub(in crate::commands) async fn through_managers(
+    app: &App,
+    volume: &str,
+    work: &str,
+    body: &BackupBody,
+) -> Result<BackupWork, Failure> {
     let path = format!("/skep/v1/swarm-backups/{}/{work}", escape(volume));
     Ok(app.unversioned().post_as(&path, body).await?)
 }
@@ -285,7 +293,7 @@ fn damage(backup: &Backup) -> Option<Failure> {
     )))
 }
 
-pub(super) fn local_time(time: &str) -> String {
+pub(in crate::commands) fn local_time(time: &str) -> String {
     parse_local(time).map_or_else(|| time.to_owned(), rfc3339_seconds)
 }
 

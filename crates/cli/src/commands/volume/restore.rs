@@ -29,7 +29,7 @@ const POLL: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Reads the value of a flag in seconds since 1970. A date without a time stands for the end of the day.
-pub(super) fn until(flag: &str, text: &str) -> Result<u64, Failure> {
+pub(in crate::commands) fn until(flag: &str, text: &str) -> Result<u64, Failure> {
     let at = parse_local(text).ok_or_else(|| Failure::invalid_flag(flag, text, "use a time such as 2026-12-19T03:00:00"))?;
     Ok(u64::try_from(at / SECOND + if text.contains([':', 'T']) { 0 } else { 86_399 }).unwrap_or(0))
 }
@@ -169,20 +169,25 @@ fn stopped(chosen: &BackupWork) -> Vec<&str> {
     chosen.services.iter().filter(|service| service.has_task).map(|service| service.name.as_str()).collect()
 }
 
-/// Describes what a restore would do.
-fn question(chosen: &BackupWork) -> String {
-    let host = chosen.hostname.as_str();
+/// Returns a line for each volume of a restore.
+pub(in crate::commands) fn files(chosen: &BackupWork) -> String {
     let line = |backup: &Backup| {
         let time = backup.time.as_str();
         let bytes = unsigned_size(backup.size.unwrap_or(0));
         let age = ago_text(time).to_lowercase();
-        format!("{} on {host} gets the files of {} ({age}, {bytes}).\n", backup.volume.as_str(), local_time(time))
+        format!("{} on {} gets the files of {} ({age}, {bytes}).\n", backup.volume, chosen.hostname, local_time(time))
     };
+    chosen.backups.iter().map(line).collect()
+}
+
+/// Describes what a restore would do.
+fn question(chosen: &BackupWork) -> String {
+    let host = chosen.hostname.as_str();
     let services = match stopped(chosen).join(", ") {
         names if names.is_empty() => names,
         names => format!("This restarts {names} on {host}. "),
     };
-    chosen.backups.iter().map(line).collect::<String>() + &services + "Replaced files are kept for a day."
+    files(chosen) + &services + "Replaced files are kept for a day."
 }
 
 /// Lets the managers choose the backups, asks the user, and follows the restore.
@@ -222,12 +227,24 @@ async fn with_services(app: &App, matches: &Matches, mut body: BackupBody, is_sc
         print(&format!("{volume} is restored on {host}: {}.\n", unsigned_size(total(&done))))?;
         return Ok(0);
     }
-    body.backups = chosen.backups.clone();
+    carry_out(app, volume, body, &chosen).await?;
+    report_services(app, &stopped(&chosen)).await
+}
+
+/// Lets the managers restore the backups that they have chosen, and waits for the end.
+pub(in crate::commands) async fn carry_out(
+    app: &App,
+    volume: &str,
+    mut body: BackupBody,
+    chosen: &BackupWork,
+) -> Result<(), Failure> {
+    body.node.clone_from(&chosen.node_id);
+    body.backups.clone_from(&chosen.backups);
     let begun = through_managers(app, volume, "restore", &body).await?;
     let path = format!("/skep/v1/volumes/{}/move", escape(volume));
     let mut screen = Screen::new(false);
     tokio::select! {
-        ended = watch(app, &path, &begun.id, &chosen, &mut screen) => ended?,
+        ended = watch(app, &path, &begun.id, chosen, &mut screen) => ended?,
         _ = tokio::signal::ctrl_c() => {
             screen.end()?;
             match app.unversioned().call("DELETE", &path, None).await {
@@ -239,13 +256,13 @@ async fn with_services(app: &App, matches: &Matches, mut body: BackupBody, is_sc
     }
     let volumes: Vec<&str> = chosen.backups.iter().map(|backup| backup.volume.as_str()).collect();
     let verb = if volumes.len() == 1 { "is" } else { "are" };
-    print(&format!("{} {verb} restored on {host}: {}.\n", volumes.join(", "), unsigned_size(total(&chosen))))?;
-    report_services(app, &stopped(&chosen)).await
+    print(&format!("{} {verb} restored on {}: {}.\n", volumes.join(", "), chosen.hostname, unsigned_size(total(chosen))))
 }
 
 /// Shows the progress until the restore has ended.
 async fn watch(app: &App, path: &str, id: &str, chosen: &BackupWork, screen: &mut Screen) -> Result<(), Failure> {
     let mut answered = Instant::now();
+    let mut sent = None;
     loop {
         match app.unversioned().get_as::<MoveStatus>(path).await {
             Ok(state) if state.id != id => return Err(Failure::new("another move or restore of the volume has begun")),
@@ -256,7 +273,9 @@ async fn watch(app: &App, path: &str, id: &str, chosen: &BackupWork, screen: &mu
             }
             Ok(state) => {
                 answered = Instant::now();
-                screen.rows(&[row(&state, chosen)])?;
+                // The managers forget the number when the download is complete.
+                sent = sent.max(state.sent);
+                screen.rows(&[row(&MoveStatus { sent, ..state }, chosen)])?;
             }
             Err(ClientError::Refused { status: 500 | 503, .. }) if answered.elapsed() < PATIENCE => {}
             Err(e) => return Err(Failure::new(format!("{e}\nThe managers continue the restore: see skep why"))),
@@ -286,14 +305,21 @@ fn row(state: &MoveStatus, chosen: &BackupWork) -> String {
 
 /// Fails unless the services that were stopped run again.
 async fn report_services(app: &App, names: &[&str]) -> Result<u8, Failure> {
+    Failure::all(waiting(app, |spec| names.contains(&text(&spec["Name"]))).await?)
+}
+
+/// Returns a failure for each of some services that lacks tasks.
+pub(in crate::commands) async fn waiting(app: &App, is_selected: impl Fn(&Value) -> bool) -> Result<Vec<Failure>, Failure> {
     let all = app.client().await?.call("GET", "/services?status=true", None).await?;
     let is_waiting = |service: &&Value| {
         let (status, mode) = (&service["ServiceStatus"], &service["Spec"]["Mode"]);
         mode["Replicated"].is_object() && status["RunningTasks"].as_u64() < status["DesiredTasks"].as_u64()
     };
-    let waiting =
-        list(&all).filter(is_waiting).map(|service| text(&service["Spec"]["Name"])).filter(|name| names.contains(name));
-    Failure::all(waiting.map(|name| Failure::new(format!("{name} does not run yet: see skep why {name}"))).collect())
+    let specs = list(&all).filter(is_waiting).map(|service| &service["Spec"]).filter(|spec| is_selected(spec));
+    Ok(specs
+        .map(|spec| text(&spec["Name"]))
+        .map(|name| Failure::new(format!("{name} does not run yet: see skep why {name}")))
+        .collect())
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     rows.sort_by_cached_key(key);
     rows.sort_by(|a, b| natural::compare(text(&a["Name"]), text(&b["Name"])));
     let quiet = matches.on("quiet");
-    let has_others = rows.iter().any(|row| matches!(text(&row["Files"]), "former" | "other"));
+    let has_others = rows.iter().any(|row| matches!(text(&row["Files"]), "former" | "newer" | "own" | "other"));
     let table = match (services.is_empty() && rows.iter().all(|row| row["Backup"] == ""), has_others) {
         (true, false) => TABLE,
         (true, true) => WITH_FILES,
@@ -152,6 +152,8 @@ fn files(volume: &NodeVolume, node: &Value, records: &BTreeMap<&str, &SwarmVolum
     let copy = record.copies.iter().find(|copy| copy.node_id == *node);
     match copy {
         _ if record.node_id == *node => "current",
+        _ if volume.in_use && !volume.services.is_empty() => "own",
+        Some(copy) if copy.generation > record.generation => "newer",
         Some(copy) if Some(&copy.origin) == record.origin.as_ref() => "former",
         _ => "other",
     }

@@ -9,14 +9,14 @@ use crate::swarm::needs;
 const DATABASE: &str = "services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: {}}";
 
 impl Project {
-    fn protect(&self) -> String {
+    pub(super) fn protect(&self) -> String {
         let target = self.bed.scratch().join("target");
         std::fs::create_dir_all(&target).expect("a directory");
         std::fs::create_dir_all(&self.directory).expect("a directory");
         self.skep(&format!("protect --to {}", target.display())).ok()
     }
 
-    fn await_why(&self, text: &str) {
+    pub(super) fn await_why(&self, text: &str) {
         self.bed.await_text("manager", "skep why shop_db", text);
     }
 }

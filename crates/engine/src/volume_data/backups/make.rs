@@ -140,7 +140,11 @@ impl Making {
             for pack in writer.damaged_packs() {
                 tracing::warn!(volume = tree.name, pack, "backups: a pack is damaged or missing; storing its blocks again");
             }
-            let sender = self.engine.watch_writes(TreeSender::new(writer.block_size(size)), &tree.at);
+            let mut sender = TreeSender::new(writer.block_size(size));
+            // Other trees do not change.
+            if self.engine.volumes.get(&tree.name).is_ok() {
+                sender = self.engine.watch_writes(sender, &tree.at);
+            }
             copies.push(TreeCopy { tree, sender, writer });
         }
         Ok(copies)

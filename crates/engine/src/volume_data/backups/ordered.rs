@@ -49,7 +49,7 @@ impl Drop for Ordered {
 #[derive(Default)]
 pub(crate) struct OrderedBackups(Mutex<BTreeMap<MoveId, Ordered>>);
 
-fn target(location: &str, access: &BackupAccess) -> BackupTarget {
+pub(super) fn target(location: &str, access: &BackupAccess) -> BackupTarget {
     let BackupAccess { key, former_keys, endpoint, region, id, secret, token, ca_bundle } = access.clone();
     BackupTarget {
         location: location.to_owned(),
@@ -81,6 +81,7 @@ fn download(
     download.origins = order.origins;
     download.preferred = order.preferred;
     download.kept = order.kept;
+    download.directories = order.directories;
     Ok(download)
 }
 

@@ -61,7 +61,12 @@ impl Download {
         for name in &self.names {
             let repository = repository(&storage, name, &self.target)?;
             match check {
-                Some(counters) => found.extend(checked(name, &repository, counters)?),
+                Some(counters) => {
+                    found.extend(checked(name, &repository, counters)?);
+                    // The managers would take a backup that was made during the check for lost.
+                    let newest = found.iter().filter(|backup| backup.volume == *name).map(|backup| backup.time).max();
+                    found.extend(listed(name, &repository)?.into_iter().filter(|backup| Some(backup.time) > newest));
+                }
                 None => found.extend(listed(name, &repository)?),
             }
         }

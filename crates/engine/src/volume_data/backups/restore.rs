@@ -23,13 +23,17 @@ use crate::error::{Result, conflict, invalid};
 
 /// Fails if a running container uses a volume. It would keep the previous files.
 fn must_be_unused(engine: &Engine, volume: &str) -> Result<()> {
+    require_unused(engine, "restore", volume)
+}
+
+pub(super) fn require_unused(engine: &Engine, operation: &str, volume: &str) -> Result<()> {
     let runs = |id: &String| engine.find(id).ok().filter(|container| container.is_running());
     let users: Vec<String> =
         engine.volume_users(volume).iter().filter_map(runs).map(|container| container.record().info.name).collect();
     if users.is_empty() {
         return Ok(());
     }
-    Err(conflict(format!("restore volume {volume}: it is in use by {}: stop that first", users.join(", "))))
+    Err(conflict(format!("{operation} volume {volume}: it is in use by {}: stop that first", users.join(", "))))
 }
 
 /// Begins to restore a backup.
@@ -37,6 +41,9 @@ fn must_be_unused(engine: &Engine, volume: &str) -> Result<()> {
 /// # Errors
 /// 400 for an invalid name or directory, 409 if the volume is in use.
 pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc::Receiver<Progress>> {
+    if !order.source.is_empty() {
+        return super::copy::copy(engine, order);
+    }
     let RestoreOrder { volume, directory, .. } = &order;
     // The name is a part of paths below the target, too.
     if directory.is_empty() || !volume.is_empty() {
@@ -55,7 +62,7 @@ pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc:
         return Err(invalid("replaced files can only be restored into their volume"));
     }
     let operation = format!("restore {what} from {}", source(&order.target.location, &order.kept));
-    let RestoreOrder { volume, directory, until, origin, kept, target } = order;
+    let RestoreOrder { volume, directory, until, origin, kept, target, .. } = order;
     let mut download = Download::new(engine, Vec::new(), target, Arc::default());
     (download.until, download.kept) = (until, kept);
     let counters = Arc::clone(&download.counters);
@@ -80,7 +87,7 @@ pub(super) fn source<'a>(location: &'a str, kept: &str) -> &'a str {
 
 /// Returns the only volume with backups in a target.
 fn only_volume(storage: &dyn Storage) -> io::Result<String> {
-    match Repository::volumes(storage)?.as_slice() {
+    match super::volumes(storage)?.as_slice() {
         [] => Err(io::Error::new(io::ErrorKind::NotFound, "there are no backups")),
         [one] => Ok(one.clone()),
         all => {
@@ -100,6 +107,7 @@ pub(super) struct Download {
     pub(super) origins: BTreeMap<String, OriginId>,
     pub(super) preferred: BTreeMap<String, OriginId>,
     pub(super) kept: String,
+    pub(super) directories: BTreeMap<String, String>,
     pub(super) counters: Arc<Counters>,
     total: Arc<OnceLock<u64>>,
     runtime: Handle,
@@ -116,6 +124,7 @@ impl Download {
             origins: BTreeMap::new(),
             preferred: BTreeMap::new(),
             kept: String::new(),
+            directories: BTreeMap::new(),
             counters,
             total: Arc::default(),
             runtime: Handle::current(),
@@ -184,7 +193,12 @@ impl Download {
     pub(super) fn to_volumes(&self) -> io::Result<Vec<StoredBackup>> {
         let id = MoveId(u128::from_ne_bytes(crate::random().map_err(io::Error::other)?));
         let backups = self.to_received(id)?;
-        let replace = |backup: &StoredBackup| self.engine.volumes.install_restored(id, &backup.volume, backup.origin);
+        let replace = |backup: &StoredBackup| {
+            if let Some(path) = self.directories.get(&backup.volume) {
+                self.engine.volumes.adopt_if_free(&backup.volume, path)?;
+            }
+            self.engine.volumes.install_restored(id, &backup.volume, backup.origin)
+        };
         let is_unused = backups.iter().try_for_each(|backup| must_be_unused(&self.engine, &backup.volume));
         let installed = is_unused.and_then(|()| backups.iter().try_for_each(replace));
         installed.and(self.engine.volumes.forget_received(id)).map_err(io::Error::other)?;

@@ -122,7 +122,14 @@ impl Keeper {
             Installation::Complete => Some(StepRequest::Switch),
             _ => state.lease.request(copy.is_some(), now),
         };
-        StandbyReport { id: self.id, version: state.lease.step().1, request, copy, error: state.error.clone().or(unrelated) }
+        StandbyReport {
+            id: self.id,
+            version: state.lease.step().1,
+            request,
+            copy,
+            unheard: state.lease.unheard(now),
+            error: state.error.clone().or(unrelated),
+        }
     }
 
     /// Fails if a takeover would replace a volume that has nothing to do with the task. Files that a move or a failover has left have a

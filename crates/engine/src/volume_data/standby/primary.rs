@@ -132,7 +132,14 @@ impl Primary {
         let state = crate::lock(&self.state);
         let version = state.lease.version();
         let request = state.lease.request(state.is_enforced, self.now());
-        StandbyReport { id: self.id, version, request, copy: None, error: state.errors.iter().flatten().next().cloned() }
+        StandbyReport {
+            id: self.id,
+            version,
+            request,
+            copy: None,
+            unheard: None,
+            error: state.errors.iter().flatten().next().cloned(),
+        }
     }
 
     /// Returns the connection to the standby. It stays usable while the daemon ends.

@@ -16,7 +16,7 @@ use skep_types::stamp::{ClaimedFiles, NodeVolume};
 use skep_types::{NodeId, Time};
 
 use super::NodeFinder;
-use super::users::local_volumes;
+use super::users::{local_volumes, path_of};
 use crate::volume::{has_files, is_missing, record_at, users};
 
 /// Returns the operations after which the tables are as if a node had adopted a directory. For forecasts.
@@ -238,6 +238,7 @@ impl<'a> NodeFinder<'a> {
                 && (mount.bind.create_source || found.is_some())
                 && !mount.source.contains("{{")
         };
+        let is_bound_volume = |mount: &Mount| mount.kind == MountKind::Volume && path_of(mount).starts_with(path);
         let selected: BTreeSet<&String> =
             services[..self.selected].iter().filter(|one| one.paths.contains(path)).map(|one| &one.spec.name).collect();
         let is_planned = |name: &String| services[..self.selected].iter().any(|one| one.spec.name == *name);
@@ -247,6 +248,7 @@ impl<'a> NodeFinder<'a> {
         let is_elsewhere = |volume: &str| self.volume_nodes(volume).first().is_some_and(|holder| *holder != node.id);
         let reasons = [
             (!members.iter().flat_map(|spec| binds(spec, path)).all(is_plain), Unfit::MountOptions),
+            (members.iter().flat_map(|spec| &spec.task.container.mounts).any(is_bound_volume), Unfit::MountOptions),
             (selected.is_empty() || others.any(|spec| binds(spec, path).next().is_some()), Unfit::OtherUser),
             (
                 node.directories().any(|(_, inner)| inner.path != path && Path::new(&inner.path).starts_with(path)),

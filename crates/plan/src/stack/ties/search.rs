@@ -9,7 +9,7 @@ use skep_types::spec::Mount;
 use skep_types::stack_plan::{NodeFiles, Obstacle, PathFact, StackService};
 
 use super::NodeFinder;
-use super::users::FileUsers;
+use super::users::{FileUsers, path_of};
 
 /// The result of a search.
 pub(super) struct FoundFiles {
@@ -89,7 +89,7 @@ impl<'a> NodeFinder<'a> {
             _ => None,
         };
         let filled: Vec<_> = answers.iter().filter_map(identity).collect();
-        let writes = |mount: &Mount| !mount.read_only && Path::new(&mount.source).starts_with(path);
+        let writes = |mount: &Mount| !mount.read_only && path_of(mount).starts_with(path);
         if filled.len() == answers.len() && !members.iter().flat_map(|one| &one.spec.task.container.mounts).any(writes) {
             // Any node can provide it, so the other paths decide.
             return Vec::new();

@@ -18,7 +18,7 @@ pub(super) struct FileUsers {
 impl FileUsers {
     pub(super) fn contains(&self, mount: &Mount) -> bool {
         self.files.iter().any(|files| match files {
-            NodeFiles::Path(path) => Path::new(&mount.source).starts_with(path),
+            NodeFiles::Path(path) => path_of(mount).starts_with(path),
             NodeFiles::Volume(name) => mount.source == *name,
         })
     }
@@ -30,6 +30,11 @@ impl FileUsers {
     pub(super) fn list(&self) -> Vec<NodeFiles> {
         self.files.iter().cloned().collect()
     }
+}
+
+/// Returns the source of a bind mount, or the path that the options of a volume name.
+pub(super) fn path_of(mount: &Mount) -> &Path {
+    Path::new(mount.volume_options.get("device").unwrap_or(&mount.source))
 }
 
 /// Returns the named volumes of a service that are in the data root of one node.

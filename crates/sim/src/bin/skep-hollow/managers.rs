@@ -70,6 +70,7 @@ impl LocalManager {
                 zones: Arc::new(HostTimeZones),
                 alerts: None,
                 authority: None,
+                backups: None,
                 turns: Turns::new(tokio::time::Instant::now()),
             };
             let manager = Arc::new(Manager::start(config).await?);

@@ -1,0 +1,75 @@
+//! `/skep/v1/recovery`: the backup of the stacks, and the steps of `skep recover`.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryReport, RecoveryView};
+use skep_types::control::Code;
+use skep_types::recovery::{RecoveredVolume, RecoveryPlan, RecoveryRequest, RecoveryStatus, RecoveryStep};
+
+use super::request::typed;
+use super::swarm_backups::{access, stored};
+use super::volume_backups::{origin, until};
+use crate::ApiState;
+use crate::body::JsonBody;
+use crate::error::{ApiError, Handled};
+
+pub(crate) async fn status(State(app): State<ApiState>) -> Handled {
+    let RecoveryStatus { target, state, is_current } = app.cluster.recovery_status().await?;
+    let report = RecoveryReport {
+        target,
+        time: state.stacks.map(|last| last.at.rfc3339()),
+        is_current,
+        error: state.failure.map(|(_, failure)| failure.text),
+        is_rehearsal: state.rehearses.is_some(),
+    };
+    Ok(Json(report).into_response())
+}
+
+pub(crate) async fn step(State(app): State<ApiState>, Path(step): Path<String>, body: JsonBody) -> Handled {
+    let RecoveryBody { source, stacks_key, stacks, replace, name } = typed(body)?;
+    let step = match (step.as_str(), name.is_empty()) {
+        ("plan", true) => RecoveryStep::Plan,
+        ("objects", true) => RecoveryStep::Objects,
+        ("volume", false) => RecoveryStep::Volume(name),
+        ("stack", false) => RecoveryStep::Stack(name),
+        ("replace", true) => RecoveryStep::Replace,
+        ("plan" | "objects" | "volume" | "stack" | "replace", _) => {
+            return Err(ApiError::invalid("recover: the steps volume and stack need Name, and the others have none"));
+        }
+        _ => return Err(ApiError::new(Code::NotFound, "page not found")),
+    };
+    let request = RecoveryRequest {
+        access: access(&source),
+        stacks_key: stacks_key.into(),
+        origin: origin(&source)?,
+        until: until(&source),
+        target: source.target,
+        stacks: stacks.into_iter().collect(),
+        replaces: replace,
+        step,
+    };
+    let plan =
+        app.cluster.recover(&request).await.map_err(|e| ApiError::new(Code::Conflict, format!("recover: {}", e.plain())))?;
+    Ok(Json(view(plan)).into_response())
+}
+
+fn view(plan: RecoveryPlan) -> RecoveryView {
+    let volume = |(name, RecoveredVolume { hostname, directory, backup, .. })| MissingVolume {
+        name,
+        hostname,
+        directory,
+        backup: backup.as_ref().map(stored),
+    };
+    let stacks = plan.stacks.into_iter().map(|(name, missing)| (name, missing.into_iter().map(|one| one.spec.name).collect()));
+    RecoveryView {
+        backup: stored(&plan.backup),
+        stacks: stacks.collect(),
+        volumes: plan.volumes.into_iter().map(volume).collect(),
+        warnings: plan
+            .differences
+            .iter()
+            .map(|(name, difference)| skep_explain::recovery::difference(name, difference))
+            .collect(),
+    }
+}

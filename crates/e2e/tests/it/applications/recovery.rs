@@ -1,0 +1,166 @@
+//! `skep recover` and `skep stack restore`: stacks come back from their backups.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use skep_e2e::testbed::Testbed;
+use skep_e2e::{Run, that, wait};
+use skep_testkit::skip;
+
+use super::Project;
+use crate::swarm::authority::{Authority, curl};
+use crate::swarm::needs;
+
+const SHOP: &str = "services:
+  db: {<<: *idle, volumes: ['./data:/d'], secrets: [password], healthcheck: {test: 'test -e /d/rows', interval: 200ms}}
+  migrate: {<<: *idle, command: 'nslookup db', restart: 'no', depends_on: {db: {condition: service_healthy}}}
+  web:
+    build: .
+    command: httpd -f -h /www
+    stop_signal: KILL
+    volumes: ['uploads:/u', './web.conf:/web.conf:ro']
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {labels: {skep.host: app.test, skep.host.port: '80'}, update_config: {monitor: 1s}}
+  mail: {<<: *idle, command: 'true', deploy: {mode: replicated-job, labels: {skep.schedule: every 5s}}}
+volumes: {uploads: {}}
+secrets: {password: {file: ./password}}";
+
+/// Returns all files below a directory.
+fn tree(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path());
+    let of = |path: PathBuf| if path.is_dir() { tree(&path) } else { [(path.clone(), fs::read(path).expect("a file"))].into() };
+    paths.flat_map(of).collect()
+}
+
+impl Project {
+    fn await_target(&self, host: &str) {
+        self.bed.await_text(host, "skep swarm status", "is up to date (");
+    }
+
+    fn deploy_page(&self, text: &str) {
+        self.write("Dockerfile", &format!("FROM busybox:1.28\nRUN mkdir /www && echo {text} > /www/index.html"));
+        let _ = self.up(SHOP, "").ok();
+    }
+}
+
+#[test]
+fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
+    needs!();
+    let bed = Testbed::bare(2, &[]);
+    let _ = bed.d("manager", &format!("swarm init --advertise-addr {}", bed.address("manager"))).ok();
+    let Some(authority) = Authority::start(&bed, &bed.address("manager")) else { return skip("needs pebble") };
+    authority.choose(&bed, &[]);
+    let root = authority.fetch_root();
+    let image = skep_testkit::images::archive(&skep_testkit::images::busybox().expect("busybox"), "busybox:1.28");
+    bed.load_on("manager", image);
+    let shop = Project { directory: bed.disk().join("shop"), bed };
+    let await_page = |host: &str, text: &str| {
+        let address = format!("app.test:443:{}", shop.bed.address(host));
+        wait(text, || {
+            that(curl(&["--cacert", &root, "--resolve", &address, "https://app.test"]).out.trim() == text, "no page")
+        });
+    };
+    [("data/rows", "orders"), ("password", "hidden"), ("web.conf", "settings")]
+        .iter()
+        .for_each(|(name, text)| shop.write(name, text));
+    let _ = shop.protect();
+    shop.deploy_page("first");
+    shop.deploy_page("second");
+    await_page("manager", "second");
+    let _ = shop.inside("shop_web", "echo picture > /u/file").ok();
+    shop.await_why("the last one is from");
+    let _ = shop.skep("volume backup shop_uploads").ok();
+    shop.await_target("manager");
+    shop.skep("recover --rehearse --yes").fails("a rehearsal would stop the backups");
+
+    // Workers get only this key.
+    let read = "grep -v STACKS_KEY {0}/skep-recovery.key > {0}/worker.key; skep volume backups --key {0}/worker.key skep.swarm";
+    shop.bed.sh("manager", &read.replace("{0}", &shop.directory.display().to_string())).fails("made with another key");
+
+    let key = shop.bed.disk().join("skep-recovery.key");
+    fs::rename(shop.directory.join("skep-recovery.key"), &key).expect("moved");
+    shop.bed.power_off("manager");
+    fs::remove_dir_all(&shop.directory).expect("deleted");
+    let target = shop.bed.scratch().join("target");
+    let before = tree(&target);
+    let new = |line: &str| shop.bed.sh("worker1", line);
+    let recover = |options: &str| -> Run { new(&format!("skep recover --key {} {options}", key.display())) };
+    recover("--yes").fails("add --replace");
+    recover("--rehearse").fails("add --yes");
+    let rehearsal = recover("--rehearse --yes").ok();
+    assert!(rehearsal.contains("The rehearsal has succeeded") && !rehearsal.contains("WARNING"), "{rehearsal}");
+    await_page("worker1", "second");
+    assert_eq!(new("skep service exec shop_db cat /d/rows /run/secrets/password").ok(), "ordershidden");
+    assert_eq!(new("skep service exec shop_web cat /web.conf /u/file").ok(), "settingspicture");
+    assert_eq!(shop.rows(), "orders");
+    assert!(recover("--rehearse --yes").ok().contains("This swarm has all services"));
+    let next_run = || new("skep service inspect -f {{.Schedule.NextRun}} shop_mail").ok();
+    let planned = next_run();
+    wait("the time of the job", || that(next_run() != planned, "not yet"));
+    assert_eq!(new("skep service ps -q shop_mail").ok(), "");
+    assert!(tree(&target) == before);
+
+    let _ = recover("--replace --yes").ok();
+    wait("the job", || that(!new("skep service ps -q shop_mail").ok().is_empty(), "no task"));
+    shop.bed.await_text("worker1", "skep why shop_db", "the last one is from");
+    let first = new("skep stack history -q shop | tail -1").ok();
+    let _ = new(&format!("skep stack rollback --wait shop {first}")).ok();
+    await_page("worker1", "first");
+    let after = tree(&target);
+    assert!(before.keys().filter(|path| path.to_string_lossy().contains("/backups/")).all(|path| after.contains_key(path)));
+}
+
+#[test]
+fn stack_returns_to_its_backups_with_their_version() {
+    needs!();
+    let shop = Project::on(2);
+    let file = "services:
+  db: {<<: *idle, volumes: ['./data:/d'], environment: {VERSION: old}}
+  web: {<<: *idle, volumes: ['uploads:/u']}
+volumes: {uploads: {}}";
+    shop.write("data/rows", "1");
+    let _ = shop.up(file, "").ok();
+    shop.skep("stack restore shop").fails("none of its volumes has scheduled backups");
+    let _ = shop.inside("shop_web", "echo 1 > /u/file").ok();
+    let _ = shop.protect();
+    shop.await_why("the last one is from");
+    shop.bed.await_text("manager", "skep why shop_web", "the last one is from");
+    let _ = shop.up(&file.replace("old", "new").replace("  web:", "  later: *idle\n  web:"), "").ok();
+    let _ = (shop.inside("shop_db", "echo 2 > /d/rows").ok(), shop.inside("shop_web", "echo 2 > /u/file").ok());
+    shop.skep("stack restore shop").fails("shop_later was added later, and is removed");
+    let _ = shop.skep("stack restore --yes shop").ok();
+    assert_eq!(shop.inside("shop_db", "cat /d/rows; echo $VERSION").ok(), "1old");
+    assert_eq!(shop.inside("shop_web", "cat /u/file").ok(), "1");
+
+    // A stack that was removed with its data.
+    shop.await_target("manager");
+    let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
+    let directory = shop.volume();
+    let _ = shop.skep("down").ok();
+    for volume in [&directory, "shop_uploads"] {
+        wait("the removal", || that(shop.skep(&format!("volume rm {volume}")).code == 0, "refused"));
+    }
+    fs::remove_dir_all(shop.directory.join("data")).expect("deleted");
+    shop.await_target("manager");
+    shop.skep("recover --replace --yes").fails("choose an earlier backup with --at");
+    let _ = shop.skep(&format!("recover --replace --yes --at {time} shop")).ok();
+    assert_eq!((shop.rows(), shop.inside("shop_web", "cat /u/file").ok()), ("1".to_owned(), "1".to_owned()));
+}
+
+#[test]
+fn directory_becomes_a_named_volume() {
+    needs!();
+    let shop = Project::on(2);
+    shop.write("data/rows", "orders");
+    let _ = shop.up("services: {db: {<<: *idle, volumes: ['./data:/d']}}", "").ok();
+    assert!(shop.skep("protect").ok().contains("standbys, but no backups"));
+    shop.await_why("is up to date");
+    shop.skep("volume copy ./data shop_data").fails("it is in use by");
+    let _ = shop.skep("stack stop shop").ok();
+    let _ = shop.skep("volume copy ./data shop_data").ok();
+    shop.skep("volume copy ./data shop_data").fails("exists");
+    let _ = shop.up("services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: {}}", "--yes").ok();
+    let _ = shop.inside("shop_db", "printf 2 >> /d/rows").ok();
+    assert_eq!((shop.inside("shop_db", "cat /d/rows").ok(), shop.rows()), ("orders2".to_owned(), "orders".to_owned()));
+}

@@ -1,0 +1,21 @@
+//! Texts about the backup of a swarm's stacks, and about their recovery.
+
+use skep_types::recovery::Difference;
+
+/// Describes a way in which the recovered swarm differs from the one in the backup. `name` is that of the object.
+#[must_use]
+pub fn difference(name: &str, difference: &Difference) -> String {
+    match difference {
+        Difference::Empty => format!("{name} has no backups, and starts empty"),
+        Difference::OnlyDumps(dumps) => {
+            format!("{name} starts empty. Load a dump from skep volume restore {dumps} --to DIRECTORY")
+        }
+        Difference::OtherFiles(node) => format!("{name} keeps the files that it has on {node}, and gets none from its backups"),
+        Difference::Constraint(constraint) => {
+            format!("{name} runs without its constraint {constraint}, which no node for it meets")
+        }
+        Difference::Path(path) => format!("{name} needs {path}, which has no backups. It starts when its node has this path"),
+        Difference::OtherContent(kind) => format!("the {} {name} exists, and keeps its other content", kind.as_str()),
+        Difference::NoStack => format!("{name} does not come back, because it belongs to no stack"),
+    }
+}

@@ -1,0 +1,117 @@
+//! Images in a directory, for backups. Each blob is a file, so images share their layers there, too.
+//!
+//! ```text
+//! sha256-HEX            a blob
+//! sha256-HEX.manifest   the digest of the manifest of the image with this ID
+//! ```
+
+use std::fs::{self, File};
+use std::io::{self, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use skep_engine_api::{Archive, SwarmImages};
+use skep_types::NodeId;
+use skep_types::control::ControlError;
+use skep_types::image::{HeldImage, ImageDocuments, ImageHolder, ImagePin, LayerRequest};
+use skep_types::reference::{Reference, valid_digest};
+use tokio::sync::mpsc;
+
+use crate::error::{ImageError, Result};
+use crate::send::{WAITING, send};
+use crate::store::ImageStore;
+
+/// A directory with images. It stands in for a node, so its content gets the same checks.
+#[derive(Debug)]
+struct Exported(PathBuf);
+
+impl Exported {
+    fn path(&self, digest: &str, suffix: &str) -> Result<PathBuf> {
+        if !valid_digest(digest) {
+            return Err(ImageError::BlobUnknown(digest.to_owned()));
+        }
+        Ok(self.0.join(digest.replace(':', "-") + suffix))
+    }
+
+    fn manifest(&self, id: &str) -> Result<PathBuf> {
+        self.path(id, ".manifest")
+    }
+
+    fn read(&self, digest: &str) -> Result<Vec<u8>> {
+        fs::read(self.path(digest, "")?).map_err(|e| ImageError::io("read", digest, e))
+    }
+}
+
+impl ImageStore {
+    /// Puts an image into a directory, with the manifest that has the digest in its name. Blocks.
+    pub(crate) fn export(self: &Arc<Self>, id: &str, reference: &str, directory: &Path) -> Result<()> {
+        let exported = Exported(directory.to_owned());
+        let (_lease, id, image) = self.pack(id)?;
+        let named = Reference::parse(reference)?.digest;
+        let layers = image.layers.iter().map(|layer| &layer.blob);
+        for digest in layers.chain([&id, &image.manifest]).chain(&named) {
+            let from = self.blobs.path(digest)?;
+            let to = exported.path(digest, "")?;
+            if !to.exists() {
+                let linked = fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop));
+                linked.map_err(|e| ImageError::io("export", digest, e))?;
+            }
+        }
+        fs::write(exported.manifest(&id)?, &image.manifest).map_err(|e| ImageError::io("export", &id, e))
+    }
+
+    /// Loads an image if the directory has it. It gets its tag unless another image has that.
+    pub(crate) async fn import_exported(
+        self: &Arc<Self>,
+        pin: &ImagePin,
+        reference: &str,
+        directory: &Path,
+    ) -> std::result::Result<(), ControlError> {
+        let exported = Exported(directory.to_owned());
+        if !exported.manifest(&pin.id)?.exists() {
+            return Ok(());
+        }
+        self.obtain_from(Some(&(Arc::new(exported) as _)), pin, reference).await?;
+        let name = Reference::parse(reference).map_err(ImageError::from)?;
+        let is_tagged = name.tag.is_some() || name.digest.is_none();
+        let tag = Reference { digest: None, ..name }.to_string();
+        if is_tagged && reference != ImagePin::MOUNTED && self.get(&tag).is_err() {
+            self.tag(&pin.id, &tag)?;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl SwarmImages for Exported {
+    async fn find(&self, _: &str, _: Option<NodeId>) -> skep_engine_api::Result<Vec<ImageHolder>> {
+        let hostname = "the backup".to_owned();
+        Ok(vec![ImageHolder { node: NodeId(0), hostname, addr: None, ready: true, image: HeldImage::default(), ticket: None }])
+    }
+
+    async fn sources(&self, _: &str, _: &[NodeId]) -> skep_engine_api::Result<Vec<ImageHolder>> {
+        Ok(Vec::new())
+    }
+
+    async fn documents(&self, _: &ImageHolder, image: &str) -> skep_engine_api::Result<ImageDocuments> {
+        let own = self.read(image)?.into();
+        Ok(match fs::read_to_string(self.manifest(image)?) {
+            Ok(digest) => ImageDocuments { manifest: self.read(&digest)?.into(), config: own, ..ImageDocuments::default() },
+            // It is the digest in a name.
+            Err(_) => ImageDocuments { index: own, ..ImageDocuments::default() },
+        })
+    }
+
+    async fn layer(&self, _: &ImageHolder, request: LayerRequest) -> skep_engine_api::Result<Archive> {
+        let open = |path| -> io::Result<File> {
+            let mut file = File::open(path)?;
+            file.seek(SeekFrom::Start(request.offset)).map(|_| file)
+        };
+        let file = open(self.path(&request.layer, "")?).map_err(|e| ImageError::io("read", &request.layer, e))?;
+        let (sender, receiver) = mpsc::channel(WAITING);
+        // The receiver reports a layer that is incomplete.
+        tokio::spawn(async move { drop(send(Box::new(file), &sender).await) });
+        Ok(receiver)
+    }
+}

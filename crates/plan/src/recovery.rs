@@ -1,0 +1,77 @@
+//! The backup of a swarm's stacks, and their way back.
+//!
+//! ```text
+//! tables ─► save ─► SwarmBackup ─► target ─► choose ─► plan ─► objects ─► volumes ─► deploys ─► replacement
+//!                                                             └──────── a rehearsal ─────────┘
+//! ```
+//!
+//! A new swarm is a rehearsal until its last step, so a recovery that is interrupted writes nothing to the target.
+
+mod nodes;
+mod objects;
+mod restore;
+mod save;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use skep_options::protect::{Settings, Target};
+use skep_state::Store;
+use skep_types::recovery::RecoveryState;
+use skep_types::stored_backup::BackupInfo;
+use skep_types::{OriginId, Time};
+
+pub use self::objects::write;
+pub use self::restore::plan;
+pub use self::save::{images, is_deploying, save};
+
+/// Returns the state of a swarm's own backup.
+#[must_use]
+pub fn state(store: &Store) -> RecoveryState {
+    store.cluster().and_then(|cluster| cluster.recovery.as_deref()).cloned().unwrap_or_default()
+}
+
+/// True if a swarm runs the stacks of another one, and must not act in its place.
+#[must_use]
+pub fn is_rehearsal(store: &Store) -> bool {
+    store.cluster().and_then(|cluster| cluster.recovery.as_ref()).is_some_and(|state| state.rehearses.is_some())
+}
+
+/// Returns the target of a swarm's backups.
+#[must_use]
+pub fn target(store: &Store) -> Option<Target<'_>> {
+    Settings::of(store.cluster().map(|cluster| &cluster.spec.labels))?.target
+}
+
+/// Returns the origin of the backups that a swarm makes of its stacks.
+#[must_use]
+pub fn origin(store: &Store) -> OriginId {
+    state(store).origin.or(store.cluster().map(|cluster| OriginId(cluster.id.0))).unwrap_or_default()
+}
+
+/// Chooses the swarm to bring back from the backups of stacks in a target, oldest first: the only one, or the last of several that have
+/// replaced each other.
+///
+/// # Errors
+/// The newest backup of each swarm, if the user must choose.
+pub fn choose<'a>(store: &Store, backups: &'a [BackupInfo], until: Option<Time>) -> Result<OriginId, Vec<&'a BackupInfo>> {
+    let candidates = || backups.iter().filter(|backup| !backup.is_damaged && until.is_none_or(|until| backup.time <= until));
+    let mut newest: BTreeMap<OriginId, &BackupInfo> = candidates().map(|backup| (backup.origin, backup)).collect();
+    if let Some(begun) = state(store).rehearses.filter(|origin| newest.contains_key(origin)) {
+        return Ok(begun);
+    }
+    // A user may have protected the new swarm first.
+    let own = origin(store);
+    if newest.keys().any(|other| !other.is_related(own)) {
+        newest.remove(&own);
+    }
+    let last = candidates().rfind(|backup| newest.contains_key(&backup.origin)).ok_or_else(Vec::new)?;
+    let since = candidates().find(|backup| backup.origin == last.origin).map_or(last.time, |first| first.time);
+    let is_replaced = |other: &BackupInfo| other.origin.is_related(last.origin) && other.time <= since;
+    if newest.values().all(|other| other.origin == last.origin || is_replaced(other)) {
+        Ok(last.origin)
+    } else {
+        Err(newest.into_values().collect())
+    }
+}

@@ -1,0 +1,76 @@
+//! Writes the objects of another swarm's backup. Those that exist stay as they are, so each request can be repeated.
+
+use std::sync::Arc;
+
+use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::alert::Alerts;
+use skep_types::object::{Cluster, Node};
+use skep_types::recovery::{RecoveredObject, RecoveryState};
+use skep_types::stack::StackNetwork;
+use skep_types::{MoveId, Time};
+
+/// Returns the transaction for an object. `create` checks a network, and chooses its addresses.
+///
+/// # Errors
+/// Those of `create`.
+pub fn write<E>(
+    store: &Store,
+    object: &RecoveredObject,
+    now: Time,
+    create: impl FnOnce(&StackNetwork) -> Result<Op, E>,
+) -> Result<Transaction, E> {
+    let mut transaction = Transaction::new(now, Vec::new(), Vec::new());
+    let Some(old) = store.cluster() else { return Ok(transaction) };
+    let mut cluster = Cluster::clone(old);
+    let ops = &mut transaction.ops;
+    match object {
+        RecoveredObject::Rehearsal(origin) => cluster.recovery.get_or_insert_default().rehearses = Some(*origin),
+        RecoveredObject::Labels(id, labels) => {
+            if let Some(mut node) = store.node(*id).map(|node| Node::clone(node)) {
+                node.spec.labels = labels.clone().into_iter().chain(node.spec.labels).collect();
+                transaction.reads.push((ObjectKey::Node(*id), node.meta.version));
+                ops.push(Op::PutNode(Box::new(node)));
+            }
+        }
+        RecoveredObject::Network(network) if store.network_by_name(&network.spec.name).is_none() => ops.push(create(network)?),
+        RecoveredObject::File(file) if store.file_by_name(file.spec.kind, &file.spec.name).is_none() => {
+            ops.push(Op::PutFile(Box::new(file.clone())));
+        }
+        RecoveredObject::Site(site)
+            if store.site(&site.name).is_none_or(|own| own.certificate.is_none())
+                && site.certificate.as_ref().is_some_and(|certificate| store.file(certificate.file).is_some()) =>
+        {
+            ops.push(Op::PutSite(Box::new(site.clone())));
+        }
+        RecoveredObject::Entry(issuer, proxies) => {
+            if store.issuer().is_none() {
+                ops.extend(issuer.clone().map(|issuer| Op::PutIssuer(Box::new(issuer))));
+            }
+            if cluster.trusted_proxies.is_empty() {
+                cluster.trusted_proxies.clone_from(proxies);
+            }
+        }
+        RecoveredObject::Versions(row)
+            if store.stack(&row.name).is_none() && store.services_of_stack(&row.name).next().is_none() =>
+        {
+            transaction.stacks.push(Arc::new(row.clone()));
+        }
+        RecoveredObject::Replacement(origin, webhook) => {
+            let state = cluster.recovery.get_or_insert_default();
+            state.rehearses = None;
+            if !super::origin(store).is_related(*origin) {
+                **state = RecoveryState { origin: Some(origin.branch(MoveId(old.id.0))), ..RecoveryState::default() };
+            }
+            if webhook.is_some() && store.alerts().is_none_or(|alerts| alerts.webhook.is_none()) {
+                let own = store.alerts().map(|alerts| Alerts::clone(alerts)).unwrap_or_default();
+                ops.push(Op::PutAlerts(Box::new(Alerts { webhook: webhook.clone(), ..own })));
+            }
+        }
+        RecoveredObject::Network(_) | RecoveredObject::File(_) | RecoveredObject::Site(_) | RecoveredObject::Versions(_) => {}
+    }
+    if cluster != **old {
+        transaction.reads.push((ObjectKey::Cluster, old.meta.version));
+        transaction.ops.push(Op::PutCluster(Box::new(cluster)));
+    }
+    Ok(transaction)
+}

@@ -1,0 +1,188 @@
+//! Compares the backup of a swarm with the tables, and plans what is missing. Existing objects and files are never replaced.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use skep_state::Store;
+use skep_types::history::STACK_LABEL;
+use skep_types::path::is_system;
+use skep_types::recovery::{
+    Difference, RecoveredObject, RecoveredVolume, RecoveryPlan, RecoveryRequest, SavedService, SavedStack, SwarmBackup,
+    VolumeBackups,
+};
+use skep_types::spec::{Labels, MountKind, ServiceSpec};
+use skep_types::stack_plan::StackService;
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{NodeId, OriginId};
+
+use super::nodes::{Successors, node_with};
+use crate::{stack, volume};
+
+/// Returns the work that is left. `backup` describes `saved`, and `here` is the manager that has the request.
+///
+/// # Errors
+/// The reason why the stacks cannot come back on this swarm.
+pub fn plan(
+    store: &Store,
+    saved: &SwarmBackup,
+    backup: StoredBackup,
+    request: &RecoveryRequest,
+    here: NodeId,
+) -> Result<RecoveryPlan, String> {
+    if let Some(name) = request.stacks.iter().find(|name| !saved.stacks.contains_key(*name)) {
+        let all: Vec<&str> = saved.stacks.keys().map(String::as_str).collect();
+        return Err(format!("the backup has no stack {name}, only: {}. For an earlier backup, add --at", all.join(", ")));
+    }
+    let stacks: Vec<(&String, &SavedStack)> =
+        saved.stacks.iter().filter(|(name, _)| request.stacks.is_empty() || request.stacks.contains(*name)).collect();
+    let mut planner = Planner { store, saved, nodes: Successors::choose(store, saved, here), plan: RecoveryPlan::default() };
+    planner.plan.objects.extend(rehearsal(store, backup.origin, request.replaces)?);
+    planner.plan.backup = backup;
+    planner.add_objects(&stacks);
+    let services = stacks.iter().flat_map(|(_, stack)| &stack.services);
+    for name in services.flat_map(|service| &service.volumes).collect::<BTreeSet<_>>() {
+        planner.add_volume(name)?;
+    }
+    for (name, stack) in &stacks {
+        planner.add_stack(name, stack);
+    }
+    let Planner { mut plan, .. } = planner;
+    let incomplete = stacks.iter().filter(|(name, _)| plan.stacks.get(*name).is_some_and(|missing| !missing.is_empty()));
+    plan.images = super::images(incomplete.map(|(_, stack)| *stack));
+    let others = saved.others.iter().filter(|name| request.stacks.is_empty() && store.service_by_name(name).is_none());
+    plan.differences.extend(others.map(|name| (name.clone(), Difference::NoStack)));
+    Ok(plan)
+}
+
+/// Returns the object that makes a swarm a rehearsal. One with services of its own keeps their backups, certificates and schedules.
+fn rehearsal(store: &Store, origin: OriginId, replaces: bool) -> Result<Option<RecoveredObject>, String> {
+    if super::is_rehearsal(store) {
+        return Ok(None);
+    }
+    match store.visible_services().next() {
+        None => Ok(Some(RecoveredObject::Rehearsal(origin))),
+        Some(_) if replaces => Ok(None),
+        Some(service) => Err(format!(
+            "a rehearsal would stop the backups and schedules of this swarm, which runs {}: use a host without services",
+            service.spec.name
+        )),
+    }
+}
+
+struct Planner<'a> {
+    store: &'a Store,
+    saved: &'a SwarmBackup,
+    nodes: Successors,
+    plan: RecoveryPlan,
+}
+
+impl Planner<'_> {
+    fn add_objects(&mut self, stacks: &[(&String, &SavedStack)]) {
+        let Self { store, saved, nodes, plan } = self;
+        let specs = || stacks.iter().flat_map(|(_, stack)| &stack.services).map(|service| &service.spec);
+        let is_selected =
+            |labels: &Labels| labels.get(STACK_LABEL).is_none_or(|own| stacks.iter().any(|(name, _)| *name == own));
+        plan.objects.extend(nodes.labels(store).map(|(node, labels)| RecoveredObject::Labels(node, labels)));
+        let used: BTreeSet<_> = specs().flat_map(|spec| &spec.task.networks).map(|network| network.target).collect();
+        for network in saved.networks.iter().filter(|one| is_selected(&one.spec.labels) || used.contains(&one.id)) {
+            if store.network_by_name(&network.spec.name).is_none() {
+                plan.objects.push(RecoveredObject::Network(network.clone()));
+            }
+        }
+        let used: BTreeSet<_> = specs().flat_map(stack::named_by).collect();
+        for file in
+            saved.files.iter().filter(|one| is_selected(&one.spec.labels) || used.contains(&(one.spec.kind, &one.spec.name)))
+        {
+            match store.file_by_name(file.spec.kind, &file.spec.name) {
+                None => plan.objects.push(RecoveredObject::File(file.clone())),
+                Some(own) if own.spec.data == file.spec.data || own.is_managed() => {}
+                Some(_) => plan.differences.push((file.spec.name.clone(), Difference::OtherContent(file.spec.kind))),
+            }
+        }
+        plan.objects.push(RecoveredObject::Entry(saved.issuer.clone(), saved.trusted_proxies.clone()));
+        plan.objects.extend(saved.sites.iter().cloned().map(RecoveredObject::Site));
+        plan.objects.extend(stacks.iter().filter_map(|(_, stack)| stack.versions.clone()).map(RecoveredObject::Versions));
+    }
+
+    fn add_volume(&mut self, name: &str) -> Result<(), String> {
+        let store = self.store;
+        let Some(saved) = self.saved.volumes.get(name) else { return Ok(()) };
+        let has_backups = matches!(saved.backups, VolumeBackups::OfSwarm | VolumeBackups::Own { .. });
+        let is_restored = |origin: OriginId| saved.origin.is_none_or(|own| own.is_related(origin));
+        let mut stamps = store.nodes_with_volume(name).filter_map(|(_, volume)| volume.files);
+        // A backup can be empty.
+        if saved.origin.is_some() && stamps.any(|files| is_restored(files.stamp.origin)) {
+            return Ok(());
+        }
+        let difference = match (node_with(store, name), &saved.backups) {
+            (Some(_), _) if !has_backups || saved.origin.is_none() => return Ok(()),
+            (Some(node), _) if volume::users(store, name).is_empty() => Difference::OtherFiles(store.node_name(node)),
+            (Some(node), _) => {
+                return Err(format!(
+                    "services use other files under the name {name} on {}. Remove them with skep down STACK and skep volume rm \
+                     {name}, and try again",
+                    store.node_name(node)
+                ));
+            }
+            (None, VolumeBackups::None) => Difference::Empty,
+            (None, VolumeBackups::Dumps(dumps)) => Difference::OnlyDumps(dumps.clone()),
+            (None, VolumeBackups::OfSwarm | VolumeBackups::Own { .. }) => {
+                let beside = saved.group.iter().find_map(|other| self.nodes.get(node_with(store, other)?));
+                let node = beside.or(self.nodes.of(saved.node)).ok_or("no node accepts tasks: see skep node ls")?;
+                let hostname = node.description.hostname.clone();
+                let volume = RecoveredVolume { node: node.id, hostname, directory: saved.directory.clone(), backup: None };
+                self.plan.volumes.insert(name.to_owned(), volume);
+                return Ok(());
+            }
+        };
+        self.plan.differences.push((name.to_owned(), difference));
+        Ok(())
+    }
+
+    fn add_stack(&mut self, name: &str, saved: &SavedStack) {
+        let store = self.store;
+        let is_missing = |name: &str| store.service_by_name(name).is_none();
+        let mut all: Vec<StackService> =
+            saved.services.iter().map(|one| StackService { spec: one.spec.clone(), ..StackService::default() }).collect();
+        stack::protect_again(store, &mut all);
+        let mut missing = Vec::new();
+        for (old, StackService { mut spec, .. }) in saved.services.iter().zip(all).filter(|(old, _)| is_missing(&old.spec.name))
+        {
+            self.use_own_objects(&mut spec);
+            self.place(old, &mut spec);
+            // A failed deploy keeps its services only if it has created all of them, so the existing ones are no part of it.
+            let after = old.after.iter().filter(|other| is_missing(&other.service)).cloned().collect();
+            missing.push(SavedService { spec, after, ..old.clone() });
+        }
+        self.plan.stacks.insert(name.to_owned(), missing);
+    }
+
+    /// Gives a spec the IDs of objects that this swarm has created under the same names.
+    fn use_own_objects(&self, spec: &mut ServiceSpec) {
+        for attachment in &mut spec.task.networks {
+            let saved = self.saved.networks.iter().find(|network| network.id == attachment.target);
+            attachment.target =
+                saved.and_then(|one| self.store.network_by_name(&one.spec.name)).map_or(attachment.target, |own| own.id);
+        }
+        for file in &mut spec.task.container.files {
+            file.id = self.store.file_by_name(file.kind, &file.name).map_or(file.id, |own| own.id);
+        }
+    }
+
+    fn place(&mut self, old: &SavedService, spec: &mut ServiceSpec) {
+        let Self { store, nodes, plan, .. } = self;
+        if !old.is_excluded {
+            let with_files = |name: &String| node_with(store, name).or(plan.volumes.get(name).map(|volume| volume.node));
+            let node = old.volumes.iter().find_map(|name| nodes.get(with_files(name)?));
+            let node = node.or(old.node.and_then(|former| nodes.of(Some(former))));
+            let removed = nodes.fit(&mut spec.task.placement.constraints, node);
+            plan.differences.extend(removed.into_iter().map(|one| (spec.name.clone(), Difference::Constraint(one))));
+        }
+        let binds = spec.task.container.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Bind);
+        for mount in binds.filter(|mount| !is_system(Path::new(&mount.source))) {
+            // The task must not start with an empty directory.
+            mount.bind.create_source = false;
+            plan.differences.push((spec.name.clone(), Difference::Path(mount.source.clone())));
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Backups of generated swarms, and their way onto other nodes.
+
+#![allow(clippy::unwrap_used)]
+
+use proptest::prelude::*;
+use skep_options::{backup, protect};
+use skep_state::{Op, Transaction};
+use skep_types::deploy::StepDependency;
+use skep_types::history::STACK_LABEL;
+use skep_types::object::{Node, NodeState, Service};
+use skep_types::recovery::{Difference, RecoveredObject, RecoveryPlan, RecoveryRequest, RecoveryStep, SwarmBackup};
+use skep_types::spec::{Mount, Placement, Role, ServiceMode, ServiceSpec};
+use skep_types::stack::StoredStack;
+use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{ClusterId, NodeId, ServiceId};
+
+use super::*;
+use crate::constraint::fits_all;
+use crate::volume::record_at;
+
+const OLD: OriginId = OriginId(7 << 64);
+const FILES: OriginId = OriginId(9 << 64);
+
+fn commit(store: &mut Store, transaction: &Transaction) {
+    store.apply(store.applied() + 1, transaction).unwrap();
+}
+
+fn put(store: &mut Store, op: Op) {
+    commit(store, &Transaction::new(Time(1), vec![], vec![op]));
+}
+
+fn edit(store: &mut Store, id: NodeId, change: impl FnOnce(&mut Node)) {
+    let mut node = Node::clone(store.node(id).unwrap());
+    change(&mut node);
+    put(store, Op::PutNode(Box::new(node)));
+}
+
+/// Returns a protected swarm with a manager and workers, whose IDs begin with `first`.
+fn swarm(first: u128, nodes: u128) -> Store {
+    let mut store = Store::default();
+    let mut cluster = crate::tests::cluster();
+    cluster.id = ClusterId(first << 64);
+    cluster.spec.labels =
+        [(protect::TO, "/nas"), (protect::SECRET, "key")].map(|(key, value)| (key.into(), value.into())).into();
+    put(&mut store, Op::PutCluster(Box::new(cluster)));
+    for id in first..first + nodes {
+        let mut node = Node::new(
+            NodeId(id),
+            if id == first { Role::Manager } else { Role::Worker },
+            skep_types::spec::Availability::Active,
+        );
+        node.state = NodeState::Ready;
+        node.description.hostname = format!("host{id}");
+        node.description.volumes = Some(Default::default());
+        put(&mut store, Op::PutNode(Box::new(node)));
+    }
+    store
+}
+
+fn give_files(store: &mut Store, node: NodeId, name: &str, origin: OriginId) {
+    let files = Some(VolumeFiles { stamp: Stamp { origin, generation: 0 }, installed: None });
+    let volume = NodeVolume { files, ..NodeVolume::default() };
+    edit(store, node, |node| drop(node.description.volumes.get_or_insert_default().by_name.insert(name.into(), volume)));
+}
+
+fn create(store: &mut Store, spec: ServiceSpec) {
+    let id = ServiceId(u128::from(store.applied()));
+    put(store, Op::PutService(Box::new(Service::new(id, spec, Time(1)))));
+}
+
+/// Adds a service of the stack `shop`, with a volume of its own name on a node.
+fn add(store: &mut Store, name: &str, holder: Option<NodeId>, constraints: Vec<String>) {
+    let mut spec = ServiceSpec { name: name.into(), mode: ServiceMode::Replicated { replicas: 1 }, ..ServiceSpec::default() };
+    spec.labels.insert(STACK_LABEL.into(), "shop".into());
+    spec.task.placement.constraints = constraints;
+    if let Some(holder) = holder {
+        spec.task.container.mounts.push(Mount { source: name.into(), target: "/d".into(), ..Mount::default() });
+        for (label, value) in [(backup::BACKUP, protect::TIMES), (backup::TO, "/nas"), (backup::SECRET, "key")] {
+            protect::add(&mut spec.labels, label, value);
+        }
+        give_files(store, holder, name, FILES);
+        let record = record_at(store, name, holder, Time(1));
+        edit(store, holder, |node| drop(node.volumes.insert(name.into(), record)));
+    }
+    create(store, spec);
+}
+
+fn planned(store: &Store, saved: &SwarmBackup, replaces: bool) -> Result<RecoveryPlan, String> {
+    let request = RecoveryRequest {
+        target: "/nas".into(),
+        access: Default::default(),
+        stacks_key: Default::default(),
+        origin: None,
+        until: None,
+        stacks: [].into(),
+        replaces,
+        step: RecoveryStep::Plan,
+    };
+    plan(store, saved, StoredBackup { origin: OLD, ..StoredBackup::default() }, &request, NodeId(20))
+}
+
+fn store_object(store: &mut Store, object: &RecoveredObject) {
+    let transaction = write(store, object, Time(1), |_| Err(())).unwrap();
+    commit(store, &transaction);
+}
+
+proptest! {
+    #[test]
+    fn each_service_can_run_with_its_files_and_a_repetition_changes_nothing(
+        services in prop::collection::vec((7..10_u128, any::<bool>(), 0..6_usize), 1..8),
+        nodes in 1..5_u128,
+    ) {
+        let mut old = swarm(7, 3);
+        (7..10).for_each(|id| edit(&mut old, NodeId(id), |node| drop(node.spec.labels.insert("zone".into(), id.to_string()))));
+        for (number, (node, has_volume, constraint)) in services.iter().enumerate() {
+            let role = if *node == 7 { "manager" } else { "worker" };
+            let all = [Placement::tie_to(NodeId(*node)), format!("node.hostname == host{node}"), format!("node.labels.zone=={node}"), format!("node.role=={role}")];
+            add(&mut old, &format!("s{number}"), has_volume.then_some(NodeId(*node)), all.get(*constraint).cloned().into_iter().collect());
+        }
+        let saved = save(&old);
+        let mut new = swarm(20, nodes);
+        let first = planned(&new, &saved, true).unwrap();
+        first.objects.iter().for_each(|object| store_object(&mut new, object));
+        prop_assert!(is_rehearsal(&new));
+        prop_assert_eq!(first.volumes.len(), services.iter().filter(|service| service.1).count());
+        for (name, volume) in &first.volumes {
+            // An interruption does not change the nodes of the other volumes.
+            prop_assert_eq!(planned(&new, &saved, true).unwrap().volumes[name].node, volume.node);
+            give_files(&mut new, volume.node, name, FILES.branch(skep_types::MoveId(1)));
+        }
+        for service in planned(&new, &saved, true).unwrap().stacks.remove("shop").unwrap() {
+            let holder = first.volumes.get(&service.spec.name).map(|volume| volume.node);
+            let suits = |node: &Node| fits_all(&service.spec.task.placement.constraints, node) && holder.is_none_or(|id| id == node.id);
+            prop_assert!(new.nodes().any(|node| suits(node)), "{:?}", service.spec.task.placement);
+            create(&mut new, service.spec);
+        }
+        let again = planned(&new, &saved, true).unwrap();
+        prop_assert!(again.volumes.is_empty() && again.stacks["shop"].is_empty() && again.differences.is_empty());
+        prop_assert!(nodes < 3 || first.differences.is_empty(), "{:?}", first.differences);
+        store_object(&mut new, &RecoveredObject::Replacement(OLD, None));
+        prop_assert!(!is_rehearsal(&new) && origin(&new).is_related(OLD) && origin(&new) != OLD);
+    }
+}
+
+#[test]
+fn other_files_are_never_taken_for_the_backup() {
+    let mut old = swarm(7, 1);
+    add(&mut old, "db", Some(NodeId(7)), Vec::new());
+    let saved = save(&old);
+    assert!(planned(&old, &saved, false).unwrap_err().starts_with("a rehearsal would stop the backups"));
+    let mut new = swarm(20, 1);
+    give_files(&mut new, NodeId(20), "db", OriginId(1));
+    assert_eq!(planned(&new, &saved, true).unwrap().differences, [("db".to_owned(), Difference::OtherFiles("host20".into()))]);
+    let record = record_at(&new, "db", NodeId(20), Time(1));
+    edit(&mut new, NodeId(20), |node| drop(node.volumes.insert("db".into(), record)));
+    create(&mut new, old.service_by_name("db").unwrap().spec.clone());
+    assert!(planned(&new, &saved, true).unwrap_err().starts_with("services use other files under the name db"));
+}
+
+#[test]
+fn services_follow_their_dependencies_also_in_a_cycle() {
+    let mut store = swarm(7, 1);
+    ["a", "b", "c", "d"].into_iter().for_each(|name| add(&mut store, name, None, Vec::new()));
+    let edge =
+        |(from, to): (&str, &str)| (from.to_owned(), vec![StepDependency { service: to.into(), is_start_enough: false }]);
+    let after = [("a", "d"), ("b", "c"), ("c", "b"), ("d", "removed")].map(edge).into();
+    let row = StoredStack { name: "shop".into(), images: Vec::new(), pulled: Vec::new(), after, packed: Default::default() };
+    commit(&mut store, &Transaction { stacks: vec![row.into()], ..Transaction::default() });
+    let saved = save(&store).stacks.remove("shop").unwrap();
+    let order: Vec<_> = saved.services.iter().map(|one| (one.spec.name.as_str(), one.after.len())).collect();
+    assert_eq!(order, [("d", 0), ("a", 1), ("b", 0), ("c", 1)]);
+}
+
+#[test]
+fn only_a_swarm_that_has_replaced_the_others_is_chosen() {
+    let own = OriginId(20 << 64);
+    let next = OLD.branch(skep_types::MoveId(2));
+    let chosen = |origins: &[OriginId]| {
+        let backup =
+            |(origin, time): (&OriginId, i64)| BackupInfo { origin: *origin, time: Time(time), ..BackupInfo::default() };
+        choose(&swarm(20, 1), &origins.iter().zip(1..).map(backup).collect::<Vec<_>>(), None).map_err(|found| found.len())
+    };
+    assert_eq!([chosen(&[OLD, OLD]), chosen(&[OLD, own]), chosen(&[own])], [Ok(OLD), Ok(OLD), Ok(own)]);
+    assert_eq!(chosen(&[OLD, next, next]), Ok(next));
+    assert_eq!([chosen(&[]), chosen(&[OLD, next, OLD]), chosen(&[OLD, FILES])], [Err(0), Err(2), Err(2)]);
+}
