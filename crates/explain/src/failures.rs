@@ -236,6 +236,9 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
             && forecast.waits.iter().any(|row| row.service_id() == *id && row.needs_files)
         {
             let remedy = match service["Spec"]["Labels"][skep_options::standby::COPIES].as_str().map(str::trim) {
+                None if service["Spec"]["Labels"][skep_options::protect::ADDED].is_string() => {
+                    "It has backups, but cannot have a standby: skep protect names the reason"
+                }
                 None | Some("1") => "For a standby, add the label skep.volume.copies: 2, or run skep protect",
                 _ if standby::protected(service, node) > 0 => "The node of its standby could not run it",
                 _ => "Its standby is not up to date",

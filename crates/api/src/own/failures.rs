@@ -17,7 +17,7 @@ use skep_types::spec::Availability;
 
 use super::{entry, forecast, swarm_volumes};
 use crate::error::Handled;
-use crate::swarm::{nodes, services};
+use crate::swarm::{nodes, services, standby_json};
 use crate::{ApiState, body};
 
 /// Max nodes whose failure is simulated, managers first. The time of a simulation grows with the tasks of its node.
@@ -36,7 +36,8 @@ pub(crate) async fn failures(State(app): State<ApiState>) -> Handled {
     let images = sole_images(&app, &pins.collect::<Vec<_>>()).await;
     let sole = SoleNodes { images, entry: sole_entry(&app).await, volumes: idle_volumes(&ready, &found) };
     let describe = move || {
-        let found: Vec<Value> = found.iter().map(|service| services::shown(service, &[], false)).collect();
+        let found: Vec<Value> =
+            found.iter().map(|service| services::shown(&standby_json::with_shared(service, &found), &[], false)).collect();
         let templates = forecast::templates(&found);
         let mut forecasts = BTreeMap::new();
         for (view, effects) in ready.iter().zip(&effects) {

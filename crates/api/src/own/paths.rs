@@ -12,6 +12,7 @@ use skep_archive::Directory;
 use skep_own_api::volumes::HostPath;
 use skep_types::control::Code;
 use skep_types::directory::{DirectoryId, MAX_PATH, PLACEHOLDERS, Unfit, belongs_to_host};
+use skep_types::path::is_system;
 
 use crate::ApiState;
 use crate::error::{ApiError, Handled};
@@ -72,7 +73,9 @@ fn fit(path: &Path, data_root: &Path) -> std::io::Result<Result<Option<Directory
     };
     let real = dir.real_path()?.join(path.strip_prefix(existing).unwrap_or(path));
     let data_root = data_root.canonicalize()?;
-    if belongs_to_host(&real) || real.starts_with(&data_root) || data_root.starts_with(&real) {
+    // A missing one, such as /etc/pihole, would have only the files of its services.
+    let is_of_host = if existing == path { belongs_to_host(&real) } else { is_system(&real) };
+    if is_of_host || real.starts_with(&data_root) || data_root.starts_with(&real) {
         return Ok(Err(Unfit::OfHost));
     }
     let mounts = std::fs::read("/proc/self/mountinfo")?;
@@ -128,8 +131,8 @@ mod tests {
         let at = |name: &str| dir.path().join(name);
         std::fs::create_dir(at("root")).and_then(|()| std::fs::write(at("file"), "")).unwrap();
         std::os::unix::fs::symlink("/etc", at("link")).unwrap();
-        let found =
-            ["file", "file/below", "link/new", "root/volumes", ""].map(|name| fit(&at(name), &at("root")).unwrap().err());
+        let found = ["file", "file/below", "link", "root/volumes", ""].map(|name| fit(&at(name), &at("root")).unwrap().err());
         assert_eq!(found, [Unfit::NoDirectory, Unfit::NoDirectory, Unfit::OfHost, Unfit::OfHost, Unfit::OfHost].map(Some));
+        assert_ne!(fit(&at("link/of-no-package"), &at("root")).unwrap(), Err(Unfit::OfHost));
     }
 }

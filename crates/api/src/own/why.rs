@@ -12,7 +12,7 @@ use skep_types::object::{Service, TaskState};
 
 use crate::error::{ApiError, Handled};
 use crate::swarm::cluster::unexpected;
-use crate::swarm::{nodes, services, tasks};
+use crate::swarm::{nodes, services, standby_json, tasks};
 use crate::{ApiState, body};
 
 /// Returns the service or task that `target` identifies. A task comes with its service unless that has been removed.
@@ -56,6 +56,10 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
     };
     let nodes = nodes::fetch(&app, ControlRequest::ListNodes).await?;
     let others = occupants(&app, &own).await?;
+    let all = match &service {
+        Some(service) if standby_json::lacks_standby(service) => services::fetch(&app, ControlRequest::ListServices).await?,
+        _ => Vec::new(),
+    };
     let explain = move || {
         let shown = |all: &[TaskView]| all.iter().map(|view| tasks::shown(view, &BTreeMap::new())).collect::<Vec<_>>();
         let nodes: Vec<Value> = nodes.iter().map(nodes::with_status).collect();
@@ -63,7 +67,7 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
         let known = known.chain(service.iter().map(|s| (s.id.to_string(), s.spec.name.clone())));
         let names = Names::new(known, &nodes);
         let swarm = Swarm { nodes: &nodes, tasks: &shown(&others) };
-        let service = service.map_or_else(|| json!({}), |s| services::shown(&s, &[], true));
+        let service = service.map_or_else(|| json!({}), |s| services::shown(&standby_json::with_shared(&s, &all), &[], true));
         let now = clock::now().0.into();
         match shown(&own).as_slice() {
             [task_json] if task.is_some() => skep_explain::task(task_json, &service, swarm, &names, now).json(),

@@ -1,8 +1,32 @@
 //! The standbys and failovers of a service as JSON. Docker has no such fields; its clients ignore them.
 
+use std::borrow::Borrow;
+
 use serde_json::{Value, json};
 use skep_types::Time;
+use skep_types::object::Service;
 use skep_types::standby::{Failover, Standby};
+use skep_types::volume_record::{MAX_SLOT, slot_name};
+
+/// True if a slot of a service may rely on the standby of another one.
+pub(crate) fn lacks_standby(service: &Service) -> bool {
+    skep_options::standby::is_requested(&service.spec.labels) && (service.standbys.len() as u64) < service.spec.mode.replicas()
+}
+
+/// Returns a service with a standby for each slot that has one. The managers store that of shared volumes with only one of their users.
+pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Service {
+    let mut shown = service.clone();
+    let (spec, id) = (&service.spec, service.id.to_string());
+    let slots = 1..=if lacks_standby(service) { spec.mode.replicas().min(MAX_SLOT) } else { 0 };
+    for slot in slots.filter(|slot| service.standbys.iter().all(|standby| standby.slot != *slot)) {
+        let names = skep_options::backup::volumes(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, ""));
+        let names: Vec<String> = names.collect();
+        let has_all = |standby: &&Standby| !names.is_empty() && names.iter().all(|name| standby.volumes.contains(name));
+        let shared = all.iter().flat_map(|other| &other.borrow().standbys).find(has_all);
+        shown.standbys.extend(shared.map(|standby| Standby { slot, ..standby.clone() }));
+    }
+    shown
+}
 
 pub(crate) fn standby(standby: &Standby) -> Value {
     json!({

@@ -166,7 +166,8 @@ impl VolumeStore {
         let is_placeholder = |entry: &Vec<u8>| PLACEHOLDERS.iter().any(|placeholder| entry == placeholder.as_bytes());
         let is_free = || open_or_create(path).and_then(|dir| dir.names()).is_ok_and(|names| names.iter().all(is_placeholder));
         let is_taken = crate::lock(&self.directories).values().any(|other| Path::new(path).starts_with(&other.directory.path));
-        if self.directory(name).is_none() && !is_taken && !belongs_to_host(Path::new(path)) && is_free() {
+        let is_of_host = belongs_to_host(Path::new(path)) && Path::new(path).exists();
+        if self.directory(name).is_none() && !is_taken && !is_of_host && is_free() {
             self.adopt_directory(name, path)?;
         }
         Ok(())

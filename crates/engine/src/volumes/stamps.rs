@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use skep_types::container::VolumeInfo;
+use skep_types::directory::PLACEHOLDERS;
 use skep_types::stamp::{Admission, MAX_VOLUMES, NodeVolume, NodeVolumes, Stamp, VolumeClaim, VolumeFiles};
 use skep_types::volume::is_on_disk;
 use skep_types::{MoveId, OriginId};
@@ -61,7 +62,12 @@ impl VolumeStore {
     }
 
     fn describe(&self, name: &str, info: Option<&VolumeInfo>) -> NodeVolume {
-        let is_empty = |info: &VolumeInfo| std::fs::read_dir(&info.mountpoint).is_ok_and(|mut all| all.next().is_none());
+        let is_directory = self.directory(name).is_some();
+        let is_placeholder =
+            |entry: std::fs::DirEntry| is_directory && PLACEHOLDERS.iter().any(|name| entry.file_name() == *name);
+        let is_empty = |info: &VolumeInfo| {
+            std::fs::read_dir(&info.mountpoint).is_ok_and(|mut all| all.all(|entry| entry.is_ok_and(is_placeholder)))
+        };
         let files = info.and_then(|info| self.files(info));
         let is_unrecorded = files.is_some_and(|files| files.stamp.generation == 0);
         NodeVolume {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use skep_options::ServiceOptions;
 use skep_state::Store;
 use skep_types::history::STACK_LABEL;
 use skep_types::path::is_system;
@@ -148,6 +149,10 @@ impl Planner<'_> {
         let mut missing = Vec::new();
         for (old, StackService { mut spec, .. }) in saved.services.iter().zip(all).filter(|(old, _)| is_missing(&old.spec.name))
         {
+            // A label of its own can depend on those of the lost swarm's settings, which a rehearsal does not have.
+            if ServiceOptions::parse(&spec).errors().next().is_some() {
+                spec.labels.clone_from(&old.spec.labels);
+            }
             self.use_own_objects(&mut spec);
             self.place(old, &mut spec);
             // A failed deploy keeps its services only if it has created all of them, so the existing ones are no part of it.

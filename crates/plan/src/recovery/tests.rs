@@ -61,7 +61,7 @@ fn swarm(first: u128, nodes: u128) -> Store {
 fn give_files(store: &mut Store, node: NodeId, name: &str, origin: OriginId) {
     let files = Some(VolumeFiles { stamp: Stamp { origin, generation: 0 }, installed: None });
     let volume = NodeVolume { files, ..NodeVolume::default() };
-    edit(store, node, |node| drop(node.description.volumes.get_or_insert_default().by_name.insert(name.into(), volume)));
+    edit(store, node, |node| node.description.volumes.get_or_insert_default().by_name.extend([(name.into(), volume)]));
 }
 
 fn create(store: &mut Store, spec: ServiceSpec) {
@@ -184,4 +184,19 @@ fn only_a_swarm_that_has_replaced_the_others_is_chosen() {
     assert_eq!([chosen(&[OLD, OLD]), chosen(&[OLD, own]), chosen(&[own])], [Ok(OLD), Ok(OLD), Ok(own)]);
     assert_eq!(chosen(&[OLD, next, next]), Ok(next));
     assert_eq!([chosen(&[]), chosen(&[OLD, next, OLD]), chosen(&[OLD, FILES])], [Err(0), Err(2), Err(2)]);
+}
+
+#[test]
+fn service_with_its_own_target_has_valid_labels_in_a_swarm_without_settings() {
+    let mut old = swarm(10, 1);
+    add(&mut old, "db", Some(NodeId(10)), Vec::new());
+    let mut saved = save(&old);
+    let labels = &mut saved.stacks.get_mut("shop").unwrap().services[0].spec.labels;
+    labels.insert(protect::ADDED.into(), [backup::BACKUP, backup::SECRET].join(","));
+    let mut new = swarm(20, 1);
+    let mut cluster = skep_types::object::Cluster::clone(new.cluster().unwrap());
+    cluster.spec.labels.clear();
+    put(&mut new, Op::PutCluster(Box::new(cluster)));
+    let plan = planned(&new, &saved, false).unwrap();
+    assert_eq!(skep_options::ServiceOptions::parse(&plan.stacks["shop"][0].spec).errors().next(), None);
 }

@@ -152,10 +152,13 @@ impl Ledger {
                 self.displaced_at = now;
             }
         }
+        // Of the replicas that share a volume, only the first one reports the loss.
         for task in store.tasks().filter(|task| task.node.is_some()) {
             if task.volumes.as_ref().is_some_and(|volumes| volumes.loss.is_some()) && self.reported.insert(task.id) {
                 (self.reported_at, self.decided_at) = (now, task.meta.created_at);
             }
+        }
+        for task in store.tasks().filter(|task| task.node.is_some()) {
             let starts_first =
                 |spec: &ServiceSpec| spec.update.as_ref().is_some_and(|update| update.order == UpdateOrder::StartFirst);
             if self.unprotected_at == now && store.service(task.service).is_some_and(|service| starts_first(&service.spec)) {

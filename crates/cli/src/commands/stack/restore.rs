@@ -2,9 +2,10 @@
 //! meanwhile, so that no service works with a part of the files.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use serde_json::Value;
-use skep_own_api::backups::{BackupBody, BackupWork};
+use skep_own_api::backups::{Backup, BackupBody, BackupWork};
 use skep_own_api::history::{HistoryEntry, RollbackBody};
 use skep_own_api::plan::{PlannedChange, StackBody};
 use skep_own_api::volumes::SwarmVolume;
@@ -41,25 +42,83 @@ pub(in crate::commands) async fn not_running(
 struct Chosen {
     /// Each with the volume by which the managers know it.
     groups: Vec<(String, BackupWork)>,
+    /// Volumes for which no backup could be chosen. They matter unless their services are removed.
+    failed: Vec<(SwarmVolume, Failure)>,
     /// Names of the volumes without backups.
     others: Vec<String>,
+    /// Names of the volumes that the stack mounts.
+    own: BTreeSet<String>,
 }
 
 async fn choose(app: &App, services: &[Value], body: &BackupBody) -> Result<Chosen, Failure> {
     let mut volumes: Vec<SwarmVolume> = app.unversioned().get_as("/skep/v1/swarm-volumes").await?;
-    volumes
-        .retain(|volume| services.iter().any(|service| volume.services.iter().any(|name| service["Spec"]["Name"] == **name)));
-    let mut chosen = Chosen::default();
+    volumes.retain(|volume| volume.services.iter().any(|name| is_among(services, name)));
+    let mut chosen = Chosen { own: volumes.iter().map(|volume| volume.name.clone()).collect(), ..Chosen::default() };
     let mut seen = BTreeSet::new();
     for volume in volumes.iter().filter(|volume| volume.backup.is_some()) {
-        if !seen.contains(&volume.name) {
-            let work = through_managers(app, &volume.name, "choose", body).await?;
-            seen.extend(work.backups.iter().map(|backup| backup.volume.clone()));
-            chosen.groups.push((volume.name.clone(), work));
+        if !seen.insert(volume.name.clone()) {
+            continue;
+        }
+        match through_managers(app, &volume.name, "choose", body).await {
+            Ok(work) => {
+                seen.extend(work.backups.iter().map(|backup| backup.volume.clone()));
+                chosen.groups.push((volume.name.clone(), work));
+            }
+            Err(error) => chosen.failed.push((volume.clone(), error.unless_interrupted()?)),
         }
     }
     chosen.others = volumes.into_iter().map(|volume| volume.name).filter(|name| !seen.contains(name)).collect();
     Ok(chosen)
+}
+
+fn is_among(services: &[Value], name: &str) -> bool {
+    services.iter().any(|service| service["Spec"]["Name"] == name)
+}
+
+impl Chosen {
+    fn backups(&self) -> impl Iterator<Item = &Backup> {
+        self.groups.iter().flat_map(|(_, work)| &work.backups)
+    }
+
+    /// Returns the times of the oldest and the newest backup. That of a volume that no task has used since is of any later time, too.
+    fn times(&self, services: &[Value]) -> Option<RangeInclusive<i128>> {
+        let last = self.backups().filter_map(|backup| parse_local(&backup.time)).max()?;
+        let is_unchanged =
+            |name: &str| services.iter().any(|service| service["Backup"]["Volumes"][name]["IsUnchanged"] == true);
+        let changed = self.backups().filter(|backup| !is_unchanged(&backup.volume));
+        Some(changed.filter_map(|backup| parse_local(&backup.time)).min().unwrap_or(last)..=last)
+    }
+
+    /// Leaves the volumes of services that are removed as they are. Fails if another one has no backup.
+    fn skip(&mut self, removed: &[String]) -> Result<(), Failure> {
+        self.groups.retain(|(_, work)| work.services.iter().any(|user| !removed.contains(&user.name)));
+        let mut failed = self.failed.drain(..);
+        failed
+            .find(|(volume, _)| volume.services.iter().any(|name| !removed.contains(name)))
+            .map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    fn describe(&self, services: &[Value], versions: &[HistoryEntry]) -> String {
+        let mut warnings: Vec<String> =
+            self.others.iter().map(|name| format!("{name} has no backups, and keeps its files")).collect();
+        let number = |time: &i128| version_at(versions, *time).map(|version| version.number);
+        match self.times(services) {
+            Some(times) if number(times.start()) != number(times.end()) => {
+                warnings.push("some of these backups are from after a later deploy. --at chooses earlier ones".to_owned());
+            }
+            Some(times) if times.end() - times.start() > APART => {
+                warnings.push("these backups are more than an hour apart. --at chooses earlier ones".to_owned());
+            }
+            _ => {}
+        }
+        let users: BTreeSet<&String> = self.groups.iter().flat_map(|(_, work)| &work.services).map(|user| &user.name).collect();
+        let foreign = users.into_iter().filter(|name| !is_among(services, name));
+        warnings.extend(foreign.map(|name| format!("{name} shares files with this stack, and restarts, too")));
+        let foreign = self.backups().map(|backup| &backup.volume).filter(|name| !self.own.contains(*name));
+        warnings.extend(foreign.map(|name| format!("{name} is not a volume of this stack, but LOSES ITS LATER CHANGES, too")));
+        let files = self.groups.iter().map(|(_, work)| files(work));
+        files.chain(warnings.iter().map(|warning| format!("WARNING: {warning}.\n"))).collect()
+    }
 }
 
 /// Returns the version that was running at a time, if it is still listed. `versions` are newest first.
@@ -69,26 +128,33 @@ fn version_at(versions: &[HistoryEntry], time: i128) -> Option<&HistoryEntry> {
     versions.iter().filter(|version| version.state != "failed").find(has_begun)
 }
 
-/// Returns the number of the version to return to, and the lines that describe this.
-async fn rollback(app: &App, stack: &str, time: i128) -> Result<(Option<u64>, String), Failure> {
-    let versions = history::known(app.client().await?, stack).await?;
-    let Some(version) = version_at(&versions, time) else {
-        return Ok((
-            None,
-            "WARNING: the version of that time is no longer listed, so the present one gets the files.\n".to_owned(),
-        ));
+/// The change of the services.
+#[derive(Default)]
+struct Rollback {
+    /// Number of the version, unless it is the present one.
+    version: Option<u64>,
+    /// Services that were added later.
+    removed: Vec<String>,
+    /// Lines for the question.
+    text: String,
+}
+
+async fn rollback(app: &App, stack: &str, versions: &[HistoryEntry], time: i128) -> Result<Rollback, Failure> {
+    let Some(version) = version_at(versions, time) else {
+        let text = "WARNING: the version of that time is no longer listed, so the present one gets the files.\n".to_owned();
+        return Ok(Rollback { text, ..Rollback::default() });
     };
     let rollback = RollbackBody { deploy: version.number.to_string(), prune: true };
     let plan =
         ManagedDeploy::of(app, stack).await?.plan(&StackBody { rollback: Some(rollback), ..StackBody::default() }).await?;
-    let is_present = version_at(&versions, i128::from(i64::MAX)).is_some_and(|present| present.number == version.number);
+    let is_present = version_at(versions, i128::from(i64::MAX)).is_some_and(|present| present.number == version.number);
     if is_present || plan.remove.is_empty() && plan.services.iter().all(|service| service.change == PlannedChange::Keep) {
-        return Ok((None, String::new()));
+        return Ok(Rollback::default());
     }
     let mut lines = vec![format!("{stack} returns to deploy {} of {}.", version.number, local_time(&version.time))];
     lines.extend(plan.remove.iter().map(|name| format!("{name} was added later, and is removed.")));
     lines.extend(plan.questions);
-    Ok((Some(version.number), lines.join("\n") + "\n"))
+    Ok(Rollback { version: Some(version.number), removed: plan.remove, text: lines.join("\n") + "\n" })
 }
 
 pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -102,23 +168,22 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
             "nothing found in stack: {stack}. skep recover --replace {stack} brings back a removed one"
         )));
     }
-    let chosen = choose(app, &services, &body).await?;
-    let times = chosen.groups.iter().flat_map(|(_, work)| &work.backups).filter_map(|backup| parse_local(&backup.time));
-    let Some((first, last)) = times.clone().min().zip(times.max()) else {
+    let mut chosen = choose(app, &services, &body).await?;
+    let Some(times) = chosen.times(&services) else {
+        chosen.skip(&[])?;
         return Err(Failure::new(format!(
             "restore stack {stack}: none of its volumes has scheduled backups: see skep protect"
         )));
     };
-    let (version, change) = rollback(app, stack, last).await?;
-    let mut question: String = chosen.groups.iter().map(|(_, work)| files(work)).collect();
-    question.extend(chosen.others.iter().map(|name| format!("WARNING: {name} has no backups, and keeps its files.\n")));
-    if last - first > APART {
-        question += "WARNING: these backups are more than an hour apart. --at chooses earlier ones.\n";
+    let versions = history::known(app.client().await?, stack).await?;
+    // A volume that a later deploy has added gets its first backup at once, so the oldest one has the time of the data.
+    let Rollback { version, removed, text } = rollback(app, stack, &versions, *times.start()).await?;
+    chosen.skip(&removed)?;
+    let question =
+        chosen.describe(&services, &versions) + &text + stack + " is stopped meanwhile. Replaced files are kept for a day.";
+    for user in chosen.groups.iter_mut().flat_map(|(_, work)| &mut work.services) {
+        user.has_task &= !is_among(&services, &user.name);
     }
-    let users = chosen.groups.iter().flat_map(|(_, work)| &work.services);
-    let foreign = users.filter(|user| services.iter().all(|service| service["Spec"]["Name"] != user.name));
-    question.extend(foreign.map(|user| format!("WARNING: {} shares the files, and restarts, too.\n", user.name)));
-    question += &format!("{change}{stack} is stopped meanwhile. Replaced files are kept for a day.");
     if matches.on("yes") {
         print(&format!("{question}\n"))?;
     }
@@ -151,6 +216,8 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
 
 #[cfg(test)]
 mod tests {
+    use skep_own_api::backups::VolumeUser;
+
     use super::*;
 
     #[test]
@@ -165,5 +232,29 @@ mod tests {
             [version(3, "15:00:00", "succeeded"), version(2, "02:00:00", "failed"), version(1, "01:00:00.7", "succeeded")];
         let at = |time: &str| version_at(&versions, parse_local(&format!("2026-12-19T{time}Z")).unwrap()).map(|one| one.number);
         assert_eq!([at("00:59:59"), at("01:00:00"), at("03:00:00"), at("16:00:00")], [None, Some(1), Some(1), Some(3)]);
+    }
+
+    #[test]
+    fn time_of_a_stack_is_that_of_its_oldest_volume_in_use() {
+        let group = |name: &str, time: &str| {
+            let backup = Backup { volume: name.to_owned(), time: format!("2026-12-{time}:00:00Z"), ..Backup::default() };
+            let services = vec![VolumeUser { name: name.to_owned(), has_task: true }];
+            (name.to_owned(), BackupWork { backups: vec![backup], services, ..BackupWork::default() })
+        };
+        let groups = vec![group("stopped", "01T03"), group("db", "19T03"), group("added", "19T15")];
+        let mut chosen = Chosen { groups, own: ["stopped", "added"].map(str::to_owned).into(), ..Chosen::default() };
+        let services = [serde_json::json!({"Backup": {"Volumes": {"stopped": {"IsUnchanged": true}}}})];
+        assert_eq!(chosen.times(&services).map(|times| *times.start()), parse_local("2026-12-19T03:00:00Z"));
+        let failed =
+            |name: &str| (SwarmVolume { services: vec![name.to_owned()], ..SwarmVolume::default() }, Failure::new(name));
+        chosen.failed.push(failed("added"));
+        assert!(chosen.skip(&["added".to_owned()]).is_ok());
+        let text = chosen.describe(&services, &[]);
+        assert!(
+            !text.contains("added") && !text.contains("apart") && text.contains("db is not a volume of this stack"),
+            "{text}"
+        );
+        chosen.failed.push(failed("db"));
+        assert!(chosen.skip(&["added".to_owned()]).is_err());
     }
 }

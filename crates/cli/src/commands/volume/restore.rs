@@ -166,7 +166,11 @@ fn total(answer: &BackupWork) -> u64 {
 
 /// Returns the services that a restore stops.
 fn stopped(chosen: &BackupWork) -> Vec<&str> {
-    chosen.services.iter().filter(|service| service.has_task).map(|service| service.name.as_str()).collect()
+    let mut names: Vec<&str> =
+        chosen.services.iter().filter(|service| service.has_task).map(|service| service.name.as_str()).collect();
+    // Each slot has its own entry.
+    names.dedup();
+    names
 }
 
 /// Returns a line for each volume of a restore.

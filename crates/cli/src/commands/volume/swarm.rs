@@ -59,7 +59,7 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let answers: Vec<_> = iter(nodes.as_array().into_iter().flatten()).map(ask).buffered(PARALLEL).collect().await;
     // The list is useful without the records, too.
     let records = app.unversioned().get_as::<Vec<SwarmVolume>>("/skep/v1/swarm-volumes").await.unwrap_or_default();
-    let records = records.iter().map(|record| (record.name.as_str(), record)).collect();
+    let records: BTreeMap<_, _> = records.iter().map(|record| (record.name.as_str(), record)).collect();
     let mut rows = Vec::new();
     for (id, name, found) in answers {
         match found {
@@ -67,6 +67,10 @@ pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
                 let mut row = row(volume, &name);
                 row["Backup"] =
                     backup(volume, &id, &services).or_else(|| last_backup(volume, &id, &records)).unwrap_or_default().into();
+                // The node knows only the service that stores the standby.
+                if let Some(record) = records.get(volume.name.as_str()).filter(|_record| volume.standby.is_some()) {
+                    row["Services"] = record.services.join(", ").into();
+                }
                 row["Files"] = files(volume, &id, &records).into();
                 row
             })),
