@@ -12,14 +12,18 @@ use crate::repository::Backup;
 
 /// Number of daily, weekly, monthly and yearly backups to keep, such as `7d 4w 12m`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Keep(Vec<(char, u32)>);
+pub struct Keep {
+    rules: Vec<(char, u32)>,
+    /// Number of the newest backups that stay, whatever their times.
+    latest: usize,
+}
 
 impl FromStr for Keep {
     type Err = io::Error;
 
     fn from_str(text: &str) -> io::Result<Self> {
         let rules = skep_units::retention::parse(text);
-        rules.map(Self).map_err(|text| io::Error::new(io::ErrorKind::InvalidInput, text))
+        rules.map(|rules| Self { rules, latest: 1 }).map_err(|text| io::Error::new(io::ErrorKind::InvalidInput, text))
     }
 }
 
@@ -38,6 +42,12 @@ fn period(unit: char, date: Date) -> (i16, i16) {
 }
 
 impl Keep {
+    /// Keeps some of the newest backups, too.
+    #[must_use]
+    pub fn with_latest(self, latest: usize) -> Self {
+        Self { latest: latest.max(1), ..self }
+    }
+
     /// Returns the origins and times of the backups to keep. Each origin is counted on its own, so an empty volume never displaces
     /// the files that it has replaced. Nor does a damaged backup displace an intact one, or a single backup one of a group.
     #[must_use]
@@ -63,8 +73,8 @@ impl Keep {
     pub fn choose(&self, times: &[i64]) -> BTreeSet<i64> {
         let mut newest_first = times.to_vec();
         newest_first.sort_unstable_by(|a, b| b.cmp(a));
-        let mut kept: BTreeSet<i64> = newest_first.first().copied().into_iter().collect();
-        for (unit, count) in &self.0 {
+        let mut kept: BTreeSet<i64> = newest_first.iter().take(self.latest).copied().collect();
+        for (unit, count) in &self.rules {
             let mut periods = BTreeSet::new();
             for time in &newest_first {
                 let at = Timestamp::from_second(*time).unwrap_or_default().to_zoned_datetime(TimeZone::UTC);
@@ -115,5 +125,6 @@ mod tests {
         // Sundays are the ends of weeks.
         assert_eq!(days("3w"), [45, 52, 59]);
         assert_eq!(days("1y"), [59]);
+        assert_eq!("1y".parse::<Keep>().expect("valid").with_latest(3).choose(&[1, 2, 3, 4]), [2, 3, 4].into());
     }
 }

@@ -8,14 +8,19 @@ pub fn difference(name: &str, difference: &Difference) -> String {
     match difference {
         Difference::Empty => format!("{name} has no backups, and starts empty"),
         Difference::OnlyDumps(dumps) => {
-            format!("{name} starts empty. Load a dump from skep volume restore {dumps} --to DIRECTORY")
+            format!(
+                "{name} starts empty. If its service has made a dump, load that from skep volume restore {dumps} --to DIRECTORY"
+            )
         }
-        Difference::OtherFiles(node) => format!("{name} keeps the files that it has on {node}, and gets none from its backups"),
+        Difference::OtherFiles(node) => format!(
+            "{name} keeps the files that it has on {node}, and gets none from its backups. If they are old or from a rehearsal, remove them first with skep volume rm {name}"
+        ),
         Difference::Constraint(constraint) => {
             format!("{name} runs without its constraint {constraint}, which no node for it meets")
         }
         Difference::Path(path) => format!("{name} needs {path}, which has no backups. It starts when its node has this path"),
         Difference::OtherContent(kind) => format!("the {} {name} exists, and keeps its other content", kind.as_str()),
         Difference::NoStack => format!("{name} does not come back, because it belongs to no stack"),
+        Difference::NotChosen => format!("{name} does not come back now. To get it later, run skep recover --replace {name}"),
     }
 }

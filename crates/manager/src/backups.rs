@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use skep_plan::backups::{
-    BackupResult, advance, attempts, finish, has_container, is_being_replaced, note_in_records, pending, sources,
+    BackupResult, adds_volume, advance, attempts, finish, has_container, is_being_replaced, note_in_records, pending, sources,
 };
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::backup::{BackupAttempt, BackupOrder, ContainerCommand};
@@ -248,5 +248,6 @@ fn order(store: &Store, service: &Service, names: &[String], attempt: BackupAtte
     let [dump, lock] = [settings.dump, settings.lock.filter(|_| !attempt.is_unlocked)]
         .map(|command| command.map(|command| ContainerCommand { container: container.clone(), command }));
     let claims = sources.into_values().filter_map(|source| source.claim).collect();
-    Ok(BackupOrder { to: settings.to, node: keeper, keep: settings.keep, access, dump, lock, claims })
+    let keep = if adds_volume(service, names) { String::new() } else { settings.keep };
+    Ok(BackupOrder { to: settings.to, node: keeper, keep, access, dump, lock, claims })
 }

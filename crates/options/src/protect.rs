@@ -6,6 +6,9 @@ use skep_types::spec::Labels;
 pub const TO: &str = "com.skep.protect.to";
 /// Label of the swarm: the secret with their key.
 pub const SECRET: &str = "com.skep.protect.secret";
+/// Label of the swarm: the time at which a user has last named the target. A change makes the backup of the stacks due, because the
+/// target may have been emptied.
+pub const SINCE: &str = "com.skep.protect.since";
 /// Label of a service: the labels that these settings have added, separated by commas.
 pub const ADDED: &str = "com.skep.protect";
 /// Times of the backups.

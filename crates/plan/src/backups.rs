@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::backup::{BACKUP, Backup};
+use skep_options::backup::{BACKUP, Backup, TO};
 use skep_options::protect;
 use skep_state::{ServiceTag, Store};
 use skep_types::backup::{BackupAttempt, BackupCheck, BackupFailure, BackupItem, BackupSchedule, LastBackup};
@@ -183,9 +183,17 @@ pub fn has_container(source: &Source) -> bool {
 /// True if the first backup of a volume is due now: the settings of the swarm promise one from the start, as soon as there are files.
 fn awaits_first(store: &Store, service: &Service, state: &BackupSchedule) -> bool {
     let has_new = |settings| sources(store, service, settings).keys().any(|name| !state.items.contains_key(name));
-    protect::has_added(&service.spec.labels, BACKUP)
+    [BACKUP, TO].iter().any(|label| protect::has_added(&service.spec.labels, label))
         && store.options(service.id).backup().is_some_and(has_new)
         && (is_stopped(service) || store.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running))
+}
+
+/// True if a backup is the first one of only some of its volumes. It follows a deploy, which may have ruined the others, so it must not
+/// displace their backups of the night.
+#[must_use]
+pub fn adds_volume(service: &Service, names: &[String]) -> bool {
+    let has_backup = |name: &String| service.backup.as_ref().and_then(|state| state.items.get(name)?.last).is_some();
+    names.iter().any(has_backup) && !names.iter().all(has_backup)
 }
 
 /// Returns the services with a backup to decide about. Those that have waited longest come first, and those of a stack follow

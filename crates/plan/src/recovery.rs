@@ -20,7 +20,7 @@ use skep_options::protect::{Settings, Target};
 use skep_state::Store;
 use skep_types::recovery::RecoveryState;
 use skep_types::stored_backup::BackupInfo;
-use skep_types::{OriginId, Time};
+use skep_types::{ClusterId, OriginId, Time};
 
 pub use self::objects::write;
 pub use self::restore::plan;
@@ -47,7 +47,16 @@ pub fn target(store: &Store) -> Option<Target<'_>> {
 /// Returns the origin of the backups that a swarm makes of its stacks.
 #[must_use]
 pub fn origin(store: &Store) -> OriginId {
-    state(store).origin.or(store.cluster().map(|cluster| OriginId(cluster.id.0))).unwrap_or_default()
+    state(store).origin.or(store.cluster().map(|cluster| OriginId(cluster.id.0 & !SUCCESSION))).unwrap_or_default()
+}
+
+/// The bits of a swarm's origin that count the swarms before it. Times cannot give that order: a replaced swarm may get power again.
+const SUCCESSION: u128 = 0xffff << 48;
+
+/// Returns the origin for a swarm that replaces another one.
+fn successor(replaced: OriginId, own: ClusterId) -> OriginId {
+    let number = ((replaced.0 & SUCCESSION) + (1 << 48)).min(SUCCESSION);
+    OriginId(replaced.0 >> 64 << 64 | number | own.0 & ((1 << 48) - 1))
 }
 
 /// Chooses the swarm to bring back from the backups of stacks in a target, oldest first: the only one, or the last of several that have
@@ -58,7 +67,9 @@ pub fn origin(store: &Store) -> OriginId {
 pub fn choose<'a>(store: &Store, backups: &'a [BackupInfo], until: Option<Time>) -> Result<OriginId, Vec<&'a BackupInfo>> {
     let candidates = || backups.iter().filter(|backup| !backup.is_damaged && until.is_none_or(|until| backup.time <= until));
     let mut newest: BTreeMap<OriginId, &BackupInfo> = candidates().map(|backup| (backup.origin, backup)).collect();
-    if let Some(begun) = state(store).rehearses.filter(|origin| newest.contains_key(origin)) {
+    // The swarm's own backups lack the stacks that have not come back yet.
+    let begun = state(store).rehearses.or(state(store).unfinished.filter(|_origin| until.is_none()));
+    if let Some(begun) = begun.filter(|origin| newest.contains_key(origin)) {
         return Ok(begun);
     }
     // A user may have protected the new swarm first.
@@ -68,7 +79,9 @@ pub fn choose<'a>(store: &Store, backups: &'a [BackupInfo], until: Option<Time>)
     }
     let last = candidates().rfind(|backup| newest.contains_key(&backup.origin)).ok_or_else(Vec::new)?;
     let since = candidates().find(|backup| backup.origin == last.origin).map_or(last.time, |first| first.time);
-    let is_replaced = |other: &BackupInfo| other.origin.is_related(last.origin) && other.time <= since;
+    let is_replaced = |other: &BackupInfo| {
+        other.origin.is_related(last.origin) && other.origin.0 & SUCCESSION <= last.origin.0 & SUCCESSION && other.time <= since
+    };
     if newest.values().all(|other| other.origin == last.origin || is_replaced(other)) {
         Ok(last.origin)
     } else {

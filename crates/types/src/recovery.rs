@@ -138,6 +138,10 @@ pub struct RecoveryState {
     /// Origin of the swarm that it has brought back and does not replace, or not yet. Meanwhile it makes no backups, orders no
     /// certificates and starts no scheduled jobs.
     pub rehearses: Option<OriginId>,
+    /// A user has asked for that rehearsal, so its services and files must never become the production.
+    pub is_trial: bool,
+    /// Origin of the swarm that it has replaced, while some stacks of that one have not come back.
+    pub unfinished: Option<OriginId>,
     /// The latest backup of the stacks.
     pub stacks: Option<WrittenBackup>,
     /// The latest backup that has all images of the services.
@@ -145,6 +149,9 @@ pub struct RecoveryState {
     /// The latest failure since then, with the manager that has tried it.
     pub failure: Option<(NodeId, BackupFailure)>,
 }
+
+/// Advice for users of a rehearsal.
+pub const END_REHEARSAL: &str = "To end it, run skep swarm leave --force and skep volume prune --all on its hosts";
 
 /// A backup that the leader has made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,7 +178,12 @@ pub struct RecoveryStatus {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum RecoveredObject {
     /// The swarm rehearses this origin from now on.
-    Rehearsal(OriginId),
+    Rehearsal {
+        /// The swarm in the backup.
+        origin: OriginId,
+        /// See [`RecoveryState::is_trial`].
+        is_trial: bool,
+    },
     /// Labels for a node.
     Labels(NodeId, Labels),
     /// A network.
@@ -184,8 +196,15 @@ pub enum RecoveredObject {
     Entry(Option<Issuer>, Vec<IpNet>),
     /// The versions of a stack.
     Versions(StoredStack),
-    /// The swarm replaces the one with this origin, and sends its alerts.
-    Replacement(OriginId, Option<Webhook>),
+    /// The swarm replaces another one.
+    Replacement {
+        /// That swarm.
+        origin: OriginId,
+        /// The receiver of its alerts.
+        webhook: Option<Webhook>,
+        /// Names of all its stacks.
+        stacks: Vec<String>,
+    },
 }
 
 /// A step of a recovery. Each one reads the target again, and can be repeated.
@@ -282,4 +301,6 @@ pub enum Difference {
     OtherContent(FileKind),
     /// The service belonged to no stack, and does not come back.
     NoStack,
+    /// The user has chosen other stacks.
+    NotChosen,
 }

@@ -3,12 +3,12 @@
 pub(super) mod key;
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use base64::Engine;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use skep_options::protect::{KEEP, NO_TARGET, SECRET, TO, stacks_secret};
+use skep_options::protect::{KEEP, NO_TARGET, SECRET, SINCE, TO, stacks_secret};
 use skep_own_api::backups::Backup;
 use skep_own_api::plan::{PlannedChange, StackBody};
 use skep_own_api::recovery::RecoveryReport;
@@ -91,7 +91,8 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     } else {
         await_backup(app).await?;
         print(&format!(
-            "The stacks of skep up have standbys, and backups in {to}: one at once, then each night at 03:00 UTC, keeping {KEEP}.\n"
+            "The stacks of skep up have standbys, and backups in {to} each night at 03:00 UTC, keeping {KEEP}.\n\
+             A volume that has never had a backup gets one at once. For others, run skep volume backup VOLUME.\n"
         ))?;
     }
     run(app, &["volume", "ls", "--swarm"]).await
@@ -122,7 +123,9 @@ pub(super) async fn await_backup(app: &App) -> Result<(), Failure> {
     loop {
         let report: RecoveryReport = app.unversioned().get_as("/skep/v1/recovery").await?;
         if report.is_rehearsal {
-            return Err(Failure::new("this swarm is a rehearsal, and makes no backups. skep recover --replace ends that"));
+            return Err(Failure::new(
+                "this swarm is a rehearsal, or its recovery has not ended, so it makes no backups: see skep swarm status",
+            ));
         }
         if report.is_current {
             return Ok(());
@@ -180,7 +183,8 @@ async fn store_settings(app: &App, to: &str, secret: &str) -> Result<(), Failure
     let swarm = client.call("GET", "/swarm", None).await?;
     let mut spec = swarm["Spec"].clone();
     let mut labels = spec["Labels"].as_object().cloned().unwrap_or_default();
-    for (label, value) in [(TO, to), (SECRET, secret)] {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
+    for (label, value) in [(TO, to), (SECRET, secret), (SINCE, if secret.is_empty() { "" } else { &now })] {
         if value.is_empty() {
             labels.remove(label);
         } else {

@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 
 use serde_json::Value;
 use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryView};
+use skep_types::recovery::END_REHEARSAL;
 
 use super::protect::key::RecoveryKey;
 use super::protect::{apply_all, await_backup, use_key};
@@ -113,7 +114,8 @@ impl Recovery<'_> {
             if found["Mountpoint"] != **path {
                 let place = found["Mountpoint"].as_str().unwrap_or_default();
                 warn(&format!(
-                    "WARNING: {path} on {hostname} has other files or cannot be used, so those of {name} are in {place}"
+                    "WARNING: {path} on {hostname} has other files or cannot be used, so those of {name} are in {place}. To \
+                     continue with the files of the directory instead, run skep stack rm STACK, skep volume rm {name}, and skep up"
                 ));
             }
         }
@@ -222,7 +224,7 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let again = |e: Failure| Failure::with_code(e.code, format!("{}\nThe same command continues the recovery", e.message));
     let mut failures = recovery.carry_out(&view, &key).await.map_err(again)?;
     if replace && failures.is_empty() {
-        // The services of an earlier rehearsal lack the labels.
+        // A swarm with services of its own may have become protected only now.
         failures.extend(async { apply_all(app, "skep protect").await.and(await_backup(app).await) }.await.err());
     }
     for stack in view.stacks.keys() {
@@ -230,10 +232,12 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
     }
     failures.extend(super::stack::restore::not_running(app, view.stacks.keys()).await?);
     Failure::all(failures)?;
-    print(if replace {
-        "The stacks are recovered. Point their host names to the new servers.\n"
+    print(&if replace {
+        "The stacks are recovered. Point their host names to the new servers.\n".to_owned()
+    } else if view.stacks.values().all(Vec::is_empty) {
+        format!("Nothing was restored: this is the earlier rehearsal. {END_REHEARSAL}.\n")
     } else {
-        "The rehearsal has succeeded. skep swarm leave --force ends it, and skep recover --replace makes it the production.\n"
+        format!("The rehearsal has succeeded. {END_REHEARSAL}.\n")
     })?;
     Ok(0)
 }

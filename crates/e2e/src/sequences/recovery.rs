@@ -34,12 +34,17 @@ impl Sequence {
         self.replace_all()?;
         self.check_rows()?;
         self.losses.is_accepted = true;
-        self.losses.restored = rows;
+        self.losses.restored.clone_from(&rows);
         if action.choice(2) == 0 {
             let content = || files(&target).into_iter().map(|path| (std::fs::read(&path).ok(), path)).collect::<Vec<_>>();
             let before = content();
             self.recover_with("--rehearse")?;
             that(content() == before, "a rehearsal has changed the target")?;
+            self.replace_all()?;
+            // The rehearsal has written rows of its own.
+            self.check_rows()?;
+            self.losses.is_accepted = true;
+            self.losses.restored = rows;
         }
         self.recover_with("--replace")?;
         self.settle_without(Some(&task))?;

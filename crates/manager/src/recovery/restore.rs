@@ -93,7 +93,9 @@ impl Manager {
             RecoveryStep::Volume(name) => recovery.restore(name).await?,
             RecoveryStep::Stack(name) => recovery.deploy(name).await?,
             RecoveryStep::Replace if request.replaces => {
-                let object = RecoveredObject::Replacement(target.origin, recovery.saved.webhook.clone());
+                let stacks = recovery.saved.stacks.keys().cloned().collect();
+                let object =
+                    RecoveredObject::Replacement { origin: target.origin, webhook: recovery.saved.webhook.clone(), stacks };
                 self.call(ControlRequest::Recover(Box::new(object))).await?;
             }
             RecoveryStep::Replace => return Err(refused("a rehearsal replaces no swarm".to_owned())),

@@ -4,7 +4,7 @@ use std::hash::Hasher;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::protect::{KEEP, stacks_secret};
+use skep_options::protect::{KEEP, SINCE, stacks_secret};
 use skep_plan::recovery;
 use skep_state::{ObjectKey, Op, Store, Transaction, encode_backup};
 use skep_types::Time;
@@ -59,9 +59,12 @@ impl Wanted {
         let mut names: Vec<String> = images.iter().map(|image| format!("{} {}", image.pin.id, image.name)).collect();
         names.sort_unstable();
         let bytes = encode_backup(&saved);
+        let since = store.cluster().and_then(|cluster| cluster.spec.labels.get(SINCE)).map_or("", String::as_str);
         let digest = |content: &[u8]| {
             let mut digest = Fnv::default();
-            [target.to.as_bytes(), target.secret.as_bytes(), content].into_iter().for_each(|part| digest.write(part));
+            [target.to.as_bytes(), target.secret.as_bytes(), since.as_bytes(), content]
+                .into_iter()
+                .for_each(|part| digest.write(part));
             digest.finish()
         };
         Some(Self { digests: [digest(&bytes), digest(names.concat().as_bytes())], bytes, images })
@@ -179,10 +182,11 @@ async fn note(shared: &Shared, results: &RecoveryState) {
         let mut transaction = Transaction::new(shared.clock.now(), Vec::new(), Vec::new());
         let old = recovery::state(store);
         // A recovery may have given the swarm another origin meanwhile.
-        let new = RecoveryState { rehearses: old.rehearses, ..results.clone() };
+        let new =
+            RecoveryState { stacks: results.stacks, images: results.images, failure: results.failure.clone(), ..old.clone() };
         if let Some(cluster) = store.cluster()
             && new != old
-            && new.origin == old.origin
+            && results.origin == old.origin
         {
             transaction.reads.push((ObjectKey::Cluster, cluster.meta.version));
             transaction

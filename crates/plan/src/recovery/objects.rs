@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use skep_state::{ObjectKey, Op, Store, Transaction};
+use skep_types::Time;
 use skep_types::alert::Alerts;
 use skep_types::object::{Cluster, Node};
 use skep_types::recovery::{RecoveredObject, RecoveryState};
 use skep_types::stack::StackNetwork;
-use skep_types::{MoveId, Time};
 
 /// Returns the transaction for an object. `create` checks a network, and chooses its addresses.
 ///
@@ -24,7 +24,10 @@ pub fn write<E>(
     let mut cluster = Cluster::clone(old);
     let ops = &mut transaction.ops;
     match object {
-        RecoveredObject::Rehearsal(origin) => cluster.recovery.get_or_insert_default().rehearses = Some(*origin),
+        RecoveredObject::Rehearsal { origin, is_trial } => {
+            let state = cluster.recovery.get_or_insert_default();
+            (state.rehearses, state.is_trial) = (Some(*origin), *is_trial);
+        }
         RecoveredObject::Labels(id, labels) => {
             if let Some(mut node) = store.node(*id).map(|node| Node::clone(node)) {
                 node.spec.labels = labels.clone().into_iter().chain(node.spec.labels).collect();
@@ -55,11 +58,15 @@ pub fn write<E>(
         {
             transaction.stacks.push(Arc::new(row.clone()));
         }
-        RecoveredObject::Replacement(origin, webhook) => {
+        RecoveredObject::Replacement { origin, webhook, stacks } => {
             let state = cluster.recovery.get_or_insert_default();
-            state.rehearses = None;
-            if !super::origin(store).is_related(*origin) {
-                **state = RecoveryState { origin: Some(origin.branch(MoveId(old.id.0))), ..RecoveryState::default() };
+            let is_first = !super::origin(store).is_related(*origin);
+            if is_first {
+                **state = RecoveryState { origin: Some(super::successor(*origin, old.id)), ..RecoveryState::default() };
+            }
+            (state.rehearses, state.is_trial) = (None, false);
+            if is_first || state.unfinished == Some(*origin) {
+                state.unfinished = stacks.iter().any(|name| store.services_of_stack(name).next().is_none()).then_some(*origin);
             }
             if webhook.is_some() && store.alerts().is_none_or(|alerts| alerts.webhook.is_none()) {
                 let own = store.alerts().map(|alerts| Alerts::clone(alerts)).unwrap_or_default();

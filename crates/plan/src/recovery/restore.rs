@@ -8,8 +8,8 @@ use skep_state::Store;
 use skep_types::history::STACK_LABEL;
 use skep_types::path::is_system;
 use skep_types::recovery::{
-    Difference, RecoveredObject, RecoveredVolume, RecoveryPlan, RecoveryRequest, SavedService, SavedStack, SwarmBackup,
-    VolumeBackups,
+    Difference, END_REHEARSAL, RecoveredObject, RecoveredVolume, RecoveryPlan, RecoveryRequest, RecoveryStep, SavedService,
+    SavedStack, SwarmBackup, VolumeBackups,
 };
 use skep_types::spec::{Labels, MountKind, ServiceSpec};
 use skep_types::stack_plan::StackService;
@@ -41,8 +41,10 @@ pub fn plan(
     planner.plan.backup = backup;
     planner.add_objects(&stacks);
     let services = stacks.iter().flat_map(|(_, stack)| &stack.services);
+    // Later, the recovery itself may have started a service with an empty volume.
+    let has_begun = request.step != RecoveryStep::Plan || super::is_rehearsal(store);
     for name in services.flat_map(|service| &service.volumes).collect::<BTreeSet<_>>() {
-        planner.add_volume(name)?;
+        planner.add_volume(name, has_begun)?;
     }
     for (name, stack) in &stacks {
         planner.add_stack(name, stack);
@@ -52,21 +54,28 @@ pub fn plan(
     plan.images = super::images(incomplete.map(|(_, stack)| *stack));
     let others = saved.others.iter().filter(|name| request.stacks.is_empty() && store.service_by_name(name).is_none());
     plan.differences.extend(others.map(|name| (name.clone(), Difference::NoStack)));
+    let left =
+        saved.stacks.keys().filter(|name| !plan.stacks.contains_key(*name) && store.services_of_stack(name).next().is_none());
+    let left: Vec<_> = left.filter(|_name| request.replaces).map(|name| (name.clone(), Difference::NotChosen)).collect();
+    plan.differences.extend(left);
     Ok(plan)
 }
 
 /// Returns the object that makes a swarm a rehearsal. One with services of its own keeps their backups, certificates and schedules.
 fn rehearsal(store: &Store, origin: OriginId, replaces: bool) -> Result<Option<RecoveredObject>, String> {
-    if super::is_rehearsal(store) {
-        return Ok(None);
-    }
+    let state = super::state(store);
     match store.visible_services().next() {
-        None => Ok(Some(RecoveredObject::Rehearsal(origin))),
-        Some(_) if replaces => Ok(None),
-        Some(service) => Err(format!(
+        Some(_) if replaces && state.is_trial => {
+            Err(format!("this swarm is a rehearsal, with the versions and data of its tests. {END_REHEARSAL}"))
+        }
+        service if service.is_none() || state.rehearses.is_some() => {
+            Ok(Some(RecoveredObject::Rehearsal { origin, is_trial: !replaces }))
+        }
+        Some(service) if !replaces => Err(format!(
             "a rehearsal would stop the backups and schedules of this swarm, which runs {}: use a host without services",
             service.spec.name
         )),
+        _ => Ok(None),
     }
 }
 
@@ -105,22 +114,33 @@ impl Planner<'_> {
         plan.objects.extend(stacks.iter().filter_map(|(_, stack)| stack.versions.clone()).map(RecoveredObject::Versions));
     }
 
-    fn add_volume(&mut self, name: &str) -> Result<(), String> {
+    fn add_volume(&mut self, name: &str, has_begun: bool) -> Result<(), String> {
         let store = self.store;
         let Some(saved) = self.saved.volumes.get(name) else { return Ok(()) };
         let has_backups = matches!(saved.backups, VolumeBackups::OfSwarm | VolumeBackups::Own { .. });
         let is_restored = |origin: OriginId| saved.origin.is_none_or(|own| own.is_related(origin));
-        let mut stamps = store.nodes_with_volume(name).filter_map(|(_, volume)| volume.files);
+        let related =
+            store.nodes_with_volume(name).find(|(_, volume)| volume.files.is_some_and(|files| is_restored(files.stamp.origin)));
         // A backup can be empty.
-        if saved.origin.is_some() && stamps.any(|files| is_restored(files.stamp.origin)) {
+        if let Some((node, _)) = related.filter(|_node| saved.origin.is_some()) {
+            // They may be the newest files, from a disk that has survived, or those of an earlier rehearsal.
+            let state = super::state(store);
+            if (state.rehearses.is_none() || state.is_trial) && volume::users(store, name).is_empty() {
+                self.plan.differences.push((
+                    name.to_owned(),
+                    Difference::OtherFiles(store.node_name(node_with(store, name).unwrap_or(node.id))),
+                ));
+            }
             return Ok(());
         }
         let difference = match (node_with(store, name), &saved.backups) {
             (Some(_), _) if !has_backups || saved.origin.is_none() => return Ok(()),
-            (Some(node), _) if volume::users(store, name).is_empty() => Difference::OtherFiles(store.node_name(node)),
+            (Some(node), _) if has_begun || volume::users(store, name).is_empty() => {
+                Difference::OtherFiles(store.node_name(node))
+            }
             (Some(node), _) => {
                 return Err(format!(
-                    "services use other files under the name {name} on {}. Remove them with skep down STACK and skep volume rm \
+                    "services use other files under the name {name} on {}. Remove them with skep stack rm STACK and skep volume rm \
                      {name}, and try again",
                     store.node_name(node)
                 ));

@@ -105,6 +105,10 @@ fn store_object(store: &mut Store, object: &RecoveredObject) {
     commit(store, &transaction);
 }
 
+fn replacement(stacks: &[&str]) -> RecoveredObject {
+    RecoveredObject::Replacement { origin: OLD, webhook: None, stacks: stacks.iter().map(|name| (*name).to_owned()).collect() }
+}
+
 proptest! {
     #[test]
     fn each_service_can_run_with_its_files_and_a_repetition_changes_nothing(
@@ -138,7 +142,7 @@ proptest! {
         let again = planned(&new, &saved, true).unwrap();
         prop_assert!(again.volumes.is_empty() && again.stacks["shop"].is_empty() && again.differences.is_empty());
         prop_assert!(nodes < 3 || first.differences.is_empty(), "{:?}", first.differences);
-        store_object(&mut new, &RecoveredObject::Replacement(OLD, None));
+        store_object(&mut new, &replacement(&["shop"]));
         prop_assert!(!is_rehearsal(&new) && origin(&new).is_related(OLD) && origin(&new) != OLD);
     }
 }
@@ -156,6 +160,9 @@ fn other_files_are_never_taken_for_the_backup() {
     edit(&mut new, NodeId(20), |node| drop(node.volumes.insert("db".into(), record)));
     create(&mut new, old.service_by_name("db").unwrap().spec.clone());
     assert!(planned(&new, &saved, true).unwrap_err().starts_with("services use other files under the name db"));
+    // The target has no backup of it, so the recovery has started it empty.
+    store_object(&mut new, &RecoveredObject::Rehearsal { origin: OLD, is_trial: false });
+    assert!(planned(&new, &saved, true).is_ok());
 }
 
 #[test]
@@ -175,7 +182,7 @@ fn services_follow_their_dependencies_also_in_a_cycle() {
 #[test]
 fn only_a_swarm_that_has_replaced_the_others_is_chosen() {
     let own = OriginId(20 << 64);
-    let next = OLD.branch(skep_types::MoveId(2));
+    let next = successor(OLD, ClusterId(2));
     let chosen = |origins: &[OriginId]| {
         let backup =
             |(origin, time): (&OriginId, i64)| BackupInfo { origin: *origin, time: Time(time), ..BackupInfo::default() };
@@ -184,6 +191,8 @@ fn only_a_swarm_that_has_replaced_the_others_is_chosen() {
     assert_eq!([chosen(&[OLD, OLD]), chosen(&[OLD, own]), chosen(&[own])], [Ok(OLD), Ok(OLD), Ok(own)]);
     assert_eq!(chosen(&[OLD, next, next]), Ok(next));
     assert_eq!([chosen(&[]), chosen(&[OLD, next, OLD]), chosen(&[OLD, FILES])], [Err(0), Err(2), Err(2)]);
+    // The replaced swarm has power again, and its earlier backups are deleted.
+    assert_eq!(chosen(&[next, OLD]), Err(2));
 }
 
 #[test]
@@ -199,4 +208,31 @@ fn service_with_its_own_target_has_valid_labels_in_a_swarm_without_settings() {
     put(&mut new, Op::PutCluster(Box::new(cluster)));
     let plan = planned(&new, &saved, false).unwrap();
     assert_eq!(skep_options::ServiceOptions::parse(&plan.stacks["shop"][0].spec).errors().next(), None);
+}
+
+#[test]
+fn stacks_that_were_not_chosen_come_from_the_replaced_swarm() {
+    let mut new = swarm(20, 1);
+    store_object(&mut new, &replacement(&["shop"]));
+    let backup = |origin, time| BackupInfo { origin, time: Time(time), ..BackupInfo::default() };
+    let backups = [backup(OLD, 1), backup(origin(&new), 2)];
+    assert_eq!(choose(&new, &backups, None).ok(), Some(OLD));
+    add(&mut new, "db", None, Vec::new());
+    store_object(&mut new, &replacement(&["shop"]));
+    assert_eq!(choose(&new, &backups, None).ok(), Some(origin(&new)));
+}
+
+#[test]
+fn rehearsal_never_becomes_the_production_unnoticed() {
+    let mut old = swarm(7, 1);
+    add(&mut old, "db", Some(NodeId(7)), Vec::new());
+    let saved = save(&old);
+    let mut new = swarm(20, 1);
+    give_files(&mut new, NodeId(20), "db", FILES.branch(skep_types::MoveId(1)));
+    let kept = [("db".to_owned(), Difference::OtherFiles("host20".into()))];
+    assert_eq!(planned(&new, &saved, true).unwrap().differences, kept);
+    planned(&new, &saved, false).unwrap().objects.iter().for_each(|object| store_object(&mut new, object));
+    assert_eq!(planned(&new, &saved, true).unwrap().differences, kept);
+    create(&mut new, old.service_by_name("db").unwrap().spec.clone());
+    assert!(planned(&new, &saved, true).unwrap_err().starts_with("this swarm is a rehearsal"));
 }

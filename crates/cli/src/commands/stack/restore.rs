@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
 use skep_own_api::backups::{Backup, BackupBody, BackupWork};
@@ -19,8 +20,8 @@ use crate::commands::up::run;
 use crate::commands::volume::backup::{local_time, through_managers};
 use crate::commands::volume::restore::{carry_out, files, until, waiting};
 use crate::grammar::Matches;
-use crate::output::print;
 use crate::output::time::parse_local;
+use crate::output::{print, warn};
 use crate::terminal::require_consent;
 
 /// Backups that are further apart, in nanoseconds, are not of one night.
@@ -135,6 +136,8 @@ struct Rollback {
     version: Option<u64>,
     /// Services that were added later.
     removed: Vec<String>,
+    /// True if services come back that were removed later.
+    creates: bool,
     /// Lines for the question.
     text: String,
 }
@@ -153,8 +156,31 @@ async fn rollback(app: &App, stack: &str, versions: &[HistoryEntry], time: i128)
     }
     let mut lines = vec![format!("{stack} returns to deploy {} of {}.", version.number, local_time(&version.time))];
     lines.extend(plan.remove.iter().map(|name| format!("{name} was added later, and is removed.")));
+    let created: Vec<&String> =
+        plan.services.iter().filter(|service| service.change == PlannedChange::Create).map(|service| &service.name).collect();
+    lines.extend(created.iter().map(|name| format!("{name} comes back, and its volumes then get their backups.")));
     lines.extend(plan.questions);
-    Ok(Rollback { version: Some(version.number), removed: plan.remove, text: lines.join("\n") + "\n" })
+    Ok(Rollback {
+        version: Some(version.number),
+        removed: plan.remove,
+        creates: !created.is_empty(),
+        text: lines.join("\n") + "\n",
+    })
+}
+
+/// Restores the volumes of services that have come back. Only their labels name the target.
+async fn restore_rest(app: &App, stack: &str, done: &Chosen, body: BackupBody) -> Result<(), Failure> {
+    let mut rest = choose(app, &fetch::services(app.client().await?, stack).await?, &body).await?;
+    for (volume, work) in &rest.groups {
+        if work.backups.iter().any(|backup| done.backups().all(|other| other.volume != backup.volume)) {
+            carry_out(app, volume, body.clone(), work).await?;
+        }
+    }
+    rest.others
+        .iter()
+        .filter(|name| !done.others.contains(name))
+        .for_each(|name| warn(&format!("WARNING: {name} has no backups, and keeps its files.")));
+    rest.skip(&[])
 }
 
 pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -165,7 +191,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
     let services = fetch::services(app.client().await?, stack).await?;
     if services.is_empty() {
         return Err(Failure::new(format!(
-            "nothing found in stack: {stack}. skep recover --replace {stack} brings back a removed one"
+            "nothing found in stack: {stack}. To bring back a removed one: skep recover --replace --at TIME {stack}"
         )));
     }
     let mut chosen = choose(app, &services, &body).await?;
@@ -177,7 +203,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
     };
     let versions = history::known(app.client().await?, stack).await?;
     // A volume that a later deploy has added gets its first backup at once, so the oldest one has the time of the data.
-    let Rollback { version, removed, text } = rollback(app, stack, &versions, *times.start()).await?;
+    let Rollback { version, removed, creates, text } = rollback(app, stack, &versions, *times.start()).await?;
     chosen.skip(&removed)?;
     let question =
         chosen.describe(&services, &versions) + &text + stack + " is stopped meanwhile. Replaced files are kept for a day.";
@@ -188,6 +214,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
         print(&format!("{question}\n"))?;
     }
     require_consent(matches.on("yes"), &question)?;
+    let begun = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let work = async {
         run(app, &["stack", "stop", stack]).await?;
         for (volume, work) in &chosen.groups {
@@ -210,6 +237,9 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
         .any(|service| service["Spec"]["Labels"][STOPPED_LABEL].is_string())
     {
         run(app, &["stack", "start", stack]).await?;
+    }
+    if creates {
+        restore_rest(app, stack, &chosen, BackupBody { until: body.until.or(Some(begun)), ..body }).await?;
     }
     print(&format!("Stack {stack} is restored\n")).map(|()| 0)
 }

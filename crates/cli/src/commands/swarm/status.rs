@@ -34,7 +34,7 @@ pub(super) fn recovery(report: &RecoveryReport) -> String {
     let last = report.time.as_ref().map(|time| ago_text(time).to_lowercase());
     match (&report.target, &report.error, last) {
         _ if report.is_rehearsal => {
-            "\nThis swarm is a rehearsal, without backups, new certificates and scheduled jobs. skep recover --replace ends that.\n".to_owned()
+            "\nThis swarm is a rehearsal, or skep recover --replace has not ended. It has no backups, new certificates or scheduled jobs.\n".to_owned()
         }
         (None, ..) => String::new(),
         (Some(_), Some(error), _) => format!("\nThe backup of the stacks has failed: {error}\n"),

@@ -101,7 +101,11 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     assert_eq!(new("skep service ps -q shop_mail").ok(), "");
     assert!(tree(&target) == before);
 
+    let _ = new("skep service exec shop_db sh -c 'echo test > /d/rows'").ok();
+    recover("--replace --yes").fails("this swarm is a rehearsal");
+    let _ = new("skep swarm leave --force && skep volume prune --all --force").ok();
     let _ = recover("--replace --yes").ok();
+    assert_eq!(new("skep service exec shop_db cat /d/rows").ok(), "orders");
     wait("the job", || that(!new("skep service ps -q shop_mail").ok().is_empty(), "no task"));
     shop.bed.await_text("worker1", "skep why shop_db", "the last one is from");
     let first = new("skep stack history -q shop | tail -1").ok();
@@ -126,8 +130,12 @@ volumes: {uploads: {}}";
     let _ = shop.protect();
     shop.await_why("the last one is from");
     shop.bed.await_text("manager", "skep why shop_web", "the last one is from");
-    let _ = shop.up(&file.replace("old", "new").replace("  web:", "  later: *idle\n  web:"), "").ok();
     let _ = (shop.inside("shop_db", "echo 2 > /d/rows").ok(), shop.inside("shop_web", "echo 2 > /u/file").ok());
+    // Backups have whole seconds.
+    let _ = shop.bed.sh("manager", "sleep 1").ok();
+    let next = file.replace("old", "new").replace("  web:", "  later:").replace("uploads", "extra");
+    let _ = shop.up(&next, "--yes").ok();
+    shop.bed.await_text("manager", "skep why shop_later", "the last one is from");
     shop.skep("stack restore shop").fails("shop_later was added later, and is removed");
     let _ = shop.skep("stack restore --yes shop").ok();
     assert_eq!(shop.inside("shop_db", "cat /d/rows; echo $VERSION").ok(), "1old");
@@ -163,4 +171,16 @@ fn directory_becomes_a_named_volume() {
     let _ = shop.up("services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: {}}", "--yes").ok();
     let _ = shop.inside("shop_db", "printf 2 >> /d/rows").ok();
     assert_eq!((shop.inside("shop_db", "cat /d/rows").ok(), shop.rows()), ("orders2".to_owned(), "orders".to_owned()));
+}
+
+#[test]
+fn deploy_that_adds_a_volume_keeps_the_backup_before_it() {
+    needs!();
+    let shop = Project::on(1);
+    let _ = shop.protect();
+    let _ = shop.up("services: {db: {<<: *idle, volumes: ['a:/a']}}\nvolumes: {a: {}}", "").ok();
+    shop.await_why("the last one is from");
+    let _ = shop.up("services: {db: {<<: *idle, volumes: ['a:/a', 'b:/b']}}\nvolumes: {a: {}, b: {}}", "").ok();
+    shop.await_why("Backup of shop_b: the last one is from");
+    assert_eq!(shop.skep("volume backups shop_a --format {{.Time}}").ok().lines().count(), 2);
 }

@@ -46,7 +46,7 @@ pub(super) struct Making {
     pub(super) node: Option<Arc<dyn Storage>>,
     /// The command that locks the database during the last pass.
     pub(super) lock: Option<ContainerCommand>,
-    keep: Option<Keep>,
+    pub(super) keep: Option<Keep>,
     writer: Writer,
     pub(super) counters: Arc<Counters>,
     /// Size of all files in bytes, once it is known.

@@ -14,6 +14,9 @@ use super::{failure, listed, ordered, until_dropped};
 use crate::Engine;
 use crate::error::Result;
 
+/// Number of the newest backups that stay. Each change makes one, so a mistake would displace the state before it at once.
+const LATEST: usize = 20;
+
 /// The backups with one name in a target. Dropping the future of a method cancels its work.
 pub struct TreeBackups {
     engine: Arc<Engine>,
@@ -28,14 +31,15 @@ impl TreeBackups {
         Self { engine: Arc::clone(engine), name: name.to_owned(), target: ordered::target(location, access) }
     }
 
-    /// Makes a backup of a directory, and keeps the earlier ones by the rules in `keep`.
+    /// Makes a backup of a directory, and keeps the latest ones and those that the rules in `keep` select.
     ///
     /// # Errors
     /// Those of the target.
     pub async fn back_up(self, directory: &Path, origin: OriginId, keep: &str) -> Result<()> {
         let operation = format!("back up {} to {}", self.name, self.target.location);
         let tree = Tree { name: self.name, at: directory.to_owned(), origin };
-        let making = Making::new(&self.engine, vec![tree], self.target, keep)?;
+        let mut making = Making::new(&self.engine, vec![tree], self.target, keep)?;
+        making.keep = making.keep.map(|keep| keep.with_latest(LATEST));
         until_dropped(Arc::clone(&making.counters), move || making.run()).await.map(drop).map_err(|e| failure(&operation, &e))
     }
 
