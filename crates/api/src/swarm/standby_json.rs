@@ -16,7 +16,8 @@ pub(crate) fn lacks_standby(service: &Service) -> bool {
 /// Returns a service with a standby for each slot that has one. The managers store that of shared volumes with only one of their users.
 pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Service {
     let mut shown = service.clone();
-    let (spec, id) = (&service.spec, service.id.to_string());
+    let spec = &service.spec;
+    let id = service.id.to_string();
     let slots = 1..=if lacks_standby(service) { spec.mode.replicas().min(MAX_SLOT) } else { 0 };
     for slot in slots.filter(|slot| service.standbys.iter().all(|standby| standby.slot != *slot)) {
         let names = skep_options::backup::volumes(&spec.task.container).filter_map(|name| slot_name(spec, &id, name, slot, ""));

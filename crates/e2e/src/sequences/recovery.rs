@@ -73,8 +73,9 @@ impl Sequence {
             std::fs::remove_dir_all(&root).and_then(|()| std::fs::create_dir(&root)).map_err(failed)?;
             bed.power_on(host);
         }
-        if self.has_directory {
-            std::fs::remove_dir_all(self.swarm.dir().join(VOLUMES[0])).map_err(failed)?;
+        let directory = self.swarm.dir().join(VOLUMES[0]);
+        if self.has_directory && directory.exists() {
+            std::fs::remove_dir_all(directory).map_err(failed)?;
         }
         bed.form_with_defaults(HOSTS.len());
         self.swarm.await_all(HOSTS[0])

@@ -138,7 +138,9 @@ impl Recovery<'_> {
             read_on(shared, node, MoveId(shared.clock.new_id()), names, (order.clone(), reading), Some(LISTING)).await
         };
         let failed = |cause: String| {
-            let remedy = format!("To choose its files, use skep volume restore {name} --key FILE, and repeat this command");
+            let remedy = format!(
+                "To choose its files, use skep volume restore {name} --key FILE --origin ORIGIN, and repeat this command"
+            );
             refused(format!("{}: {cause}. {remedy}", self.plan.volumes[name].hostname))
         };
         let found = read(self.group(name), Reading::Find).await.map_err(failed)?;

@@ -46,6 +46,10 @@ pub fn plan(
     for name in services.flat_map(|service| &service.volumes).collect::<BTreeSet<_>>() {
         planner.add_volume(name, has_begun)?;
     }
+    if !request.replaces {
+        // Its files would stay on the host, and be in the way of the real ones.
+        planner.plan.volumes.values_mut().for_each(|volume| volume.directory = None);
+    }
     for (name, stack) in &stacks {
         planner.add_stack(name, stack);
     }

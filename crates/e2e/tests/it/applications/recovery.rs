@@ -93,7 +93,7 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     await_page("worker1", "second");
     assert_eq!(new("skep service exec shop_db cat /d/rows /run/secrets/password").ok(), "ordershidden");
     assert_eq!(new("skep service exec shop_web cat /web.conf /u/file").ok(), "settingspicture");
-    assert_eq!(shop.rows(), "orders");
+    assert!(!shop.directory.exists());
     assert!(recover("--rehearse --yes").ok().contains("This swarm has all services"));
     let next_run = || new("skep service inspect -f {{.Schedule.NextRun}} shop_mail").ok();
     let planned = next_run();
@@ -106,6 +106,7 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     let _ = new("skep swarm leave --force && skep volume prune --all --force").ok();
     let _ = recover("--replace --yes").ok();
     assert_eq!(new("skep service exec shop_db cat /d/rows").ok(), "orders");
+    assert_eq!(shop.rows(), "orders");
     wait("the job", || that(!new("skep service ps -q shop_mail").ok().is_empty(), "no task"));
     shop.bed.await_text("worker1", "skep why shop_db", "the last one is from");
     let first = new("skep stack history -q shop | tail -1").ok();
