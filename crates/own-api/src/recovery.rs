@@ -16,6 +16,8 @@ pub struct RecoveryBody {
     pub stacks_key: String,
     /// Names of the stacks. Empty for all.
     pub stacks: Vec<String>,
+    /// By volume: the origin of its backups, if they have several.
+    pub volume_origins: BTreeMap<String, String>,
     /// The swarm takes the place of the one in the backup. Otherwise it is a rehearsal.
     pub replace: bool,
     /// For `volume` and `stack`: its name.

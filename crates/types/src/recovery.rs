@@ -218,6 +218,8 @@ pub struct RecoveryRequest {
     pub stacks_key: Secret,
     /// Chooses among the swarms in the target.
     pub origin: Option<OriginId>,
+    /// By volume: chooses among the origins of its backups.
+    pub volume_origins: BTreeMap<String, OriginId>,
     /// Later backups are ignored.
     pub until: Option<Time>,
     /// Names of the stacks. Empty for all.

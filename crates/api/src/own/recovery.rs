@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
+use skep_own_api::backups::BackupBody;
 use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryReport, RecoveryView};
 use skep_types::control::Code;
 use skep_types::recovery::{RecoveredVolume, RecoveryPlan, RecoveryRequest, RecoveryStatus, RecoveryStep};
@@ -27,7 +28,7 @@ pub(crate) async fn status(State(app): State<ApiState>) -> Handled {
 }
 
 pub(crate) async fn step(State(app): State<ApiState>, Path(step): Path<String>, body: JsonBody) -> Handled {
-    let RecoveryBody { source, stacks_key, stacks, replace, name } = typed(body)?;
+    let RecoveryBody { source, stacks_key, stacks, volume_origins, replace, name } = typed(body)?;
     let step = match (step.as_str(), name.is_empty()) {
         ("plan", true) => RecoveryStep::Plan,
         ("objects", true) => RecoveryStep::Objects,
@@ -39,7 +40,10 @@ pub(crate) async fn step(State(app): State<ApiState>, Path(step): Path<String>, 
         }
         _ => return Err(ApiError::new(Code::NotFound, "page not found")),
     };
+    let of_volume =
+        |(volume, text)| Ok(origin(&BackupBody { origin: Some(text), ..BackupBody::default() })?.map(|id| (volume, id)));
     let request = RecoveryRequest {
+        volume_origins: volume_origins.into_iter().map(of_volume).filter_map(Result::transpose).collect::<Handled<_>>()?,
         access: access(&source),
         stacks_key: stacks_key.into(),
         origin: origin(&source)?,

@@ -25,7 +25,7 @@ const FLAGS: &str = "
     --endpoint string URL of an S3 server other than that of AWS
     --from string Directory, or s3://BUCKET/PREFIX (default: the target in the key file)
     --key string File that skep protect has written (default skep-recovery.key)
-    --origin string Choose the swarm, if the target has several
+    --origin list* Choose the swarm if the target has several, or the files of a volume with VOLUME=ORIGIN
     --rehearse bool Write nothing to the target, order no certificates, send no alerts, and start no scheduled jobs
     --replace bool Take the place of the lost swarm
     -y --yes bool Do not prompt for confirmation";
@@ -192,7 +192,16 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let key = RecoveryKey::read(matches)?;
     let mut source = key.access.clone();
     source.until = matches.text("at").map(|text| until("at", text)).transpose()?;
-    source.origin = matches.text("origin").map(str::to_owned);
+    let mut volume_origins = BTreeMap::new();
+    for text in matches.list("origin") {
+        let earlier = match text.split_once('=') {
+            Some((volume, origin)) => volume_origins.insert(volume.to_owned(), origin.to_owned()),
+            None => source.origin.replace(text.clone()),
+        };
+        if earlier.is_some() {
+            return Err(Failure::invalid_flag("origin", text, "name one origin for the swarm, and one for each volume"));
+        }
+    }
     let replace = replaces(matches)?;
     let info = manager(app, &key).await?;
     let mut recovery = Recovery {
@@ -201,6 +210,7 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
             source,
             stacks_key: key.stacks_key.clone(),
             stacks: matches.args().to_vec(),
+            volume_origins,
             replace,
             name: String::new(),
         },

@@ -57,7 +57,18 @@ impl Sequence {
     }
 
     fn recover_with(&self, option: &str) -> Result<(), Finding> {
-        let run = self.swarm.run(&format!("recover --yes {option}"));
+        let mut command = format!("recover --yes {option}");
+        let mut run = self.swarm.run(&command);
+        for _volume in VOLUMES {
+            // After an empty start, the user chooses the newest files, which are named first.
+            let Some((_, rest)) = run.err.split_once("the backups of ") else { break };
+            let Some(((volume, _), (_, origins))) = rest.split_once(" have several origins").zip(rest.split_once("swarm: "))
+            else {
+                break;
+            };
+            command += &format!(" --origin {volume}={}", origins.split(' ').next().unwrap_or_default());
+            run = self.swarm.run(&command);
+        }
         // All hosts write to the directory of the journal.
         let is_expected = |line: &str| !line.starts_with("WARNING") || line.contains("journal");
         that(run.code == 0 && run.out.lines().all(is_expected), format!("recover {option}: {}{}", run.out, run.err))

@@ -25,6 +25,7 @@ use skep_pki::Identity;
 use skep_types::NodeId;
 use skep_types::attach::{AttachmentRequests, AttachmentResponse};
 use skep_types::control::ControlRequest;
+use skep_types::reason::Reason;
 use skep_types::session::{AgentMessage, ManagerMessage};
 use skep_wire::{AgentStream, ControlAnswer, ControlCall, Registration};
 use tokio::sync::mpsc::error::TrySendError;
@@ -454,7 +455,12 @@ async fn handle(shared: &Arc<Shared>, node: NodeId, message: AgentMessage, commi
         AgentMessage::Hello { mut description, .. } | AgentMessage::Description(mut description) => {
             limit_description(&mut description);
             let registration = ControlCall::Register(Box::new(Registration { node, description, addr: None }));
-            shared.call_once(registration).await.map(|_| ()).map_err(|_| Ended)
+            // The agent sends each description once, and begins its next session with the latest one.
+            match shared.call_once(registration).await.map_err(|_| Ended)? {
+                ControlAnswer::NotLeader { .. } => Err(Ended),
+                ControlAnswer::Error(error) if error.reason() == Some(Reason::NoLeader) => Err(Ended),
+                _ => Ok(()),
+            }
         }
         AgentMessage::Statuses { batch, reports } => {
             if reports.len() > MAX_STATUSES {

@@ -120,7 +120,9 @@ impl Recovery<'_> {
         };
         let origin = |name: &String| Some((name.clone(), self.saved.volumes.get(name)?.origin?));
         let preferred = volume.group.iter().filter_map(origin).collect();
-        Ok(FetchOrder { from, access, until: self.request.until, preferred, ..FetchOrder::default() })
+        let mut origins = self.request.volume_origins.clone();
+        origins.retain(|name, _| volume.group.contains(name));
+        Ok(FetchOrder { from, access, until: self.request.until, origins, preferred, ..FetchOrder::default() })
     }
 
     /// Returns the missing volumes in the group of one.
@@ -138,9 +140,7 @@ impl Recovery<'_> {
             read_on(shared, node, MoveId(shared.clock.new_id()), names, (order.clone(), reading), Some(LISTING)).await
         };
         let failed = |cause: String| {
-            let remedy = format!(
-                "To choose its files, use skep volume restore {name} --key FILE --origin ORIGIN, and repeat this command"
-            );
+            let remedy = "To choose other backups, repeat this command with --at TIME, or with --origin VOLUME=ORIGIN";
             refused(format!("{}: {cause}. {remedy}", self.plan.volumes[name].hostname))
         };
         let found = read(self.group(name), Reading::Find).await.map_err(failed)?;

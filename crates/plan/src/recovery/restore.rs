@@ -34,6 +34,9 @@ pub fn plan(
         let all: Vec<&str> = saved.stacks.keys().map(String::as_str).collect();
         return Err(format!("the backup has no stack {name}, only: {}. For an earlier backup, add --at", all.join(", ")));
     }
+    if let Some(name) = request.volume_origins.keys().find(|name| !saved.volumes.contains_key(*name)) {
+        return Err(format!("--origin names {name}, which is no volume in the backup: correct the name"));
+    }
     let stacks: Vec<(&String, &SavedStack)> =
         saved.stacks.iter().filter(|(name, _)| request.stacks.is_empty() || request.stacks.contains(*name)).collect();
     let mut planner = Planner { store, saved, nodes: Successors::choose(store, saved, here), plan: RecoveryPlan::default() };

@@ -92,6 +92,7 @@ fn planned(store: &Store, saved: &SwarmBackup, replaces: bool) -> Result<Recover
         access: Default::default(),
         stacks_key: Default::default(),
         origin: None,
+        volume_origins: [].into(),
         until: None,
         stacks: [].into(),
         replaces,

@@ -7,13 +7,13 @@ use skep_plan::constraint::fits_all;
 use skep_state::Store;
 use skep_types::control::{Code, ControlError, ControlRequest};
 use skep_types::moving::MoveRequest;
-use skep_types::object::{Service, Task, TaskState};
+use skep_types::object::{Node, NodeState, Service, Task, TaskState};
 use skep_types::spec::Availability;
 use skep_types::volume_record::Remedy;
 use skep_types::{NodeId, Time};
 
 use super::user::{SECOND, User, is_unknown};
-use super::{DATABASE, TICK, Then};
+use super::{DATABASE, TICK, Then, VOLUMES};
 use crate::check::Invariant;
 
 /// Time for which all must be well before the next action.
@@ -76,7 +76,22 @@ impl User {
         services
             .map(|service| self.state_of(&store, service))
             .find(|state| !matches!(state, State::Well))
+            .or_else(|| self.stale_report(&store).map(State::Changing))
             .unwrap_or(State::Well)
+    }
+
+    /// Names a node of which the managers expect other volumes than it has. Their advice would name files that are gone.
+    fn stale_report(&self, store: &Store) -> Option<String> {
+        let world = &self.scene.world;
+        let is_stale = |node: &&Arc<Node>| {
+            let Some(host) = world.host_of(node.id).filter(|_host| node.state == NodeState::Ready) else { return false };
+            let disks = world.disks.lock();
+            let differs = |name: &&str| {
+                node.volume(name).is_some_and(|volume| volume.files.is_some() != disks.hosts[host].volumes.contains_key(*name))
+            };
+            VOLUMES.iter().any(differs)
+        };
+        store.nodes().find(is_stale).map(|node| format!("the managers have an old report of {}", node.description.hostname))
     }
 
     /// Runs the command that `skep why` prints for a remedy.
