@@ -291,7 +291,12 @@ pub fn judge(store: &Store, service: &Service, state: &VolumeMove, reports: &Rep
             let next = desired_task(store, service, state.slot).filter(|_| !service.spec.mode.is_job());
             // The task cannot run before a user has moved its other volumes, too.
             let is_split = || volume::names(store, service, state.slot).iter().any(|name| is_elsewhere(store, name, state.to));
-            let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split()));
+            // Nor does it start if the target has lost those that were there before.
+            let is_lost = |name: &String| {
+                !state.volumes.contains(name) && store.volume(name).is_some_and(|record| volume::is_missing(store, record))
+            };
+            let has_lost = || volume::names(store, service, state.slot).iter().any(is_lost);
+            let is_over = next.is_none_or(|task| runs(task) || (task.node.is_none() && is_split()) || has_lost());
             return if is_over { Verdict::Enter(MoveStep::Done) } else { Verdict::Wait };
         }
         _ => {}

@@ -90,7 +90,7 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task, node: &Node) -> Option<B
             continue;
         };
         let is_arriving = moving::binds(&draft.tables, task);
-        if record.holder == node.id && (is_arriving || !is_missing(&draft.tables, &record)) {
+        if record.holder == node.id && ((is_arriving && applying.contains(&name)) || !is_missing(&draft.tables, &record)) {
             if !is_arriving {
                 set_apart(draft, &record, service.id, false);
             }

@@ -75,6 +75,8 @@ pub(super) struct Ledger {
     failovers: BTreeMap<MoveId, Failover>,
     /// The tasks that the managers have reported as starting with other files, the time of the last report, and the creation of its task.
     reported: BTreeSet<TaskId>,
+    /// Time at which each task was first seen with a node.
+    assigned: BTreeMap<TaskId, Time>,
     reported_at: Time,
     decided_at: Time,
     /// Unprotected services and their tasks that have their own files under a name, as with Docker. Their rows are not followed.
@@ -154,6 +156,7 @@ impl Ledger {
         }
         // Of the replicas that share a volume, only the first one reports the loss.
         for task in store.tasks().filter(|task| task.node.is_some()) {
+            self.assigned.entry(task.id).or_insert(now);
             if task.volumes.as_ref().is_some_and(|volumes| volumes.loss.is_some()) && self.reported.insert(task.id) {
                 (self.reported_at, self.decided_at) = (now, task.meta.created_at);
             }
@@ -287,7 +290,10 @@ impl Ledger {
             // Without a lease, nothing stops a container on a host that the managers do not reach.
             let is_unreached = self.calm_from().after(AFTERMATH) > now;
             let is_replaced = self.overlapping.contains(&task) && now.since(newest.abandoned_at) <= STOP;
-            if (is_unreached || is_replaced) && container.created < newest.abandoned_at && host != newest.host {
+            // A task that has waited for its node is older than its container.
+            let was_assigned = self.assigned.get(&task).is_some_and(|time| *time <= newest.abandoned_at);
+            let was_running = !is_first || (was_assigned && self.is_out(host, now));
+            if (is_unreached || is_replaced) && was_running && container.created < newest.abandoned_at && host != newest.host {
                 self.abandoned.insert((task, name));
                 return Ok(());
             }

@@ -18,3 +18,24 @@ fn generated_actions_lose_no_rows() {
     assert!(outcomes.iter().any(|counts| counts.moves > 0) && outcomes.iter().any(|counts| counts.failovers > 0));
     assert!(outcomes.iter().any(|counts| counts.backups > 0) && outcomes.iter().any(|counts| counts.remedies > 0));
 }
+
+#[test]
+fn move_ends_although_its_target_has_lost_another_volume_of_the_task() {
+    use skep_sim::data::{Action, Database, Outage, Setup, Step, Target, Then};
+    let steps = [
+        (Action::Drain(Target::Holder), Then::Wait),
+        (Action::RunJob, Then::Wait),
+        (Action::Pin(Target::Standby), Then::Wait),
+        (Action::SwitchBackups, Then::Wait),
+        (Action::Pause(Target::Standby), Then::Insist),
+        (Action::ScaleDown, Then::Hurry(3496)),
+        (Action::Lose(Target::Holder, Outage::LoseVolumes, 20), Then::Wait),
+    ];
+    let steps: Vec<Step> = steps
+        .into_iter()
+        .zip([2, 5, 9, 13, 16, 17, 18])
+        .map(|((action, then), number)| Step { number, action, then })
+        .collect();
+    let outcome = run(338, Setup { managers: 1, hosts: 4, database: Database::OfEarlierRelease }, &steps);
+    assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);
+}
