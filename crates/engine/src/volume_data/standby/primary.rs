@@ -12,7 +12,6 @@ use skep_types::standby::{StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
-use tokio::time::MissedTickBehavior;
 
 use super::rounds::{Freeze, Rounds};
 use super::{StoredDuty, Surroundings};
@@ -156,11 +155,13 @@ impl Primary {
         Ok(link)
     }
 
+    /// Returns the time until the next multiple of a period. All standbys of a host then share their wake-ups and packets.
+    fn until_next(&self, period: Duration) -> Duration {
+        period.saturating_sub(Duration::from_nanos(u64::try_from(self.now().as_nanos() % period.as_nanos()).unwrap_or(0)))
+    }
+
     async fn send_heartbeats(self: Arc<Self>) {
-        let mut ticks = tokio::time::interval(HEARTBEAT);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            ticks.tick().await;
             let sent = self.now();
             let call = async {
                 let (link, is_released) = (self.link()?, crate::lock(&self.state).lease.is_released());
@@ -169,6 +170,9 @@ impl Primary {
             };
             if let Ok(Ok(VolumeAnswer::Lease(answer))) = tokio::time::timeout(ANSWER, call).await {
                 self.change(|state| state.lease.answer(answer, sent, self.now()));
+            }
+            if self.now().saturating_sub(sent) < HEARTBEAT {
+                tokio::time::sleep(self.until_next(HEARTBEAT)).await;
             }
         }
     }
@@ -193,13 +197,14 @@ impl Primary {
                 known = renewed.is_ok().then_some(is_bound).or(known);
                 result = result.and(renewed);
             }
+            // After an error, this is the time of the next attempt. Otherwise the next answer comes first.
+            let pause = if result.is_ok() && is_bound { 2 * HEARTBEAT } else { HEARTBEAT };
             {
                 let mut state = crate::lock(&self.state);
                 state.is_enforced = known == Some(true) && state.lease.version() == version;
                 state.errors[0] = result.err().map(|error| error.message);
             }
-            // After an error, this is the next attempt.
-            let _ = tokio::time::timeout(HEARTBEAT, self.renewed.notified()).await;
+            let _ = tokio::time::timeout(pause, self.renewed.notified()).await;
         }
     }
 
@@ -224,7 +229,7 @@ impl Primary {
         let mut handover = self.handover.subscribe();
         loop {
             let request = async { handover.wait_for(|state| *state == Handover::Requested).await.is_ok() };
-            if tokio::time::timeout(HEARTBEAT / 2, request).await.is_ok() {
+            if tokio::time::timeout(self.until_next(HEARTBEAT / 2), request).await.is_ok() {
                 self.handover.send_replace(self.send_last_copy(&mut rounds).await);
                 return;
             }
