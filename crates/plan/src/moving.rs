@@ -464,3 +464,9 @@ pub(crate) fn holds(store: &Store, task: &Task) -> bool {
 pub(crate) fn binds(store: &Store, task: &Task) -> bool {
     concerns(store, task, |step| step.holds_task() || step == MoveStep::Switched)
 }
+
+/// True if a move is about to install the files of a volume, or has just done so.
+pub(crate) fn brings(store: &Store, name: &str) -> bool {
+    moves(store, |step| step.holds_task() || step == MoveStep::Switched)
+        .any(|(_, state)| state.volumes.iter().any(|moved| moved == name))
+}

@@ -90,7 +90,9 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task, node: &Node) -> Option<B
             continue;
         };
         let is_arriving = moving::binds(&draft.tables, task);
-        if record.holder == node.id && ((is_arriving && applying.contains(&name)) || !is_missing(&draft.tables, &record)) {
+        // A task with its own files under this name needs the recorded ones only if its move brings them.
+        let is_expected = is_arriving && (applying.contains(&name) || moving::brings(&draft.tables, &name));
+        if record.holder == node.id && (is_expected || !is_missing(&draft.tables, &record)) {
             if !is_arriving {
                 set_apart(draft, &record, service.id, false);
             }
