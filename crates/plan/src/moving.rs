@@ -460,13 +460,17 @@ pub(crate) fn holds(store: &Store, task: &Task) -> bool {
     concerns(store, task, MoveStep::holds_task)
 }
 
+/// True for the steps in which the next task belongs on the target.
+fn is_arriving(step: MoveStep) -> bool {
+    step.holds_task() || step == MoveStep::Switched
+}
+
 /// True if a task may run on the target of a move only.
 pub(crate) fn binds(store: &Store, task: &Task) -> bool {
-    concerns(store, task, |step| step.holds_task() || step == MoveStep::Switched)
+    concerns(store, task, is_arriving)
 }
 
 /// True if a move is about to install the files of a volume, or has just done so.
 pub(crate) fn brings(store: &Store, name: &str) -> bool {
-    moves(store, |step| step.holds_task() || step == MoveStep::Switched)
-        .any(|(_, state)| state.volumes.iter().any(|moved| moved == name))
+    moves(store, is_arriving).any(|(_, state)| state.volumes.iter().any(|moved| moved == name))
 }

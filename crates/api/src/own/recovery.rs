@@ -3,14 +3,13 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use skep_own_api::backups::BackupBody;
 use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryReport, RecoveryView};
 use skep_types::control::Code;
 use skep_types::recovery::{RecoveredVolume, RecoveryPlan, RecoveryRequest, RecoveryStatus, RecoveryStep};
 
 use super::request::typed;
 use super::swarm_backups::{access, stored};
-use super::volume_backups::{origin, until};
+use super::volume_backups::{origin, parse_origin, until};
 use crate::ApiState;
 use crate::body::JsonBody;
 use crate::error::{ApiError, Handled};
@@ -40,10 +39,11 @@ pub(crate) async fn step(State(app): State<ApiState>, Path(step): Path<String>, 
         }
         _ => return Err(ApiError::new(Code::NotFound, "page not found")),
     };
-    let of_volume =
-        |(volume, text)| Ok(origin(&BackupBody { origin: Some(text), ..BackupBody::default() })?.map(|id| (volume, id)));
     let request = RecoveryRequest {
-        volume_origins: volume_origins.into_iter().map(of_volume).filter_map(Result::transpose).collect::<Handled<_>>()?,
+        volume_origins: volume_origins
+            .into_iter()
+            .map(|(volume, text)| Ok((volume, parse_origin(&text)?)))
+            .collect::<Handled<_>>()?,
         access: access(&source),
         stacks_key: stacks_key.into(),
         origin: origin(&source)?,

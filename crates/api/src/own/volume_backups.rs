@@ -60,8 +60,11 @@ pub(crate) fn until(body: &BackupBody) -> Option<Time> {
 }
 
 pub(crate) fn origin(body: &BackupBody) -> Handled<Option<OriginId>> {
-    let wrong = |text: &str| ApiError::invalid(format!("invalid origin {text:?}: use one that skep volume backups lists"));
-    body.origin.as_deref().map(|text| text.parse().map_err(|_| wrong(text))).transpose()
+    body.origin.as_deref().map(parse_origin).transpose()
+}
+
+pub(super) fn parse_origin(text: &str) -> Handled<OriginId> {
+    text.parse().map_err(|_| ApiError::invalid(format!("invalid origin {text:?}: use one that skep volume backups lists")))
 }
 
 fn order(body: JsonBody) -> Handled<RestoreOrder> {
