@@ -47,7 +47,7 @@ pub use server::client::current_client;
 pub use server::listen::{ListenError, Listener, serve};
 pub use server::scope::{serve_container, serve_network};
 pub use server::tls::ServerTls;
-use skep_engine_api::{BuildKit, Builds, Containers, Events, Execs, Host, Images, Networks, Volumes};
+use skep_engine_api::{BuildKit, Builds, Containers, Events, Execs, Host, Images, Networks, VolumeData, Volumes};
 use skep_types::NodeId;
 use skep_types::container::Event;
 use skep_types::control::{
@@ -155,6 +155,8 @@ pub struct ApiState {
     pub buildkit: Arc<dyn BuildKit>,
     /// Volumes.
     pub volumes: Arc<dyn Volumes>,
+    /// Backups and standbys of volumes.
+    pub volume_data: Arc<dyn VolumeData>,
     /// Networks of this host.
     pub networks: Arc<dyn Networks>,
     /// Events of all objects.

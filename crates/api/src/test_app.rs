@@ -11,7 +11,7 @@ use skep_engine_api::{
     AgentConnection, Archive, AttachOptions, BackupInfo, BackupTarget, BuildEvent, BuildKit, BuildMessage, BuildOrder,
     BuildOutput, Builds, CacheFilter, CacheRecord, ContainerCount, Containers, CopyOptions, Distribution, Events, Execs,
     ExitFuture, Host, HostInfo, ImageStep, Images, ImportParameters, LayerPiece, MissingLayer, Networks, NewImage, NewVolume,
-    RestoreOrder, Stdio, Transfer, Upload, Volumes, WaitCondition,
+    RestoreOrder, Stdio, Transfer, Upload, VolumeData, Volumes, WaitCondition,
 };
 use skep_types::NodeId;
 use skep_types::answers::{PortAnswers, ProbeRequest};
@@ -74,6 +74,7 @@ pub(crate) fn app(daemon: &Arc<Daemon>) -> ApiState {
         builds: daemon.clone(),
         buildkit: daemon.clone(),
         volumes: daemon.clone(),
+        volume_data: daemon.clone(),
         networks: daemon.clone(),
         events: daemon.clone(),
         cluster: daemon.clone(),
@@ -236,9 +237,12 @@ implement!(Volumes {}
     fn create(NewVolume) -> ApiResult<VolumeInfo>;
     fn remove(&str, bool) -> ApiResult<()>;
     fn size(&str) -> ApiResult<u64>;
-    fn standbys(Duration) -> Vec<(skep_types::standby::StandbyVolume, Option<u64>)>;
     fn kept(Duration) -> Vec<(skep_types::volume::KeptFiles, Option<u64>)>;
     fn remove_kept(&str, &str) -> ApiResult<()>;
+);
+
+implement!(VolumeData {}
+    fn standbys(Duration) -> Vec<(skep_types::standby::StandbyVolume, Option<u64>)>;
     fn back_up(&str, BackupTarget, &str) -> ApiResult<mpsc::Receiver<Progress>>;
     fn backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;
     fn check_backups(&str, BackupTarget) -> ApiResult<Vec<BackupInfo>>;

@@ -6,6 +6,7 @@
 //! ```text
 //!   api ─────► Containers, Execs, Volumes, Networks, Events, Host ◄── engine
 //!              Images ◄────────────────────────────────────────────── image
+//!              VolumeData ◄────────────────────────────────────────── volume-data
 //!              Builds, BuildKit ◄──────────────────────────────────── build, buildkit
 //!   runner ──► TaskEngine ◄────────────────────────────────────────── engine
 //!              TaskImages ◄────────────────────────────────────────── image
@@ -66,7 +67,7 @@ pub use settings::{merge_with_container, merge_with_image};
 pub use steps::{BuildEngine, StepEnd, StepProgram};
 pub use tasks::{Phase, TaskEngine, TaskImages};
 pub use transfers::TransferPool;
-pub use volumes::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, S3Access, Volumes};
+pub use volumes::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, S3Access, VolumeData, Volumes};
 
 /// Result of a call. The error has a class and a text for the client.
 pub type Result<T> = std::result::Result<T, ControlError>;

@@ -29,12 +29,17 @@ pub trait Volumes: Send + Sync + 'static {
     async fn remove(&self, name: &str, force: bool) -> Result<()>;
     /// Returns the size of a volume's files in bytes.
     async fn size(&self, name: &str) -> Result<u64>;
-    /// Returns the copies that this host keeps as a standby. Each has its size in bytes, unless measuring takes longer than `time`.
-    async fn standbys(&self, time: Duration) -> Vec<(StandbyVolume, Option<u64>)>;
-    /// Returns the replaced files that this host keeps, with their sizes as for [`standbys`](Self::standbys).
+    /// Returns the replaced files that this host keeps, with their sizes as for [`VolumeData::standbys`].
     async fn kept(&self, time: Duration) -> Vec<(KeptFiles, Option<u64>)>;
     /// Deletes replaced files of a volume: those whose ID begins with `id`, or `all`.
     async fn remove_kept(&self, name: &str, id: &str) -> Result<()>;
+}
+
+/// The backups of volumes, and the copies for other nodes.
+#[async_trait]
+pub trait VolumeData: Send + Sync + 'static {
+    /// Returns the copies that this host keeps as a standby. Each has its size in bytes, unless measuring takes longer than `time`.
+    async fn standbys(&self, time: Duration) -> Vec<(StandbyVolume, Option<u64>)>;
     /// Makes a backup, and deletes old ones if `keep` is not empty. Dropping the receiver cancels the backup. The last progress is
     /// `done`, with the sent bytes and the size of the volume, or an error.
     async fn back_up(&self, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>>;

@@ -127,7 +127,7 @@ impl Engine {
             images,
             attachments,
             net: Arc::new(net),
-            leases: crate::volume_data::standby::stored_leases(&volumes),
+            leases: crate::leases::duty::stored_leases(&volumes),
             volumes: Arc::new(volumes),
             events: Arc::default(),
             metrics: Metrics::default(),

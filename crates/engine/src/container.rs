@@ -222,7 +222,7 @@ impl Container {
     }
 
     /// True if the container mounts one of these volumes.
-    pub(crate) fn uses_any(&self, volumes: &[String]) -> bool {
+    pub fn uses_any(&self, volumes: &[String]) -> bool {
         crate::lock(&self.record).info.mounts.iter().any(|mount| mount.kind == "volume" && volumes.contains(&mount.name))
     }
 
@@ -237,7 +237,7 @@ impl Container {
     }
 
     /// True if a user or a backup has paused the container.
-    pub(crate) fn is_paused(&self) -> bool {
+    pub fn is_paused(&self) -> bool {
         crate::lock(&self.record).info.paused
     }
 

@@ -19,6 +19,7 @@ pub mod error;
 pub mod events;
 mod exec_root;
 pub mod files;
+pub mod leases;
 mod load;
 pub mod logs;
 mod lookup;
@@ -29,7 +30,6 @@ pub mod plugin;
 mod plugin_networks;
 mod shim_client;
 mod task_load;
-pub mod volume_data;
 pub mod volumes;
 
 pub use defaults::ContainerDefaults;
@@ -96,7 +96,7 @@ pub struct Engine {
     /// Volumes of this host.
     pub volumes: Arc<VolumeStore>,
     /// The volumes whose containers need a lease of their standby.
-    pub(crate) leases: volume_data::standby::Leases,
+    pub leases: leases::Leases,
     /// Plugins that were found on this host.
     pub plugins: Arc<Plugins>,
     /// Events of this host, for `docker events`.
@@ -138,6 +138,11 @@ impl Engine {
     /// Returns the configuration.
     pub fn config(&self) -> &EngineConfig {
         &self.config
+    }
+
+    /// Returns the time since the host has started. Leases are measured with it, because it never jumps.
+    pub fn uptime(&self) -> std::time::Duration {
+        self.runtime.uptime()
     }
 
     /// Changes the runtimes. Running containers keep theirs.
@@ -214,18 +219,18 @@ pub fn check_log_driver(driver: &str, options: &BTreeMap<String, String>) -> Res
 }
 
 /// Runs an operation to its end, even if the caller is cancelled, for example because its client disconnects.
-pub(crate) async fn uninterrupted<T: Send + 'static>(operation: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+pub async fn uninterrupted<T: Send + 'static>(operation: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     tokio::spawn(operation).await.unwrap_or_else(|panic| Err(internal("complete the operation", panic)))
 }
 
 /// Returns random bytes from the kernel.
-pub(crate) fn random<const N: usize>() -> Result<[u8; N]> {
+pub fn random<const N: usize>() -> Result<[u8; N]> {
     let mut bytes = [0u8; N];
     getrandom::fill(&mut bytes).map_err(|e| internal("draw random bytes", e))?;
     Ok(bytes)
 }
 
 /// Returns `N` random bytes as hexadecimal digits.
-pub(crate) fn random_hex<const N: usize>() -> Result<String> {
+pub fn random_hex<const N: usize>() -> Result<String> {
     Ok(hex::encode(random::<N>()?))
 }

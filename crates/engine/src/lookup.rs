@@ -55,7 +55,7 @@ impl Engine {
     }
 
     /// Returns all containers, ordered by ID.
-    pub(crate) fn containers(&self) -> Vec<Arc<Container>> {
+    pub fn containers(&self) -> Vec<Arc<Container>> {
         crate::lock(&self.registry).containers.values().cloned().collect()
     }
 

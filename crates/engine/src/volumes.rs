@@ -9,8 +9,9 @@ mod directories;
 mod in_place;
 mod kept;
 mod previews;
-pub(crate) mod replaced;
+pub mod replaced;
 mod stamps;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -97,7 +98,7 @@ fn valid(name: &str) -> bool {
 }
 
 /// Checks the name of a volume. It becomes a directory name.
-pub(crate) fn check_name(name: &str) -> Result<()> {
+pub fn check_name(name: &str) -> Result<()> {
     if valid(name) {
         return Ok(());
     }
@@ -108,7 +109,7 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
 }
 
 /// Returns the size of the files in a directory, in bytes. `None` if measuring is not complete by the deadline.
-pub(crate) async fn size_until(dir: PathBuf, deadline: tokio::time::Instant) -> Option<u64> {
+pub async fn size_until(dir: PathBuf, deadline: tokio::time::Instant) -> Option<u64> {
     let measure = tokio::task::spawn_blocking(move || skep_archive::size(&dir));
     tokio::time::timeout_at(deadline, measure).await.ok()?.ok()?.ok()
 }

@@ -1,5 +1,5 @@
 //! The volumes of all simulated hosts, and the containers that use them. Files are reduced to their last row. The hosts follow the real
-//! orders of the managers, as `engine::volume_data::moving` and `engine::volume_data::standby` do.
+//! orders of the managers, as `volume_data::moving` and `volume_data::standby` do.
 
 mod backups;
 mod moves;

@@ -33,7 +33,6 @@ use skep_build::BuildService;
 use skep_buildkit::{BuildKitServer, WorkerFacts};
 use skep_engine::api::{LocalHost, LocalObjects};
 use skep_engine::plugin::PluginDirs;
-use skep_engine::volume_data::moving::VolumeMoves;
 use skep_engine::{Engine, EngineConfig};
 use skep_engine_api::HostInfo;
 use skep_image::{HostImages, ImageStore, LocalImages, host_platform};
@@ -43,6 +42,7 @@ use skep_node::SwarmNode;
 use skep_runner::{AgentAttachments, TaskRunner};
 use skep_swarm_host::{NodeServer, SwarmHost};
 use skep_types::object::DaemonStop;
+use skep_volume_data::moving::VolumeMoves;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -375,6 +375,7 @@ async fn run(config: DaemonConfig, origin: (&[String], &'static str), log: Log, 
         builds: Arc::clone(&builds) as _,
         buildkit: Arc::new(BuildKitServer::new(Arc::clone(&builds), facts.clone())),
         volumes: Arc::clone(&objects) as _,
+        volume_data: Arc::new(skep_volume_data::LocalVolumeData(Arc::clone(&engine))),
         networks: Arc::clone(&objects) as _,
         events: objects,
         cluster: Arc::clone(&cluster) as _,

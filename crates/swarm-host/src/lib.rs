@@ -74,6 +74,7 @@ impl SwarmHost {
             builds,
             buildkit,
             volumes: self.clone(),
+            volume_data: self.clone(),
             networks: self.clone(),
             events: self.events.clone(),
             cluster: self.clone(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
-use skep_engine_api::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, Result, Volumes};
+use skep_engine_api::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, Result, VolumeData, Volumes};
 use skep_state::Store;
 use skep_types::container::{HostConfig, VolumeInfo};
 use skep_types::control::{Code, ControlError, ControlRequest};
@@ -265,16 +265,19 @@ impl Volumes for SwarmHost {
         self.call_volume(self.find_volume(name).await?.0, VolumeCall::Size(name.to_owned())).await
     }
 
-    async fn standbys(&self, _: Duration) -> Vec<(StandbyVolume, Option<u64>)> {
-        Vec::new()
-    }
-
     async fn kept(&self, _: Duration) -> Vec<(KeptFiles, Option<u64>)> {
         Vec::new()
     }
 
     async fn remove_kept(&self, _: &str, _: &str) -> Result<()> {
         not_offered()
+    }
+}
+
+#[async_trait]
+impl VolumeData for SwarmHost {
+    async fn standbys(&self, _: Duration) -> Vec<(StandbyVolume, Option<u64>)> {
+        Vec::new()
     }
 
     async fn back_up(&self, _: &str, _: BackupTarget, _: &str) -> Result<mpsc::Receiver<Progress>> {

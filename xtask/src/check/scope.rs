@@ -33,7 +33,6 @@ pub(crate) const RELATED: &[(&str, &[&str])] = &[
     ("crates/e2e/released/", &["released::"]),
     ("crates/engine/", &["one_host::"]),
     ("crates/engine/src/net", &["networks::"]),
-    ("crates/engine/src/volume_data", &["swarm::moved_volumes::", "swarm::backups::"]),
     ("crates/entry/", &["swarm::requests::"]),
     ("crates/explain/", &["swarm::advice::"]),
     ("crates/image/", &["registries::"]),
@@ -54,6 +53,7 @@ pub(crate) const RELATED: &[(&str, &[&str])] = &[
     ("crates/types/src/migrations.rs", &["released::"]),
     ("crates/ui/src/", &["page::access::"]),
     ("crates/ui/web/", &["page::browser::"]),
+    ("crates/volume-data/", &["swarm::moved_volumes::", "swarm::backups::"]),
     ("xtask/src/previous.rs", &["released::mixed::"]),
 ];
 

@@ -28,6 +28,7 @@ const GUARDS: &[Guard] = &[
             "crates/linux/",
             "crates/logdriver/",
             "crates/skep/",
+            "crates/volume-data/",
         ],
         // Only tests.
         except: &["crates/logdriver/src/collectors.rs"],
@@ -35,7 +36,15 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         call: "openat2(",
-        within: &["crates/archive/", "crates/engine/", "crates/host-api/", "crates/image/", "crates/linux/", "crates/skep/"],
+        within: &[
+            "crates/archive/",
+            "crates/engine/",
+            "crates/host-api/",
+            "crates/image/",
+            "crates/linux/",
+            "crates/skep/",
+            "crates/volume-data/",
+        ],
         except: &[
             "crates/archive/src/root.rs",
             // Deletes inside open directories, and must not enter mounts.
@@ -55,6 +64,7 @@ const GUARDS: &[Guard] = &[
             "crates/image/",
             "crates/linux/",
             "crates/skep/",
+            "crates/volume-data/",
         ],
         except: &[],
         instead: "`skep_archive::ArchiveReader`, which limits the names in memory",
@@ -65,7 +75,7 @@ const GUARDS: &[Guard] = &[
 ];
 
 /// Modules in which root works among files that other users or hosts can create.
-const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/engine/src/volume_data/backups/"];
+const AMONG_FOREIGN_FILES: &[&str] = &["crates/archive/src/pass/", "crates/backup/", "crates/volume-data/src/backups/"];
 
 /// Calls that follow symlinks in a path, or can be told to. `fs::` stands for all functions of `std::fs` and `tokio::fs`.
 const FOLLOWING: &[&str] = &[
@@ -193,8 +203,7 @@ mod tests {
             "fn f(path: &Path) { crate::root::open_root(path) }",
         ];
         for line in refused {
-            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/engine/src/volume_data/backups/a.rs"]
-            {
+            for name in ["crates/archive/src/pass/a.rs", "crates/backup/src/a.rs", "crates/volume-data/src/backups/a.rs"] {
                 assert_eq!(count(name, line), 1, "{name}: {line}");
             }
             assert_eq!(count("crates/cli/src/a.rs", line) + count("crates/backup/src/tests/a.rs", line), 0, "{line}");

@@ -7,7 +7,7 @@ const SEARCHES: [&str; 7] = ["contains", "starts_with", "ends_with", "strip_pref
 const FOREIGN: &[&str] = &[
     // Earlier releases and their shims.
     "types/src/reason/released.rs",
-    "engine/src/volume_data/standby/leases.rs",
+    "engine/src/leases.rs",
     // Docker's texts, on which clients match.
     "api/src/error.rs",
     "api/src/host/build_text.rs",
@@ -21,7 +21,7 @@ const FOREIGN: &[&str] = &[
     // The C library and other libraries.
     "api/src/json_error.rs",
     "engine/src/error.rs",
-    "engine/src/volume_data/backups/s3/client.rs",
+    "volume-data/src/backups/s3/client.rs",
     "image/src/registry/client.rs",
     "linux/src/shim.rs",
     "manager/src/error.rs",

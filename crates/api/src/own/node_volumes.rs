@@ -53,7 +53,7 @@ pub(crate) async fn list(State(app): State<ApiState>, QueryFields(query): QueryF
         rows.push(row(volume, &containers, size));
     }
     if query.standbys.is_some() {
-        let copies = app.volumes.standbys(deadline.saturating_duration_since(Instant::now())).await;
+        let copies = app.volume_data.standbys(deadline.saturating_duration_since(Instant::now())).await;
         for (copy, size) in copies {
             let volume = VolumeInfo { name: copy.name, ..VolumeInfo::default() };
             if select(&app, vec![volume.clone()], query.filters.as_deref()).await?.is_empty() {

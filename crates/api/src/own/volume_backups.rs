@@ -24,18 +24,18 @@ pub(crate) fn target(body: &BackupBody) -> BackupTarget {
 
 pub(crate) async fn back_up(State(app): State<ApiState>, Path(name): Path<String>, body: JsonBody) -> Handled {
     let body: BackupBody = typed(body)?;
-    Ok(progress(app.volumes.back_up(&name, target(&body), &body.keep).await?))
+    Ok(progress(app.volume_data.back_up(&name, target(&body), &body.keep).await?))
 }
 
 pub(crate) async fn list(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let body: BackupBody = typed(body)?;
-    let found = app.volumes.backups(&body.volume, target(&body)).await?;
+    let found = app.volume_data.backups(&body.volume, target(&body)).await?;
     Ok(Json(found.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
 pub(crate) async fn check(State(app): State<ApiState>, body: JsonBody) -> Handled {
     let body: BackupBody = typed(body)?;
-    let found = app.volumes.check_backups(&body.volume, target(&body)).await?;
+    let found = app.volume_data.check_backups(&body.volume, target(&body)).await?;
     Ok(Json(found.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
@@ -81,10 +81,10 @@ fn order(body: JsonBody) -> Handled<RestoreOrder> {
 }
 
 pub(crate) async fn prune(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    let left = app.volumes.prune_backups(order(body)?).await?;
+    let left = app.volume_data.prune_backups(order(body)?).await?;
     Ok(Json(left.iter().map(shown).collect::<Vec<_>>()).into_response())
 }
 
 pub(crate) async fn restore(State(app): State<ApiState>, body: JsonBody) -> Handled {
-    Ok(progress(app.volumes.restore(order(body)?).await?))
+    Ok(progress(app.volume_data.restore(order(body)?).await?))
 }

@@ -3,16 +3,12 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use skep_engine_api::{BackupInfo, BackupTarget, NewVolume, RestoreOrder, Result, Volumes};
+use skep_engine_api::{NewVolume, Result, Volumes};
 use skep_types::container::VolumeInfo;
-use skep_types::host::Progress;
-use skep_types::standby::StandbyVolume;
 use skep_types::volume::KeptFiles;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::LocalObjects;
-use crate::volume_data::{backups, standby};
 use crate::volumes;
 
 #[async_trait]
@@ -41,15 +37,6 @@ impl Volumes for LocalObjects {
         self.0.volume_size(name).await
     }
 
-    async fn standbys(&self, time: Duration) -> Vec<(StandbyVolume, Option<u64>)> {
-        let (mut all, deadline) = (Vec::new(), Instant::now() + time);
-        for copy in standby::copies(&self.0.volumes) {
-            let size = volumes::size_until(copy.path.clone(), deadline).await;
-            all.push((copy, size));
-        }
-        all
-    }
-
     async fn kept(&self, time: Duration) -> Vec<(KeptFiles, Option<u64>)> {
         let (mut all, deadline) = (Vec::new(), Instant::now() + time);
         for kept in self.0.volumes.all_kept() {
@@ -61,25 +48,5 @@ impl Volumes for LocalObjects {
 
     async fn remove_kept(&self, name: &str, id: &str) -> Result<()> {
         self.0.volumes.remove_kept(name, id)
-    }
-
-    async fn back_up(&self, name: &str, target: BackupTarget, keep: &str) -> Result<mpsc::Receiver<Progress>> {
-        backups::back_up(&self.0, name, target, keep)
-    }
-
-    async fn backups(&self, name: &str, target: BackupTarget) -> Result<Vec<BackupInfo>> {
-        backups::list(name.to_owned(), target).await
-    }
-
-    async fn check_backups(&self, name: &str, target: BackupTarget) -> Result<Vec<BackupInfo>> {
-        backups::check(name.to_owned(), target).await
-    }
-
-    async fn prune_backups(&self, order: RestoreOrder) -> Result<Vec<BackupInfo>> {
-        backups::prune(&self.0, order).await
-    }
-
-    async fn restore(&self, order: RestoreOrder) -> Result<mpsc::Receiver<Progress>> {
-        backups::restore(&self.0, order)
     }
 }

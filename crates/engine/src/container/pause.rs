@@ -24,7 +24,7 @@ impl Engine {
     /// # Errors
     /// The errors of [`Engine::pause`].
     #[boxed]
-    pub(crate) async fn pause_to_read(&self, target: &str) -> Result<()> {
+    pub async fn pause_to_read(&self, target: &str) -> Result<()> {
         self.pause_with(target, true).await
     }
 
@@ -99,9 +99,7 @@ impl Engine {
         }
         let paused = self.runtime.is_frozen(&self.cgroup(container));
         // The shim freezes containers with a lease, too.
-        if paused != container.info().paused
-            && !(paused && crate::volume_data::standby::is_primary_of(&self.volumes, container))
-        {
+        if paused != container.info().paused && !(paused && crate::leases::duty::is_primary_of(&self.volumes, container)) {
             // If writing fails, the next change writes the record again.
             let _ = container.update(false, |r| r.info.paused = paused);
         }

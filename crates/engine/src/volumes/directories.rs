@@ -105,7 +105,7 @@ impl VolumeStore {
     }
 
     /// True if another directory has taken the place of the one with the files of a volume.
-    pub(crate) fn has_other_directory(&self, name: &str) -> bool {
+    pub fn has_other_directory(&self, name: &str) -> bool {
         matches!(self.directory_state(name), Some(DirectoryState::Replaced(_)))
     }
 
@@ -133,7 +133,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// 409.
-    pub(crate) fn require_own_directory(&self, name: &str) -> Result<()> {
+    pub fn require_own_directory(&self, name: &str) -> Result<()> {
         self.directory_problem(name).map_or(Ok(()), |text| Err(conflict(text)))
     }
 
@@ -162,7 +162,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// Those of [`adopt_directory`](Self::adopt_directory).
-    pub(crate) fn adopt_if_free(&self, name: &str, path: &str) -> Result<()> {
+    pub fn adopt_if_free(&self, name: &str, path: &str) -> Result<()> {
         let is_placeholder = |entry: &Vec<u8>| PLACEHOLDERS.iter().any(|placeholder| entry == placeholder.as_bytes());
         let is_free = || open_or_create(path).and_then(|dir| dir.names()).is_ok_and(|names| names.iter().all(is_placeholder));
         let is_taken = crate::lock(&self.directories).values().any(|other| Path::new(path).starts_with(&other.directory.path));
@@ -177,7 +177,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// 409 if the volume has files in the data root, 500 when the disk reports an error.
-    pub(crate) fn adopt_directory(&self, name: &str, path: &str) -> Result<DirectoryId> {
+    pub fn adopt_directory(&self, name: &str, path: &str) -> Result<DirectoryId> {
         let failed = |e: io::Error| internal(&format!("use {path} for volume {name}"), e);
         let _turn = crate::lock(&self.replacing);
         let directory = open_or_create(path).and_then(|dir| self.locate(path, &dir)).map_err(failed)?;

@@ -25,7 +25,7 @@ use crate::files::{read_json, write_json};
 
 /// Directory of received files.
 const MOVING: &str = ".moving";
-/// Directory of the standbys; see [`crate::volume_data::standby`].
+/// Directory of the standbys; `skep_volume_data::standby` describes it.
 const STANDBY: &str = ".standby";
 /// Directory of replaced files.
 pub(super) const KEPT: &str = ".kept";
@@ -50,7 +50,7 @@ pub(super) fn sync(dir: &Path) -> io::Result<()> {
 
 impl VolumeStore {
     /// Returns the directory for the received files of a volume.
-    pub(crate) fn received(&self, id: MoveId, name: &str) -> PathBuf {
+    pub fn received(&self, id: MoveId, name: &str) -> PathBuf {
         self.root.join(MOVING).join(id.to_string()).join(name)
     }
 
@@ -58,13 +58,13 @@ impl VolumeStore {
     ///
     /// # Errors
     /// When the disk reports an error.
-    pub(crate) fn forget_received(&self, id: MoveId) -> Result<()> {
+    pub fn forget_received(&self, id: MoveId) -> Result<()> {
         let discarded = self.discard(&self.root.join(MOVING).join(id.to_string()));
         discarded.map_err(|e| internal("delete the received files of a volume", e))
     }
 
     /// Returns the directory of a standby.
-    pub(crate) fn standby_dir(&self, id: MoveId) -> PathBuf {
+    pub fn standby_dir(&self, id: MoveId) -> PathBuf {
         self.root.join(STANDBY).join(id.to_string())
     }
 
@@ -77,7 +77,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// When the disk reports an error.
-    pub(crate) fn forget_standby(&self, id: MoveId) -> Result<()> {
+    pub fn forget_standby(&self, id: MoveId) -> Result<()> {
         self.discard(&self.standby_dir(id)).map_err(|e| internal("delete the files of a standby", e))
     }
 
@@ -85,7 +85,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// When the disk reports an error.
-    pub(crate) fn keep(&self, id: MoveId, name: &str, files: &Path, time: Time) -> Result<()> {
+    pub fn keep(&self, id: MoveId, name: &str, files: &Path, time: Time) -> Result<()> {
         if !files.exists() {
             return Ok(());
         }
@@ -118,12 +118,12 @@ impl VolumeStore {
     }
 
     /// Returns a path that does not exist yet. What the daemon leaves there when it is killed is deleted by the next one.
-    pub(crate) fn scratch_path(&self) -> io::Result<PathBuf> {
+    pub fn scratch_path(&self) -> io::Result<PathBuf> {
         Ok(self.root.join(REMOVED).join(crate::random_hex::<16>().map_err(io::Error::other)?))
     }
 
     /// Returns an empty file without a name, which disappears with the process.
-    pub(crate) fn scratch(&self) -> io::Result<fs::File> {
+    pub fn scratch(&self) -> io::Result<fs::File> {
         let path = self.scratch_path()?;
         let file = fs::File::options().read(true).write(true).create_new(true).open(&path)?;
         fs::remove_file(&path)?;
@@ -131,7 +131,7 @@ impl VolumeStore {
     }
 
     /// True if a move has brought the current files of a volume.
-    pub(crate) fn has_installed(&self, id: MoveId, name: &str) -> bool {
+    pub fn has_installed(&self, id: MoveId, name: &str) -> bool {
         let has_files = self.directory_state(name).map(|state| state == DirectoryState::Intact);
         has_files.unwrap_or_else(|| self.root.join(name).join("_data").exists()) && self.installed_by(name) == Some(id)
     }
@@ -162,7 +162,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// When the received files are missing, or the disk reports an error.
-    pub(crate) fn install(&self, id: MoveId, name: &str) -> Result<()> {
+    pub fn install(&self, id: MoveId, name: &str) -> Result<()> {
         self.install_from(id, name, &self.received(id, name))
     }
 
@@ -171,7 +171,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// Those of [`install`](Self::install).
-    pub(crate) fn install_moved(&self, id: MoveId, name: &str) -> Result<()> {
+    pub fn install_moved(&self, id: MoveId, name: &str) -> Result<()> {
         self.install(id, name)?;
         let replaced = self.replaced_stamp(id, name);
         let origin = OriginId(u128::from_le_bytes(crate::random()?));
@@ -187,7 +187,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// Those of [`install`](Self::install), and 409 if the volume has its files elsewhere.
-    pub(crate) fn install_from(&self, id: MoveId, name: &str, received: &Path) -> Result<()> {
+    pub fn install_from(&self, id: MoveId, name: &str, received: &Path) -> Result<()> {
         let (info, _) = self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() })?;
         if !info.is_plain() {
             return Err(conflict(format!("this node has a volume {name} whose options place its files elsewhere: remove it")));
@@ -223,7 +223,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// When the disk reports an error.
-    pub(crate) fn uninstall(&self, id: MoveId, name: &str) -> Result<()> {
+    pub fn uninstall(&self, id: MoveId, name: &str) -> Result<()> {
         if let Some(stamp) = self.replaced_stamp(id, name).filter(|_| self.has_installed(id, name)) {
             self.stamp(name, |_| stamp)?;
         }
@@ -261,7 +261,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// When the disk reports an error.
-    pub(crate) fn retire(&self, id: MoveId, name: &str) -> Result<()> {
+    pub fn retire(&self, id: MoveId, name: &str) -> Result<()> {
         let mut volumes = crate::lock(&self.volumes);
         if self.find_kept(id, name).is_some() || self.directory(name).is_some() {
             // There may be a new volume of this name. The files in a directory stay the user's, and the volume may return to it.
@@ -275,7 +275,7 @@ impl VolumeStore {
     }
 
     /// Deletes replaced files whose time is over.
-    pub(crate) fn expire(&self) {
+    pub fn expire(&self) {
         self.complete_replacements();
         let now = crate::now().unix_seconds();
         let Ok(entries) = fs::read_dir(self.root.join(KEPT)) else { return };

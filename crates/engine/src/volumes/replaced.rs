@@ -30,7 +30,7 @@ fn read(dir: &Path) -> Option<KeptFiles> {
 }
 
 /// Returns the time of the last change that replaced files contain, in whole seconds. A standby can end long after its last copy.
-pub(crate) fn content_time(kept: &KeptFiles) -> Time {
+pub fn content_time(kept: &KeptFiles) -> Time {
     let copied = read_json::<Time>(&directory(kept).join(COPY)).map(Time::unix_seconds);
     Time::from_unix_seconds(u64::try_from(copied.unwrap_or(kept.until.unix_seconds() - KEEP)).unwrap_or(0))
 }
@@ -53,7 +53,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// 404 if there are none, 400 if the id fits several.
-    pub(crate) fn kept_files(&self, name: &str, id: &str) -> Result<KeptFiles> {
+    pub fn kept_files(&self, name: &str, id: &str) -> Result<KeptFiles> {
         let mut found = self.all_kept();
         found.retain(|kept| kept.name == name && !id.is_empty() && kept.id.to_string().starts_with(id));
         match found.pop() {
@@ -93,7 +93,7 @@ impl VolumeStore {
 ///
 /// # Errors
 /// The disk reports an error, or `is_cancelled` returns true.
-pub(crate) fn copy_kept(kept: &KeptFiles, to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
+pub fn copy_kept(kept: &KeptFiles, to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
     let size = copy_tree(&kept.path, to, is_cancelled)?;
     // Files that expire or are deleted meanwhile would give a copy with only a part of them.
     match kept.path.is_dir() && kept.until > crate::now() {
@@ -103,7 +103,7 @@ pub(crate) fn copy_kept(kept: &KeptFiles, to: TreeReceiver, is_cancelled: &(dyn 
 }
 
 /// Copies the files of a directory as a move does, and returns their size. Blocks.
-pub(crate) fn copy_tree(from: &Path, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
+pub fn copy_tree(from: &Path, mut to: TreeReceiver, is_cancelled: &(dyn Fn() -> bool + Sync)) -> io::Result<u64> {
     let size = skep_archive::size(from)?;
     let (reader, writer) = io::pipe()?;
     std::thread::scope(|scope| {

@@ -136,7 +136,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// Those of [`install`](Self::install).
-    pub(crate) fn install_restored(&self, id: MoveId, name: &str, origin: OriginId) -> Result<()> {
+    pub fn install_restored(&self, id: MoveId, name: &str, origin: OriginId) -> Result<()> {
         let present = self.get(name).ok();
         let origin = origin.restored(present.as_ref().map(|info| info.stamp.origin), id);
         self.discard_stamp(name, present.as_ref())?;

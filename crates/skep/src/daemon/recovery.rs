@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
 use skep_engine::Engine;
-use skep_engine::volume_data::trees::TreeBackups;
 use skep_image::HostImages;
 use skep_node::{SwarmBackups, SwarmTarget};
 use skep_types::recovery::{IMAGES, STACKS, SavedImage};
 use skep_types::stored_backup::{BackupInfo, StoredBackup};
+use skep_volume_data::trees::TreeBackups;
 
 /// Name of the directories for the files of such a backup.
 const SCRATCH: &str = "recovery";

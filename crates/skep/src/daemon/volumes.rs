@@ -8,13 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use rustix::fs::statvfs;
 use skep_agent::MovingVolumes;
-use skep_engine::volume_data::moving::VolumeMoves;
 use skep_engine::volumes::VolumeStore;
 use skep_engine_api::{Result, SwarmVolumes, VolumeLink};
 use skep_node::{NodeVolumeLink, SwarmNode};
 use skep_types::NodeId;
 use skep_types::moving::{PassHeader, VolumeOrder, VolumeReport};
 use skep_types::volume_call::{VolumeAnswer, VolumeCall};
+use skep_volume_data::moving::VolumeMoves;
 use tokio::sync::{mpsc, watch};
 
 /// Min time between two reports of the volumes. The managers write each of them to their log.

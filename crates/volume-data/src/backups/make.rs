@@ -1,0 +1,183 @@
+//! Makes the backups of a group of volumes. Their containers are frozen once for all of them, so the backups are of one moment.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+
+use skep_archive::pass::TreeSender;
+use skep_backup::{BackupWriter, Counters, Keep, Source, Storage, VerifiedBackup, Writer};
+use skep_engine::Engine;
+use skep_engine::error::{EngineError, Result, invalid};
+use skep_engine_api::BackupTarget;
+use skep_types::backup::ContainerCommand;
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{OriginId, Time};
+use tokio::runtime::Handle;
+
+use super::frozen::Frozen;
+use super::locked::Locked;
+use super::{find, open, origin_text, stored};
+use crate::moving::{MAX_PASSES, is_short_enough};
+
+/// A directory to back up.
+pub(super) struct Tree {
+    /// Name of the backup. The containers that use the volume with this name are frozen for the last changes.
+    pub(super) name: String,
+    pub(super) at: PathBuf,
+    pub(super) origin: OriginId,
+}
+
+impl Tree {
+    /// Returns the files of a volume.
+    pub(super) fn of_volume(engine: &Engine, name: &str) -> Result<Self> {
+        let info = find(engine, name)?;
+        engine.volumes.require_own_directory(name)?;
+        Ok(Self { name: name.to_owned(), at: info.mountpoint.into(), origin: info.stamp.origin })
+    }
+}
+
+/// Backups that are being made.
+pub(super) struct Making {
+    engine: Arc<Engine>,
+    trees: Vec<Tree>,
+    target: BackupTarget,
+    /// The storage, if the target is another node.
+    pub(super) node: Option<Arc<dyn Storage>>,
+    /// The command that locks the database during the last pass.
+    pub(super) lock: Option<ContainerCommand>,
+    pub(super) keep: Option<Keep>,
+    writer: Writer,
+    pub(super) counters: Arc<Counters>,
+    /// Size of all files in bytes, once it is known.
+    pub(super) total: Arc<OnceLock<u64>>,
+    runtime: Handle,
+}
+
+/// The backup of one tree between its passes.
+struct TreeCopy<'a> {
+    tree: &'a Tree,
+    sender: TreeSender,
+    writer: BackupWriter<'a>,
+}
+
+impl TreeCopy<'_> {
+    fn pass(&mut self) -> io::Result<()> {
+        self.sender = self.sender.pass(&self.tree.at, &mut self.writer)?;
+        Ok(())
+    }
+}
+
+/// Identifies this daemon in the locks of targets.
+pub(super) fn writer(engine: &Engine) -> Result<Writer> {
+    static PROCESS: OnceLock<String> = OnceLock::new();
+    let new = skep_engine::random_hex::<16>()?;
+    Ok(Writer { host: engine.facts().hostname, process: PROCESS.get_or_init(|| new).clone() })
+}
+
+impl Making {
+    /// Prepares the backups.
+    ///
+    /// # Errors
+    /// 400 if `keep` is malformed.
+    pub(super) fn new(engine: &Arc<Engine>, trees: Vec<Tree>, target: BackupTarget, keep: &str) -> Result<Self> {
+        Ok(Self {
+            engine: Arc::clone(engine),
+            trees,
+            target,
+            node: None,
+            lock: None,
+            keep: if keep.is_empty() { None } else { Some(keep.parse::<Keep>().map_err(|e| invalid(e.to_string()))?) },
+            writer: writer(engine)?,
+            counters: Arc::default(),
+            total: Arc::default(),
+            runtime: Handle::current(),
+        })
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.trees.iter().map(|tree| tree.name.clone()).collect()
+    }
+
+    /// Makes the backups, then deletes old ones. Blocks.
+    pub(super) fn run(self) -> io::Result<Vec<StoredBackup>> {
+        if let Ok(target) = Path::new(&self.target.location).canonicalize()
+            && self.trees.iter().any(|tree| target.starts_with(&tree.at))
+        {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the target is inside the volume"));
+        }
+        let storage = self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)?;
+        let mut copies = self.begin(&storage)?;
+        self.early_passes(&mut copies)?;
+        let time = self.last_pass(&mut copies)?.unix_seconds();
+        let is_own = self.trees.iter().try_for_each(|tree| self.engine.volumes.require_own_directory(&tree.name));
+        is_own.map_err(|error| io::Error::other(error.message))?;
+        let (mut verified, mut damaged) = (Vec::new(), Vec::new());
+        for TreeCopy { tree, sender, writer } in copies {
+            let group = self.names().into_iter().filter(|name| *name != tree.name).collect();
+            damaged.push(writer.damaged_packs().len() as u64);
+            verified.push(writer.finish(sender.files(), Source { time, origin: origin_text(tree.origin), group })?);
+        }
+        let published = VerifiedBackup::publish(verified)?;
+        if let Some(keep) = &self.keep {
+            let fail =
+                |e: io::Error| io::Error::new(e.kind(), format!("the backup is complete, but old ones were not deleted: {e}"));
+            published.iter().try_for_each(|(repository, _)| repository.prune(keep, &self.writer).map(drop)).map_err(fail)?;
+        }
+        let results = self.trees.iter().zip(published).zip(damaged);
+        Ok(results
+            .map(|((tree, (_, backup)), damaged_packs)| StoredBackup { damaged_packs, ..stored(&tree.name, &backup) })
+            .collect())
+    }
+
+    fn begin<'a>(&'a self, storage: &'a Arc<dyn Storage>) -> io::Result<Vec<TreeCopy<'a>>> {
+        let sizes = self.trees.iter().map(|tree| skep_archive::size(&tree.at)).collect::<io::Result<Vec<_>>>()?;
+        let _ = self.total.set(sizes.iter().sum());
+        let mut copies = Vec::new();
+        for (tree, size) in self.trees.iter().zip(sizes) {
+            let key = super::key(storage, &tree.name, &self.target)?;
+            let writer = BackupWriter::begin(storage, &tree.name, key, &self.writer, Arc::clone(&self.counters))?;
+            for pack in writer.damaged_packs() {
+                tracing::warn!(volume = tree.name, pack, "backups: a pack is damaged or missing; storing its blocks again");
+            }
+            let mut sender = TreeSender::new(writer.block_size(size));
+            // Other trees do not change.
+            if self.engine.volumes.get(&tree.name).is_ok() {
+                sender = self.engine.watch_writes(sender, &tree.at);
+            }
+            copies.push(TreeCopy { tree, sender, writer });
+        }
+        Ok(copies)
+    }
+
+    /// Copies the files while the containers run, until few changes are left.
+    fn early_passes(&self, copies: &mut [TreeCopy<'_>]) -> io::Result<()> {
+        let mut last = u64::MAX;
+        for _ in 0..MAX_PASSES {
+            let before = self.counters.read.load(Ordering::Relaxed);
+            copies.iter_mut().try_for_each(TreeCopy::pass)?;
+            let read = self.counters.read.load(Ordering::Relaxed) - before;
+            if is_short_enough(last, read) {
+                break;
+            }
+            last = read;
+        }
+        Ok(())
+    }
+
+    /// Copies the last changes while the containers are frozen. Nothing is sent meanwhile. Returns the time of the files.
+    fn last_pass(&self, copies: &mut [TreeCopy<'_>]) -> io::Result<Time> {
+        for copy in copies.iter_mut() {
+            copy.writer.hold(self.engine.volumes.scratch()?);
+        }
+        let failed = |error: EngineError| io::Error::other(error.message);
+        let locked = self.lock.as_ref().map(|lock| self.runtime.block_on(Locked::take(&self.engine, lock)));
+        let locked = locked.transpose().map_err(failed)?;
+        let frozen = Frozen::freeze(&self.engine, self.names(), &self.counters, &self.runtime)?;
+        let time = skep_types::clock::now();
+        let result = copies.iter_mut().try_for_each(TreeCopy::pass);
+        frozen.thaw()?;
+        locked.map_or(Ok(()), |locked| self.runtime.block_on(locked.release())).map_err(failed)?;
+        result.map(|()| time)
+    }
+}

@@ -1,0 +1,243 @@
+//! Restores backups: into a volume, whose previous files are kept for a day, or into an empty directory.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+
+use skep_archive::Directory;
+use skep_archive::pass::TreeReceiver;
+use skep_backup::{Backup, Counters, Repository, Storage};
+use skep_engine::Engine;
+use skep_engine::error::{Result, conflict, invalid};
+use skep_engine_api::{BackupTarget, RestoreOrder};
+use skep_types::host::Progress;
+use skep_types::stored_backup::StoredBackup;
+use skep_types::{MoveId, OriginId, Time};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+
+use super::choose::{Candidates, choose};
+use super::{NAMED, Outcome, find, open, run, stored, time_text};
+
+/// Fails if a running container uses a volume. It would keep the previous files.
+fn must_be_unused(engine: &Engine, volume: &str) -> Result<()> {
+    require_unused(engine, "restore", volume)
+}
+
+pub(super) fn require_unused(engine: &Engine, operation: &str, volume: &str) -> Result<()> {
+    let runs = |id: &String| engine.find(id).ok().filter(|container| container.is_running());
+    let users: Vec<String> =
+        engine.volume_users(volume).iter().filter_map(runs).map(|container| container.record().info.name).collect();
+    if users.is_empty() {
+        return Ok(());
+    }
+    Err(conflict(format!("{operation} volume {volume}: it is in use by {}: stop that first", users.join(", "))))
+}
+
+/// Begins to restore a backup.
+///
+/// # Errors
+/// 400 for an invalid name or directory, 409 if the volume is in use.
+pub(crate) fn restore(engine: &Arc<Engine>, order: RestoreOrder) -> Result<mpsc::Receiver<Progress>> {
+    if !order.source.is_empty() {
+        return super::copy::copy(engine, order);
+    }
+    let RestoreOrder { volume, directory, .. } = &order;
+    // The name is a part of paths below the target, too.
+    if directory.is_empty() || !volume.is_empty() {
+        skep_engine::volumes::check_name(volume)?;
+    }
+    if directory.is_empty() {
+        if engine.volumes.get(volume).is_ok() {
+            find(engine, volume)?;
+        }
+        must_be_unused(engine, volume)?;
+    } else if !directory.starts_with('/') {
+        return Err(invalid(format!("restore to {directory}: it is not an absolute path")));
+    }
+    let what = if volume.is_empty() { directory } else { volume };
+    if !order.kept.is_empty() && !directory.is_empty() {
+        return Err(invalid("replaced files can only be restored into their volume"));
+    }
+    let operation = format!("restore {what} from {}", source(&order.target.location, &order.kept));
+    let RestoreOrder { volume, directory, until, origin, kept, target, .. } = order;
+    let mut download = Download::new(engine, Vec::new(), target, Arc::default());
+    (download.until, download.kept) = (until, kept);
+    let counters = Arc::clone(&download.counters);
+    let total = Arc::clone(&download.total);
+    let work = move || {
+        let volume = if volume.is_empty() { only_volume(&*download.storage()?)? } else { volume };
+        download.origins.extend(origin.map(|origin| (volume.clone(), origin)));
+        download.names.push(volume);
+        let size = match directory.as_str() {
+            "" => download.to_volumes()?.iter().map(|backup| backup.size).sum(),
+            path => download.to_directory(Path::new(path))?.size,
+        };
+        Ok(Outcome { bytes: (size, size), warning: None })
+    };
+    Ok(run(operation, "restoring", counters, total, work))
+}
+
+/// Names the source of a restore in errors.
+pub(super) fn source<'a>(location: &'a str, kept: &str) -> &'a str {
+    if kept.is_empty() { location } else { "its replaced files" }
+}
+
+/// Returns the only volume with backups in a target.
+fn only_volume(storage: &dyn Storage) -> io::Result<String> {
+    match super::volumes(storage)?.as_slice() {
+        [] => Err(io::Error::new(io::ErrorKind::NotFound, "there are no backups")),
+        [one] => Ok(one.clone()),
+        all => {
+            let text = format!("there are backups of {}: name the volume", all.join(", "));
+            Err(io::Error::new(io::ErrorKind::InvalidInput, text))
+        }
+    }
+}
+
+/// Backups that are being restored. The public fields are those of [`FetchOrder`](skep_types::stored_backup::FetchOrder).
+pub(super) struct Download {
+    pub(super) engine: Arc<Engine>,
+    pub(super) names: Vec<String>,
+    pub(super) target: BackupTarget,
+    pub(super) node: Option<Arc<dyn Storage>>,
+    pub(super) until: Option<Time>,
+    pub(super) origins: BTreeMap<String, OriginId>,
+    pub(super) preferred: BTreeMap<String, OriginId>,
+    pub(super) kept: String,
+    pub(super) directories: BTreeMap<String, String>,
+    pub(super) counters: Arc<Counters>,
+    total: Arc<OnceLock<u64>>,
+    runtime: Handle,
+}
+
+impl Download {
+    pub(super) fn new(engine: &Arc<Engine>, names: Vec<String>, target: BackupTarget, counters: Arc<Counters>) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            names,
+            target,
+            node: None,
+            until: None,
+            origins: BTreeMap::new(),
+            preferred: BTreeMap::new(),
+            kept: String::new(),
+            directories: BTreeMap::new(),
+            counters,
+            total: Arc::default(),
+            runtime: Handle::current(),
+        }
+    }
+
+    pub(super) fn storage(&self) -> io::Result<Arc<dyn Storage>> {
+        self.node.clone().map_or_else(|| open(&self.target, self.runtime.clone()), Ok)
+    }
+
+    /// Returns the origin that the managers have recorded for a volume, or else that of this host's files.
+    pub(super) fn origin_in_use(&self, volume: &str) -> Option<OriginId> {
+        let local = || self.engine.volumes.get(volume).ok().map(|info| info.stamp.origin);
+        self.preferred.get(volume).copied().or_else(local)
+    }
+
+    /// Returns the backup of each volume.
+    pub(super) fn chosen(&self) -> io::Result<Vec<(Repository, Backup)>> {
+        let storage = self.storage()?;
+        let mut repositories = Vec::new();
+        let mut all = Vec::new();
+        for volume in &self.names {
+            let repository = super::repository(&storage, volume, &self.target)?;
+            let preferred = self.origin_in_use(volume);
+            all.push(Candidates {
+                volume,
+                backups: repository.backups()?,
+                origin: self.origins.get(volume).copied(),
+                preferred,
+            });
+            repositories.push(repository);
+        }
+        let backups = choose(all, self.until)?;
+        let _ = self.total.set(backups.iter().map(|backup| backup.size).sum());
+        Ok(repositories.into_iter().zip(backups).collect())
+    }
+
+    /// Downloads the backups as the received files of an order. Leaves nothing unless all are complete. Blocks.
+    pub(super) fn to_received(&self, id: MoveId) -> io::Result<Vec<StoredBackup>> {
+        let receive = |(name, (repository, backup)): (&String, (Repository, Backup))| {
+            let mut files = TreeReceiver::new(self.engine.volumes.received(id, name));
+            let losses = repository.restore(&backup, &mut files, &self.counters)?;
+            if losses.is_empty() {
+                return Ok(stored(name, &backup));
+            }
+            let text = format!(
+                "the backup of {name} of {} is damaged: {}. No volume was changed: choose an earlier backup with --at, or get the \
+                 intact files with --to DIRECTORY",
+                time_text(&backup),
+                losses.describe(NAMED)
+            );
+            Err(io::Error::new(io::ErrorKind::InvalidData, text))
+        };
+        let received: io::Result<Vec<_>> = match self.kept.is_empty() {
+            true => self.chosen().and_then(|chosen| self.names.iter().zip(chosen).map(receive).collect()),
+            false => self.copy_kept(id),
+        };
+        if received.is_ok() && !self.counters.is_cancelled.load(Ordering::Relaxed) {
+            return received;
+        }
+        let removed = self.engine.volumes.forget_received(id).map_err(io::Error::other);
+        received.and(removed).and(Err(io::Error::other("the restore was cancelled")))
+    }
+
+    /// Replaces the files of the volumes.
+    pub(super) fn to_volumes(&self) -> io::Result<Vec<StoredBackup>> {
+        let id = MoveId(u128::from_ne_bytes(skep_engine::random().map_err(io::Error::other)?));
+        let backups = self.to_received(id)?;
+        let replace = |backup: &StoredBackup| {
+            if let Some(path) = self.directories.get(&backup.volume) {
+                self.engine.volumes.adopt_if_free(&backup.volume, path)?;
+            }
+            self.engine.volumes.install_restored(id, &backup.volume, backup.origin)
+        };
+        let is_unused = backups.iter().try_for_each(|backup| must_be_unused(&self.engine, &backup.volume));
+        let installed = is_unused.and_then(|()| backups.iter().try_for_each(replace));
+        installed.and(self.engine.volumes.forget_received(id)).map_err(io::Error::other)?;
+        Ok(backups)
+    }
+
+    /// Creates the intact files of the only volume in a directory.
+    pub(super) fn to_directory(&self, to: &Path) -> io::Result<StoredBackup> {
+        let (repository, backup) = self.chosen()?.swap_remove(0);
+        let dir = Directory::create(to).map_err(|e| io::Error::new(e.kind(), format!("create {}: {e}", to.display())))?;
+        let fail = |e: io::Error| match e.kind() {
+            io::ErrorKind::DirectoryNotEmpty => {
+                io::Error::new(e.kind(), format!("{} is not empty: choose another directory", to.display()))
+            }
+            _ => io::Error::new(e.kind(), format!("{e}: the files in {} are incomplete: delete them", to.display())),
+        };
+        let losses = repository.restore(&backup, &mut TreeReceiver::into_empty(dir), &self.counters).map_err(fail)?;
+        if losses.is_empty() {
+            return Ok(stored(&self.names[0], &backup));
+        }
+        let text = format!(
+            "the backup of {} is damaged: {}. The intact files are in {}. An earlier backup may have the others: choose it with --at",
+            time_text(&backup),
+            losses.describe(usize::MAX),
+            to.display()
+        );
+        Err(io::Error::new(io::ErrorKind::InvalidData, text))
+    }
+}
+
+/// Uses downloaded backups as the files of their volumes. Can be repeated. Blocks.
+///
+/// # Errors
+/// 409 if a volume is in use, 500 if the disk reports an error.
+pub(crate) fn install(engine: &Engine, id: MoveId, backups: &[StoredBackup]) -> Result<()> {
+    let mut waiting = backups.iter().filter(|backup| !engine.volumes.has_installed(id, &backup.volume));
+    waiting.try_for_each(|backup| must_be_unused(engine, &backup.volume))?;
+    for backup in backups {
+        engine.volumes.install(id, &backup.volume)?;
+    }
+    Ok(())
+}
