@@ -77,8 +77,12 @@ impl Written {
             })
     }
 
-    fn add(&mut self, other: &Self) {
-        self.0.iter_mut().zip(&other.0).for_each(|(own, other)| *own |= other);
+    fn add(&mut self, report: &Report) {
+        report.words.iter().for_each(|(index, word)| self.0[*index] |= word);
+    }
+
+    fn words(&self) -> Vec<(usize, u64)> {
+        self.0.iter().copied().enumerate().filter(|(_, word)| *word != 0).collect()
     }
 }
 
@@ -86,7 +90,8 @@ impl Written {
 struct Report {
     number: u64,
     at: Instant,
-    written: Written,
+    /// The words other than zero, with their positions. Each standby keeps several reports, and most have few of them.
+    words: Vec<(usize, u64)>,
 }
 
 /// Keeps the kernel's reports until a pass that has used them is confirmed.
@@ -108,12 +113,14 @@ impl WriteLog {
         let number = reports.last().map_or(0, |last| last.number + 1);
         reports.retain(|report| report.number >= first);
         let mut all = Written(self.disk.take());
-        let newest = Report { number, at: now, written: all.clone() };
-        reports.iter().for_each(|report| all.add(&report.written));
+        let newest = Report { number, at: now, words: all.words() };
+        reports.iter().for_each(|report| all.add(report));
         reports.push(newest);
         if reports.len() > MAX_REPORTS {
-            let oldest = reports.remove(0);
-            reports[0].written.add(&oldest.written);
+            let mut merged = Written(vec![0; all.0.len()]);
+            merged.add(&reports.remove(0));
+            merged.add(&reports[0]);
+            reports[0].words = merged.words();
         }
         let unsettled = reports.iter().find(|report| now.duration_since(report.at) < SETTLING);
         (all, unsettled.map_or(number, |report| report.number))
