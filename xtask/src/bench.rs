@@ -83,10 +83,11 @@ pub(crate) const USAGE: &str = "  bench swarm [--smoke] [--rounds N] [--skep-onl
   bench swarm-host [--smoke | --binary FILE]
                          `run`, 100 containers at once and `ps` through the swarm socket, beside the hosts' own sockets; needs root
                          --smoke     a debug build, a few containers
-  bench volumes [files] [--smoke]
+  bench volumes [files|idle] [--smoke]
                          PostgreSQL with 10 GB under load: move, standby, failover, backup; needs root, postgresql and 50 GB of disk
                          files       instead, the standby of 100,000 small files
-                         --smoke     a debug build, 140 MB or 1,000 files
+                         idle        instead, the processor time for 50 idle volumes, before and after `skep protect`
+                         --smoke     a debug build, 140 MB, 1,000 files or 3 volumes
 ";
 pub(crate) use self::control::run as run_control;
 pub(crate) use self::entry::run as run_entry;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use skep_plan::standby::{StandbyReports, add_ends, advance, orders};
+use skep_plan::standby::{StandbyReports, add_ends, advance, is_calm, orders};
 use skep_state::{NodeTag, Store, Transaction};
 use skep_types::moving::{VolumeAction, VolumeOrder};
 use skep_types::object::{NodeState, Service};
@@ -27,6 +27,8 @@ const IDLE: Duration = Duration::from_secs(2);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval during a takeover, while the task does not run.
 const URGENT: Duration = Duration::from_millis(200);
+/// Interval for orders and decisions while all standbys are calm and the tables stay the same. In between, nodes only send reports.
+const CALM: Duration = Duration::from_secs(10);
 /// A takeover that lasts longer waits for a user.
 pub(crate) const TAKEOVER: Duration = Duration::from_secs(60);
 
@@ -55,6 +57,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
     let (mut calls, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     let mut clients: BTreeMap<NodeId, VolumeClient> = BTreeMap::new();
     let mut due = Instant::now();
+    // The tables of the last orders, and the time until which these are recent.
+    let mut ordered = (0, due);
     loop {
         tokio::select! {
             biased;
@@ -66,11 +70,21 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 }
             }
             () = tokio::time::sleep_until(due) => {
+                let store = shared.store();
+                if ordered.0 == store.applied() && due < ordered.1 && is_calm(&store, &shared.standbys.lock()) {
+                    for (node, client) in clients.iter().filter(|(node, _)| busy.insert(**node)) {
+                        calls.push(ask(shared, *node, Some(client.clone()), None));
+                    }
+                    due = next_time(shared);
+                    continue;
+                }
+                // A node that has not answered yet misses these orders.
+                ordered = (store.applied(), if busy.is_empty() { due + CALM } else { due });
                 let all = all_orders(shared);
                 clients.retain(|node, _| all.contains_key(node));
                 shared.standbys.lock().retain(|node, _| all.contains_key(node));
                 for (node, orders) in all.into_iter().filter(|(node, _)| busy.insert(*node)) {
-                    calls.push(ask(shared, node, clients.get(&node).cloned(), orders));
+                    calls.push(ask(shared, node, clients.get(&node).cloned(), Some(orders)));
                 }
                 due = if decide(shared).await { Instant::now() } else { next_time(shared) };
             }
@@ -115,14 +129,23 @@ fn all_orders(shared: &Shared) -> BTreeMap<NodeId, StandbyOrders> {
     all
 }
 
-/// Sends the orders of a node.
-async fn ask(shared: &Shared, node: NodeId, known: Option<VolumeClient>, mut orders: StandbyOrders) -> Answer {
+/// Adds the end of the standbys that a node has reported, although the tables lack them.
+async fn with_ends(shared: &Shared, node: NodeId, mut orders: StandbyOrders) -> StandbyOrders {
     let reports = shared.standbys.lock().get(&node).cloned().unwrap_or_default();
     let is_unknown = |report: &StandbyReport| orders.duties.iter().all(|duty| duty.standby.id != report.id);
     // The write proves that this manager still leads. The tables of a former leader may lack a standby that exists.
     if reports.iter().any(is_unknown) && shared.write_ops(Vec::new()).await.is_ok() {
         add_ends(&shared.store(), &reports, &mut orders);
     }
+    orders
+}
+
+/// Sends the orders of a node. Without any, it only gets the reports.
+async fn ask(shared: &Shared, node: NodeId, known: Option<VolumeClient>, orders: Option<StandbyOrders>) -> Answer {
+    let orders = match orders {
+        Some(orders) => with_ends(shared, node, orders).await,
+        None => StandbyOrders::default(),
+    };
     let order = VolumeOrder { id: MoveId(0), volumes: Vec::new(), action: VolumeAction::Standbys(Box::new(orders)) };
     let answer = async {
         let client = known.map_or_else(|| client(shared, node), Ok)?;

@@ -62,6 +62,23 @@ pub fn orders(store: &Store) -> BTreeMap<NodeId, StandbyOrders> {
     all
 }
 
+/// True if all standbys are current, and both of their nodes confirm that without a request. Until the tables or the reports change, the
+/// nodes need no orders, and no decision is urgent.
+#[must_use]
+pub fn is_calm(store: &Store, reports: &StandbyReports) -> bool {
+    let confirms = |node: NodeId, standby: &Standby| {
+        let report = reports.get(&node).and_then(|all| all.iter().find(|report| report.id == standby.id));
+        store.node(node).is_some_and(|node| node.state == NodeState::Ready)
+            && report
+                .is_some_and(|report| report.version == standby.version && report.request.is_none() && report.error.is_none())
+    };
+    let all = || store.with_standbys().flat_map(|service| &service.standbys);
+    let is_working = |standby: &Standby| standby.step == StandbyStep::Current && standby.error.is_none();
+    // Further reports are those of standbys that have ended.
+    reports.values().map(Vec::len).sum::<usize>() == 2 * all().count()
+        && all().all(|standby| is_working(standby) && confirms(standby.primary, standby) && confirms(standby.node, standby))
+}
+
 /// Adds the end of the reported standbys that are not in the tables. Only a leader with the newest tables may send this.
 pub fn add_ends(store: &Store, reports: &[StandbyReport], orders: &mut StandbyOrders) {
     for id in reports.iter().map(|report| report.id) {

@@ -26,6 +26,8 @@ pub struct VolumeCall {
 pub enum VolumeRequest {
     /// Renew the lease.
     Heartbeat,
+    /// Renew the leases of these standbys, instead of that of the call. Version 0.2.0 rejects this.
+    Heartbeats(Vec<MoveId>),
     /// Sent in place of heartbeats by a daemon that stops, and needs no more lease.
     Release,
     /// Return a piece of the list of a copy's files with their hashes. The next pass is based on this list.
@@ -60,6 +62,8 @@ pub enum VolumeRequest {
 pub enum VolumeAnswer {
     /// Response to a heartbeat.
     Lease(LeaseAnswer),
+    /// Response to [`VolumeRequest::Heartbeats`]. It lacks the standbys that the node does not keep for the caller.
+    Leases(BTreeMap<MoveId, LeaseAnswer>),
     /// Response to [`VolumeRequest::Release`]: the time of the last grant, on the clock of the standby.
     Released(Duration),
     /// A piece of a list or of an object, with at most [`MAX_PIECE`] bytes.

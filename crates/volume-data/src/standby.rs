@@ -9,13 +9,15 @@
 //! ```
 
 mod copy;
+mod heartbeats;
 mod keeper;
 mod primary;
 mod rounds;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::Ipv4Addr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -23,13 +25,13 @@ use skep_engine::Engine;
 use skep_engine::error::{Code, EngineError, Result};
 use skep_engine::leases::duty::{StoredDuty, stored};
 use skep_engine::volumes::{VolumeStore, check_name};
-use skep_engine_api::{SwarmVolumes, TaskImages};
+use skep_engine_api::{SwarmVolumes, TaskImages, VolumeLink};
 use skep_types::moving::PassHeader;
 use skep_types::standby::{StandbyDuty, StandbyOrders, StandbyReport, StandbyVolume};
 use skep_types::sync::lock;
-use skep_types::volume_call::{VolumeAnswer, VolumeCall};
+use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use skep_types::{MoveId, NodeId};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use crate::moving::FreeSpace;
 use keeper::Keeper;
@@ -61,6 +63,31 @@ struct Surroundings {
     free: FreeSpace,
     /// Set when the daemon knows the swarm.
     swarm: OnceLock<Arc<dyn SwarmVolumes>>,
+    /// All primaries with the same peer share a link, because even idle connections exchange pings.
+    links: Mutex<BTreeMap<Peer, Weak<dyn VolumeLink>>>,
+}
+
+/// A node that keeps standbys for this host.
+type Peer = (NodeId, Ipv4Addr);
+
+impl Surroundings {
+    fn link(&self, peer: Peer) -> Result<Arc<dyn VolumeLink>> {
+        let mut links = lock(&self.links);
+        if let Some(link) = links.get(&peer).and_then(Weak::upgrade) {
+            return Ok(link);
+        }
+        let swarm = self.swarm.get().ok_or_else(|| EngineError::new(Code::Unavailable, "this host is in no swarm"))?;
+        let link = swarm.link(peer)?;
+        links.retain(|_, link| link.strong_count() > 0);
+        links.insert(peer, Arc::downgrade(&link));
+        Ok(link)
+    }
+
+    /// Returns the time until the next multiple of a period. All standbys of a host then share their wake-ups.
+    fn until_next(&self, period: Duration) -> Duration {
+        let passed = self.engine.uptime().as_nanos() % period.as_nanos();
+        period.saturating_sub(Duration::from_nanos(u64::try_from(passed).unwrap_or(0)))
+    }
 }
 
 /// The part of this host in one standby.
@@ -74,6 +101,8 @@ enum Role {
 pub struct Standbys {
     around: Arc<Surroundings>,
     roles: Mutex<BTreeMap<MoveId, Role>>,
+    /// Wakes the task that sends heartbeats.
+    has_new_primary: Notify,
     /// The standbys that have ended last. Locked during an order.
     ended: tokio::sync::Mutex<VecDeque<MoveId>>,
 }
@@ -87,8 +116,10 @@ impl std::fmt::Debug for Standbys {
 impl Standbys {
     /// Continues the work of the previous daemon.
     pub fn new(engine: Arc<Engine>, images: Arc<dyn TaskImages>, free: FreeSpace) -> Arc<Self> {
-        let around = Arc::new(Surroundings { engine, images, free, swarm: OnceLock::new() });
-        let standbys = Arc::new(Self { around, roles: Mutex::default(), ended: tokio::sync::Mutex::default() });
+        let around = Arc::new(Surroundings { engine, images, free, swarm: OnceLock::new(), links: Mutex::default() });
+        let ended = tokio::sync::Mutex::default();
+        let standbys = Arc::new(Self { around, roles: Mutex::default(), has_new_primary: Notify::new(), ended });
+        tokio::spawn(heartbeats::send(Arc::clone(&standbys)));
         stored(&standbys.around.engine.volumes).for_each(|(_, stored)| standbys.begin(stored));
         standbys
     }
@@ -97,6 +128,7 @@ impl Standbys {
     pub fn connect(&self, swarm: Arc<dyn SwarmVolumes>) {
         // Cannot fail: it is set only once.
         let _ = self.around.swarm.set(swarm);
+        self.has_new_primary.notify_one();
     }
 
     /// True if this host has no part in any standby.
@@ -111,6 +143,12 @@ impl Standbys {
             false => Role::Keeper(Keeper::start(around, stored)),
         };
         lock(&self.roles).insert(id, role);
+        self.has_new_primary.notify_one();
+    }
+
+    fn primaries(&self) -> Vec<Arc<Primary>> {
+        let primary = |role: &Role| if let Role::Primary(primary) = role { Some(Arc::clone(primary)) } else { None };
+        lock(&self.roles).values().filter_map(primary).collect()
     }
 
     fn role(&self, id: MoveId) -> Option<Role> {
@@ -196,8 +234,7 @@ impl Standbys {
     /// until the next daemon gets a lease. If their copy fails, they keep running, and their standby does not take over: that needs the
     /// connection to the managers.
     pub async fn hand_over(&self, has_containers: bool) {
-        let primary = |role: &Role| if let Role::Primary(primary) = role { Some(Arc::clone(primary)) } else { None };
-        let all: Vec<Arc<Primary>> = lock(&self.roles).values().filter_map(primary).collect();
+        let all = self.primaries();
         join_all(all.iter().map(|primary| primary.stop(LAST_COPIES, has_containers))).await;
     }
 
@@ -224,7 +261,13 @@ impl Standbys {
     /// # Errors
     /// 403 if no manager has ordered this host to keep a standby for the caller, 500 if the disk reports an error.
     pub async fn answer(&self, caller: NodeId, call: VolumeCall) -> Result<VolumeAnswer> {
-        self.ordered(call.id, caller)?.answer(call.request).await
+        match call.request {
+            VolumeRequest::Heartbeats(ids) => {
+                let answer = |id: MoveId| Some((id, self.keeper(id, caller)?.heartbeat()));
+                Ok(VolumeAnswer::Leases(ids.into_iter().filter_map(answer).collect()))
+            }
+            request => self.ordered(call.id, caller)?.answer(request).await,
+        }
     }
 
     /// Receives a pass of a primary. Returns the digest of the copy, or `None` if the primary has to request its list first.

@@ -1,5 +1,5 @@
 //! `cargo xtask bench volumes`: PostgreSQL under load is moved, copied to a standby, and backed up (`crates/e2e`, program `volumes`). The
-//! part `files` observes the standby of 100,000 small files instead.
+//! part `files` observes the standby of 100,000 small files instead, and `idle` the cost of 50 volumes without changes.
 
 use std::process::{Command, ExitCode};
 
@@ -11,13 +11,15 @@ use crate::workspace::{Workspace, exit_code, passes};
 
 /// Runs the benchmark. Fails if a move loses a row.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
-    // Size in megabytes or files, and seconds for which the standby is observed.
+    // Size in megabytes, files or volumes, and seconds for which the standby is observed.
     let (profile, numbers): (_, &[&str]) = match words {
         [] => (BuildProfile::Fast, &["10000", "130"]),
         ["--smoke"] => (BuildProfile::Debug, &["100", "5"]),
         ["files"] => (BuildProfile::Fast, &["files", "100000", "130"]),
         ["files", "--smoke"] => (BuildProfile::Debug, &["files", "1000", "5"]),
-        other => return Err(format!("bench volumes: unknown words {}: expected [files] [--smoke]", other.join(" "))),
+        ["idle"] => (BuildProfile::Fast, &["idle", "50", "110"]),
+        ["idle", "--smoke"] => (BuildProfile::Debug, &["idle", "3", "2"]),
+        other => return Err(format!("bench volumes: unknown words {}: expected [files|idle] [--smoke]", other.join(" "))),
     };
     packages::for_tests()?;
     let workspace = Workspace::read()?;

@@ -50,6 +50,7 @@ pub(crate) const JOBS: &[Job] = &[
             "cargo xtask bench page --smoke",
             "cargo xtask bench swarm-host --smoke",
             "cargo xtask bench volumes --smoke",
+            "cargo xtask bench volumes idle --smoke",
             "cargo xtask bench entry layers --binary target/debug/skep",
         ],
     },

@@ -2,6 +2,8 @@
 //! standby for some seconds, lets it take over, and makes two backups.
 //!
 //! `volumes files COUNT SECONDS`: observes the standby of many small files.
+//!
+//! `volumes idle COUNT SECONDS`: measures the processor time for idle volumes, before and after `skep protect`.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -128,13 +130,80 @@ fn observe_files(count: u64, time: Duration) -> ExitCode {
     ExitCode::SUCCESS
 }
 
+const HOSTS: [&str; 3] = ["manager", "worker1", "worker2"];
+
+/// Returns the share of a core in percent that the daemon and the shims of each host use for some time.
+fn idle_shares(bed: &Testbed, time: Duration) -> [f64; 3] {
+    let field = |pid: &str, file: &str, index: usize| {
+        std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?.split(' ').nth(index).map(str::to_owned)
+    };
+    // A shim uses less than a tick, so its time comes from the scheduler.
+    let shim = |(_, pid): &(String, i64)| field(&field(&pid.to_string(), "stat", 3)?, "schedstat", 0)?.parse::<f64>().ok();
+    let containers = HOSTS.map(|host| bed.processes(host));
+    let used = || -> [f64; 3] {
+        let shims = |index: usize| containers[index].iter().map(|one| shim(one).unwrap_or(f64::NAN)).sum::<f64>() / 1e9;
+        std::array::from_fn(|index| processor_time(bed, HOSTS[index]) + shims(index))
+    };
+    let before = used();
+    std::thread::sleep(time);
+    let after = used();
+    std::array::from_fn(|index| (after[index] - before[index]) / time.as_secs_f64() * 100.0)
+}
+
+/// Measures three managers with a stack of services that have a volume each, and write nothing.
+fn observe_idle(count: usize, time: Duration) -> ExitCode {
+    let Some(busybox) = images::busybox() else {
+        eprintln!("volumes: needs the static busybox");
+        return ExitCode::FAILURE;
+    };
+    let bed = Testbed::swarm_with_defaults(3, 3);
+    bed.load(images::archive(&busybox, "busybox:latest"));
+    let service =
+        |n| format!("  s{n}: {{image: busybox, command: sleep 99999, pull_policy: never, volumes: ['v{n}:/data']}}\n");
+    let services: String = (0..count).map(service).collect();
+    let volumes: String = (0..count).map(|n| format!("  v{n}: {{}}\n")).collect();
+    let dir = bed.scratch().display();
+    std::fs::write(format!("{dir}/compose.yml"), format!("name: idle\nservices:\n{services}volumes:\n{volumes}"))
+        .and_then(|()| std::fs::create_dir(format!("{dir}/backups")))
+        .unwrap_or_else(|e| panic!("{e}"));
+    skep(&bed, "manager", &format!("up -d -f {dir}/compose.yml"));
+    let before = idle_shares(&bed, time);
+    skep(&bed, "manager", &format!("protect --to {dir}/backups --key {dir}/key"));
+    let is_protected = |service: &&Value| {
+        let backups = service["Backup"]["Volumes"].as_object();
+        service["Standbys"][0]["State"] == "current"
+            && backups.is_some_and(|all| all.values().any(|one| one["Last"].is_object()))
+    };
+    let protected = || {
+        let services = bed.api("manager", "GET", "/services", None).unwrap_or_default();
+        services.as_array().into_iter().flatten().filter(is_protected).count()
+    };
+    let began = Instant::now();
+    while protected() < count {
+        assert!(began.elapsed() < FIRST_COPY, "{}", skep(&bed, "manager", "volume ls --swarm"));
+        std::thread::sleep(POLL);
+    }
+    let after = idle_shares(&bed, time);
+    println!("| {count} idle volumes, share of a core | Each host | Together |\n|---|---|---|");
+    for (what, shares) in [("Before `skep protect`", before), ("After it", after)] {
+        let each = shares.map(|share| format!("{share:.1} %")).join(", ");
+        println!("| {what} | {each} | {:.1} % |", shares.iter().sum::<f64>());
+    }
+    ExitCode::SUCCESS
+}
+
 pub(super) fn main(words: &[&str]) -> ExitCode {
     let numbers: Vec<u64> = words.iter().filter_map(|word| word.parse().ok()).collect();
     if let (Some("files"), &[count, seconds]) = (words.first().copied(), &numbers[..]) {
         return observe_files(count, Duration::from_secs(seconds));
     }
+    if let (Some("idle"), &[count, seconds]) = (words.first().copied(), &numbers[..]) {
+        return observe_idle(count as usize, Duration::from_secs(seconds));
+    }
     let (&[megabytes, seconds], Some(bin)) = (&numbers[..], database::programs()) else {
-        eprintln!("volumes: expected MEGABYTES SECONDS or files COUNT SECONDS; needs the Debian package postgresql");
+        eprintln!(
+            "volumes: expected MEGABYTES SECONDS, or files or idle with COUNT SECONDS; needs the Debian package postgresql"
+        );
         return ExitCode::FAILURE;
     };
     let bed = Testbed::swarm_with_defaults(3, 1);

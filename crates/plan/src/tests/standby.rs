@@ -9,7 +9,7 @@ use skep_types::stamp::{NodeVolume, Stamp, VolumeFiles};
 use skep_types::standby::{CopyAge, Standby, StandbyReport, StandbyStep, StepRequest};
 
 use super::*;
-use crate::standby::{StandbyReports, add_ends, advance, orders, problem};
+use crate::standby::{StandbyReports, add_ends, advance, is_calm, orders, problem};
 
 fn with_standby(spec: &mut ServiceSpec, volume: &str) {
     spec.task.container.mounts = vec![Mount { source: volume.into(), target: "/data".into(), ..Mount::default() }];
@@ -297,4 +297,25 @@ fn standby_that_was_down_too_waits_for_its_primary() {
         w.follow(&[(old.node, vec![report])].into());
         assert_eq!(w.standby().step, step);
     }
+}
+
+#[test]
+fn standbys_are_calm_only_while_both_nodes_confirm_them() {
+    let mut w = Testbed::protected(3);
+    let standby = w.standby();
+    let report = StandbyReport { id: standby.id, version: standby.version, ..StandbyReport::default() };
+    let with =
+        |other: Vec<StandbyReport>| StandbyReports::from([(standby.primary, vec![report.clone()]), (standby.node, other)]);
+    assert!(is_calm(&w.store, &with(vec![report.clone()])));
+    for other in [
+        vec![],
+        vec![StandbyReport { version: 1, ..report.clone() }],
+        vec![StandbyReport { request: Some(StepRequest::MarkOutdated), ..report.clone() }],
+        vec![StandbyReport { error: Some("no room".into()), ..report.clone() }],
+        vec![report.clone(), StandbyReport { id: skep_types::MoveId(7), ..report.clone() }],
+    ] {
+        assert!(!is_calm(&w.store, &with(other.clone())), "{other:?}");
+    }
+    w.mark(standby.primary, NodeState::Unknown);
+    assert!(!is_calm(&w.store, &with(vec![report.clone()])));
 }

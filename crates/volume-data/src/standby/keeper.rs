@@ -8,7 +8,7 @@ use skep_engine::error::{Result, conflict, internal};
 use skep_task::lease::StandbyLease;
 use skep_types::container::TASK_LABEL;
 use skep_types::moving::{ImageOrder, OrderState};
-use skep_types::standby::{CopyAge, StandbyDuty, StandbyReport, StandbyStep, StepRequest};
+use skep_types::standby::{CopyAge, LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep, StepRequest};
 use skep_types::sync::lock;
 use skep_types::volume_call::{VolumeAnswer, VolumeRequest};
 use skep_types::{MoveId, NodeId, Time};
@@ -196,15 +196,19 @@ impl Keeper {
         internal(&format!("{operation} on {}", self.around.engine.facts().hostname), error)
     }
 
+    /// Grants or refuses the lease.
+    pub(super) fn heartbeat(&self) -> LeaseAnswer {
+        lock(&self.state).lease.heartbeat(self.now())
+    }
+
     /// Answers a call of the primary.
     pub(super) async fn answer(self: &Arc<Self>, request: VolumeRequest) -> Result<VolumeAnswer> {
         match request {
-            VolumeRequest::Heartbeat => {
-                let mut state = lock(&self.state);
-                Ok(VolumeAnswer::Lease(state.lease.heartbeat(self.now())))
-            }
+            VolumeRequest::Heartbeat => Ok(VolumeAnswer::Lease(self.heartbeat())),
             VolumeRequest::Release => Ok(VolumeAnswer::Released(lock(&self.state).lease.release(self.now()))),
-            VolumeRequest::Storage(_) | VolumeRequest::Needed => Err(conflict("a standby has no backups")),
+            VolumeRequest::Heartbeats(_) | VolumeRequest::Storage(_) | VolumeRequest::Needed => {
+                Err(conflict("the call is not one for a single standby"))
+            }
             VolumeRequest::List { volume, block, offset } => {
                 self.accept_changes()?;
                 let list = move |keeper: &Self, copies: &mut VolumeCopies| {

@@ -1,6 +1,5 @@
-//! The node that runs a task with a standby: sends heartbeats, passes the lease on to the containers, and sends copies.
+//! The node that runs a task with a standby: passes the lease on to the containers, and sends copies.
 
-use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,17 +8,17 @@ use skep_engine_api::VolumeLink;
 use skep_task::lease::{HEARTBEAT, LEASE, PrimaryLease};
 use skep_types::MoveId;
 use skep_types::backoff::Backoff;
-use skep_types::standby::{StandbyDuty, StandbyReport, StandbyStep};
+use skep_types::standby::{LeaseAnswer, StandbyDuty, StandbyReport, StandbyStep};
 use skep_types::sync::lock;
-use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
 use super::rounds::{Freeze, Rounds};
-use super::{StoredDuty, Surroundings};
+use super::{Peer, StoredDuty, Surroundings};
 
-/// Time for the standby to answer a heartbeat.
-const ANSWER: Duration = Duration::from_millis(1500);
+/// The shims get a newer lease when less than this is left of theirs, which is every two seconds. It covers the three seconds of silence
+/// after which a node counts as down.
+const RENEWAL: Duration = Duration::from_millis(3250);
 /// Delay after the first failed copy. It doubles up to the interval of the copies, because each attempt freezes the containers.
 const RETRY: Duration = Duration::from_secs(2);
 /// Number of failures in a row from which users see the error. A single one is normal while the other daemon restarts.
@@ -47,14 +46,14 @@ struct State {
     is_enforced: bool,
     /// The reasons why containers get no lease, and why copies fail.
     errors: [Option<String>; 2],
-    link: Option<(Ipv4Addr, Arc<dyn VolumeLink>)>,
+    link: Option<(Peer, Arc<dyn VolumeLink>)>,
     tasks: Vec<AbortHandle>,
     has_ended: bool,
 }
 
 pub(super) struct Primary {
     around: Arc<Surroundings>,
-    id: MoveId,
+    pub(super) id: MoveId,
     volumes: Vec<String>,
     state: Mutex<State>,
     /// Held while the state is written to disk.
@@ -79,11 +78,7 @@ impl Primary {
         let handover = watch::Sender::new(Handover::Unrequested);
         let is_finished = watch::Sender::new(false);
         let primary = Arc::new(Self { around, id, volumes, state, writing, renewed, handover, is_finished });
-        let tasks = [
-            tokio::spawn(Arc::clone(&primary).send_heartbeats()),
-            tokio::spawn(Arc::clone(&primary).enforce()),
-            tokio::spawn(Arc::clone(&primary).send_copies()),
-        ];
+        let tasks = [tokio::spawn(Arc::clone(&primary).enforce()), tokio::spawn(Arc::clone(&primary).send_copies())];
         primary.change(|state| state.tasks = tasks.map(|task| task.abort_handle()).into());
         primary
     }
@@ -142,59 +137,55 @@ impl Primary {
         }
     }
 
-    /// Returns the connection to the standby. It stays usable while the daemon ends.
-    fn link(&self) -> Result<Arc<dyn VolumeLink>> {
+    /// Returns the node of the standby with the connection to it, which stays usable while the daemon ends.
+    pub(super) fn peer(&self) -> Result<(Peer, Arc<dyn VolumeLink>)> {
         let mut state = lock(&self.state);
-        let missing = |text: &str| EngineError::new(Code::Unavailable, text);
-        let addr = state.stored.duty.addr.ok_or_else(|| missing("the address of the standby is not known"))?;
-        if let Some((_, link)) = state.link.as_ref().filter(|(known, _)| *known == addr) {
-            return Ok(Arc::clone(link));
-        }
-        let swarm = self.around.swarm.get().ok_or_else(|| missing("this host is in no swarm"))?;
-        let link = swarm.link((state.stored.duty.standby.node, addr))?;
-        state.link = Some((addr, Arc::clone(&link)));
-        Ok(link)
-    }
-
-    /// Returns the time until the next multiple of a period. All standbys of a host then share their wake-ups and packets.
-    fn until_next(&self, period: Duration) -> Duration {
-        period.saturating_sub(Duration::from_nanos(u64::try_from(self.now().as_nanos() % period.as_nanos()).unwrap_or(0)))
-    }
-
-    async fn send_heartbeats(self: Arc<Self>) {
-        loop {
-            let sent = self.now();
-            let call = async {
-                let (link, is_released) = (self.link()?, lock(&self.state).lease.is_released());
-                let request = if is_released { VolumeRequest::Release } else { VolumeRequest::Heartbeat };
-                link.call(VolumeCall { id: self.id, request }).await
-            };
-            if let Ok(Ok(VolumeAnswer::Lease(answer))) = tokio::time::timeout(ANSWER, call).await {
-                self.change(|state| state.lease.answer(answer, sent, self.now()));
-            }
-            if self.now().saturating_sub(sent) < HEARTBEAT {
-                tokio::time::sleep(self.until_next(HEARTBEAT)).await;
-            }
+        let missing = || EngineError::new(Code::Unavailable, "the address of the standby is not known");
+        let peer = (state.stored.duty.standby.node, state.stored.duty.addr.ok_or_else(missing)?);
+        match state.link.clone().filter(|(known, _)| *known == peer) {
+            Some(known) => Ok(known),
+            None => Ok(state.link.insert((peer, self.around.link(peer)?)).clone()),
         }
     }
 
-    /// Sends each change of the lease to the containers.
+    fn link(&self) -> Result<Arc<dyn VolumeLink>> {
+        self.peer().map(|(_, link)| link)
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        lock(&self.state).has_ended
+    }
+
+    pub(super) fn is_released(&self) -> bool {
+        lock(&self.state).lease.is_released()
+    }
+
+    /// Notes the answer to a heartbeat that was sent at this time.
+    pub(super) fn note(&self, answer: LeaseAnswer, sent: Duration) {
+        self.change(|state| state.lease.answer(answer, sent, self.now()));
+    }
+
+    /// Sends the lease to the containers.
     async fn enforce(self: Arc<Self>) {
         let engine = &self.around.engine;
         // Whether all containers need a lease, as far as they know.
         let mut known = None;
+        // The end of the lease that they have.
+        let mut told = Duration::ZERO;
         loop {
             let mut result = self.promise();
-            let (version, is_bound) = {
+            let (version, limit) = {
                 let lease = &lock(&self.state).lease;
-                (lease.version(), lease.limit().is_some())
+                (lease.version(), lease.limit())
             };
+            let is_bound = limit.is_some();
             if known != Some(is_bound) {
                 known = None;
                 engine.leases.wait_for_starts().await;
             }
-            if is_bound || known.is_none() {
+            if known.is_none() || (is_bound && told < self.now() + RENEWAL) {
                 let renewed = engine.renew_leases(&self.volumes).await;
+                told = limit.filter(|_limit| renewed.is_ok()).unwrap_or_default();
                 known = renewed.is_ok().then_some(is_bound).or(known);
                 result = result.and(renewed);
             }
@@ -230,7 +221,7 @@ impl Primary {
         let mut handover = self.handover.subscribe();
         loop {
             let request = async { handover.wait_for(|state| *state == Handover::Requested).await.is_ok() };
-            if tokio::time::timeout(self.until_next(HEARTBEAT / 2), request).await.is_ok() {
+            if tokio::time::timeout(self.around.until_next(HEARTBEAT / 2), request).await.is_ok() {
                 self.handover.send_replace(self.send_last_copy(&mut rounds).await);
                 return;
             }
