@@ -51,6 +51,8 @@ pub struct Source {
     pub origin: String,
     /// The other volumes that were read at the same moment.
     pub group: Vec<String>,
+    /// The labels of the volume.
+    pub labels: std::collections::BTreeMap<String, String>,
 }
 
 /// Packs that wait in a file, because containers are frozen.
@@ -218,6 +220,7 @@ impl<'a> BackupWriter<'a> {
             host: self.writer.host.clone(),
             origin: source.origin,
             group: source.group,
+            labels: source.labels,
             files: list.entries.len() as u64,
             size: list.entries.values().map(|entry| size(&entry.kind)).sum(),
             sent: self.sent,

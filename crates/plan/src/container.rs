@@ -9,6 +9,7 @@ use skep_types::object::{Service, Task, TaskState};
 
 use crate::create::{TaskSlot, create};
 use crate::draft::Draft;
+use crate::moving::carrier;
 use crate::{is_node_lost, remove_service};
 
 /// Time after which a job without a container is deleted, because the manager that wanted to create it has probably failed. It allows for the
@@ -17,11 +18,14 @@ const CREATION: Duration = Duration::from_secs(30 * 60);
 
 /// Creates the task of a new job, or deletes a job whose task is over.
 pub(crate) fn run(draft: &mut Draft<'_>, job: &Service) {
-    if draft.tables.tasks_of_service(job.id).next().is_none() {
+    if !job.is_carrier() && draft.tables.tasks_of_service(job.id).next().is_none() {
         create(draft, job, TaskSlot::Number(0), job.desired_state(), None);
     }
-    let Some(task) = draft.tables.tasks_of_service(job.id).next().cloned() else { return };
-    if is_over(draft, &task) {
+    let has_ended = match draft.tables.tasks_of_service(job.id).next() {
+        Some(task) => is_over(draft, task),
+        None => job.is_carrier() && carrier::is_over(job, draft.now),
+    };
+    if has_ended {
         draft.put(ObjectKey::Service(job.id), &Op::DeleteService(job.id));
         remove_service(draft, job.id);
     }

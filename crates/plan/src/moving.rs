@@ -10,6 +10,7 @@
 //! turns the result into a transaction. Everything that a new leader needs is in the tables, and nodes can get each order several
 //! times.
 
+pub mod carrier;
 pub mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ use skep_types::volume_record::{Remedy, VolumeRecord, slot_name};
 use skep_types::{MoveId, NodeId, ServiceId, Time};
 
 use crate::constraint::{fits_all, repinned};
-use crate::volume::{self, Ties, is_held};
+use crate::volume::{self, Ties, User, is_held};
 use crate::{group, standby};
 
 /// Max duration of the last pass. Meanwhile, the service does not run.
@@ -219,6 +220,10 @@ fn obstacle(store: &Store, service: &Service, state: &VolumeMove) -> Option<Stri
     }
     if let Some(volume) = ties.held_by(store, state.from).into_iter().find(|volume| !state.volumes.contains(volume)) {
         return Some(format!("a service has begun to use {volume} together with these volumes: move them again"));
+    }
+    let runs = |user: &User| user.service.is_container() && user.tasks(store).any(|task| task.node == Some(state.from));
+    if ties.users.iter().any(runs) {
+        return Some("a container of the swarm socket has begun to use the files".to_owned());
     }
     let Some(target) = store.node(state.to).filter(|node| node.accepts_tasks()) else {
         return Some(format!("{to} no longer accepts tasks"));
@@ -437,6 +442,9 @@ pub fn change(store: &Store, service: &Service, state: &VolumeMove, verdict: Ver
     if let Some((task, home)) = next_task(store, &service, state).and_then(|task| Some((task, edit(task)?))) {
         reads.push((ObjectKey::Task(task.id), task.meta.version));
         ops.push(Op::PutTask(Box::new(Task { home: Some(Box::new(home)), ..(**task).clone() })));
+    }
+    if service.is_carrier() && step.is_final() {
+        ops.push(carrier::release(&mut service));
     }
     ops.push(Op::PutService(Box::new(service)));
     let mut transaction = Transaction::new(now, reads, ops);

@@ -293,6 +293,9 @@ pub struct PassHeader {
     pub volume: String,
     /// No container of the source uses the volume.
     pub is_last: bool,
+    /// The labels of the volume, in the last pass of a move.
+    #[serde(default, skip_serializing_if = "crate::spec::Labels::is_empty")]
+    pub labels: crate::spec::Labels,
 }
 
 /// A request about moves of volumes.

@@ -9,6 +9,8 @@ use crate::{ServiceId, TaskId};
 
 /// Start of the names of hidden jobs, before the name of the container. Users cannot give a service a name with a dot.
 pub const JOB_PREFIX: &str = "container.";
+/// Start of the name of a carrier. No name of a container begins with a dot.
+pub const CARRIER_PREFIX: &str = "container..";
 /// Label of the volumes and networks that were created through a swarm socket.
 pub const OWNER_LABEL: &str = "com.skep.swarm-host";
 
@@ -33,6 +35,12 @@ impl Service {
     #[must_use]
     pub fn is_container(&self) -> bool {
         self.spec.name.starts_with(JOB_PREFIX)
+    }
+
+    /// True for a hidden job without a container, which stores the move of a volume that no service uses.
+    #[must_use]
+    pub fn is_carrier(&self) -> bool {
+        self.spec.name.starts_with(CARRIER_PREFIX)
     }
 }
 

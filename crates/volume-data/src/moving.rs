@@ -268,10 +268,13 @@ impl VolumeMoves {
         let store = Arc::clone(&self.engine.volumes);
         let install = move || {
             let is_repeated = volumes.iter().all(|name| store.has_installed(id, name));
-            if !is_repeated && !incoming.is_some_and(|incoming| incoming.is_complete()) {
+            if !is_repeated && !incoming.as_ref().is_some_and(|incoming| incoming.is_complete()) {
                 return Err(EngineError::new(Code::FailedPrecondition, "the last pass is missing"));
             }
-            volumes.iter().try_for_each(|name| store.install_moved(id, name))
+            volumes.iter().try_for_each(|name| {
+                store.install_moved(id, name)?;
+                store.inherit_labels(name, incoming.as_ref().map(|incoming| incoming.labels(name)).unwrap_or_default())
+            })
         };
         blocking(install).await
     }

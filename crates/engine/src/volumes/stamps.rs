@@ -8,6 +8,7 @@ use std::path::Path;
 
 use skep_types::container::VolumeInfo;
 use skep_types::directory::PLACEHOLDERS;
+use skep_types::spec::Labels;
 use skep_types::stamp::{Admission, MAX_VOLUMES, NodeVolume, NodeVolumes, Stamp, VolumeClaim, VolumeFiles};
 use skep_types::volume::is_on_disk;
 use skep_types::{MoveId, OriginId};
@@ -174,14 +175,27 @@ impl VolumeStore {
         }
     }
 
-    /// Changes the stamp of a volume, first on disk, then in memory.
+    /// Gives a volume the labels that its files had elsewhere, unless it has its own. They name its owner, such as a project or the
+    /// swarm socket.
+    ///
+    /// # Errors
+    /// 404, and 500 if the disk reports an error.
+    pub fn inherit_labels(&self, name: &str, labels: Labels) -> Result<()> {
+        self.rewrite(name, |info| if info.labels.is_empty() { VolumeInfo { labels, ..info } } else { info })
+    }
+
     pub(super) fn stamp(&self, name: &str, change: impl FnOnce(Stamp) -> Stamp) -> Result<()> {
+        self.rewrite(name, |info| VolumeInfo { stamp: change(info.stamp), ..info })
+    }
+
+    /// Changes the record of a volume, first on disk, then in memory.
+    fn rewrite(&self, name: &str, change: impl FnOnce(VolumeInfo) -> VolumeInfo) -> Result<()> {
         let mut volumes = crate::lock(&self.volumes);
         let info = volumes.get_mut(name).ok_or_else(|| not_found(format!("get {name}: no such volume")))?;
-        let next = VolumeInfo { stamp: change(info.stamp), ..info.clone() };
+        let next = change(info.clone());
         if next != *info {
             write_with_copy(&self.root.join(name).join(RECORD_FILE), &next, true)
-                .map_err(|e| internal(&format!("stamp volume {name}"), e))?;
+                .map_err(|e| internal(&format!("write the record of volume {name}"), e))?;
             *info = next;
             self.changes.send_replace(());
         }

@@ -140,6 +140,9 @@ fn reserve(store: &Store, mut job: Service, resources: &Resources) -> Result<Vec
 
 /// Names the container of a hidden job in errors.
 pub(super) fn describe(job: &Service) -> String {
+    if job.is_carrier() {
+        return "a move to another node".to_owned();
+    }
     format!("the container {} of the swarm socket", job.spec.name.strip_prefix(JOB_PREFIX).unwrap_or_default())
 }
 
@@ -153,7 +156,8 @@ pub(super) fn check_apart(store: &Store, spec: &ServiceSpec) -> Result<(), Contr
     }
     for name in on_node(&spec.task.container) {
         if let Some(job) = store.services_near_volume(name).find(|user| user.is_container()) {
-            return refuse(format!("volume {name} is in use by {}: use another name, or remove the container", describe(job)));
+            let next = if job.is_carrier() { "wait for its end" } else { "use another name, or remove the container" };
+            return refuse(format!("volume {name} is in use by {}: {next}", describe(job)));
         }
     }
     Ok(())

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skep_plan::constraint::{fits_all, repinned};
-use skep_plan::moving::{Verdict, change, in_progress, slot_volumes};
-use skep_plan::volume::{User, has_files, names, tied};
+use skep_plan::moving::{Verdict, carrier, change, in_progress, slot_volumes};
+use skep_plan::volume::{User, has_files, names, tied, users};
 use skep_state::{ObjectKey, Op, Store, Transaction};
 use skep_types::control::{Code, ControlError, ControlResponse};
 use skep_types::moving::{FoundVolume, MoveRequest, MoveStep, MoveView, VolumeAction, VolumeMove, VolumeOrder, VolumeReport};
@@ -28,10 +28,11 @@ use crate::shared::Shared;
 const CONFIRMATION: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 
-/// True if the nodes have not confirmed the end of a service's previous move yet.
-fn is_ending(store: &Store, service: ServiceId) -> bool {
-    let state = store.service(service).and_then(|service| service.volume_move.as_deref());
-    state.is_some_and(|state| state.step.is_final() && !state.is_confirmed)
+/// True if the nodes have not confirmed the end of the previous move of a service, or of a volume.
+fn is_ending(store: &Store, service: ServiceId, volume: &str) -> bool {
+    let own = store.service(service).and_then(|service| service.volume_move.as_deref());
+    let last = latest(store, volume).ok().map(|(_, state)| state);
+    own.into_iter().chain(last).any(|state| state.step.is_final() && !state.is_confirmed)
 }
 
 /// Answers a request.
@@ -49,7 +50,7 @@ pub(super) async fn answer(shared: &Shared, request: MoveRequest) -> Result<Cont
     };
     let store = shared.store();
     let (service, state) = latest(&store, &volume)?;
-    let service_name = service.spec.name.clone();
+    let service_name = if service.is_carrier() { String::new() } else { service.spec.name.clone() };
     let sent = shared.moves.sent(state.id);
     Ok(ControlResponse::VolumeMove(Box::new(MoveView { state: state.clone(), service: service.id, service_name, sent })))
 }
@@ -140,14 +141,16 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     let store = shared.store();
     let target = lookup::node(&store, to)?;
     let source = if from.is_empty() { None } else { Some(lookup::node(&store, from)?.id) };
-    let found = find(&store, volume, source, &target, changes.repin)?;
+    let spare = carrier::new(ServiceId(shared.clock.new_id()), volume, shared.clock.now());
+    let found = find(&with_user(&store, volume, &spare)?, volume, source, &target, changes.repin)?;
     let source = Arc::clone(store.node(found.from).ok_or_else(|| invalid("the node of the task was removed"))?);
     if source.state != NodeState::Ready {
         let (name, state) = (&source.description.hostname, source.state.as_str());
-        return Err(refused(format!(
-            "{name} has the files of {volume} and is {state}: skep why {} names the next step",
-            found.service.spec.name
-        )));
+        let next = match found.service.is_carrier() {
+            true => "wait for it, or restore a backup".to_owned(),
+            false => format!("skep why {} names the next step", found.service.spec.name),
+        };
+        return Err(refused(format!("{name} has the files of {volume} and is {state}: {next}")));
     }
     for node in [&source, &target] {
         if node.description.is_outdated() {
@@ -156,7 +159,7 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     }
     // Nodes that are down cannot confirm it.
     let until = Instant::now() + CONFIRMATION;
-    while is_ending(&shared.store(), found.service.id) && Instant::now() < until {
+    while is_ending(&shared.store(), found.service.id, volume) && Instant::now() < until {
         tokio::time::sleep(POLL).await;
     }
     let id = MoveId(shared.clock.new_id());
@@ -169,13 +172,35 @@ async fn begin(shared: &Shared, volume: &str, (from, to): (&str, &str), changes:
     shared
         .decide(|store| -> Result<_, DecisionError> {
             // The task may have changed meanwhile.
-            let found = find(store, volume, Some(source.id), &target, changes.repin)?;
+            let found = find(&with_user(store, volume, &spare)?, volume, Some(source.id), &target, changes.repin)?;
             let now = shared.clock.now();
-            Ok((with_move(&found.service, started(id, &found, target.id, (size, there.free), changes, now), now), ()))
+            let mut begun = with_move(&found.service, started(id, &found, target.id, (size, there.free), changes, now), now);
+            if found.service.id == spare.id {
+                begun.reads = vec![(ObjectKey::Node(source.id), store.version(ObjectKey::Node(source.id)))];
+                begun.ops.insert(0, carrier::revision(&spare));
+            }
+            Ok((begun, ()))
         })
         .await?;
     shared.moves.wake();
     Ok(())
+}
+
+/// Returns tables in which a recorded volume has a user. If it has none, that is `spare`.
+fn with_user(store: &Store, volume: &str, spare: &Service) -> Result<Store, ControlError> {
+    let mut staged = store.clone();
+    if store.volume(volume).is_some() && users(store, volume).is_empty() && !is_mounted(store, volume) {
+        for op in [carrier::revision(spare), Op::PutService(Box::new(spare.clone()))] {
+            staged.stage(&op, spare.meta.created_at).map_err(|error| rpc(Code::Internal, error.to_string()))?;
+        }
+    }
+    Ok(staged)
+}
+
+/// True if a task that should be running mounts a volume of this name, with or without its record.
+fn is_mounted(store: &Store, volume: &str) -> bool {
+    let mounts = |task: &Task| store.service(task.service).is_some_and(|own| slot_volumes(own, task.slot).contains(volume));
+    store.tasks_near_volume(volume).any(|task| task.is_desired() && mounts(task))
 }
 
 fn started(id: MoveId, found: &Found, to: NodeId, (size, free): (Option<u64>, u64), changes: Changes, now: Time) -> VolumeMove {

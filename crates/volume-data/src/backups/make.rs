@@ -116,7 +116,10 @@ impl Making {
         for TreeCopy { tree, sender, writer } in copies {
             let group = self.names().into_iter().filter(|name| *name != tree.name).collect();
             damaged.push(writer.damaged_packs().len() as u64);
-            verified.push(writer.finish(sender.files(), Source { time, origin: origin_text(tree.origin), group })?);
+            // With the label of a preview, restored files would be deleted after a day.
+            let volume = self.engine.volumes.get(&tree.name).ok().filter(|volume| volume.preview().is_none());
+            let labels = volume.map(|volume| volume.labels).unwrap_or_default();
+            verified.push(writer.finish(sender.files(), Source { time, origin: origin_text(tree.origin), group, labels })?);
         }
         let published = VerifiedBackup::publish(verified)?;
         if let Some(keep) = &self.keep {

@@ -13,6 +13,7 @@ use skep_engine::Engine;
 use skep_engine::error::{Result, conflict, invalid};
 use skep_engine_api::{BackupTarget, RestoreOrder};
 use skep_types::host::Progress;
+use skep_types::spec::Labels;
 use skep_types::stored_backup::StoredBackup;
 use skep_types::{MoveId, OriginId, Time};
 use tokio::runtime::Handle;
@@ -164,10 +165,16 @@ impl Download {
 
     /// Downloads the backups as the received files of an order. Leaves nothing unless all are complete. Blocks.
     pub(super) fn to_received(&self, id: MoveId) -> io::Result<Vec<StoredBackup>> {
+        self.receive(id, &mut BTreeMap::new())
+    }
+
+    /// Like [`to_received`](Self::to_received). Also collects the labels of the volumes.
+    fn receive(&self, id: MoveId, labels: &mut BTreeMap<String, Labels>) -> io::Result<Vec<StoredBackup>> {
         let receive = |(name, (repository, backup)): (&String, (Repository, Backup))| {
             let mut files = TreeReceiver::new(self.engine.volumes.received(id, name));
             let losses = repository.restore(&backup, &mut files, &self.counters)?;
             if losses.is_empty() {
+                labels.insert(name.clone(), backup.labels.clone());
                 return Ok(stored(name, &backup));
             }
             let text = format!(
@@ -192,12 +199,14 @@ impl Download {
     /// Replaces the files of the volumes.
     pub(super) fn to_volumes(&self) -> io::Result<Vec<StoredBackup>> {
         let id = MoveId(u128::from_ne_bytes(skep_engine::random().map_err(io::Error::other)?));
-        let backups = self.to_received(id)?;
+        let mut labels = BTreeMap::new();
+        let backups = self.receive(id, &mut labels)?;
         let replace = |backup: &StoredBackup| {
             if let Some(path) = self.directories.get(&backup.volume) {
                 self.engine.volumes.adopt_if_free(&backup.volume, path)?;
             }
-            self.engine.volumes.install_restored(id, &backup.volume, backup.origin)
+            self.engine.volumes.install_restored(id, &backup.volume, backup.origin)?;
+            self.engine.volumes.inherit_labels(&backup.volume, labels.remove(&backup.volume).unwrap_or_default())
         };
         let is_unused = backups.iter().try_for_each(|backup| must_be_unused(&self.engine, &backup.volume));
         let installed = is_unused.and_then(|()| backups.iter().try_for_each(replace));

@@ -44,7 +44,8 @@ async fn load(images: &dyn TaskImages, order: &ImageOrder) -> Result<()> {
     let auth = || order.registry_auth.as_deref().map(decode_auth).unwrap_or_default();
     match &order.pin {
         Some(pin) => images.obtain(pin, &order.image, auth()).await,
-        None if images.has(&order.image) => Ok(()),
+        // A volume that no service uses moves without an image.
+        None if order.image.is_empty() || images.has(&order.image) => Ok(()),
         None => images.pull(&order.image, auth()).await,
     }
 }

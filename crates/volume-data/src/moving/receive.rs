@@ -9,6 +9,7 @@ use skep_archive::pass::TreeReceiver;
 use skep_engine::error::{Code, EngineError, Result, internal};
 use skep_engine::volumes::VolumeStore;
 use skep_types::moving::PassHeader;
+use skep_types::spec::Labels;
 use skep_types::sync::lock;
 use skep_types::{MoveId, NodeId};
 use tokio::sync::mpsc;
@@ -21,6 +22,7 @@ struct Volume {
     files: TreeReceiver,
     /// The latest pass was the last one, and is complete.
     is_complete: bool,
+    labels: Labels,
 }
 
 /// A move to this host.
@@ -41,7 +43,7 @@ impl Incoming {
     pub(super) fn new(store: &VolumeStore, id: MoveId, names: &[String], from: NodeId, max_bytes: u64, host: String) -> Self {
         let volume = |name: &String| {
             let files = TreeReceiver::new(store.received(id, name));
-            (name.clone(), Mutex::new(Volume { files, is_complete: false }))
+            (name.clone(), Mutex::new(Volume { files, is_complete: false, labels: Labels::new() }))
         };
         let (volumes, image) = (names.iter().map(volume).collect(), Arc::default());
         Self { from, host, ordered: Mutex::new(Instant::now()), max_bytes, volumes, image }
@@ -58,7 +60,13 @@ impl Incoming {
         let digest = volume.files.apply(&mut input, self.max_bytes);
         let digest = digest.map_err(|e| internal(&format!("receive volume {} on {}", header.volume, self.host), e))?;
         volume.is_complete = header.is_last && digest.is_some();
+        volume.labels.clone_from(&header.labels);
         Ok(digest.map(Vec::from))
+    }
+
+    /// Returns the labels that a volume has on the source.
+    pub(super) fn labels(&self, name: &str) -> Labels {
+        self.volumes.get(name).map(|volume| lock(volume).labels.clone()).unwrap_or_default()
     }
 
     /// True during a pass.
@@ -103,7 +111,7 @@ mod tests {
         let (sender, bytes) = mpsc::channel(1);
         sender.send(vec![0xff; 64]).await.expect("a receiver");
         drop(sender);
-        let pass = move || incoming.pass(&PassHeader { id, volume, is_last: false }, bytes);
+        let pass = move || incoming.pass(&PassHeader { id, volume, ..PassHeader::default() }, bytes);
         let error = tokio::task::spawn_blocking(pass).await.expect("no panic").expect_err("the pass is invalid");
         assert!(error.message.starts_with("receive volume data on node2: "), "{}", error.message);
     }

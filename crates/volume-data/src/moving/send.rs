@@ -126,7 +126,9 @@ impl Outgoing {
     async fn pass(&self, engine: &Arc<Engine>, swarm: &Arc<dyn SwarmVolumes>, index: usize, is_last: bool) -> Result<()> {
         let name = &self.volumes[index];
         engine.volumes.require_own_directory(name)?;
-        let at = PathBuf::from(engine.volumes.get(name)?.mountpoint);
+        let volume = engine.volumes.get(name)?;
+        let at = PathBuf::from(volume.mountpoint);
+        let labels = if is_last { volume.labels } else { Default::default() };
         let known = lock(&self.progress).senders[index].clone();
         let mut sender = match known {
             Some(known) => known,
@@ -134,7 +136,7 @@ impl Outgoing {
         };
         let link = swarm.link(self.to)?;
         for _ in 0..2 {
-            let header = PassHeader { id: self.id, volume: name.clone(), is_last };
+            let header = PassHeader { id: self.id, volume: name.clone(), is_last, labels: labels.clone() };
             let (dir, is_stopped) = (at.clone(), Arc::clone(&self.is_stopped));
             let write =
                 move |mut out: &mut dyn Write| sender.pass_until(&dir, &|| is_stopped.load(Ordering::Relaxed), &mut out);

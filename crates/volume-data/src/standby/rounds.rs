@@ -162,7 +162,7 @@ impl Rounds {
         write: impl FnOnce(&mut dyn Write) -> io::Result<TreeSender> + Send + 'static,
     ) -> Result<bool> {
         let tree = &mut self.trees[index];
-        let header = PassHeader { id: self.id, volume: tree.name.clone(), is_last: false };
+        let header = PassHeader { id: self.id, volume: tree.name.clone(), ..PassHeader::default() };
         let result = send_pass(link, header, Arc::clone(&self.sent), write).await;
         // The list of the standby also gives a volume that has grown larger blocks.
         let next = result.inspect_err(|error| drop(tree.sender.take_if(|_| error.reason() == Some(Reason::Outgrown))))?;

@@ -84,7 +84,7 @@ pub(in crate::commands) async fn carry_out(
         _ = &mut interrupted => {
             screen.end()?;
             match client.call("DELETE", &path, None).await {
-                Ok(_) => warn(&format!("cancelled: {} stays on {}", begun.service.as_str(), names.from)),
+                Ok(_) => warn(&format!("cancelled: {volume} stays on {}", names.from)),
                 Err(e) => warn(&Failure::from(e).message),
             }
             Err(Failure::quiet(130))
@@ -122,6 +122,9 @@ fn row(state: &MoveStatus, Names { from, to }: &Names) -> String {
     let volumes = state.volumes.join(", ");
     let error = state.error.as_deref().unwrap_or_default();
     let again = if error.is_empty() { String::new() } else { format!(" Trying again after an error: {error}") };
+    // Without a service, only the files move.
+    let is_alone = service.is_empty();
+    let runs = if is_alone { String::new() } else { format!(" {service} keeps running.") };
     match state.step.as_str() {
         "copying" => {
             let sent = state.sent.unwrap_or(0);
@@ -130,8 +133,11 @@ fn row(state: &MoveStatus, Names { from, to }: &Names) -> String {
                 Some(all) if all > 0 => format!("{} ({} %)", unsigned_size(all), (sent.saturating_mul(20) / all).min(20) * 5),
                 _ => volumes,
             };
-            format!("Copying {progress} to {to}. {service} keeps running.{again}")
+            format!("Copying {progress} to {to}.{runs}{again}")
         }
+        "cancelled" if is_alone => format!("{volumes} did not move: {error}."),
+        "done" if is_alone => format!("{volumes} is on {to}. {from} keeps its files for a day."),
+        _ if is_alone => format!("Copying the last changes.{again}"),
         "preparing" => format!("Copying the latest changes. {service} keeps running.{again}"),
         "stopping" => format!("Stopping {service}.{again}"),
         "last-pass" => format!("Copying the last changes. {service} is stopped.{again}"),
