@@ -49,7 +49,8 @@ impl Keep {
     }
 
     /// Returns the origins and times of the backups to keep. Each origin is counted on its own, so an empty volume never displaces
-    /// the files that it has replaced. Nor does a damaged backup displace an intact one, or a single backup one of a group.
+    /// the files that it has replaced. Nor does a damaged backup displace an intact one, or a single backup one of a group. The last
+    /// backup before another volume of its group got other files stays with those that were replaced.
     #[must_use]
     pub fn among(&self, backups: &[&Backup]) -> BTreeSet<(String, i64)> {
         let mut series: BTreeMap<(&str, bool, bool), Vec<i64>> = BTreeMap::new();
@@ -63,6 +64,13 @@ impl Keep {
         let mut kept = BTreeSet::new();
         for ((origin, ..), times) in series {
             kept.extend(self.choose(&times).into_iter().map(|time| (origin.to_owned(), time)));
+        }
+        let mut grouped: Vec<&Backup> = backups.iter().copied().filter(|backup| !backup.partners.is_empty()).collect();
+        grouped.sort_by_key(|backup| (&backup.origin, backup.time));
+        for (last, next) in grouped.iter().zip(grouped.iter().skip(1)).filter(|(last, next)| last.origin == next.origin) {
+            if last.partners.iter().any(|(name, origin)| next.partners.get(name).is_some_and(|other| other != origin)) {
+                kept.insert((last.origin.clone(), last.time));
+            }
         }
         kept
     }
@@ -108,6 +116,8 @@ mod tests {
         assert_eq!(kept(&[damaged(1), backup(2, "a"), damaged(3), damaged(4)]), [2, 4]);
         let grouped = |time| Backup { group: vec!["log".to_owned()], ..backup(time, "a") };
         assert_eq!(kept(&[backup(1, "a"), grouped(2), grouped(3), backup(4, "a")]), [3, 4]);
+        let beside = |time, origin: &str| Backup { partners: [("log".to_owned(), origin.to_owned())].into(), ..grouped(time) };
+        assert_eq!(kept(&[beside(1, "full"), beside(2, "full"), beside(3, "empty"), beside(4, "empty")]), [2, 4]);
     }
 
     #[test]

@@ -29,6 +29,9 @@ pub struct Backup {
     pub origin: String,
     /// The other volumes that were read at the same moment.
     pub group: Vec<String>,
+    /// The origins of these other volumes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub partners: BTreeMap<String, String>,
     /// The labels of the volume.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,

@@ -49,10 +49,10 @@ pub struct Source {
     pub time: i64,
     /// Origin of the files.
     pub origin: String,
-    /// The other volumes that were read at the same moment.
-    pub group: Vec<String>,
+    /// The other volumes that were read at the same moment, with their origins.
+    pub partners: BTreeMap<String, String>,
     /// The labels of the volume.
-    pub labels: std::collections::BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
 }
 
 /// Packs that wait in a file, because containers are frozen.
@@ -219,7 +219,8 @@ impl<'a> BackupWriter<'a> {
             time: source.time,
             host: self.writer.host.clone(),
             origin: source.origin,
-            group: source.group,
+            group: source.partners.keys().cloned().collect(),
+            partners: source.partners,
             labels: source.labels,
             files: list.entries.len() as u64,
             size: list.entries.values().map(|entry| size(&entry.kind)).sum(),

@@ -114,12 +114,13 @@ impl Making {
         is_own.map_err(|error| io::Error::other(error.message))?;
         let (mut verified, mut damaged) = (Vec::new(), Vec::new());
         for TreeCopy { tree, sender, writer } in copies {
-            let group = self.names().into_iter().filter(|name| *name != tree.name).collect();
+            let others = self.trees.iter().filter(|other| other.name != tree.name);
+            let partners = others.map(|other| (other.name.clone(), origin_text(other.origin))).collect();
             damaged.push(writer.damaged_packs().len() as u64);
             // With the label of a preview, restored files would be deleted after a day.
             let volume = self.engine.volumes.get(&tree.name).ok().filter(|volume| volume.preview().is_none());
             let labels = volume.map(|volume| volume.labels).unwrap_or_default();
-            verified.push(writer.finish(sender.files(), Source { time, origin: origin_text(tree.origin), group, labels })?);
+            verified.push(writer.finish(sender.files(), Source { time, origin: origin_text(tree.origin), partners, labels })?);
         }
         let published = VerifiedBackup::publish(verified)?;
         if let Some(keep) = &self.keep {
