@@ -1,6 +1,6 @@
-//! `node update --availability drain --wait`: waits until a drained node has no active tasks.
+//! `node update --availability drain --wait`: waits until a drained node has no active tasks, and its standbys have their last changes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -12,6 +12,8 @@ use crate::output::print;
 
 /// Interval between two queries of the node's tasks.
 const POLL: Duration = Duration::from_millis(200);
+/// Time within which the managers begin the takeovers from a drained node.
+const DECISION: Duration = Duration::from_secs(3);
 
 /// Counts the tasks that have not ended.
 pub fn active_tasks(tasks: &[Value]) -> usize {
@@ -27,7 +29,18 @@ fn drained(tasks: &[Value]) -> String {
     }
 }
 
-/// Waits until a node has no active tasks. Ctrl-C stops the wait, but the node is still drained.
+/// Counts the standbys that still need the files of a node. One with an error does not take over, and `skep why` names it.
+fn takeovers(services: &[Value], node: &str, may_begin: bool) -> usize {
+    let standbys = services.iter().filter_map(|service| service["Standbys"].as_array()).flatten();
+    let is_open = |standby: &&Value| match standby["State"].as_str() {
+        Some("outdated") => false,
+        Some("current") => may_begin,
+        _ => true,
+    };
+    standbys.filter(|standby| standby["Primary"] == node && standby["Error"].is_null()).filter(is_open).count()
+}
+
+/// Waits until a node can be switched off. Ctrl-C stops the wait, but the node is still drained.
 ///
 /// # Errors
 /// Fails if the daemon cannot be reached.
@@ -35,16 +48,22 @@ pub async fn wait(client: &Client, node: &Value) -> Result<u8, Failure> {
     let id = node["ID"].as_str().unwrap_or_default();
     let path = query("/tasks", &[("filters", &filter("node", &[id]))]);
     let mut screen = Screen::new(false);
+    let begun = Instant::now();
     loop {
         let tasks = client.call("GET", &path, None).await?;
         let active_tasks = active_tasks(tasks.as_array().map(Vec::as_slice).unwrap_or_default());
-        if active_tasks == 0 {
+        let services = if active_tasks == 0 { client.get_as("/services").await? } else { Vec::new() };
+        let takeovers = takeovers(&services, id, begun.elapsed() < DECISION);
+        if active_tasks + takeovers == 0 {
             // Only the containers of the swarm socket are hidden without this parameter.
             let all = client.call("GET", &format!("{path}&all=1"), None).await?;
             screen.rows(&[drained(all.as_array().map(Vec::as_slice).unwrap_or_default())])?;
             return Ok(0);
         }
-        screen.rows(&[format!("draining: {active_tasks} tasks left")])?;
+        screen.rows(&[match active_tasks {
+            0 => format!("draining: {takeovers} standbys get the last changes"),
+            _ => format!("draining: {active_tasks} tasks left"),
+        }])?;
         tokio::select! {
             () = tokio::time::sleep(POLL) => {}
             _ = tokio::signal::ctrl_c() => {
@@ -59,7 +78,20 @@ pub async fn wait(client: &Client, node: &Value) -> Result<u8, Failure> {
 mod tests {
     use serde_json::json;
 
-    use super::active_tasks;
+    use super::{active_tasks, takeovers};
+
+    #[test]
+    fn node_is_needed_until_its_standbys_have_taken_over() {
+        let count = |state: &str, error: Option<&str>, may_begin| {
+            let standbys = json!([{"Primary": "n1", "State": state, "Error": error}, {"Primary": "n2", "State": state}]);
+            takeovers(&[json!({"Standbys": standbys}), json!({})], "n1", may_begin)
+        };
+        assert_eq!([count("taking-over", None, false), count("current", None, true)], [1, 1]);
+        assert_eq!(
+            [count("taking-over", Some("full"), true), count("current", None, false), count("outdated", None, true)],
+            [0; 3]
+        );
+    }
 
     #[test]
     fn ended_tasks_are_not_active() {
