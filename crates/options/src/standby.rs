@@ -14,7 +14,8 @@ use crate::{VOLUME_WAIT, shares_volumes, volume_wait};
 /// Max tasks of a service with standbys. Each step of a standby writes all of them to the managers' log.
 const MAX_TASKS: u64 = 16;
 /// Defaults of the times.
-const DEFAULT_TIMES: CopyTimes = CopyTimes { interval: Duration::from_secs(60), freeze: Duration::from_millis(500) };
+const DEFAULT_TIMES: CopyTimes =
+    CopyTimes { interval: Duration::from_secs(60), freeze: Duration::from_millis(500), can_grow: true };
 const DEFAULT_MAX_AGE: Duration = Duration::from_secs(300);
 /// Shortest interval. Each copy syncs the disks of both nodes.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -122,7 +123,7 @@ impl StandbySettings {
         if max_age <= interval {
             return wrong(MAX_AGE, &format!("longer than {INTERVAL}, which is {}", span(interval)));
         }
-        Ok(Some(Self { times: CopyTimes { interval, freeze }, max_age }))
+        Ok(Some(Self { times: CopyTimes { interval, freeze, can_grow: get(FREEZE).is_none() }, max_age }))
     }
 }
 

@@ -29,6 +29,7 @@
 
 #![deny(unsafe_code)]
 
+pub mod freeze;
 pub mod lease;
 
 use serde::{Deserialize, Serialize};

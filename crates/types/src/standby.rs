@@ -98,6 +98,9 @@ pub struct CopyTimes {
     pub interval: Duration,
     /// See [`FREEZE`].
     pub freeze: Duration,
+    /// No user has chosen `freeze`, so the primary permits more if no copy succeeds with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_grow: bool,
 }
 
 /// The part of one node in a standby.

@@ -244,7 +244,7 @@ impl Primary {
             let result = async {
                 let link = self.link()?;
                 rounds.catch_up(&*link, last.is_some()).await?;
-                self.commit(&mut rounds, &*link, last.map_or(Freeze::Briefly(times.freeze), Freeze::ForGood)).await
+                self.commit(&mut rounds, &*link, last.map_or(Freeze::Briefly(times), Freeze::ForGood)).await
             };
             let result = result.await;
             let error = match result {

@@ -19,10 +19,12 @@ use skep_engine::container::Container;
 use skep_engine::error::{Code, EngineError, Result, conflict, internal};
 use skep_engine_api::VolumeLink;
 use skep_options::standby::FREEZE;
+use skep_task::freeze::FreezeLimit;
 use skep_task::lease::LastCopy;
 use skep_types::MoveId;
 use skep_types::moving::PassHeader;
 use skep_types::reason::Reason;
+use skep_types::standby::CopyTimes;
 use skep_types::volume_call::{VolumeAnswer, VolumeCall, VolumeRequest};
 
 use crate::moving::{MAX_PASSES, blocking, is_short_enough, send_pass};
@@ -35,8 +37,8 @@ const FREEZING: Duration = Duration::from_secs(2);
 /// How the containers are frozen for a copy.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Freeze {
-    /// For at most this time.
-    Briefly(Duration),
+    /// For at most the limit that follows from these times.
+    Briefly(CopyTimes),
     /// Until they get another lease.
     ForGood(LastCopy),
 }
@@ -54,6 +56,7 @@ pub(super) struct Rounds {
     trees: Vec<Tree>,
     /// Bytes of the current pass.
     sent: Arc<AtomicU64>,
+    limit: FreezeLimit,
 }
 
 fn unexpected() -> EngineError {
@@ -63,7 +66,7 @@ fn unexpected() -> EngineError {
 impl Rounds {
     pub(super) fn new(engine: Arc<Engine>, id: MoveId, volumes: &[String]) -> Self {
         let trees = volumes.iter().map(|name| Tree { name: name.clone(), sender: None }).collect();
-        Self { engine, id, trees, sent: Arc::default() }
+        Self { engine, id, trees, sent: Arc::default(), limit: FreezeLimit::default() }
     }
 
     /// Sends passes until few changes are left.
@@ -198,7 +201,7 @@ impl Rounds {
     }
 
     /// Reads the last changes of all volumes into files while the containers are frozen. Returns the time of this state.
-    async fn frozen_passes(&self, freeze: Freeze) -> Result<(Duration, Vec<(Arc<TreeSender>, OpenPass, File)>)> {
+    async fn frozen_passes(&mut self, freeze: Freeze) -> Result<(Duration, Vec<(Arc<TreeSender>, OpenPass, File)>)> {
         let names: Vec<String> = self.trees.iter().map(|tree| tree.name.clone()).collect();
         let mut work = Vec::new();
         for tree in &self.trees {
@@ -220,7 +223,7 @@ impl Rounds {
         let engine = Arc::clone(&self.engine);
         let time = engine.uptime();
         let (until, has_limit) = match freeze {
-            Freeze::Briefly(limit) => (time + limit, !running.is_empty()),
+            Freeze::Briefly(times) => (time + self.limit.of(times), !running.is_empty()),
             Freeze::ForGood(last) => (last.until.max(time + FREEZING), false),
         };
         let frozen = tell_all(Some(until)).await;
@@ -237,6 +240,9 @@ impl Rounds {
         let passes = blocking(read).await;
         let thawed = if matches!(freeze, Freeze::Briefly(_)) { tell_all(None).await } else { Ok(()) };
         let took = self.engine.uptime() - time;
+        if has_limit {
+            self.limit.note(until - time, took);
+        }
         tracing::debug!(
             volumes = names.join(", "),
             milliseconds = took.as_millis(),
@@ -249,9 +255,9 @@ impl Rounds {
         match passes?.and_then(|passes| thawed.map(|()| passes)) {
             Ok(passes) => Ok((time, passes)),
             Err(e) if e.kind() == io::ErrorKind::TimedOut => Err(conflict(match freeze {
-                Freeze::Briefly(limit) => format!(
+                Freeze::Briefly(_) => format!(
                     "reading the last changes takes longer than {} ms: permit more with the label {FREEZE}",
-                    limit.as_millis()
+                    (until - time).as_millis()
                 ),
                 Freeze::ForGood(_) => "a container is not frozen yet: it may be waiting for its disk".to_owned(),
             })),
