@@ -145,13 +145,11 @@ impl Scale {
         }
         let idle = idle(spec, min, source.as_ref(), get(SCALE_IDLE))?;
         let given = Metric::ALL.into_iter().filter_map(|metric| Some((metric, get(metric.label())?)));
-        let targets: Vec<Target> = given.map(|(metric, text)| target(spec, metric, text)).collect::<Result<_, _>>()?;
+        let mut targets: Vec<Target> = given.map(|(metric, text)| target(spec, metric, text)).collect::<Result<_, _>>()?;
         // A single task or none needs no target.
         if targets.is_empty() && (min, max) != (0, 1) {
-            let all = Metric::ALL.map(Metric::label).join(", ");
-            return Err(format!(
-                "label {SCALE_MAX} needs a target for the load of a task: set one of {all}, such as {SCALE_CPU}=70%"
-            ));
+            // Without a reservation or limit, a task is expected to use one core.
+            targets.push(target(spec, Metric::Cpu, "70%").or_else(|_| target(spec, Metric::Cpu, "0.7"))?);
         }
         let hold = match get(SCALE_HOLD).map(duration::parse_positive) {
             None => HOLD,

@@ -349,7 +349,6 @@ fn invalid_settings_are_rejected_with_the_correct_one() {
         (global, "only replicated services can be scaled"),
         (spec(1, &[("max", "2"), ("min", "3"), ("cpu", "1")]), "the maximum must not be below the minimum, skep.scale.min=3"),
         (spec(1, &[("min", "3"), ("cpu", "1")]), "has no effect without skep.scale.max"),
-        (spec(1, &[("max", "3")]), "set one of skep.scale.cpu, skep.scale.memory, skep.scale.connections, skep.scale.accepts"),
         (spec(1, &[("max", "3"), ("min", "0"), ("cpu", "1")]), "nothing could start the service again: publish a TCP port"),
         (
             spec(1, &[("max", "3"), ("idle", "5m"), ("cpu", "1")]),
@@ -384,4 +383,16 @@ fn invalid_settings_are_rejected_with_the_correct_one() {
         let error = ServiceOptions::parse(&spec).scale.expect_err(expected);
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn maximum_alone_follows_the_processor() {
+    let targets = |cores: i64| {
+        let mut spec = spec(1, &[("max", "3")]);
+        spec.task.resources = skep_types::spec::Resources::default();
+        spec.task.resources.limit_nano_cpus = (cores * 1_000_000_000).try_into().unwrap();
+        let scale = skep_options::ServiceOptions::parse(&spec).scale().cloned().unwrap();
+        scale.targets.iter().map(|target| (target.metric.as_str(), (target.value * 10.0).round())).collect::<Vec<_>>()
+    };
+    assert_eq!([targets(0), targets(2)], [[("cpu", 7.0)], [("cpu", 14.0)]]);
 }
