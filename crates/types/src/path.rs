@@ -21,7 +21,10 @@ pub fn is_runtime(path: &Path) -> bool {
 /// True for a path that describes or controls a host.
 #[must_use]
 pub fn is_system(path: &Path) -> bool {
+    // Applications have their files below /usr/src, too.
+    let has_kernel_headers = path == Path::new("/usr/src") || path.to_string_lossy().starts_with("/usr/src/linux-headers");
     path.parent().is_none()
+        || has_kernel_headers
         || is_socket(path)
         || SYSTEM.iter().any(|system| path.starts_with(system)) && !path.starts_with("/run/media")
 }
