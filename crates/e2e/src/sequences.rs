@@ -113,7 +113,9 @@ pub fn run(seed: u64, actions: &[Action], previous: Option<&Path>) -> Report {
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(&mut steps))
         .unwrap_or_else(|cause| Err(cause.downcast_ref::<String>().cloned().unwrap_or_else(|| "the test panicked".to_owned())));
     if result.is_err() {
-        for line in [&format!("why {SERVICE}"), &format!("service ps --no-trunc {SERVICE}"), "volume ls --swarm", "node ls"] {
+        for line in
+            [&format!("why {SERVICE}"), &format!("service ps --no-trunc {SERVICE}"), "volume ls --swarm --all", "node ls"]
+        {
             let _ = sequence.swarm.run(line);
         }
     }

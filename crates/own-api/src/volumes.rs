@@ -94,6 +94,9 @@ pub struct VolumeCopy {
     pub origin: String,
     /// Generation in their stamp.
     pub generation: u64,
+    /// True if they are in a directory of the user.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_directory: bool,
 }
 
 /// The request to continue with the files of another node.

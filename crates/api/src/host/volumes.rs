@@ -7,7 +7,7 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skep_engine_api::NewVolume;
-use skep_types::container::{ContainerInfo, VolumeInfo};
+use skep_types::container::{ContainerInfo, ContainerState, TASK_LABEL, VolumeInfo};
 use skep_types::control::Code;
 
 use crate::ApiState;
@@ -104,6 +104,8 @@ pub(crate) async fn inspect(State(app): State<ApiState>, Path(name): Path<String
 #[derive(Deserialize)]
 pub(crate) struct RemoveQuery {
     force: Option<String>,
+    /// Also removes the containers of ended tasks that mount the volume. Only their node can do that.
+    tasks: Option<String>,
 }
 
 pub(crate) async fn remove(
@@ -112,11 +114,20 @@ pub(crate) async fn remove(
     QueryFields(query): QueryFields<RemoveQuery>,
 ) -> Handled {
     let force = truth(query.force.as_ref());
+    let mut ended = Vec::new();
+    if truth(query.tasks.as_ref()) {
+        let volume = app.volumes.get(&name).await?;
+        ended = admission::containers(&app).await?;
+        ended.retain(|container| {
+            let is_task = container.config.labels.contains_key(TASK_LABEL);
+            is_task && container.state == ContainerState::Exited && users(std::slice::from_ref(container), &volume) > 0
+        });
+    }
     if !force
         && let Ok(volume) = app.volumes.get(&name).await
         && is_of_swarm(&volume)
         // Otherwise the engine refuses, with the text of Docker.
-        && users(&admission::containers(&app).await?, &volume) == 0
+        && users(&admission::containers(&app).await?, &volume) == ended.len()
     {
         let refusal = match app.cluster.needed_volumes().await.map(|mut needed| needed.remove(&name).flatten()) {
             Ok(service) => {
@@ -127,6 +138,9 @@ pub(crate) async fn remove(
         if let Some(refusal) = refusal {
             return Err(ApiError::new(Code::Conflict, format!("remove {name}: {refusal}, or add --force")));
         }
+    }
+    for container in ended {
+        app.containers.remove(&container.id, false, false).await?;
     }
     app.volumes.remove(&name, force).await?;
     Ok(no_content())

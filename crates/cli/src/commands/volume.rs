@@ -1,8 +1,11 @@
 //! The `volume` commands.
 
 pub(in crate::commands) mod backup;
+mod copies;
 mod copy;
+mod list;
 pub(in crate::commands) mod moving;
+mod old_copies;
 pub(in crate::commands) mod place;
 pub(in crate::commands) mod restore;
 mod swarm;
@@ -17,7 +20,7 @@ use crate::app::{App, Failure};
 use crate::client::{escape, query};
 use crate::grammar::{Arity, Command, Matches};
 use crate::options::{filters, map};
-use crate::output::list::{self, List};
+use crate::output::list::{Column, List, labels, raw};
 use crate::output::{natural, print, warn};
 use place::{Place, Swarm};
 
@@ -37,6 +40,7 @@ const CREATE: &str = "
     --topology-required list* A topology that the Cluster Volume must be accessible from
     --type string Cluster Volume access type (mount, block)";
 const LS: &str = "
+    -a --all bool With --swarm: show a row for each standby and old copy
     --cluster bool Display only cluster volumes, and use cluster volume list formatting
     -q --quiet bool Only display volume names
     --swarm bool List the volumes of all nodes with their sizes and services";
@@ -77,6 +81,7 @@ const RESTORE: &str = "
     -y --yes bool Do not prompt for confirmation";
 const PRUNE: &str = "
     -a --all bool Remove all unused volumes, not just anonymous ones
+    --copies bool Remove instead the old copies that failovers, moves and restores have left on all nodes
     -f --force bool Do not prompt for confirmation";
 
 /// The command group.
@@ -215,9 +220,12 @@ async fn create(app: &App, matches: &Matches) -> Result<u8, Failure> {
 
 async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     if matches.on("swarm") {
-        return swarm::ls(app, matches).await;
+        return list::ls(app, matches).await;
     }
-    const COLUMNS: &[list::Column] = &[
+    if matches.on("all") {
+        return Err(Failure::new("--all has no effect without --swarm"));
+    }
+    const COLUMNS: &[Column] = &[
         ("Name", "VOLUME NAME"),
         ("Driver", "DRIVER"),
         ("Scope", "SCOPE"),
@@ -245,7 +253,7 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
         let cluster = &v["ClusterVolume"]["Spec"];
         json!({
             "Name": text(v, "Name"), "Driver": text(v, "Driver"), "Scope": text(v, "Scope"), "Mountpoint": text(v, "Mountpoint"),
-            "Labels": list::labels(&v["Labels"]), "Links": "N/A", "Size": "N/A",
+            "Labels": labels(&v["Labels"]), "Links": "N/A", "Size": "N/A",
             "Availability": cluster["Availability"].as_str().unwrap_or("N/A"), "Group": cluster["Group"].as_str().unwrap_or("N/A"),
             "Status": "N/A",
         })
@@ -257,7 +265,7 @@ async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     };
     let list = List { table, quiet: "{{.Name}}", columns: COLUMNS, rows: all.iter().map(row).collect() };
     let format = app.format(matches.text("format"), "volumesFormat", quiet);
-    list.show(list::raw(format, quiet, "name: {{.Name}}", "name: {{.Name}}\ndriver: {{.Driver}}\n"), quiet)?;
+    list.show(raw(format, quiet, "name: {{.Name}}", "name: {{.Name}}\ndriver: {{.Driver}}\n"), quiet)?;
     Ok(0)
 }
 
@@ -290,7 +298,7 @@ async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let swarm = Swarm::of(app).await?;
     let remove = async |name: &str| {
         let (place, path) = match matches.text("kept") {
-            Some("") => return Err(Failure::invalid_flag("kept", "", "use an ID from skep volume ls --swarm, or all")),
+            Some("") => return Err(Failure::invalid_flag("kept", "", "use an ID from skep volume ls --swarm --all, or all")),
             Some(id) => {
                 (swarm.locate_kept(matches, name, id).await?, format!("/skep/v1/kept-volumes/{}/{}", escape(name), escape(id)))
             }
@@ -322,6 +330,9 @@ async fn rm(app: &App, matches: &Matches) -> Result<u8, Failure> {
 }
 
 async fn prune(app: &App, matches: &Matches) -> Result<u8, Failure> {
+    if matches.on("copies") {
+        return old_copies::prune(app, matches).await;
+    }
     let (which, more) = if matches.on("all") { ("all", &["all=true".to_owned()][..]) } else { ("anonymous", &[][..]) };
     let what = format!("{which} local volumes not used by at least one container");
     PruneKind::Volumes.command(app, matches, &what, more).await

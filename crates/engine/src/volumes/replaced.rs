@@ -61,7 +61,7 @@ impl VolumeStore {
             Some(_) => {
                 Err(invalid(format!("several replaced files of {name} have an ID that begins with {id}: give all of it")))
             }
-            None => Err(not_found(format!("{name} has no replaced files with the ID {id}: see skep volume ls --swarm"))),
+            None => Err(not_found(format!("{name} has no replaced files with the ID {id}: see skep volume ls --swarm --all"))),
         }
     }
 

@@ -180,7 +180,9 @@ impl VolumeStore {
     ///
     /// # Errors
     /// 404, and 500 if the disk reports an error.
-    pub fn inherit_labels(&self, name: &str, labels: Labels) -> Result<()> {
+    pub fn inherit_labels(&self, name: &str, mut labels: Labels) -> Result<()> {
+        // It describes the place of the files on the other host.
+        labels.remove(skep_types::volume::DIRECTORY_LABEL);
         self.rewrite(name, |info| if info.labels.is_empty() { VolumeInfo { labels, ..info } } else { info })
     }
 

@@ -72,7 +72,7 @@ async fn cancel(shared: &Shared, volume: &str) -> Result<(), ControlError> {
                 let text = match state.step {
                     MoveStep::Cancelled => format!("the move of {volume} was cancelled before"),
                     _ if state.restore.is_some() => {
-                        format!("{volume} is restored already: skep volume ls --swarm lists the replaced files, which --kept restores")
+                        format!("{volume} is restored already: skep volume ls --swarm --all lists the replaced files, which --kept restores")
                     }
                     _ => format!("{volume} is on {to} already: move it back with skep volume move {volume} NODE"),
                 };

@@ -41,7 +41,7 @@ fn selection(matches: &Matches) -> Result<BackupBody, Failure> {
             return Err(Failure::new(format!("--{flag} is for backups, and --kept for replaced files: use one of them")));
         }
         if id.is_empty() {
-            return Err(Failure::invalid_flag("kept", id, "use an ID from skep volume ls --swarm"));
+            return Err(Failure::invalid_flag("kept", id, "use an ID from skep volume ls --swarm --all"));
         }
         return Ok(BackupBody { kept: id.to_owned(), ..BackupBody::default() });
     }

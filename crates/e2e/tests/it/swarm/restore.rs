@@ -118,7 +118,7 @@ fn one_command_restores_all_volumes_of_a_service() {
     assert_eq!(shop.rows(), "deleted");
     assert!(shop.bed.skep(first, &["system", "df"]).ok().contains("Replaced files of volumes use "));
     let _ = shop.run("volume rm --kept all data").ok();
-    assert!(!shop.run("volume ls --swarm --filter name=data").ok().contains("kept"));
+    assert!(!shop.run("volume ls --swarm --all --filter name=data").ok().contains("kept"));
 
     shop.bed.power_off(first);
     shop.await_why("db", "skep volume restore ");

@@ -86,6 +86,39 @@ fn volumes_outlive_the_membership_of_their_node() {
     assert_eq!(socket.ok("run --rm -v data:/data busybox ls /data"), "kept");
 }
 
+#[test]
+fn volume_stays_that_of_the_socket_when_it_moves_or_is_restored() {
+    let Some(bed) = Testbed::swarm_host(3, 1, |_| Vec::new()) else { return };
+    let socket = Socket { bed: &bed, manager: "manager" };
+    let skep = |line: &str| bed.sh("manager", &format!("cd {} && skep {line}", bed.scratch().display()));
+    let only_on = |chosen: &str| {
+        for host in HOSTS {
+            let _ =
+                skep(&format!("node update --availability {} {host}", if host == chosen { "active" } else { "drain" })).ok();
+        }
+    };
+    let check = || {
+        assert_eq!(socket.ok("run --rm -v fleet:/data busybox ls /data"), "kept");
+        assert_eq!(socket.ok("volume inspect -f {{.Labels.team}} fleet"), "ci");
+        socket.await_no_containers();
+    };
+    only_on("worker1");
+    socket.ok("volume create --label team=ci fleet");
+    socket.ok("run --rm -v fleet:/data busybox touch /data/kept");
+    socket.await_no_containers();
+    only_on("worker2");
+    assert!(skep("volume move fleet worker2").ok().contains("fleet is on worker2"));
+    assert_eq!(skep("service ls -q").ok(), "");
+    check();
+
+    std::fs::write(bed.scratch().join("key"), "0123456789abcdef".repeat(4)).expect("written");
+    std::fs::create_dir(bed.scratch().join("target")).expect("created");
+    let _ = skep("volume backup fleet --to target --key key").ok();
+    only_on("manager");
+    let _ = skep("volume restore fleet --from target --key key --node manager").ok();
+    check();
+}
+
 /// Switches a host off, and returns the time. Without the cut, the kernel would still close the connections of the host's processes.
 fn lose_power(bed: &Testbed, host: &str) -> Instant {
     bed.cut(host);
