@@ -258,7 +258,8 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     out.extend(fit::refused_program(service, swarm.nodes));
     out.extend(busy_tasks(&running_tasks, names));
     out.extend(crate::standby::lines(service, &running_tasks, swarm.nodes, names, now));
-    out.extend(volumes::other_files(&running_tasks, swarm.nodes, names, now));
+    out.extend(volumes::other_files(service, &running_tasks, swarm.nodes, names, now));
+    out.extend(volumes::own_files(service, names));
     out.extend(backups::lines(service, now));
     // Tasks that failed before they were started keep their slot until the restart delay is over.
     let again = tasks.iter().filter(|t| !is_active(t) && text(t, "/DesiredState") == "ready").map(|t| name(t, names));
@@ -302,7 +303,7 @@ pub fn task(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names, now:
             lines.extend(missing(task, service, swarm, names));
         }
         if state == "running" {
-            lines.extend(volumes::other_files(&[task], swarm.nodes, names, now));
+            lines.extend(volumes::other_files(service, &[task], swarm.nodes, names, now));
         }
         if state != "running" {
             lines.extend(unavailable_nodes(swarm.nodes).into_iter().map(|l| format!("{l}.")));

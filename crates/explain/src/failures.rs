@@ -241,6 +241,7 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
                 }
                 None | Some("1") => "For a standby, add the label skep.volume.copies: 2, or run skep protect",
                 _ if standby::protected(service, node) > 0 => "The node of its standby could not run it",
+                _ if service["Standbys"].is_null() => "It has no standby yet, which needs a second node that can run it",
                 _ => "Its standby is not up to date",
             };
             format!("only {hostname} has its volume {}. {remedy}", local_volumes(&service["Spec"]["TaskTemplate"]).join(", "))

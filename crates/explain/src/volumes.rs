@@ -122,13 +122,19 @@ pub(crate) fn moving(service: &Value, runs: bool, names: &Names, now: Moment) ->
 }
 
 /// Names the running tasks whose volumes also have files on another node, because an earlier task ran there.
-pub(crate) fn other_files(tasks: &[&Value], nodes: &[Value], names: &Names, now: Moment) -> Vec<String> {
+pub(crate) fn other_files(service: &Value, tasks: &[&Value], nodes: &[Value], names: &Names, now: Moment) -> Vec<String> {
     let of = |task: &&Value| {
         let left = task.get("LeftVolumes")?;
         let node = names.node(nodes.iter().map(|node| text(node, "/ID")).find(|id| left["NodeID"] == *id)?);
         let volumes = task_volumes(task, names.service(text(task, "/ServiceID")));
         let since = clock(text(left, "/Since"), now);
         let (task_name, own) = (name(task, names), names.node(text(task, "/NodeID")));
+        let mut failovers = service["Failovers"].as_array().into_iter().flatten();
+        let is_old = skep_units::date::parse(text(left, "/Since")).is_some_and(|since| now - since >= DAY);
+        // Going back would lose far more changes than the failover has.
+        if is_old && failovers.any(|failover| failover["From"] == left["NodeID"] && failover["Slot"] == task["Slot"]) {
+            return None;
+        }
         Some([
             format!("  {task_name} runs on {own}. Other files of {} are on {node}, unused since {since}.", volumes.join(", ")),
             format!("    To go back to those: skep volume use {} {node}", volumes.first()?),
@@ -136,6 +142,19 @@ pub(crate) fn other_files(tasks: &[&Value], nodes: &[Value], names: &Names, now:
         ])
     };
     tasks.iter().filter_map(of).take(MAX_TASKS).flatten().collect()
+}
+
+/// Names the volumes of which a service has other files than the other services with the same name.
+pub(crate) fn own_files(service: &Value, names: &Names) -> Vec<String> {
+    let line = |own: &Value| {
+        format!(
+            "  It has its own files in {}. Those of the other services are on {}: to avoid confusion, give it another name with skep volume \
+             copy",
+            text(own, "/Volume"),
+            names.node(text(own, "/Holder"))
+        )
+    };
+    service["OwnVolumes"].as_array().into_iter().flatten().take(MAX_TASKS).map(line).collect()
 }
 
 /// Returns the services that would run on other nodes without the files of their volumes if a node is drained, with the names of these
@@ -250,7 +269,8 @@ mod tests {
         ];
         let names = Names::new([("s1".to_owned(), "db".to_owned())], &nodes);
         // Two minutes later.
-        let lines = |nodes| other_files(&[&running], nodes, &names, 1_577_887_560_000_000_000);
+        let now = 1_577_887_560_000_000_000;
+        let lines = |nodes| other_files(&Value::Null, &[&running], nodes, &names, now);
         let expected = [
             "  db.1 runs on node1. Other files of pg are on node2, unused since 14:04 UTC.",
             "    To go back to those: skep volume use pg node2",
@@ -258,6 +278,11 @@ mod tests {
         ];
         assert_eq!(lines(&nodes), expected);
         assert_eq!(lines(&nodes[..1]), [""; 0], "the other node was removed");
+        let failed_over = json!({"Failovers": [{"Slot": 1, "From": "n2"}]});
+        let count = |service, now| other_files(service, &[&running], &nodes, &names, now).len();
+        assert_eq!([count(&failed_over, now), count(&failed_over, now + DAY), count(&Value::Null, now + DAY)], [3, 0, 3]);
+        let split = own_files(&json!({"OwnVolumes": [{"Volume": "pg", "Holder": "n2"}]}), &names);
+        assert!(split[0].starts_with("  It has its own files in pg. Those of the other services are on node2"), "{split:?}");
     }
 
     #[test]

@@ -56,9 +56,9 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
     };
     let nodes = nodes::fetch(&app, ControlRequest::ListNodes).await?;
     let others = occupants(&app, &own).await?;
-    let all = match &service {
-        Some(service) if standby_json::lacks_standby(service) => services::fetch(&app, ControlRequest::ListServices).await?,
-        _ => Vec::new(),
+    let shown_service = match &service {
+        Some(service) => standby_json::with_volumes(&app, service, |service| services::shown(service, &[], true)).await?,
+        None => json!({}),
     };
     let explain = move || {
         let shown = |all: &[TaskView]| all.iter().map(|view| tasks::shown(view, &BTreeMap::new())).collect::<Vec<_>>();
@@ -67,7 +67,7 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
         let known = known.chain(service.iter().map(|s| (s.id.to_string(), s.spec.name.clone())));
         let names = Names::new(known, &nodes);
         let swarm = Swarm { nodes: &nodes, tasks: &shown(&others) };
-        let service = service.map_or_else(|| json!({}), |s| services::shown(&standby_json::with_shared(&s, &all), &[], true));
+        let service = shown_service;
         let now = clock::now().0.into();
         match shown(&own).as_slice() {
             [task_json] if task.is_some() => skep_explain::task(task_json, &service, swarm, &names, now).json(),

@@ -187,6 +187,8 @@ pub(crate) async fn list(
 #[serde(rename_all = "camelCase")]
 pub(crate) struct InspectQuery {
     insert_defaults: Option<String>,
+    /// See [`standby_json::with_volumes`].
+    volumes: Option<String>,
 }
 
 pub(crate) async fn inspect(
@@ -199,7 +201,10 @@ pub(crate) async fn inspect(
     let found = fetch(&app, ControlRequest::GetService { target }).await?;
     let defaults = truth(query.insert_defaults.as_ref());
     let networks = networks(&app, &found).await?;
-    let mut out = shown(found.first().ok_or(missing)?, &networks, defaults);
+    let service = found.first().ok_or(missing)?;
+    let show = |service: &Service| shown(service, &networks, defaults);
+    let mut out =
+        if truth(query.volumes.as_ref()) { standby_json::with_volumes(&app, service, show).await? } else { show(service) };
     // `docker service inspect` requests the defaults, and the client's wait for a service does not.
     if !defaults && auth::user_agent(&headers).starts_with("Docker-Client/") {
         schedule_json::end_wait(&mut out);

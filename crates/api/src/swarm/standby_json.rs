@@ -4,12 +4,17 @@ use std::borrow::Borrow;
 
 use serde_json::{Value, json};
 use skep_types::Time;
+use skep_types::control::ControlRequest;
 use skep_types::object::Service;
 use skep_types::standby::{Failover, Standby};
 use skep_types::volume_record::{MAX_SLOT, slot_name};
 
+use super::{nodes, services};
+use crate::ApiState;
+use crate::error::Handled;
+
 /// True if a slot of a service may rely on the standby of another one.
-pub(crate) fn lacks_standby(service: &Service) -> bool {
+fn lacks_standby(service: &Service) -> bool {
     skep_options::standby::is_requested(&service.spec.labels) && (service.standbys.len() as u64) < service.spec.mode.replicas()
 }
 
@@ -27,6 +32,20 @@ pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Se
         shown.standbys.extend(shared.map(|standby| Standby { slot, ..standby.clone() }));
     }
     shown
+}
+
+/// Shows a service with what other objects know about its volumes: the standbys that it shares, and in `OwnVolumes` the names under which
+/// it has other files than their record. This needs all nodes, so only explanations ask for it.
+pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl FnOnce(&Service) -> Value) -> Handled<Value> {
+    if skep_types::volume::on_node(&service.spec.task.container).next().is_none() {
+        return Ok(show(service));
+    }
+    let all = if lacks_standby(service) { services::fetch(app, ControlRequest::ListServices).await? } else { Vec::new() };
+    let nodes = nodes::fetch(app, ControlRequest::ListNodes).await?;
+    let apart = nodes.iter().flat_map(|view| view.node.volumes.values()).filter(|record| record.apart.contains(&service.id));
+    let mut shown = show(&with_shared(service, &all));
+    shown["OwnVolumes"] = apart.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
+    Ok(shown)
 }
 
 pub(crate) fn standby(standby: &Standby) -> Value {

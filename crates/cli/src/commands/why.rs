@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use skep_explain::{FULL_DISK, Names, Swarm, needs_all_tasks};
 
-use super::{entry, service};
+use super::entry;
 use crate::app::{App, Failure};
 use crate::client::{Client, ClientError, escape, query};
 use crate::grammar::{Arity, Command, Matches};
@@ -174,8 +174,9 @@ async fn all(app: &App, client: &Client) -> Result<u8, Failure> {
 async fn explain_service(app: &App, client: &Client, found: &Value, nodes: &[Value]) -> Result<(), Failure> {
     let id = found["ID"].as_str().unwrap_or_default();
     let tasks = tasks_of(client, id).await?;
-    // The complete service includes default values, such as the number of replicas.
-    let found = service::find(client, id).await.unwrap_or_else(|_| found.clone());
+    // The complete service includes default values, such as the number of replicas, and the standbys that it shares.
+    let complete = client.call("GET", &format!("/services/{}?volumes=1", escape(id)), None).await;
+    let found = complete.unwrap_or_else(|_| found.clone());
     let context = WhyContext::of(client, &found, &tasks, nodes).await?;
     print(&skep_explain::service(&found, &tasks, context.swarm(), &context.names, now()).text(now()))?;
     print(&hosts::failed_probe(app, &tasks).await.unwrap_or_default())?;
