@@ -47,6 +47,9 @@ pub fn plan(
     // Later, the recovery itself may have started a service with an empty volume.
     let has_begun = request.step != RecoveryStep::Plan || super::is_rehearsal(store);
     for name in services.flat_map(|service| &service.volumes).collect::<BTreeSet<_>>() {
+        if request.replaces && !has_begun {
+            refuse_rehearsed(store, saved, name)?;
+        }
         planner.add_volume(name, has_begun)?;
     }
     if !request.replaces {
@@ -83,6 +86,23 @@ fn rehearsal(store: &Store, origin: OriginId, replaces: bool) -> Result<Option<R
             service.spec.name
         )),
         _ => Ok(None),
+    }
+}
+
+/// Fails if a swarm that has never made backups has only restored files of a volume. The tests of a rehearsal may have changed them.
+fn refuse_rehearsed(store: &Store, saved: &SwarmBackup, name: &str) -> Result<(), String> {
+    let Some(own) = saved.volumes.get(name).and_then(|volume| volume.origin) else { return Ok(()) };
+    let origins = || store.nodes_with_volume(name).filter_map(|(node, volume)| Some((node.id, volume.files?.stamp.origin)));
+    let is_new = super::state(store).stacks.is_none() && store.visible_services().next().is_none();
+    match origins().find(|(_, origin)| own.is_related(*origin)) {
+        Some((node, _)) if is_new && origins().all(|(_, origin)| origin != own) => {
+            let node = store.node_name(node);
+            Err(format!(
+                "{node} has files of {name} that a rehearsal or another restore has left. Remove them with skep volume rm --node \
+                 {node} {name}, and try again"
+            ))
+        }
+        _ => Ok(()),
     }
 }
 
