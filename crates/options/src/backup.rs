@@ -125,7 +125,8 @@ impl Backup {
         };
         let text = needed(BACKUP, "0 3 * * *")?;
         let calendar = Calendar::of_label(BACKUP, ZONE, text, &spec.name)?;
-        let to = needed(TO, "/mnt/nas/backups or s3://BUCKET/PREFIX")?.trim_end_matches('/');
+        let to = needed(TO, "/mnt/nas/backups or s3://BUCKET/PREFIX. skep protect --to sets one for all services")?
+            .trim_end_matches('/');
         let name = to.strip_prefix("s3://").or(to.strip_prefix(NODE));
         if !name.map_or(to.starts_with('/'), |name| !name.is_empty() && !name.starts_with('/')) {
             return Err(format!(

@@ -1,11 +1,15 @@
 //! The settings of a swarm that give the stacks of `skep up` standbys and backups. They become ordinary labels of the services.
 
-use skep_types::spec::Labels;
+use skep_types::spec::{Labels, ServiceSpec};
+
+use crate::{EXPIRES, backup};
 
 /// Label of the swarm: the target of the backups. Without it, the swarm adds nothing.
 pub const TO: &str = "com.skep.protect.to";
 /// Label of the swarm: the secret with their key.
 pub const SECRET: &str = "com.skep.protect.secret";
+/// Label of the swarm: the time zone of the backups.
+pub const ZONE: &str = "com.skep.protect.zone";
 /// Label of the swarm: the time at which a user has last named the target. A change makes the backup of the stacks due, because the
 /// target may have been emptied.
 pub const SINCE: &str = "com.skep.protect.since";
@@ -33,6 +37,35 @@ pub struct Target<'a> {
     pub to: &'a str,
     /// Name of their secret.
     pub secret: &'a str,
+    /// Their time zone. `None` for UTC.
+    pub zone: Option<&'a str>,
+}
+
+impl<'a> Target<'a> {
+    /// Returns the labels for the backups of a service, except for their times. The rules of the swarm delete nothing in a target of the
+    /// service's own.
+    #[must_use]
+    pub fn labels(self, service: &Labels) -> Vec<(&'static str, &'a str)> {
+        let mut labels = vec![(backup::TO, self.to), (backup::SECRET, self.secret)];
+        labels.extend((!service.contains_key(backup::TO)).then_some((backup::KEEP, KEEP)));
+        labels.extend(self.zone.map(|zone| (backup::ZONE, zone)));
+        labels
+    }
+
+    /// Completes the labels of any service that has times for backups, but no target. They end together with these times. A preview may
+    /// be a stranger's, and must not write to the target.
+    pub fn complete(self, old: Option<&Labels>, service: &mut Labels) {
+        if service.contains_key(backup::BACKUP) {
+            if !service.contains_key(backup::TO) && !backup::is_off(service) && !service.contains_key(EXPIRES) {
+                for (label, value) in self.labels(service) {
+                    service.entry(label.to_owned()).or_insert_with(|| value.to_owned());
+                }
+            }
+        } else if old.is_some_and(|old| old.contains_key(backup::BACKUP)) {
+            let defaults = self.labels(&Labels::new());
+            service.retain(|label, value| !defaults.contains(&(label.as_str(), value.as_str())));
+        }
+    }
 }
 
 impl<'a> Settings<'a> {
@@ -40,7 +73,8 @@ impl<'a> Settings<'a> {
     #[must_use]
     pub fn of(swarm: Option<&'a Labels>) -> Option<Self> {
         let to = swarm?.get(TO)?;
-        let target = if to == NO_TARGET { None } else { Some(Target { to, secret: swarm?.get(SECRET)? }) };
+        let zone = swarm?.get(ZONE).map(String::as_str);
+        let target = if to == NO_TARGET { None } else { Some(Target { to, secret: swarm?.get(SECRET)?, zone }) };
         Some(Self { target })
     }
 }
@@ -68,9 +102,52 @@ pub fn add(service: &mut Labels, label: &str, value: &str) {
     }
 }
 
-/// Removes all added labels.
-pub fn remove_all(service: &mut Labels) {
+/// Removes added labels.
+pub fn remove(service: &mut Labels, is_chosen: impl Fn(&str) -> bool) {
     for label in service.remove(ADDED).iter().flat_map(|added| added.split(',')) {
-        service.remove(label);
+        if let Some(value) = service.remove(label).filter(|_value| !is_chosen(label)) {
+            add(service, label, &value);
+        }
+    }
+}
+
+/// True if two specs differ in added labels, and in nothing else.
+#[must_use]
+pub fn is_only_difference(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let own = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        remove(&mut spec.labels, |_label| true);
+        spec
+    };
+    old != new && own(old) == own(new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(pairs: &[(&str, &str)]) -> Labels {
+        pairs.iter().map(|(label, value)| ((*label).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn times_are_enough_for_backups_in_the_target_of_the_swarm() {
+        let target = Target { to: "/mnt/nas", secret: "key", zone: Some("Asia/Tokyo") };
+        let completed = |old: Option<&Labels>, mut new: Labels| {
+            target.complete(old, &mut new);
+            new
+        };
+        let times = (backup::BACKUP, "@daily");
+        let own = [times, (backup::KEEP, "2d")];
+        let added = [(backup::TO, "/mnt/nas"), (backup::SECRET, "key"), (backup::ZONE, "Asia/Tokyo")];
+        assert_eq!(completed(None, labels(&own)), labels(&[&own[..], &added].concat()));
+        for unchanged in [&[times, (backup::TO, "/own")][..], &[(backup::BACKUP, "off")], &[times, (EXPIRES, "x")], &[added[0]]]
+        {
+            assert_eq!(completed(None, labels(unchanged)), labels(unchanged));
+        }
+        let full = completed(None, labels(&[times]));
+        let mut without_times = full.clone();
+        without_times.remove(backup::BACKUP);
+        assert_eq!(completed(Some(&full), without_times), Labels::new());
     }
 }

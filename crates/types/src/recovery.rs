@@ -54,6 +54,9 @@ pub struct SwarmBackup {
     pub trusted_proxies: Vec<IpNet>,
     /// The receiver of alerts.
     pub webhook: Option<Webhook>,
+    /// The time zone of the backups, unless it is UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 /// A node of the swarm that has made a backup.
@@ -202,6 +205,9 @@ pub enum RecoveredObject {
         origin: OriginId,
         /// The receiver of its alerts.
         webhook: Option<Webhook>,
+        /// The time zone of its backups.
+        #[serde(default)]
+        zone: Option<String>,
         /// Names of all its stacks.
         stacks: Vec<String>,
     },

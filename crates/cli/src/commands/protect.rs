@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use base64::Engine;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use skep_options::protect::{KEEP, NO_TARGET, SECRET, SINCE, TO, stacks_secret};
+use skep_options::protect::{KEEP, NO_TARGET, SECRET, SINCE, TO, ZONE, stacks_secret};
 use skep_own_api::backups::Backup;
 use skep_own_api::plan::{PlannedChange, StackBody};
 use skep_own_api::recovery::RecoveryReport;
@@ -34,7 +34,8 @@ const FLAGS: &str = "
     --key string File with the key of the backups, which is written if it does not exist (default skep-recovery.key)
     --off bool End the standbys and backups that no label requests
     --to string Target of the backups: s3://BUCKET/PREFIX, or a directory that all nodes have mounted
-    -y --yes bool Do not prompt for confirmation";
+    -y --yes bool Do not prompt for confirmation
+    --zone string Time zone of the backups, such as Europe/Berlin (default UTC)";
 
 /// `protect`.
 pub(super) const PROTECT: Command =
@@ -49,7 +50,7 @@ fn text(value: &Value) -> &str {
 
 async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let setting = ["to", "key", "endpoint"].into_iter().find(|flag| matches.given(flag));
-    if let Some(flag) = setting
+    if let Some(flag) = setting.or(matches.given("zone").then_some("zone"))
         && matches.on("off")
     {
         return Err(Failure::new(format!("conflicting options: --{flag} has no effect with --off")));
@@ -74,7 +75,11 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     } else if to.is_empty() {
         NO_TARGET.clone_into(&mut to);
     }
-    store_settings(app, &to, &secret).await?;
+    if matches.given("zone") && secret.is_empty() {
+        return Err(Failure::new("--zone has no effect without backups: add --to s3://BUCKET/PREFIX"));
+    }
+    let zone = matches.text("zone").or(labels[ZONE].as_str()).filter(|zone| !zone.is_empty() && *zone != "UTC");
+    store_settings(app, &to, &secret, Some(zone.unwrap_or_default())).await?;
     let services = apply_all(app, if to.is_empty() { "skep protect --off" } else { "skep protect" }).await?;
     if !old_secret.is_empty() && old_secret != secret {
         for name in [old_secret, &stacks_secret(old_secret)] {
@@ -90,8 +95,9 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         print("The stacks of skep up have standbys, but no backups. For those, run skep protect --to s3://BUCKET/PREFIX\n")?;
     } else {
         await_backup(app).await?;
+        let zone = zone.unwrap_or("UTC");
         print(&format!(
-            "The stacks of skep up have standbys, and backups in {to} each night at 03:00 UTC, keeping {KEEP}.\n\
+            "The stacks of skep up have standbys, and backups in {to} each night at 03:00 {zone}, keeping {KEEP}.\n\
              A volume that has never had a backup gets one at once. For others, run skep volume backup VOLUME.\n"
         ))?;
     }
@@ -143,7 +149,7 @@ pub(super) async fn await_backup(app: &App) -> Result<(), Failure> {
 
 /// Makes the target of a key file that of the swarm.
 pub(super) async fn use_key(app: &App, key: &RecoveryKey) -> Result<(), Failure> {
-    store_settings(app, &key.access.target, &store_secrets(app, key.secrets()).await?).await
+    store_settings(app, &key.access.target, &store_secrets(app, key.secrets()).await?, None).await
 }
 
 /// Fails if the manager cannot read the target, or the key does not open the backups in it.
@@ -177,14 +183,15 @@ async fn store_secrets(app: &App, contents: [String; 2]) -> Result<String, Failu
     Ok(name)
 }
 
-/// Sets the labels of the swarm. Empty values remove them.
-async fn store_settings(app: &App, to: &str, secret: &str) -> Result<(), Failure> {
+/// Sets the labels of the swarm. Empty values remove them, and without a zone, the present one stays.
+async fn store_settings(app: &App, to: &str, secret: &str, zone: Option<&str>) -> Result<(), Failure> {
     let client = app.client().await?;
     let swarm = client.call("GET", "/swarm", None).await?;
     let mut spec = swarm["Spec"].clone();
     let mut labels = spec["Labels"].as_object().cloned().unwrap_or_default();
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
-    for (label, value) in [(TO, to), (SECRET, secret), (SINCE, if secret.is_empty() { "" } else { &now })] {
+    let settings = [(TO, to), (SECRET, secret), (SINCE, if secret.is_empty() { "" } else { &now })];
+    for (label, value) in settings.into_iter().chain(zone.map(|zone| (ZONE, zone))) {
         if value.is_empty() {
             labels.remove(label);
         } else {

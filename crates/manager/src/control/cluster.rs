@@ -97,6 +97,11 @@ pub(crate) async fn update(
     rotate: Rotate,
 ) -> Result<ControlResponse, ControlError> {
     check(spec)?;
+    let zone = skep_options::protect::ZONE;
+    if shared.store().cluster().is_none_or(|old| old.spec.labels.get(zone) != spec.labels.get(zone)) {
+        // Otherwise each later deploy would fail.
+        crate::zones::changes_of(&*shared.config.zones, zone, spec.labels.get(zone).map(String::as_str), shared.clock.now())?;
+    }
     shared
         .decide(|store| -> Result<_, DecisionError> {
             let old = store.cluster().ok_or_else(not_set_up)?;

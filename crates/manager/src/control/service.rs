@@ -101,7 +101,7 @@ pub(crate) fn add(
     now: Time,
 ) -> Result<Vec<Op>, ControlError> {
     let (spec, mut ops) = traefik::translate(store, spec, None)?;
-    let spec = with_task_options(spec, None)?;
+    let spec = with_task_options(with_target(store, spec, None), None)?;
     let options = validate::service(store, &spec, None)?;
     expiry::check(&spec.labels, None, now)?;
     if store.service_by_name(&spec.name).is_some() {
@@ -114,6 +114,14 @@ pub(crate) fn add(
     let spec = Arc::new(service.spec.task.clone());
     ops.extend([Op::PutRevision { service: id, revision: 1, spec }, Op::PutService(Box::new(service))]);
     Ok(ops)
+}
+
+/// Gives backups without a target that of the swarm.
+fn with_target(store: &Store, mut spec: ServiceSpec, old: Option<&ServiceSpec>) -> ServiceSpec {
+    if let Some(target) = skep_plan::recovery::target(store) {
+        target.complete(old.map(|old| &old.labels), &mut spec.labels);
+    }
+    spec
 }
 
 /// Copies the labels that nodes act on to the task spec, so that a change replaces the tasks.
@@ -198,7 +206,7 @@ pub(crate) fn replace_spec(
         return Err(rpc(Code::Unimplemented, "service mode change is not allowed"));
     }
     let (requested, mut ops) = traefik::translate(store, requested, Some(old.id))?;
-    let requested = &with_task_options(requested, Some(&old.spec))?;
+    let requested = &with_task_options(with_target(store, requested, Some(&old.spec)), Some(&old.spec))?;
     let options = validate::service(store, requested, Some(old.id))?;
     expiry::check(&requested.labels, Some(&old.spec.labels), now)?;
     let (mut service, revision) = revise(store, old, requested, &options, rollback, now);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skep_options::{SCHEDULE, SCHEDULE_AFTER};
+use skep_options::{SCHEDULE, SCHEDULE_AFTER, protect};
 use skep_state::Store;
 use skep_types::Time;
 use skep_types::deploy::{Deploy, DeployOrder, DeployStep, OrderedService, StepChange};
@@ -66,10 +66,26 @@ pub fn steps(store: &Store, stack: &str, order: &DeployOrder) -> Result<Vec<Depl
         steps.push(DeployStep { spec, after: after.clone(), ..step(new, change) });
     }
     drop_needless_waits(&mut steps);
+    if removals.is_empty() {
+        skip_waits_for_protection(store, &mut steps);
+    }
     // Removals come first: a renamed service needs the ports and volumes of the old one.
     let removed = removals.into_iter().filter_map(|name| store.service_by_name(name));
     let removal = |spec| check_stack(spec).map(|()| step(spec, StepChange::Remove));
     removed.map(|old| removal(&old.spec)).chain(steps.into_iter().map(Ok)).collect()
+}
+
+/// A deploy that only follows `skep protect` replaces no task. A service that cannot start must not keep the others from their backups.
+fn skip_waits_for_protection(store: &Store, steps: &mut Vec<DeployStep>) {
+    let only_protects = |step: &DeployStep| {
+        let specs = store.service_by_name(&step.service).zip(step.spec.as_ref());
+        step.change == StepChange::Update && specs.is_some_and(|(old, new)| protect::is_only_difference(&old.spec, new))
+    };
+    let mut changes = steps.iter().filter(|step| step.change != StepChange::Keep).peekable();
+    if changes.peek().is_some() && changes.all(only_protects) {
+        steps.retain(|step| step.change != StepChange::Keep);
+        steps.iter_mut().for_each(|step| (step.is_immediate, step.after) = (true, Vec::new()));
+    }
 }
 
 /// An unchanged service only passes on the order to changed ones. An unchanged job that none of the others awaits may run for hours.

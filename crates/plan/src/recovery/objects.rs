@@ -58,7 +58,10 @@ pub fn write<E>(
         {
             transaction.stacks.push(Arc::new(row.clone()));
         }
-        RecoveredObject::Replacement { origin, webhook, stacks } => {
+        RecoveredObject::Replacement { origin, webhook, zone, stacks } => {
+            if let Some(zone) = zone {
+                cluster.spec.labels.entry(skep_options::protect::ZONE.to_owned()).or_insert_with(|| zone.clone());
+            }
             let state = cluster.recovery.get_or_insert_default();
             let is_first = !super::origin(store).is_related(*origin);
             if is_first {

@@ -79,6 +79,7 @@ fn save_objects(store: &Store, saved: &mut SwarmBackup) {
         Issuer { url, root, reads_traefik, dns_hook, email, account, binding, ..Issuer::default() }
     });
     saved.trusted_proxies = store.cluster().map(|cluster| cluster.trusted_proxies.clone()).unwrap_or_default();
+    saved.zone = super::target(store).and_then(|target| target.zone).map(str::to_owned);
     saved.webhook = store.alerts().and_then(|alerts| alerts.webhook.clone());
 }
 

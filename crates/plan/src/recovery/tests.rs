@@ -107,7 +107,12 @@ fn store_object(store: &mut Store, object: &RecoveredObject) {
 }
 
 fn replacement(stacks: &[&str]) -> RecoveredObject {
-    RecoveredObject::Replacement { origin: OLD, webhook: None, stacks: stacks.iter().map(|name| (*name).to_owned()).collect() }
+    RecoveredObject::Replacement {
+        origin: OLD,
+        webhook: None,
+        zone: None,
+        stacks: stacks.iter().map(|name| (*name).to_owned()).collect(),
+    }
 }
 
 proptest! {
@@ -231,7 +236,10 @@ fn rehearsal_never_becomes_the_production_unnoticed() {
     let mut new = swarm(20, 1);
     give_files(&mut new, NodeId(20), "db", FILES.branch(skep_types::MoveId(1)));
     let kept = [("db".to_owned(), Difference::OtherFiles("host20".into()))];
-    assert_eq!(planned(&new, &saved, true).unwrap().differences, kept);
+    assert!(planned(&new, &saved, true).unwrap_err().contains("skep volume rm --node host20 db"));
+    let mut survivor = swarm(20, 1);
+    give_files(&mut survivor, NodeId(20), "db", FILES);
+    assert_eq!(planned(&survivor, &saved, true).unwrap().differences, kept);
     planned(&new, &saved, false).unwrap().objects.iter().for_each(|object| store_object(&mut new, object));
     assert_eq!(planned(&new, &saved, true).unwrap().differences, kept);
     create(&mut new, old.service_by_name("db").unwrap().spec.clone());

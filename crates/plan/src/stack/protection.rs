@@ -60,8 +60,14 @@ fn try_labels(spec: &mut ServiceSpec, labels: &[(&str, &str)], error: fn(Service
 pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn Fn(&ServiceSpec) -> bool, plan: &mut StackPlan) {
     let is_candidate = |spec: &ServiceSpec| applies(spec) && !spec.mode.is_job() && !spec.labels.contains_key(EXPIRES);
     let candidates: Vec<bool> = services.iter().map(|service| is_candidate(&service.spec)).collect();
-    services.iter_mut().for_each(|service| protect::remove_all(&mut service.spec.labels));
-    let Some(settings) = Settings::of(store.cluster().map(|cluster| &cluster.spec.labels)) else { return };
+    let settings = Settings::of(store.cluster().map(|cluster| &cluster.spec.labels));
+    for labels in services.iter_mut().map(|service| &mut service.spec.labels) {
+        // Backups that a label requests continue in the last target of the swarm.
+        let has_times = labels.contains_key(backup::BACKUP) && !protect::has_added(labels, backup::BACKUP);
+        let keeps_target = has_times && settings.is_none_or(|settings| settings.target.is_none());
+        protect::remove(labels, |label| !keeps_target || label == standby::COPIES);
+    }
+    let Some(settings) = settings else { return };
     for group in groups(services) {
         let specs = || group.iter().map(|position| &services[*position].spec);
         let is_tied = specs().any(needs_node);
@@ -101,11 +107,6 @@ pub(super) fn plan(store: &Store, services: &mut [StackService], applies: &dyn F
     }
 }
 
-/// Returns the labels for the backups of a service. The rules of the swarm delete nothing in a target of the service's own.
 fn backup_labels<'a>(spec: &ServiceSpec, target: Target<'a>) -> Vec<(&'static str, &'a str)> {
-    let mut labels = vec![(backup::BACKUP, protect::TIMES), (backup::TO, target.to), (backup::SECRET, target.secret)];
-    if !spec.labels.contains_key(backup::TO) {
-        labels.push((backup::KEEP, protect::KEEP));
-    }
-    labels
+    [(backup::BACKUP, protect::TIMES)].into_iter().chain(target.labels(&spec.labels)).collect()
 }

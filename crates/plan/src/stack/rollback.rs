@@ -75,14 +75,9 @@ fn check_files(store: &Store, spec: &ServiceSpec) -> Result<(), String> {
 /// True for a version that `skep protect` has made. A rollback keeps the settings of the swarm, so it would change nothing.
 fn only_protects(history: &Stack, version: &StackVersion) -> bool {
     let before = versions::services(history, version.number.saturating_sub(1));
-    let own = |spec: &ServiceSpec| {
-        let mut spec = spec.clone();
-        protect::remove_all(&mut spec.labels);
-        spec
-    };
     let protects = |change: &VersionChange| {
         let old = before.get(change.spec.name.as_str()).copied().flatten();
-        old.is_some_and(|old| old.spec != change.spec && own(&old.spec) == own(&change.spec))
+        old.is_some_and(|old| protect::is_only_difference(&old.spec, &change.spec))
     };
     let mut changes = version.changes.iter().filter(|change| !change.is_inherited).peekable();
     changes.peek().is_some() && changes.all(protects)

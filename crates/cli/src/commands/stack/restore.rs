@@ -56,15 +56,19 @@ async fn choose(app: &App, services: &[Value], body: &BackupBody) -> Result<Chos
     volumes.retain(|volume| volume.services.iter().any(|name| is_among(services, name)));
     let mut chosen = Chosen { own: volumes.iter().map(|volume| volume.name.clone()).collect(), ..Chosen::default() };
     let mut seen = BTreeSet::new();
-    for volume in volumes.iter().filter(|volume| volume.backup.is_some()) {
-        if !seen.insert(volume.name.clone()) {
+    // After a recovery, the target has backups that these managers have not made.
+    let has_schedule = services.iter().any(|service| service["Backup"].is_object());
+    for volume in volumes.iter().filter(|volume| volume.backup.is_some() || has_schedule) {
+        if seen.contains(&volume.name) {
             continue;
         }
+        seen.extend(volume.backup.as_ref().map(|_| volume.name.clone()));
         match through_managers(app, &volume.name, "choose", body).await {
             Ok(work) => {
                 seen.extend(work.backups.iter().map(|backup| backup.volume.clone()));
                 chosen.groups.push((volume.name.clone(), work));
             }
+            Err(error) if volume.backup.is_none() => drop(error.unless_interrupted()?),
             Err(error) => chosen.failed.push((volume.clone(), error.unless_interrupted()?)),
         }
     }

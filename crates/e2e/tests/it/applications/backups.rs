@@ -44,6 +44,12 @@ fn protected_directory_survives_its_node_and_returns() {
 
     let _ = shop.skep(&format!("volume restore --yes {}", shop.volume())).ok();
     assert_eq!(shop.rows(), "1");
+    let table = shop.skep("volume ls --swarm").ok();
+    assert!(table.lines().count() == 2 && table.contains("OLD COPIES"), "{table}");
+    shop.skep("volume prune --copies").fails("Nothing was changed");
+    assert!(shop.skep("volume prune --copies --force").ok().contains("former files"));
+    assert!(!shop.skep("volume ls --swarm --all").ok().contains("former"));
+    assert_eq!(shop.inside("shop_db", "cat /d/rows").ok(), "1");
     let volume = shop.volume();
     let _ = shop.skep("down").ok();
     std::fs::remove_dir_all(shop.directory.join("data")).expect("deleted");
@@ -102,4 +108,35 @@ fn second_swarm_is_offered_the_backups_and_deletes_none() {
     assert_eq!(times(), own);
     let _ = shop.skep("volume backups --prune --until 2200-01-01 --yes shop_data").ok();
     assert!(shop.skep("volume backups --check shop_data").err.contains("No damage in 1 backups"));
+}
+
+#[test]
+fn swarm_has_target_key_and_zone_for_all_services() {
+    needs!();
+    let shop = Project::on(2);
+    let _ = shop.protect();
+    shop.skep("protect --zone Europe/Berlim").fails("did you mean Europe/Berlin?");
+    assert!(shop.skep("protect --zone Asia/Tokyo").ok().contains("03:00 Asia/Tokyo"));
+    let _ = shop.skep("service create --name lone --mount src=lone,dst=/d -l skep.backup=@daily busybox:1.28 sleep 9999").ok();
+    let _ = shop.skep("volume backup lone").ok();
+    assert!(shop.skep("service inspect -f {{.Spec.Labels}} lone").ok().contains("skep.backup.zone:Asia/Tokyo"));
+    let _ = shop.skep("service update -d --label-rm skep.backup lone").ok();
+    assert_eq!(shop.skep("service inspect -f {{.Spec.Labels}} lone").ok(), "map[]");
+
+    // Its own times get a first backup at once, and two replicas one standby.
+    let file = DATABASE.replace("volumes: ['data:/d']", "volumes: ['data:/d'], labels: {skep.backup: '@yearly'}, scale: 2");
+    let _ = shop.up(&file, "").ok();
+    shop.await_why("the last one is from");
+    shop.await_why("shop_db.2: its standby on");
+    shop.await_target("manager");
+    let target = shop.bed.scratch().join("target");
+    std::fs::remove_dir_all(target.join("skep.swarm")).expect("deleted");
+    // The settings have whole seconds.
+    let _ = shop.bed.sh("manager", "sleep 1").ok();
+    let _ = shop.protect();
+    assert!(target.join("skep.swarm").exists());
+
+    let _ = shop.skep("protect --off --yes").ok();
+    let _ = shop.skep("volume backup shop_data").ok();
+    shop.up(&file, "").fails("skep protect --to");
 }

@@ -34,7 +34,7 @@ fn tree(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 impl Project {
-    fn await_target(&self, host: &str) {
+    pub(super) fn await_target(&self, host: &str) {
         self.bed.await_text(host, "skep swarm status", "is up to date (");
     }
 
@@ -107,6 +107,7 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     let _ = recover("--replace --yes").ok();
     assert_eq!(new("skep service exec shop_db cat /d/rows").ok(), "orders");
     assert_eq!(shop.rows(), "orders");
+    new("skep stack restore shop").fails("shop_uploads on worker1 gets the files of");
     wait("the job", || that(!new("skep service ps -q shop_mail").ok().is_empty(), "no task"));
     shop.bed.await_text("worker1", "skep why shop_db", "the last one is from");
     let first = new("skep stack history -q shop | tail -1").ok();

@@ -218,3 +218,25 @@ fn databases_keep_their_rows_through_upgrades_and_a_downgrade() {
     plain.restart();
     copied.restart();
 }
+
+#[test]
+fn standbys_on_the_previous_release_get_a_heartbeat_each() {
+    if let Some(why) = missing() {
+        return skip(why);
+    }
+    let Some(image) = busybox() else { return skip("needs the static busybox") };
+    let Some(old) = released::previous() else { return skip("needs the previous release in SKEP_PREVIOUS") };
+    let bed = Testbed::bare_of(old, 2, |_| Vec::new());
+    bed.stop_daemon("manager");
+    bed.start_daemon_of("manager", &binary());
+    bed.form_with_defaults(1);
+    bed.load(archive(&image, "busybox:latest"));
+    let _ = bed.d("manager", "node update --availability pause worker1").ok();
+    let create =
+        "service create --name db --replicas 2 -l skep.volume.copies=2 --mount src=d{{.Task.Slot}},dst=/d busybox sleep 9999";
+    let _ = bed.d("manager", create).ok();
+    let _ = bed.d("manager", "node update --availability active worker1").ok();
+    for slot in [1, 2] {
+        bed.await_text("manager", "skep why db", &format!("db.{slot}: its standby on worker1 is up to date"));
+    }
+}
