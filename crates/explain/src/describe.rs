@@ -259,6 +259,9 @@ pub fn service(service: &Value, tasks: &[Value], swarm: Swarm<'_>, names: &Names
     out.extend(busy_tasks(&running_tasks, names));
     out.extend(crate::standby::lines(service, &running_tasks, swarm.nodes, names, now));
     out.extend(volumes::other_files(service, &running_tasks, swarm.nodes, names, now));
+    if running > 0 {
+        out.extend(volumes::left_directories(service, swarm.nodes, names));
+    }
     out.extend(volumes::own_files(service, names));
     out.extend(backups::lines(service, now));
     // Tasks that failed before they were started keep their slot until the restart delay is over.

@@ -157,6 +157,19 @@ pub(crate) fn own_files(service: &Value, names: &Names) -> Vec<String> {
     service["OwnVolumes"].as_array().into_iter().flatten().take(MAX_TASKS).map(line).collect()
 }
 
+/// Names the directories of a running service that have older files than its volumes.
+pub(crate) fn left_directories(service: &Value, nodes: &[Value], names: &Names) -> Vec<String> {
+    let lines = |left: &Value| {
+        let volume = text(left, "/Volume");
+        let node = names.node(text(left, "/NodeID"));
+        let is_ready = nodes.iter().any(|home| home["ID"] == left["NodeID"] && home["Status"]["State"] == "ready");
+        let state =
+            format!("  {} on {node} has older files than its volume {volume}, until that returns.", text(left, "/Path"));
+        [state].into_iter().chain(is_ready.then(|| format!("    To bring it back now: skep volume move {volume} {node}")))
+    };
+    service["LeftDirectories"].as_array().into_iter().flatten().take(MAX_TASKS).flat_map(lines).collect()
+}
+
 /// Returns the services that would run on other nodes without the files of their volumes if a node is drained, with the names of these
 /// volumes. `forecast` is the response of `POST /skep/v1/forecast`. Without it, all replicated services are expected to move.
 #[must_use]
@@ -281,6 +294,13 @@ mod tests {
         let failed_over = json!({"Failovers": [{"Slot": 1, "From": "n2"}]});
         let count = |service, now| other_files(service, &[&running], &nodes, &names, now).len();
         assert_eq!([count(&failed_over, now), count(&failed_over, now + DAY), count(&Value::Null, now + DAY)], [3, 0, 3]);
+        let left = json!({"LeftDirectories": [{"Volume": "pg", "NodeID": "n2", "Path": "/srv/pg"}]});
+        let ready = [json!({"ID": "n2", "Status": {"State": "ready"}})];
+        assert_eq!(
+            left_directories(&left, &nodes, &names),
+            ["  /srv/pg on node2 has older files than its volume pg, until that returns."]
+        );
+        assert_eq!(left_directories(&left, &ready, &names)[1], "    To bring it back now: skep volume move pg node2");
         let split = own_files(&json!({"OwnVolumes": [{"Volume": "pg", "Holder": "n2"}]}), &names);
         assert!(split[0].starts_with("  It has its own files in pg. Those of the other services are on node2"), "{split:?}");
     }

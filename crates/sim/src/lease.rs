@@ -150,7 +150,7 @@ impl Host {
             Role::Standby(lease) => {
                 // In real time, for the comparison with the loss.
                 let missing = |at| lease.missing(clock - self.clock(at), clock) * 1000 / self.rate;
-                let copy = self.copy.map(|(_, at)| CopyAge { age: now - at, missing: missing(at) });
+                let copy = self.copy.map(|(_, at)| CopyAge { age: now - at, missing: missing(at), size: None });
                 let (step, version) = lease.step();
                 let is_installed = step == StandbyStep::Installing;
                 let request = if is_installed { Some(StepRequest::Switch) } else { lease.request(copy.is_some(), clock) };

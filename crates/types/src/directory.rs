@@ -14,8 +14,11 @@ pub const MAX_PATH: usize = 512;
 /// Max directories that a node reports, for the same reason.
 pub const MAX_DIRECTORIES: usize = 250;
 
-/// Entries that keep a directory in Git, or that its file system has made. With only these, it has no files.
-pub const PLACEHOLDERS: [&str; 4] = [".gitignore", ".gitkeep", ".keep", "lost+found"];
+/// True for an entry that keeps a directory in Git, or that its file system has made. With only these, it has no files.
+#[must_use]
+pub fn is_placeholder(name: &[u8]) -> bool {
+    matches!(name, b".gitignore" | b".gitkeep" | b".keep" | b"lost+found")
+}
 
 /// Directories whose whole content belongs to the host.
 const OF_HOST: [&str; 11] =

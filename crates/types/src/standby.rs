@@ -82,13 +82,16 @@ pub struct Failover {
     pub stays: bool,
 }
 
-/// Age of a complete copy.
+/// Age and size of a complete copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CopyAge {
     /// Time since the primary had these files.
     pub age: Duration,
     /// Max time for which the primary has run after that. Zero only if the copy is known to contain every write.
     pub missing: Duration,
+    /// Bytes in its files. `None` if the node has not read them since its start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
 }
 
 /// The times of a service's copies.

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use skep_archive::Directory;
 use skep_own_api::volumes::HostPath;
 use skep_types::control::Code;
-use skep_types::directory::{DirectoryId, MAX_PATH, PLACEHOLDERS, Unfit, belongs_to_host};
+use skep_types::directory::{DirectoryId, MAX_PATH, Unfit, belongs_to_host, is_placeholder};
 use skep_types::path::is_system;
 
 use crate::ApiState;
@@ -49,7 +49,7 @@ fn read(path: &Path) -> std::io::Result<HostPath> {
         Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(HostPath::default()),
         result => result?,
     };
-    let is_placeholder = |entry: std::fs::DirEntry| PLACEHOLDERS.iter().any(|name| entry.file_name() == *name);
+    let is_placeholder = |entry: std::fs::DirEntry| is_placeholder(entry.file_name().as_encoded_bytes());
     let is_empty = meta.is_dir() && std::fs::read_dir(path)?.all(|entry| entry.is_ok_and(is_placeholder));
     Ok(HostPath {
         exists: true,

@@ -99,6 +99,13 @@ impl FileList {
         Self { block, entries: BTreeMap::new() }
     }
 
+    /// Returns the size of all files in bytes.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        let size = |entry: &Entry| if let Kind::File { size, .. } = entry.kind { size } else { 0 };
+        self.entries.values().map(size).fold(0, u64::saturating_add)
+    }
+
     /// Returns the number of blocks of all files.
     pub(super) fn blocks(&self) -> u64 {
         let count = |entry: &Entry| if let Kind::File { blocks, .. } = &entry.kind { blocks.len() as u64 } else { 0 };

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use skep_archive::Directory;
 use skep_types::container::VolumeInfo;
-use skep_types::directory::{DirectoryId, HostDirectory, PLACEHOLDERS, belongs_to_host};
+use skep_types::directory::{DirectoryId, HostDirectory, belongs_to_host, is_placeholder};
 use skep_types::stamp::{Stamp, VolumeClaim};
 use skep_types::volume::DIRECTORY_LABEL;
 
@@ -163,8 +163,9 @@ impl VolumeStore {
     /// # Errors
     /// Those of [`adopt_directory`](Self::adopt_directory).
     pub fn adopt_if_free(&self, name: &str, path: &str) -> Result<()> {
-        let is_placeholder = |entry: &Vec<u8>| PLACEHOLDERS.iter().any(|placeholder| entry == placeholder.as_bytes());
-        let is_free = || open_or_create(path).and_then(|dir| dir.names()).is_ok_and(|names| names.iter().all(is_placeholder));
+        let is_free = || {
+            open_or_create(path).and_then(|dir| dir.names()).is_ok_and(|names| names.iter().all(|name| is_placeholder(name)))
+        };
         let is_taken = crate::lock(&self.directories).values().any(|other| Path::new(path).starts_with(&other.directory.path));
         let is_of_host = belongs_to_host(Path::new(path)) && Path::new(path).exists();
         if self.directory(name).is_none() && !is_taken && !is_of_host && is_free() {

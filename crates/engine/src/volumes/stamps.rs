@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use skep_types::container::VolumeInfo;
-use skep_types::directory::PLACEHOLDERS;
+use skep_types::directory::is_placeholder;
 use skep_types::spec::Labels;
 use skep_types::stamp::{Admission, MAX_VOLUMES, NodeVolume, NodeVolumes, Stamp, VolumeClaim, VolumeFiles};
 use skep_types::volume::is_on_disk;
@@ -64,8 +64,7 @@ impl VolumeStore {
 
     fn describe(&self, name: &str, info: Option<&VolumeInfo>) -> NodeVolume {
         let is_directory = self.directory(name).is_some();
-        let is_placeholder =
-            |entry: std::fs::DirEntry| is_directory && PLACEHOLDERS.iter().any(|name| entry.file_name() == *name);
+        let is_placeholder = |entry: std::fs::DirEntry| is_directory && is_placeholder(entry.file_name().as_encoded_bytes());
         let is_empty = |info: &VolumeInfo| {
             std::fs::read_dir(&info.mountpoint).is_ok_and(|mut all| all.all(|entry| entry.is_ok_and(is_placeholder)))
         };

@@ -14,12 +14,15 @@ use crate::volume::{self, User, has_unrelated_files};
 pub(super) const SETTLING: Duration = Duration::from_secs(60);
 /// Max time for the last copy, during which the task is frozen. It then continues where it is.
 const LAST_COPY: Duration = Duration::from_secs(30);
+/// Max bytes that return to a directory on another disk without a command. The task is stopped while they and the replaced ones are
+/// copied, which takes a slow disk 20 seconds.
+const MAX_COPIED: u64 = 1_000_000_000;
 
-/// True if a failover, and no user, has made a node the holder of a volume.
-fn has_failed_over(store: &Store, name: &str, primary: NodeId) -> bool {
+/// Returns the failover that has made a node the holder of a volume, unless a user has done that.
+fn failover(store: &Store, name: &str, primary: NodeId) -> Option<Failover> {
     let since = store.volume(name).filter(|record| record.holder == primary).map(|record| record.since);
-    let is_it = |failover: &Failover| failover.to == primary && Some(failover.at) == since && !failover.stays;
-    volume::users(store, name).iter().any(|user| user.service.failovers.iter().any(is_it))
+    let is_it = |failover: &&Failover| failover.to == primary && Some(failover.at) == since && !failover.stays;
+    volume::users(store, name).iter().find_map(|user| user.service.failovers.iter().find(is_it).cloned())
 }
 
 /// Returns the node to whose directories some volumes return.
@@ -30,12 +33,13 @@ pub(super) fn home<'a>(store: &'a Store, volumes: &'a [String], primary: NodeId)
     let (name, node) = volumes.iter().find_map(|name| {
         store.nodes_with_volume(name).find(|(node, _)| node.directory(name).is_some()).map(|(node, _)| (name, &**node))
     })?;
+    let is_small = failover(store, name, primary)?.copy.size.is_some_and(|size| size <= MAX_COPIED);
     let is_ready = |name: &String| {
         let is_mounted = node.volume(name).is_some_and(|volume| volume.files.is_some_and(|files| files.stamp.generation > 0));
-        node.directory(name).is_none_or(|directory| is_mounted && !directory.is_on_other_disk)
+        node.directory(name).is_none_or(|directory| is_mounted && (is_small || !directory.is_on_other_disk))
             && !has_unrelated_files(store, node, name)
     };
-    (volumes.iter().all(is_ready) && has_failed_over(store, name, primary)).then_some(node)
+    volumes.iter().all(is_ready).then_some(node)
 }
 
 /// True if a task runs with the directory of a volume. It keeps writing to it after a user has renamed it, and no copy has those changes.

@@ -166,7 +166,7 @@ impl Swarm {
         if request == StepRequest::Switch {
             self.install(node.0, standby.id, &standby.volumes);
         }
-        let copy = Some(CopyAge { age: Duration::from_secs(missing), missing: Duration::from_secs(missing) });
+        let copy = Some(CopyAge { age: Duration::from_secs(missing), missing: Duration::from_secs(missing), size: None });
         let report = StandbyReport {
             id: standby.id,
             version: standby.version,

@@ -52,10 +52,10 @@ impl Testbed {
         self.settle();
     }
 
-    /// Lets a node request a step, with a copy of this age in seconds.
+    /// Lets a node request a step, with a copy of this age in seconds, and 100 MB for each of them.
     fn request(&mut self, node: NodeId, request: StepRequest, age: u64) -> StandbyReport {
         let (standby, age) = (self.standby(), Duration::from_secs(age));
-        let copy = Some(CopyAge { age, missing: age });
+        let copy = Some(CopyAge { age, missing: age, size: Some(age.as_secs() * 100_000_000) });
         let report = StandbyReport {
             id: standby.id,
             version: standby.version,
@@ -216,16 +216,22 @@ fn replicas_that_share_a_volume_have_one_standby_and_follow_it() {
 impl Testbed {
     /// Lets the primary have `pg` in a directory, and fail. Returns it after its return, when the task runs on its standby.
     fn fail_over_from_directory(&mut self) -> NodeId {
+        let home = self.fail_over_from(HostDirectory::default(), 40);
+        assert_eq!((self.standby().node, self.standby().step), (home, StandbyStep::TakingOver));
+        home
+    }
+
+    fn fail_over_from(&mut self, directory: HostDirectory, age: u64) -> NodeId {
         let old = self.standby();
         self.mark(old.primary, NodeState::Down);
         self.request(old.node, StepRequest::TakeOver, 40);
-        self.request(old.node, StepRequest::Switch, 40);
+        self.request(old.node, StepRequest::Switch, age);
         self.follow(&StandbyReports::new());
         self.node(old.primary.0, |node| {
             let files = Some(VolumeFiles { stamp: Stamp { generation: 1, ..Stamp::default() }, installed: None });
             let report = node.description.volumes.get_or_insert_default();
             report.by_name.insert("pg".into(), NodeVolume { files, ..NodeVolume::default() });
-            report.directories.insert("pg".into(), HostDirectory::default());
+            report.directories.insert("pg".into(), directory);
         });
         self.mark(old.primary, NodeState::Ready);
         assert_ne!(self.standby().node, old.primary);
@@ -233,7 +239,6 @@ impl Testbed {
         (0..2).for_each(|_| self.follow(&StandbyReports::new()));
         self.request(old.node, StepRequest::MarkCurrent, 0);
         self.follow(&StandbyReports::new());
-        assert_eq!((self.standby().node, self.standby().step), (old.primary, StandbyStep::TakingOver));
         old.primary
     }
 }
@@ -246,6 +251,15 @@ fn volume_returns_to_its_directory_with_all_changes() {
     assert_eq!(w.standby().step, StandbyStep::TakingOver);
     w.request(home, StepRequest::TakeOver, 0);
     assert_eq!(w.standby().step, StandbyStep::Installing);
+}
+
+#[test]
+fn only_a_small_volume_returns_to_another_disk_by_itself() {
+    for (age, step) in [(10, StandbyStep::TakingOver), (11, StandbyStep::Current)] {
+        let mut w = Testbed::protected(3);
+        w.fail_over_from(HostDirectory { is_on_other_disk: true, ..HostDirectory::default() }, age);
+        assert_eq!(w.standby().step, step);
+    }
 }
 
 #[test]

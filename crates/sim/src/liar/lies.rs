@@ -235,7 +235,11 @@ impl Lies<'_> {
                 id,
                 version: self.one(&[version, version, u64::MAX]),
                 request: Some(self.one(&[StepRequest::MarkOutdated, StepRequest::MarkCurrent, StepRequest::TakeOver])),
-                copy: Some(CopyAge { age: Duration::ZERO, missing: self.one(&[Duration::ZERO, Duration::MAX]) }),
+                copy: Some(CopyAge {
+                    age: Duration::ZERO,
+                    missing: self.one(&[Duration::ZERO, Duration::MAX]),
+                    size: Some(u64::MAX),
+                }),
                 error: Some(self.text()),
             });
         }

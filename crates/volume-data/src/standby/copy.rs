@@ -82,6 +82,11 @@ impl VolumeCopies {
         self.record.map(|record| record.time)
     }
 
+    /// Returns the bytes in the files of all volumes. `None` until they have been read.
+    pub(super) fn size(&self) -> Option<u64> {
+        self.trees.values().try_fold(0u64, |sum, tree| Some(sum.saturating_add(tree.receiver.as_ref()?.files().size())))
+    }
+
     pub(super) fn files(&self, name: &str) -> PathBuf {
         files(&self.dir, name)
     }

@@ -34,6 +34,7 @@ struct State {
     lease: StandbyLease,
     /// Time of the complete copy.
     time: Option<Time>,
+    size: Option<u64>,
     installation: Installation,
     error: Option<String>,
     /// The image of the task, and the time of the last attempt to get it.
@@ -60,7 +61,8 @@ impl Keeper {
         let dir = around.engine.volumes.standby_dir(standby.id);
         let lease = StandbyLease::new(standby.step, standby.version, around.engine.uptime());
         let (time, installation) = (copy::time(&dir), Installation::Waiting);
-        let state = Mutex::new(State { stored, lease, time, installation, error: None, image: None, has_ended: false });
+        let state =
+            Mutex::new(State { stored, lease, time, size: None, installation, error: None, image: None, has_ended: false });
         let copies = Mutex::new(VolumeCopies::open(dir, &standby.volumes));
         let turn = watch::Sender::new(());
         Arc::new(Self { around, id: standby.id, primary: standby.primary, volumes: standby.volumes, state, copies, turn })
@@ -117,10 +119,11 @@ impl Keeper {
     pub(super) fn report(&self) -> StandbyReport {
         let unrelated = self.check_names().err().map(|error| error.message);
         let (state, now) = (lock(&self.state), self.now());
-        let copy = state
-            .time
-            .map(|time| skep_types::clock::now().since(time))
-            .map(|age| CopyAge { age, missing: state.lease.missing(age, now) });
+        let copy = state.time.map(|time| skep_types::clock::now().since(time)).map(|age| CopyAge {
+            age,
+            missing: state.lease.missing(age, now),
+            size: state.size,
+        });
         let request = match state.installation {
             Installation::Complete => Some(StepRequest::Switch),
             _ => state.lease.request(copy.is_some(), now),
@@ -230,7 +233,10 @@ impl Keeper {
                         state.time = copies.time();
                         state.lease.copied(is_last_of, released);
                     }
-                    copies.apply().map_err(|e| keeper.failure("update the copy", e))
+                    copies.apply().map_err(|e| keeper.failure("update the copy", e))?;
+                    let size = copies.size();
+                    lock(&keeper.state).size = size;
+                    Ok(())
                 };
                 self.work(commit).await.map(|()| VolumeAnswer::Done)
             }

@@ -102,7 +102,7 @@ fn object_line(ObjectChange { kind, name, action }: &ObjectChange) -> String {
     match action {
         ObjectAction::Create => format!("  + {kind} {name}\n"),
         ObjectAction::NewVersion => format!("  + {kind} {name} (its content has changed)\n"),
-        ObjectAction::Adopt => format!("  + {kind} {name} (with the files that it has)\n"),
+        ObjectAction::Adopt => format!("  + {kind} {name} (with its files, if it has any)\n"),
         ObjectAction::Relabel => format!("  ~ {kind} {name} (its labels have changed)\n"),
         ObjectAction::Remove => format!("  - {kind} {name}\n"),
     }

@@ -99,7 +99,8 @@ impl AllCopies {
         let records: BTreeMap<_, _> = records.into_iter().map(|record| (record.name.clone(), record)).collect();
         let mut copies = Vec::new();
         for (node, answer) in nodes.iter().zip(answers) {
-            let (id, name) = (text(&node["ID"]), hostname(node));
+            let id = text(&node["ID"]);
+            let name = hostname(node);
             for volume in answer.inspect_err(|e| warn(&format!("The volumes of {name} are missing: {e}"))).unwrap_or_default() {
                 let files = Files::of(&volume, id, records.get(&volume.name));
                 copies.push(NodeCopy { volume, node_id: id.to_owned(), node: name.to_owned(), files });

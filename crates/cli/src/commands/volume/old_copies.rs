@@ -19,7 +19,8 @@ fn describe(copy: &NodeCopy) -> String {
 /// Deletes a copy. The node refuses if a failover has made it the holder meanwhile.
 async fn delete(app: &App, copy: &NodeCopy) -> Result<(), ClientError> {
     let remote = app.at_node(&copy.node_id);
-    let (client, name) = (remote.unversioned(), escape(&copy.volume.name));
+    let client = remote.unversioned();
+    let name = escape(&copy.volume.name);
     if let Some(kept) = &copy.volume.kept {
         return client.call("DELETE", &format!("/skep/v1/kept-volumes/{name}/{}", escape(&kept.id)), None).await.map(drop);
     }
