@@ -123,7 +123,8 @@ fn missing(task: &Value, service: &Value, swarm: Swarm<'_>, names: &Names) -> Ve
         true => match task["VolumeRemedies"].as_array() {
             Some(remedies) => {
                 let commands = remedies.iter().filter_map(|remedy| volumes::remedy(remedy, service, names));
-                volumes::earlier_backups(remedies, service).into_iter().chain(commands).collect()
+                let hints = [volumes::kept_copy(remedies, service), volumes::earlier_backups(remedies, service)];
+                hints.into_iter().flatten().chain(commands).collect()
             }
             None => vec![volumes::next_step(wait, names.service(text(task, "/ServiceID")))],
         },

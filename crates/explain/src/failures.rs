@@ -239,7 +239,12 @@ fn waiting(forecast: &Forecast, (node, hostname): (&str, &str), services: &ById<
                 None if service["Spec"]["Labels"][skep_options::protect::ADDED].is_string() => {
                     "It has backups, but cannot have a standby: skep protect names the reason"
                 }
-                None | Some("1") => "For a standby, add the label skep.volume.copies: 2, or run skep protect",
+                None if service["Spec"]["TaskTemplate"]["ContainerSpec"]["Labels"][skep_types::history::COMPOSE_LABEL]
+                    .is_string() =>
+                {
+                    "For a standby, add the label skep.volume.copies: 2, or run skep protect"
+                }
+                None | Some("1") => "For a standby, add the label skep.volume.copies: 2",
                 _ if standby::protected(service, node) > 0 => "The node of its standby could not run it",
                 _ if service["Standbys"].is_null() => "It has no standby yet, which needs a second node that can run it",
                 _ => "Its standby is not up to date",

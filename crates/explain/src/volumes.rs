@@ -95,6 +95,19 @@ pub(crate) fn earlier_backups(remedies: &[Value], service: &Value) -> Option<Str
     ))
 }
 
+/// Returns the way to the copy of a standby that has ended, for example with `stack stop`. Only its node knows about it, and it is usually
+/// newer than the last backup.
+pub(crate) fn kept_copy(remedies: &[Value], service: &Value) -> Option<String> {
+    let copies = service["Spec"]["Labels"][skep_options::standby::COPIES].as_str();
+    let has_ended = copies.is_some_and(|copies| copies.trim() == "2") && service["Standbys"].is_null();
+    let gives_up_files = |first: &&Value| has_ended && matches!(text(first, "/Kind"), "restore" | "use");
+    let volume = text(remedies.first().filter(gives_up_files)?, "/Volume");
+    Some(format!(
+        "    A standby that has ended keeps its copy for a day. If skep volume ls --swarm lists one, skep volume restore --kept ID \
+         {volume} uses it."
+    ))
+}
+
 /// Describes a move of a service's volumes that is in progress, or that was cancelled during the last day.
 pub(crate) fn moving(service: &Value, runs: bool, names: &Names, now: Moment) -> Option<String> {
     let state = &service["VolumeMove"];
@@ -328,6 +341,9 @@ mod tests {
         let service = json!({"Spec": {"Labels": {BACKUP: "@daily"}}});
         let first = |kind: &str, service: &Value| earlier_backups(&[json!({"Kind": kind, "Volume": "pg"})], service);
         assert!(first("use", &service).unwrap_or_default().contains("skep volume restore pg"));
+        let stopped = json!({"Spec": {"Labels": {skep_options::standby::COPIES: "2"}}});
+        let hint = |service| kept_copy(&[json!({"Kind": "restore", "Volume": "pg"})], service);
+        assert!(hint(&stopped).unwrap_or_default().contains("--kept ID pg") && hint(&service).is_none());
         assert_eq!((first("restore", &service), first("use", &Value::Null)), (None, None));
     }
 

@@ -1,6 +1,7 @@
 //! `protect`: one setting of the swarm gives the stacks of `skep up` standbys and backups.
 
 pub(super) mod key;
+mod shared;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -70,6 +71,13 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
     } else if setting.is_some() {
         let key = RecoveryKey::find(matches, &to)?;
         check_target(app, &key).await?;
+        if key.access.target.starts_with('/') {
+            shared::check(app, &key.access.target).await?;
+        }
+        if let Some(zone) = matches.text("zone") {
+            // The managers refuse an unknown zone, which must not leave a key file.
+            store_settings(app, &to, &secret, Some(zone)).await?;
+        }
         key.write()?;
         (to, secret) = (key.access.target.clone(), store_secrets(app, key.secrets()).await?);
     } else if to.is_empty() {
@@ -98,7 +106,7 @@ async fn protect(app: &App, matches: &Matches) -> Result<u8, Failure> {
         let zone = zone.unwrap_or("UTC");
         print(&format!(
             "The stacks of skep up have standbys, and backups in {to} each night at 03:00 {zone}, keeping {KEEP}.\n\
-             A volume that has never had a backup gets one at once. For others, run skep volume backup VOLUME.\n"
+             Their volumes that have never had a backup get one at once. For others, run skep volume backup VOLUME.\n"
         ))?;
     }
     run(app, &["volume", "ls", "--swarm"]).await
@@ -231,9 +239,11 @@ fn left_out(spec: &Value) -> Option<String> {
             paths.join(", ")
         ));
     }
-    let is_reached = !container["Labels"][COMPOSE_LABEL].is_null()
-        || [skep_options::protect::ADDED, skep_options::backup::BACKUP].iter().any(|label| !spec["Labels"][*label].is_null());
+    let is_reached = !container["Labels"][COMPOSE_LABEL].is_null() || !spec["Labels"][skep_options::protect::ADDED].is_null();
+    let lacking = [skep_options::backup::BACKUP, skep_options::standby::COPIES];
+    let lacking: Vec<&str> = lacking.into_iter().filter(|label| spec["Labels"][*label].is_null()).collect();
     let has_volume = written.into_iter().any(|mount| mount["Type"] == "volume");
-    (has_volume && !is_reached)
-        .then(|| format!("WARNING: {name} is left out: deploy it with skep up of this release, or give it labels"))
+    (has_volume && !is_reached && !lacking.is_empty()).then(|| {
+        format!("WARNING: {name} is left out: deploy it with skep up of this release, or give it {}", lacking.join(" and "))
+    })
 }

@@ -56,17 +56,18 @@ fn replaces(matches: &Matches) -> Result<bool, Failure> {
     }
 }
 
-/// Returns the description of the manager. A host without a swarm begins one, but only if the target can be read.
-async fn manager(app: &App, key: &RecoveryKey) -> Result<Value, Failure> {
+/// Lets a host without a swarm begin one, but only if the target can be read. Returns true if it did.
+async fn begin_swarm(app: &App, key: &RecoveryKey) -> Result<bool, Failure> {
     let info = app.client().await?.call("GET", "/info", None).await?;
-    if info["Swarm"]["LocalNodeState"] == "inactive" {
+    let is_new = info["Swarm"]["LocalNodeState"] == "inactive";
+    if is_new {
         app.unversioned().post_as::<Value>("/skep/v1/backups", &key.of_stacks()).await?;
         let advice = |e: Failure| {
             Failure::new(format!("{}\nRun skep swarm init with the options that it needs, then try again", e.message))
         };
         run(app, &["swarm", "init"]).await.map_err(advice)?;
     }
-    check_manager(app).await
+    Ok(is_new)
 }
 
 /// Describes the work.
@@ -168,6 +169,27 @@ impl Recovery<'_> {
         }
     }
 
+    /// Plans the work, and asks the user.
+    async fn ask(&mut self, has_yes: bool) -> Result<RecoveryView, Failure> {
+        let view = self.step("plan", "").await?;
+        if view.stacks.is_empty() {
+            let time = local_time(&view.backup.time);
+            return Err(Failure::new(format!("the swarm had no stacks at {time}: choose an earlier backup with --at")));
+        }
+        self.body.source.origin = Some(view.backup.origin.clone());
+        let effect = if self.body.replace {
+            "This swarm takes over its backups, certificates, schedules and alerts."
+        } else {
+            "The services have their real secrets, and can reach everything that those open."
+        };
+        let question = describe(&view) + effect;
+        if has_yes {
+            print(&format!("{question}\n"))?;
+        }
+        require_consent(has_yes, &question)?;
+        Ok(view)
+    }
+
     /// Does all the work. Returns the failures of services.
     async fn carry_out(&self, view: &RecoveryView, key: &RecoveryKey) -> Result<Vec<Failure>, Failure> {
         print("Loading secrets, configs, certificates and images\n")?;
@@ -203,7 +225,8 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
         }
     }
     let replace = replaces(matches)?;
-    let info = manager(app, &key).await?;
+    let is_new_swarm = begin_swarm(app, &key).await?;
+    let info = check_manager(app).await?;
     let mut recovery = Recovery {
         app,
         body: RecoveryBody {
@@ -215,22 +238,15 @@ async fn recover(app: &App, matches: &Matches) -> Result<u8, Failure> {
             name: String::new(),
         },
     };
-    let view = recovery.step("plan", "").await?;
-    if view.stacks.is_empty() {
-        let time = local_time(&view.backup.time);
-        return Err(Failure::new(format!("the swarm had no stacks at {time}: choose an earlier backup with --at")));
-    }
-    recovery.body.source.origin = Some(view.backup.origin.clone());
-    let effect = if replace {
-        "This swarm takes over its backups, certificates, schedules and alerts."
-    } else {
-        "The services have their real secrets, and can reach everything that those open."
+    let view = match recovery.ask(matches.on("yes")).await {
+        Ok(view) => view,
+        Err(error) => {
+            if is_new_swarm {
+                app.client().await?.call("POST", "/swarm/leave?force=1", None).await?;
+            }
+            return Err(error);
+        }
     };
-    let question = describe(&view) + effect;
-    if matches.on("yes") {
-        print(&format!("{question}\n"))?;
-    }
-    require_consent(matches.on("yes"), &question)?;
     let again = |e: Failure| Failure::with_code(e.code, format!("{}\nThe same command continues the recovery", e.message));
     let mut failures = recovery.carry_out(&view, &key).await.map_err(again)?;
     if replace && failures.is_empty() {

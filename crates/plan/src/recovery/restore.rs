@@ -160,7 +160,14 @@ impl Planner<'_> {
             }
             return Ok(());
         }
-        let difference = match (node_with(store, name), &saved.backups) {
+        // A user has deleted the directory of a removed stack.
+        let is_gone = |node: &NodeId| {
+            let reported = store.node(*node).and_then(|node| node.volume(name));
+            reported.is_some_and(|found| !volume::has_files(&found))
+                && store.volume(name).is_some_and(|record| volume::is_missing(store, record))
+                && volume::users(store, name).is_empty()
+        };
+        let difference = match (node_with(store, name).filter(|node| !is_gone(node)), &saved.backups) {
             (Some(_), _) if !has_backups || saved.origin.is_none() => return Ok(()),
             (Some(node), _) if has_begun || volume::users(store, name).is_empty() => {
                 Difference::OtherFiles(store.node_name(node))

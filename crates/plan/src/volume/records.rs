@@ -266,7 +266,9 @@ pub(crate) fn forget_left(draft: &mut Draft<'_>, id: TaskId) {
     let Some(task) = store.task(id).filter(|task| !task.must_move()) else { return };
     let Some((node, left)) = task.node.zip(task.left_files().and_then(|(left, _)| store.node(left))) else { return };
     let names = names_of(store, task);
-    if !names.is_empty() && names.iter().all(|name| left.volume(name).is_some_and(|volume| is_removed(&volume))) {
+    let is_gone = |name: &String| left.volume(name).is_some_and(|volume| is_removed(&volume));
+    // A directory stays for the return of its volume.
+    if names.iter().any(is_gone) && names.iter().all(|name| is_gone(name) || left.directory(name).is_some()) {
         draft.edit(id, |task| task.home.iter_mut().for_each(|home| (home.node, home.left) = (node, None)));
     }
 }

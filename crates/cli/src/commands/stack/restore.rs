@@ -94,13 +94,17 @@ impl Chosen {
         Some(changed.filter_map(|backup| parse_local(&backup.time)).min().unwrap_or(last)..=last)
     }
 
-    /// Leaves the volumes of services that are removed as they are. Fails if another one has no backup.
-    fn skip(&mut self, removed: &[String]) -> Result<(), Failure> {
-        self.groups.retain(|(_, work)| work.services.iter().any(|user| !removed.contains(&user.name)));
+    /// Leaves the volumes that the rollback takes from their services as they are. Fails if another one has no backup, unless its service
+    /// gets other volumes: these are chosen afterwards.
+    fn skip(&mut self, rollback: &Rollback) -> Result<(), Failure> {
+        let Rollback { removed, remounted, dropped, .. } = rollback;
+        self.groups.retain(|(_, work)| {
+            work.services.iter().any(|user| !removed.contains(&user.name))
+                && work.backups.iter().any(|backup| !dropped.contains(&backup.volume))
+        });
+        let matters = |name: &String| !removed.contains(name) && !remounted.contains(name);
         let mut failed = self.failed.drain(..);
-        failed
-            .find(|(volume, _)| volume.services.iter().any(|name| !removed.contains(name)))
-            .map_or(Ok(()), |(_, error)| Err(error))
+        failed.find(|(volume, _)| volume.services.iter().any(matters)).map_or(Ok(()), |(_, error)| Err(error))
     }
 
     fn describe(&self, services: &[Value], versions: &[HistoryEntry]) -> String {
@@ -140,7 +144,11 @@ struct Rollback {
     version: Option<u64>,
     /// Services that were added later.
     removed: Vec<String>,
-    /// True if services come back that were removed later.
+    /// Services that mounted other volumes.
+    remounted: Vec<String>,
+    /// The volumes that these got later.
+    dropped: BTreeSet<String>,
+    /// True if services or volumes come back that were removed later.
     creates: bool,
     /// Lines for the question.
     text: String,
@@ -163,16 +171,31 @@ async fn rollback(app: &App, stack: &str, versions: &[HistoryEntry], time: i128)
     let created: Vec<&String> =
         plan.services.iter().filter(|service| service.change == PlannedChange::Create).map(|service| &service.name).collect();
     lines.extend(created.iter().map(|name| format!("{name} comes back, and its volumes then get their backups.")));
+    let mounted = |spec: &Value| -> BTreeSet<String> {
+        skep_explain::local_volumes(&spec["TaskTemplate"]).into_iter().map(str::to_owned).collect()
+    };
+    let mut remounted = Vec::new();
+    let mut dropped = BTreeSet::new();
+    for service in plan.services.iter().filter(|service| mounted(&service.old_spec) != mounted(&service.spec)) {
+        let earlier = mounted(&service.spec);
+        let later = mounted(&service.old_spec);
+        let returning = earlier.difference(&later);
+        lines.extend(returning.map(|name| format!("{} mounts {name} again, which then gets its backup.", service.name)));
+        dropped.extend(later.difference(&earlier).cloned());
+        remounted.push(service.name.clone());
+    }
     lines.extend(plan.questions);
     Ok(Rollback {
         version: Some(version.number),
         removed: plan.remove,
-        creates: !created.is_empty(),
+        creates: !created.is_empty() || !remounted.is_empty(),
+        remounted,
+        dropped,
         text: lines.join("\n") + "\n",
     })
 }
 
-/// Restores the volumes of services that have come back. Only their labels name the target.
+/// Restores the volumes that have come back. Only their labels name the target.
 async fn restore_rest(app: &App, stack: &str, done: &Chosen, body: BackupBody) -> Result<(), Failure> {
     let mut rest = choose(app, &fetch::services(app.client().await?, stack).await?, &body).await?;
     for (volume, work) in &rest.groups {
@@ -184,7 +207,7 @@ async fn restore_rest(app: &App, stack: &str, done: &Chosen, body: BackupBody) -
         .iter()
         .filter(|name| !done.others.contains(name))
         .for_each(|name| warn(&format!("WARNING: {name} has no backups, and keeps its files.")));
-    rest.skip(&[])
+    rest.skip(&Rollback::default())
 }
 
 pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure> {
@@ -199,16 +222,18 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
         )));
     }
     let mut chosen = choose(app, &services, &body).await?;
-    let Some(times) = chosen.times(&services) else {
-        chosen.skip(&[])?;
+    // A volume that a later deploy has added gets its first backup at once, so the oldest one has the time of the data.
+    let until = body.until.filter(|_until| !chosen.failed.is_empty()).map(|until| i128::from(until) * 1_000_000_000);
+    let Some(time) = chosen.times(&services).map(|times| *times.start()).or(until) else {
+        chosen.skip(&Rollback::default())?;
         return Err(Failure::new(format!(
             "restore stack {stack}: none of its volumes has scheduled backups: see skep protect"
         )));
     };
     let versions = history::known(app.client().await?, stack).await?;
-    // A volume that a later deploy has added gets its first backup at once, so the oldest one has the time of the data.
-    let Rollback { version, removed, creates, text } = rollback(app, stack, &versions, *times.start()).await?;
-    chosen.skip(&removed)?;
+    let change = rollback(app, stack, &versions, time).await?;
+    chosen.skip(&change)?;
+    let Rollback { version, creates, text, .. } = change;
     let question =
         chosen.describe(&services, &versions) + &text + stack + " is stopped meanwhile. Replaced files are kept for a day.";
     for user in chosen.groups.iter_mut().flat_map(|(_, work)| &mut work.services) {
@@ -228,7 +253,7 @@ pub(super) async fn restore(app: &App, matches: &Matches) -> Result<u8, Failure>
     };
     work.await.map_err(|e: Failure| {
         let state = format!(
-            "{stack} is stopped, and only the volumes above are restored. Repeat the command, or run skep stack start {stack}"
+            "{stack} is stopped, and its other volumes keep their files. Repeat the command, or run skep stack start {stack}"
         );
         Failure::with_code(e.code, format!("{}\n{state}", e.message).trim_start())
     })?;
@@ -282,13 +307,14 @@ mod tests {
         let failed =
             |name: &str| (SwarmVolume { services: vec![name.to_owned()], ..SwarmVolume::default() }, Failure::new(name));
         chosen.failed.push(failed("added"));
-        assert!(chosen.skip(&["added".to_owned()]).is_ok());
+        let rollback = Rollback { removed: vec!["added".to_owned()], ..Rollback::default() };
+        assert!(chosen.skip(&rollback).is_ok());
         let text = chosen.describe(&services, &[]);
         assert!(
             !text.contains("added") && !text.contains("apart") && text.contains("db is not a volume of this stack"),
             "{text}"
         );
         chosen.failed.push(failed("db"));
-        assert!(chosen.skip(&["added".to_owned()]).is_err());
+        assert!(chosen.skip(&rollback).is_err());
     }
 }

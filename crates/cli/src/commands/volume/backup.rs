@@ -217,6 +217,17 @@ fn select_for_prune(matches: &Matches, body: &mut BackupBody) -> Result<(), Fail
     crate::terminal::require_consent(which.is_empty() || matches.on("yes"), &question)
 }
 
+/// Returns the volumes and dumps of which services have made scheduled backups.
+async fn with_schedules(app: &App) -> Result<BTreeSet<String>, Failure> {
+    let services: Vec<serde_json::Value> = app.client().await?.get_as("/services").await?;
+    let items = services.iter().filter_map(|service| service["Backup"]["Volumes"].as_object()).flatten();
+    let names: BTreeSet<String> = items.filter(|(_, item)| item["Last"].is_object()).map(|(name, _)| name.clone()).collect();
+    if names.is_empty() {
+        return Err(Failure::new("name a volume with scheduled backups, or a target: for example --from /mnt/nas/backups"));
+    }
+    Ok(names)
+}
+
 /// Returns the backups that the options select.
 async fn backups(app: &App, matches: &Matches) -> Result<Vec<Backup>, Failure> {
     let volume = matches.arg(0);
@@ -228,18 +239,20 @@ async fn backups(app: &App, matches: &Matches) -> Result<Vec<Backup>, Failure> {
         return Err(Failure::new(format!("--{flag} has no effect without --prune")));
     }
     let is_scheduled = body.target.is_empty();
-    if volume.is_empty() && is_scheduled {
-        return Err(Failure::new("name a volume with scheduled backups, or a target: for example --from /mnt/nas/backups"));
-    }
     let swarm = Swarm::of(app).await?;
     if is_scheduled {
         swarm.require_manager("--from")?;
         body.node = matches.text_or_empty("node").into();
-        let answer = through_managers(app, volume, work.unwrap_or("list"), &body).await?;
-        if let omitted @ 1.. = answer.omitted {
-            warn(&format!("{omitted} older backups are not shown. --from and --key list all of them."));
+        let names = if volume.is_empty() { with_schedules(app).await? } else { [volume.to_owned()].into() };
+        let mut all = Vec::new();
+        for name in names {
+            let answer = through_managers(app, &name, work.unwrap_or("list"), &body).await?;
+            if let omitted @ 1.. = answer.omitted {
+                warn(&format!("{omitted} older backups are not shown. --from and --key list all of them."));
+            }
+            all.extend(answer.backups);
         }
-        return Ok(answer.backups);
+        return Ok(all);
     }
     body.volume = volume.into();
     let path = &work.map_or_else(|| "/skep/v1/backups".to_owned(), |work| format!("/skep/v1/backups/{work}"));

@@ -30,10 +30,13 @@ const COLUMNS: &[Column] = &[
 pub(super) async fn ls(app: &App, matches: &Matches) -> Result<u8, Failure> {
     let quiet = matches.on("quiet");
     // Replaced files are not volumes, so a list of names lacks them.
-    let all = AllCopies::read(app, &filters(matches.list("filter"))?, !quiet).await?;
+    let mut all = AllCopies::read(app, &filters(matches.list("filter"))?, !quiet).await?;
     let services: Vec<Value> = app.client().await?.get_as("/services").await?;
     let services: Vec<&Value> = services.iter().filter(|service| service["Backup"].is_object()).collect();
-    // Programs get a row for each copy.
+    // Programs get a row for each copy, but a list of names has no standbys.
+    if quiet {
+        all.copies.retain(|copy| copy.volume.standby.is_none());
+    }
     let rows = rows(&all, &services, !matches.on("all") && !quiet && !matches.given("format"));
     let has = |field: &str| rows.iter().any(|row| !matches!(text(&row[field]), "" | "current"));
     let optional = ["Files", "Standby", "Backup", "OldCopies"].into_iter().filter(|field| has(field));
@@ -53,8 +56,10 @@ fn rows(all: &AllCopies, services: &[&Value], folds: bool) -> Vec<Value> {
             let NodeCopy { volume, node, files, .. } = copy;
             let id = json!(copy.node_id);
             let mut row = row(volume, node);
-            row["Backup"] =
-                backup(volume, &id, services).or_else(|| last_backup(volume, &id, &all.records)).unwrap_or_default().into();
+            row["Backup"] = backup(volume, &id, services)
+                .or_else(|| last_backup(volume, &id, services, &all.records))
+                .unwrap_or_default()
+                .into();
             // The node knows only the service that stores the standby.
             if let Some(record) = all.records.get(&volume.name).filter(|_record| volume.standby.is_some()) {
                 row["Services"] = record.services.join(", ").into();
@@ -130,10 +135,16 @@ fn backup(volume: &NodeVolume, node: &Value, services: &[&Value]) -> Option<Stri
     None
 }
 
-/// Describes the latest backup of a volume that gets no further ones.
-fn last_backup(volume: &NodeVolume, node: &Value, records: &BTreeMap<String, SwarmVolume>) -> Option<String> {
+/// Describes the latest backup that the record of a volume names.
+fn last_backup(
+    volume: &NodeVolume,
+    node: &Value,
+    services: &[&Value],
+    records: &BTreeMap<String, SwarmVolume>,
+) -> Option<String> {
     let record = records.get(volume.name.as_str()).filter(|record| *node == record.node_id.as_str())?;
-    Some(ago_text(record.backup.as_ref()?) + ", ended")
+    let continues = services.iter().any(|service| service["Backup"]["Volumes"][volume.name.as_str()].is_object());
+    Some(ago_text(record.backup.as_ref()?) + if continues { "" } else { ", ended" })
 }
 
 #[cfg(test)]

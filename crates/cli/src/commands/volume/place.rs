@@ -20,7 +20,7 @@ pub(super) struct Place {
     pub(super) node: Option<Value>,
 }
 
-pub(super) fn hostname(node: &Value) -> &str {
+pub(in crate::commands) fn hostname(node: &Value) -> &str {
     text(&node["Description"]["Hostname"])
 }
 

@@ -88,6 +88,7 @@ fn target_and_key_file_bring_everything_back_and_a_rehearsal_writes_nothing() {
     let recover = |options: &str| -> Run { new(&format!("skep recover --key {} {options}", key.display())) };
     recover("--yes").fails("add --replace");
     recover("--rehearse").fails("add --yes");
+    assert_eq!(new("skep info -f {{.Swarm.LocalNodeState}}").ok(), "inactive");
     let rehearsal = recover("--rehearse --yes").ok();
     assert!(rehearsal.contains("The rehearsal has succeeded") && !rehearsal.contains("WARNING"), "{rehearsal}");
     await_page("worker1", "second");
@@ -147,15 +148,19 @@ volumes: {uploads: {}}";
     shop.await_target("manager");
     let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
     let directory = shop.volume();
-    let _ = shop.skep("down").ok();
-    for volume in [&directory, "shop_uploads"] {
-        wait("the removal", || that(shop.skep(&format!("volume rm {volume}")).code == 0, "refused"));
+    for removed in [&[&directory, "shop_uploads"][..], &[]] {
+        let _ = shop.skep("down").ok();
+        for volume in removed {
+            wait("the removal", || that(shop.skep(&format!("volume rm {volume}")).code == 0, "refused"));
+        }
+        fs::remove_dir_all(shop.directory.join("data")).expect("deleted");
+        shop.await_target("manager");
+        shop.skep("recover --replace --yes").fails("choose an earlier backup with --at");
+        let recover = format!("recover --replace --at {time} shop");
+        wait("the report of the node", || that(shop.skep(&recover).err.contains("/shop/data\n"), "no restore is planned"));
+        let _ = shop.skep(&format!("{recover} --yes")).ok();
+        assert_eq!((shop.rows(), shop.inside("shop_web", "cat /u/file").ok()), ("1".to_owned(), "1".to_owned()));
     }
-    fs::remove_dir_all(shop.directory.join("data")).expect("deleted");
-    shop.await_target("manager");
-    shop.skep("recover --replace --yes").fails("choose an earlier backup with --at");
-    let _ = shop.skep(&format!("recover --replace --yes --at {time} shop")).ok();
-    assert_eq!((shop.rows(), shop.inside("shop_web", "cat /u/file").ok()), ("1".to_owned(), "1".to_owned()));
 }
 
 #[test]
@@ -185,4 +190,25 @@ fn deploy_that_adds_a_volume_keeps_the_backup_before_it() {
     let _ = shop.up("services: {db: {<<: *idle, volumes: ['a:/a', 'b:/b']}}\nvolumes: {a: {}, b: {}}", "").ok();
     shop.await_why("Backup of shop_b: the last one is from");
     assert_eq!(shop.skep("volume backups shop_a --format {{.Time}}").ok().lines().count(), 2);
+}
+
+#[test]
+fn stack_returns_to_a_time_at_which_it_had_another_volume() {
+    needs!();
+    let shop = Project::on(1);
+    let file = "services: {db: {<<: *idle, volumes: ['old:/d']}}\nvolumes: {old: {}}";
+    let _ = shop.protect();
+    let _ = shop.up(file, "").ok();
+    let _ = shop.inside("shop_db", "echo night > /d/rows").ok();
+    let _ = shop.skep("volume backup shop_old").ok();
+    let time = shop.bed.sh("manager", "date +%FT%T; sleep 1").ok();
+    let _ = shop.inside("shop_db", "echo morning > /d/rows").ok();
+    let _ = shop.bed.sh("manager", "skep stack stop shop && skep volume copy shop_old shop_new").ok();
+    let _ = shop.up(&file.replace("old", "new"), "--yes").ok();
+    shop.await_why("Backup of shop_new: the last one is from");
+    assert_eq!(shop.skep("volume backups --format {{.Volume}}").ok(), "shop_new");
+    let _ = shop.skep("container prune --force").ok();
+    wait("the removal", || that(shop.skep("volume rm shop_old").code == 0, "refused"));
+    assert!(shop.skep(&format!("stack restore --yes --at {time} shop")).ok().contains("shop_db mounts shop_old again"));
+    assert_eq!(shop.inside("shop_db", "cat /d/rows").ok(), "night");
 }
