@@ -60,7 +60,9 @@ impl User {
         if !has_advice && !store.nodes().any(|node| node.accepts_tasks() && fits_all(constraints, node)) {
             return State::Impossible;
         }
-        match tasks.iter().find(|task| task.status.state < TaskState::Assigned && task.status.err.is_some()) {
+        let waiting = tasks.iter().filter(|task| task.status.state < TaskState::Assigned && task.status.err.is_some());
+        // `skep why` prints the advice for all of them. One that an update has not reached yet may have none.
+        match waiting.min_by_key(|task| task.remedies().is_empty()) {
             Some(task) => State::Waiting(Arc::clone(task)),
             None => {
                 let describe =
