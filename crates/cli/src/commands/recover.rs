@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use skep_own_api::recovery::{MissingVolume, RecoveryBody, RecoveryView};
@@ -19,6 +20,10 @@ use crate::grammar::{Arity, Command, Matches};
 use crate::output::human::{ago_text, unsigned_size};
 use crate::output::{print, warn};
 use crate::terminal::{prompt, require_consent};
+
+/// Time for the node of a new swarm to become ready, and the interval at which that is checked.
+const FIRST_REPORT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(50);
 
 const FLAGS: &str = "
     --at string Use the last backups until this time
@@ -66,6 +71,12 @@ async fn begin_swarm(app: &App, key: &RecoveryKey) -> Result<bool, Failure> {
             Failure::new(format!("{}\nRun skep swarm init with the options that it needs, then try again", e.message))
         };
         run(app, &["swarm", "init"]).await.map_err(advice)?;
+        // The plan needs the node and its volumes. If it does not become ready, the managers say so.
+        let is_ready = |nodes: Vec<Value>| nodes.iter().any(|node| node["Status"]["State"] == "ready");
+        let limit = Instant::now() + FIRST_REPORT;
+        while !is_ready(app.client().await?.get_as("/nodes").await?) && Instant::now() < limit {
+            tokio::time::sleep(POLL).await;
+        }
     }
     Ok(is_new)
 }

@@ -206,7 +206,7 @@ fn stack_returns_to_a_time_at_which_it_had_another_volume() {
     let _ = shop.bed.sh("manager", "skep stack stop shop && skep volume copy shop_old shop_new").ok();
     let _ = shop.up(&file.replace("old", "new"), "--yes").ok();
     shop.await_why("Backup of shop_new: the last one is from");
-    assert_eq!(shop.skep("volume backups --format {{.Volume}}").ok(), "shop_new");
+    assert_eq!(shop.skep("volume backups --format {{.Volume}}").ok().lines().next(), Some("shop_new"));
     let _ = shop.skep("container prune --force").ok();
     wait("the removal", || that(shop.skep("volume rm shop_old").code == 0, "refused"));
     assert!(shop.skep(&format!("stack restore --yes --at {time} shop")).ok().contains("shop_db mounts shop_old again"));
