@@ -92,14 +92,13 @@ pub(super) fn users(services: &[Arc<Service>]) -> BTreeMap<String, Vec<&Service>
 fn copies(nodes: &[NodeView]) -> BTreeMap<&String, Vec<VolumeCopy>> {
     let mut copies: BTreeMap<&String, Vec<VolumeCopy>> = BTreeMap::new();
     for node in nodes.iter().map(|view| &view.node) {
-        let directories: BTreeSet<&String> = node.directories().map(|(name, _)| name).collect();
         for (name, volume) in node.description.volumes.iter().flat_map(|volumes| &volumes.by_name) {
             let Some(files) = volume.files else { continue };
             let copy = VolumeCopy {
                 node_id: node.id.to_string(),
                 origin: files.stamp.origin.to_string(),
                 generation: files.stamp.generation,
-                is_directory: directories.contains(name),
+                is_directory: node.directory(name).is_some(),
             };
             copies.entry(name).or_default().push(copy);
         }

@@ -67,11 +67,10 @@ pub(crate) async fn why(State(app): State<ApiState>, Path(target): Path<String>)
         let known = known.chain(service.iter().map(|s| (s.id.to_string(), s.spec.name.clone())));
         let names = Names::new(known, &nodes);
         let swarm = Swarm { nodes: &nodes, tasks: &shown(&others) };
-        let service = shown_service;
         let now = clock::now().0.into();
         match shown(&own).as_slice() {
-            [task_json] if task.is_some() => skep_explain::task(task_json, &service, swarm, &names, now).json(),
-            own => skep_explain::service(&service, own, swarm, &names, now).json(),
+            [task_json] if task.is_some() => skep_explain::task(task_json, &shown_service, swarm, &names, now).json(),
+            own => skep_explain::service(&shown_service, own, swarm, &names, now).json(),
         }
     };
     body::computed(explain).await

@@ -35,10 +35,12 @@ pub(crate) fn with_shared(service: &Service, all: &[impl Borrow<Service>]) -> Se
     shown
 }
 
-/// Shows a service with what other objects know about its volumes: the standbys that it shares, in `OwnVolumes` the names under which it
-/// has other files than their record, and in `LeftDirectories` those of its directories whose files are on another node. This needs all nodes, so only explanations ask for it.
+/// Returns the JSON of a service with its shared standbys and two extra fields. `OwnVolumes` lists the volumes for which it does not use
+/// the recorded files, and `LeftDirectories` lists its directories whose live files are on another node. Only `why` requests this,
+/// because it reads all nodes.
 pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl FnOnce(&Service) -> Value) -> Handled<Value> {
-    if skep_types::volume::on_node(&service.spec.task.container).next().is_none() {
+    let mounted: BTreeSet<&str> = skep_types::volume::on_node(&service.spec.task.container).collect();
+    if mounted.is_empty() {
         return Ok(show(service));
     }
     let all = if lacks_standby(service) { services::fetch(app, ControlRequest::ListServices).await? } else { Vec::new() };
@@ -46,13 +48,12 @@ pub(crate) async fn with_volumes(app: &ApiState, service: &Service, show: impl F
     let apart = nodes.iter().flat_map(|view| view.node.volumes.values()).filter(|record| record.apart.contains(&service.id));
     let mut shown = show(&with_shared(service, &all));
     shown["OwnVolumes"] = apart.map(|record| json!({"Volume": record.claim.name, "Holder": record.holder})).collect();
-    let mounted: Vec<&str> = skep_types::volume::on_node(&service.spec.task.container).collect();
     let all = || nodes.iter().map(|view| &view.node);
     let left = |name: &&str| {
         all().find(|holder| holder.volumes.contains_key(*name)).filter(|holder| holder.directory(name).is_none())?;
         all().find_map(|home| Some(json!({"Volume": name, "NodeID": home.id, "Path": home.directory(name)?.path})))
     };
-    shown["LeftDirectories"] = BTreeSet::from_iter(mounted).iter().filter_map(left).collect();
+    shown["LeftDirectories"] = mounted.iter().filter_map(left).collect();
     Ok(shown)
 }
 
