@@ -76,6 +76,9 @@ pub struct SwarmVolume {
     /// Path of its directory, on the holder or else on the node to which it can return.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
+    /// True if the holder has other files than the recorded ones, or none.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
     /// Files with this name on other nodes.
     pub copies: Vec<VolumeCopy>,
     /// Time of its latest scheduled backup, also if no service makes further ones.

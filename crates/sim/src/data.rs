@@ -117,6 +117,9 @@ pub fn run(seed: u64, setup: Setup, steps: &[Step]) -> Outcome {
         if setup.database == Database::OfEarlierRelease {
             scene.upgrade().await;
         }
+        if setup.database == Database::InDirectory {
+            scene.world.hosts[scene.host(Target::Holder)].executor.with_disk(|disk| disk.adopt(VOLUMES[0]));
+        }
         let mut begun = 0;
         for Step { action, then, .. } in steps.iter().take_while(|_| check.violation().is_none()) {
             begun += 1;

@@ -77,6 +77,8 @@ struct Memory {
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) volumes: Volumes,
+    /// The volume that is a directory of the user. Its files stay when it moves away.
+    directory: Option<String>,
     /// Replaced files, by the move that replaced them.
     kept: BTreeMap<(MoveId, String), Volume>,
     duties: BTreeMap<MoveId, standby::StoredDuty>,

@@ -11,7 +11,7 @@ use skep_options::volume::{is_required, recorded_names};
 use skep_own_api::volumes::{SwarmVolume, VolumeCopy};
 use skep_types::control::{ControlRequest, ControlResponse, NodeView};
 use skep_types::object::Service;
-use skep_types::stamp::NodeVolumes;
+use skep_types::stamp::{Admission, NodeVolumes};
 use skep_types::volume_record::{MAX_SLOT, Remedy, VolumeRecord};
 
 use crate::ApiState;
@@ -38,6 +38,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
             }
         }
     }
+    let by_id: BTreeMap<_, _> = nodes.iter().map(|view| (view.node.id, &view.node)).collect();
     let shown = |record: &VolumeRecord| {
         let name = &record.claim.name;
         let users = users.get(name).into_iter().flatten().filter(|service| !record.apart.contains(&service.id));
@@ -45,6 +46,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
             users.clone().flat_map(|service| &service.spec.task.placement.constraints).collect();
         let is_required = users.clone().any(|service| is_required(service));
         let copies = copies.get(name).into_iter().flatten().filter(|copy| copy.node_id != record.holder.to_string());
+        let reported = by_id.get(&record.holder).and_then(|holder| holder.volume(name));
         SwarmVolume {
             name: name.clone(),
             node_id: record.holder.to_string(),
@@ -55,6 +57,7 @@ pub(crate) async fn list(State(app): State<ApiState>) -> Handled {
             constraints: constraints.into_iter().cloned().collect(),
             protected: is_required,
             directory: directories.get(name).map(|path| (*path).clone()),
+            missing: reported.is_some_and(|volume| !matches!(record.claim.admit(&volume), Admission::Granted(_))),
             copies: copies.cloned().collect(),
             backup: record.backup.as_ref().map(|backup| backup.last.at.rfc3339()),
         }

@@ -21,6 +21,8 @@ pub enum Database {
     BackedUpWithShortWait,
     /// With a standby.
     WithStandby,
+    /// With a standby. The first volume is a directory of its first host, to which it returns after a failover.
+    InDirectory,
 }
 
 /// The swarm at the beginning.
@@ -212,7 +214,7 @@ pub fn generate(seed: u64) -> (Setup, Vec<Step>) {
     use Database::*;
     let rng = &mut Rng::new(seed ^ 0xda7a);
     let (managers, hosts) = pick(rng, &[(1, 3), (1, 4), (3, 3), (3, 4), (3, 5)]);
-    let all = [Plain, OfEarlierRelease, WaitsForever, BackedUp, BackedUpWithShortWait, WithStandby, WithStandby, WithStandby];
+    let all = [Plain, OfEarlierRelease, WaitsForever, BackedUp, BackedUpWithShortWait, WithStandby, WithStandby, InDirectory];
     let setup = Setup { managers, hosts, database: pick(rng, &all) };
     let mut is_stopped = false;
     let step = |number| {

@@ -73,7 +73,7 @@ pub(super) fn is_unknown(error: &ControlError) -> bool {
 impl User {
     pub(super) fn new(scene: Scene, database: Database, seed: u64) -> Self {
         let mut file = service(DATABASE, &VOLUMES);
-        set_standby(&mut file.labels, database == Database::WithStandby);
+        set_standby(&mut file.labels, matches!(database, Database::WithStandby | Database::InDirectory));
         set_backups(&mut file.labels, matches!(database, Database::BackedUp | Database::BackedUpWithShortWait));
         let label = match database {
             Database::WaitsForever => Some((VOLUME_WAIT, "forever")),

@@ -66,6 +66,7 @@ impl Disk {
                 moves.reached.remove(&id);
                 for name in names {
                     if !self.kept.contains_key(&(id, name.clone()))
+                        && self.directory.as_ref() != Some(name)
                         && let Some(volume) = self.take_unused(name)
                     {
                         self.kept.insert((id, name.clone()), volume);

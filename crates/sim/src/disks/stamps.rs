@@ -1,6 +1,7 @@
 //! The stamps of a simulated host's volumes, as in `engine::volumes::stamps`. The real rule decides whether a task may start.
 
 use skep_types::control::Assignment;
+use skep_types::directory::HostDirectory;
 use skep_types::object::TaskState;
 use skep_types::stamp::{Admission, ClaimedFiles, NodeVolume, NodeVolumes, Stamp, VolumeClaim, VolumeFiles};
 use skep_types::volume::on_node;
@@ -60,7 +61,15 @@ impl Disk {
 
     /// Removes a volume as `volume rm` does, unless a container uses it.
     pub(crate) fn remove(&mut self, name: &str) -> Option<Volume> {
-        self.take_unused(name).inspect(|volume| self.discard(name, volume))
+        let removed = self.take_unused(name)?;
+        self.directory.take_if(|directory| directory == name);
+        self.discard(name, &removed);
+        Some(removed)
+    }
+
+    /// Turns a volume into a directory of the user.
+    pub(crate) fn adopt(&mut self, name: &str) {
+        self.directory = Some(name.to_owned());
     }
 
     /// Notes that a user removes or replaces files.
@@ -85,7 +94,9 @@ impl Disk {
     pub(crate) fn report(&self) -> Option<NodeVolumes> {
         let names = self.volumes.keys().chain(self.discarded.keys());
         let by_name = names.map(|name| (name.clone(), self.describe(name))).collect();
-        (!self.is_earlier_release).then_some(NodeVolumes { by_name, ..NodeVolumes::default() })
+        let at = |name: &String| (name.clone(), HostDirectory { path: format!("/project/{name}"), ..HostDirectory::default() });
+        let directories = self.directory.iter().map(at).collect();
+        (!self.is_earlier_release).then_some(NodeVolumes { by_name, directories, has_more: false })
     }
 
     /// Wakes the agent if the report has changed.

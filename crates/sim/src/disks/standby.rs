@@ -142,7 +142,7 @@ impl Disk {
         });
         let keepers = roles.keepers.iter().map(|(id, keeper)| {
             let age = self.duties[id].copy.as_ref().map(|(_, time)| now.since(*time));
-            let copy = age.map(|age| CopyAge { age, missing: keeper.lease.missing(age, clock), size: None });
+            let copy = age.map(|age| CopyAge { age, missing: keeper.lease.missing(age, clock), size: Some(1) });
             let request =
                 if keeper.has_installed { Some(StepRequest::Switch) } else { keeper.lease.request(copy.is_some(), clock) };
             StandbyReport {

@@ -18,6 +18,8 @@ pub(super) enum Files {
     /// They have no record, or are no volume.
     Unrecorded,
     Current,
+    /// The holder's directory is gone, or has other files.
+    Missing,
     /// Those of a service that is bound to another node than the other users.
     Own,
     Newer,
@@ -33,6 +35,7 @@ impl Files {
             return Self::Unrecorded;
         };
         match record.copies.iter().find(|copy| copy.node_id == node) {
+            _ if record.node_id == node && record.missing => Self::Missing,
             _ if record.node_id == node => Self::Current,
             _ if volume.in_use && !volume.services.is_empty() => Self::Own,
             Some(copy) if copy.generation > record.generation => Self::Newer,
@@ -45,6 +48,7 @@ impl Files {
         match self {
             Self::Unrecorded => "",
             Self::Current => "current",
+            Self::Missing => "missing",
             Self::Own => "own",
             Self::Newer => "newer",
             Self::Former { .. } => "former",

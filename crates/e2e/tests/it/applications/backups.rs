@@ -46,6 +46,12 @@ fn protected_directory_survives_its_node_and_returns() {
     assert_eq!(shop.rows(), "1");
     let table = shop.skep("volume ls --swarm").ok();
     assert!(table.lines().count() == 2 && table.contains("OLD COPIES"), "{table}");
+    let [directory, aside] = ["data", "aside"].map(|name| shop.directory.join(name));
+    std::fs::rename(&directory, &aside).expect("renamed");
+    shop.bed.await_text("manager", "skep volume ls --swarm", "missing");
+    assert_eq!(shop.skep("volume prune --copies --force").ok(), "No volume in use has old copies");
+    std::fs::rename(&aside, &directory).expect("renamed");
+    shop.bed.await_text("manager", "skep volume ls --swarm", "OLD COPIES");
     shop.skep("volume prune --copies").fails("Nothing was changed");
     assert!(shop.skep("volume prune --copies --force").ok().contains("former files"));
     assert!(!shop.skep("volume ls --swarm --all").ok().contains("former"));
