@@ -15,7 +15,7 @@ use skep_types::{MoveId, OriginId};
 use tokio::sync::watch;
 
 use super::directories::DirectoryState;
-use super::{RECORD_FILE, VolumeStore};
+use super::{RECORD_FILE, VolumeParameters, VolumeStore};
 use crate::error::{Code, EngineError, Result, internal, not_found};
 use crate::files::{read_json, write_json, write_with_copy};
 
@@ -139,7 +139,10 @@ impl VolumeStore {
     pub fn install_restored(&self, id: MoveId, name: &str, origin: OriginId) -> Result<()> {
         let present = self.get(name).ok();
         let origin = origin.restored(present.as_ref().map(|info| info.stamp.origin), id);
-        self.discard_stamp(name, present.as_ref())?;
+        // A new volume has a drawn origin for a moment. The managers may record that one, so it counts as replaced, too.
+        let new = || self.create(VolumeParameters { name: name.to_owned(), ..VolumeParameters::default() });
+        let replaced = present.map_or_else(|| new().map(|(info, _)| info), Ok)?;
+        self.discard_stamp(name, Some(&replaced))?;
         self.install(id, name)?;
         self.stamp(name, |old| Stamp { origin, ..old })
     }
@@ -208,7 +211,6 @@ impl VolumeStore {
 mod tests {
     use skep_types::stamp::ClaimedFiles;
 
-    use super::super::VolumeParameters;
     use super::*;
 
     /// Returns a host whose volume `pg` a task has used, and the claim of the next task.
@@ -255,5 +257,18 @@ mod tests {
         volumes.install_restored(MoveId(1), "pg", foreign).expect("restored");
         volumes.claim(&claim).expect("replaced on purpose");
         assert_eq!(volumes.get("pg").expect("exists").stamp, Stamp { origin: foreign.branch(MoveId(1)), generation: 3 });
+    }
+
+    #[test]
+    fn task_starts_if_the_managers_have_seen_a_new_volume_in_the_middle_of_its_restore() {
+        let root = tempfile::tempdir().expect("a directory");
+        let volumes = VolumeStore::open(root.path()).expect("opened");
+        std::fs::create_dir_all(volumes.received(MoveId(1), "pg")).expect("received");
+        volumes.install_restored(MoveId(1), "pg", OriginId(9 << 64)).expect("restored");
+        let reported = volumes.report().by_name["pg"];
+        let first = reported.discarded.expect("the stamp of its creation").stamp;
+        assert_ne!(Some(first), reported.files.map(|files| files.stamp));
+        let files = ClaimedFiles::Stamped(first);
+        volumes.claim(&VolumeClaim { name: "pg".to_owned(), generation: 1, files }).expect("replaced on purpose");
     }
 }
