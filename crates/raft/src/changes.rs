@@ -113,7 +113,7 @@ impl Raft {
             .await
     }
 
-    /// Uses another address for a member until the next membership change. This is for members that moved while there
+    /// Uses another address for a member until a new one is stored for it. This is for members that moved while there
     /// is no leader: without a connection to them, there may never be a leader that could store the new address.
     pub fn try_address(&self, id: u64, addr: &str) {
         let mut known = lock(&self.directory);

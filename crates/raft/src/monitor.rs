@@ -1,5 +1,6 @@
 //! Monitors the disk of a running member, and limits the size of its log.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,13 +10,13 @@ use openraft::metrics::RaftServerMetrics;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::config::{Inner, LogId, TypeConfig};
+use crate::config::{Inner, TypeConfig};
 use crate::facade::peer;
 use crate::log::{DiskStatus, WeakLog};
 use crate::network::Directory;
 use crate::snapshots::Snapshots;
 use crate::sync::lock;
-use crate::{Leadership, RaftConfig, handover};
+use crate::{Leadership, MemberAddress, RaftConfig, handover};
 
 /// Interval of the checks while data is written. They are cheap, and a stalled disk is noticed soon enough.
 const TICK: Duration = Duration::from_millis(100);
@@ -70,7 +71,7 @@ impl Monitor {
         let mut server = self.raft.server_metrics();
         let mut removed = self.removed.clone();
         let mut next = Instant::now();
-        let mut noted = None;
+        let mut noted = BTreeMap::new();
         loop {
             self.update_health();
             self.follow_members(&server.borrow_watched(), &mut noted);
@@ -112,14 +113,15 @@ impl Monitor {
         tokio::time::sleep(TICK).await;
     }
 
-    /// Updates the addresses of the members, which existing connections use as well. `noted` is the membership of the last update.
-    fn follow_members(&self, m: &RaftServerMetrics<TypeConfig>, noted: &mut Option<Option<LogId>>) {
-        let of = *m.membership_config.log_id();
-        if noted.replace(of) == Some(of) {
-            return;
-        }
-        let now = m.membership_config.nodes().map(|(&id, n)| (id, peer(id, n))).collect();
-        *lock(&self.directory) = now;
+    /// Updates the addresses of the members, which existing connections use as well. `noted` has the members of the last update.
+    fn follow_members(&self, m: &RaftServerMetrics<TypeConfig>, noted: &mut BTreeMap<u64, MemberAddress>) {
+        let now: BTreeMap<_, _> = m.membership_config.nodes().map(|(&id, n)| (id, peer(id, n))).collect();
+        let mut directory = lock(&self.directory);
+        directory.retain(|id, _| now.contains_key(id));
+        // An address that is only being tried stays: the change of another member may need it for its quorum.
+        directory
+            .extend(now.iter().filter(|(id, stored)| noted.get(id) != Some(stored)).map(|(id, stored)| (*id, stored.clone())));
+        *noted = now;
     }
 
     /// Starts a snapshot or purges log entries if the log is too long or too large.
