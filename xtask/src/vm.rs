@@ -25,6 +25,7 @@ pub(crate) const USAGE: &str = "  vm [--kernel SUITE] [--hosts] [FILTER…]
                          those whose names contain a FILTER. Takes some minutes and needs root. SUITE is a Debian release:
                          bullseye (Linux 5.10), bookworm (6.1, the default) or trixie (6.12). With --hosts, run the tests of
                          crates/e2e; without a FILTER, those whose results depend on cgroup v2 or systemd
+  vm --bench             measure an encrypted overlay in that machine, with the kernel's WireGuard and without it
   vm --systemd [--binary FILE]
                          check the debug build, or FILE, on one machine with systemd, cgroup v2, AppArmor and a firewall: limits,
                          confinement, a reboot, a move, a standby and power-off
@@ -88,6 +89,7 @@ const DONE: &str = "skep: the tests ended with ";
 /// Builds the tests, boots a disk image that contains them, and prints their output.
 pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     match words {
+        ["--bench"] => return bench(),
         ["--systemd"] => return systemd::run(None),
         ["--systemd", "--binary", binary] => return systemd::run(Some(Path::new(binary))),
         ["--install"] => return install::run(None, false),
@@ -109,13 +111,8 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
     if filters.iter().any(|word| word.starts_with('-')) || !suite.bytes().all(|b| b.is_ascii_lowercase()) {
         return Err(format!("usage:\n{USAGE}"));
     }
-    prepare()?;
     let workspace = Workspace::read()?;
-    let dir = workspace.target.join("vm");
-    let root = dir.join(suite);
-    if !root.join("etc").exists() {
-        make_root(&dir, &root, suite, &TESTS)?;
-    }
+    let root = test_root(&workspace, suite)?;
     let programs = compile(&workspace, BuildProfile::Debug, &[set.package], &["--test=*"])?;
     strip(
         &programs.first().ok_or_else(|| format!("{} has no integration tests", set.package))?.path,
@@ -132,11 +129,44 @@ pub(crate) fn run(words: &[&str]) -> Result<ExitCode, String> {
         }
     }
     place(&root.join("root/isolate"), &read(&workspace.root.join(".config/isolate"))?, 0o755)?;
-    place(&root.join("root/run"), &script(filters), 0o755)?;
-    let disk = dir.join("disk.img");
+    run_at_boot(&root, &test_commands(filters))
+}
+
+/// Compares both kinds of WireGuard with a plain overlay. Only the ratios mean anything in an emulator.
+fn bench() -> Result<ExitCode, String> {
+    let workspace = Workspace::read()?;
+    let root = test_root(&workspace, SUITE)?;
+    strip(&build(&workspace, "skep-bench", BuildProfile::Fast)?, &root.join("root/tests"))?;
+    let measure = "./tests net --rounds 3 --millis 2000 --only encrypted || code=1";
+    let unload = "echo 'install wireguard /bin/false' > /etc/modprobe.d/without.conf; rmmod wireguard || code=1";
+    run_at_boot(
+        &root,
+        &format!("modprobe wireguard || code=1\n{measure}\n{unload}\necho 'Without it in the kernel:'\n{measure}\n"),
+    )
+}
+
+/// Returns the root file system for tests, which is created at its first use.
+fn test_root(workspace: &Workspace, suite: &str) -> Result<PathBuf, String> {
+    prepare()?;
+    let dir = workspace.target.join("vm");
+    let root = dir.join(suite);
+    if !root.join("etc").exists() {
+        make_root(&dir, &root, suite, &TESTS)?;
+    }
+    Ok(root)
+}
+
+/// Boots a machine that runs `commands`, which set `code` if they fail.
+fn run_at_boot(root: &Path, commands: &str) -> Result<ExitCode, String> {
+    let script = format!(
+        "#!/bin/sh\nexec > /dev/ttyS0 2>&1\ndmesg -n 1\nuname -r\nfor m in {MODULES}; do modprobe $m; done\n\
+         cd /root; export SKEP_BIN=/usr/local/bin/skep; code=0\n{commands}echo \"{DONE}$code\"\npoweroff -f\n"
+    );
+    place(&root.join("root/run"), &script, 0o755)?;
+    let disk = root.with_file_name("disk.img");
     let _ = fs::remove_file(&disk);
-    succeed(Command::new("mke2fs").args(["-q", "-t", "ext4", "-d"]).arg(&root).arg(&disk).arg("3G"))?;
-    boot(&root, &disk)
+    succeed(Command::new("mke2fs").args(["-q", "-t", "ext4", "-d"]).arg(root).arg(&disk).arg("3G"))?;
+    boot(root, &disk)
 }
 
 /// Installs the emulator.
@@ -208,17 +238,15 @@ fn strip(program: &Path, to: &Path) -> Result<(), String> {
     succeed(Command::new("strip").arg("-o").arg(to).arg(program))
 }
 
-/// Returns the script that the machine runs at boot. It includes tests that are ignored elsewhere because they need
-/// such a machine, but no long ones.
-fn script(filters: &[&str]) -> String {
+/// Returns the commands that run tests. They include those that are ignored elsewhere because they need such a machine,
+/// but no long ones.
+fn test_commands(filters: &[&str]) -> String {
     let tests = "./tests --test-threads=1 --nocapture --color=never --skip long::";
     let isolated = if filters == OF_CGROUPS { format!("./isolate {tests} {ISOLATED} || code=1\n") } else { String::new() };
+    // Swarms on other kinds of networks exist only in those namespaces.
+    let wrapper = if filters.iter().any(|filter| filter.starts_with("swarm::")) { "./isolate " } else { "" };
     let filters = filters.join(" ");
-    format!(
-        "#!/bin/sh\nexec > /dev/ttyS0 2>&1\ndmesg -n 1\nuname -r\nfor m in {MODULES}; do modprobe $m; done\n\
-         cd /root; export SKEP_BIN=/usr/local/bin/skep; code=0\n\
-         {tests} --include-ignored {filters} || code=1\n{isolated}echo \"{DONE}$code\"\npoweroff -f\n"
-    )
+    format!("{wrapper}{tests} --include-ignored {filters} || code=1\n{isolated}")
 }
 
 fn place(path: &Path, text: &str, mode: u32) -> Result<(), String> {
